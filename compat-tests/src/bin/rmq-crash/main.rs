@@ -44,7 +44,7 @@ struct Options {
     #[structopt(long, default_value = "700")]
     longest: u64,
     /// Seed that repeats the random choices of a run
-    #[structopt(long)]
+    #[structopt(long, global = true)]
     seed: Option<u64>,
     #[structopt(subcommand)]
     other: Option<Other>,
@@ -60,10 +60,10 @@ fn main() -> ExitCode {
     let options = Options::from_args();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = options.seed.unwrap_or(now.as_nanos() as u64);
-    println!("seed={seed}");
     if let Some(Other::Failover(options)) = &options.other {
         return failover::run(options, seed);
     }
+    println!("seed={seed}");
     let mut random = Random::new(seed);
     let mut total = Counts::default();
     let modes: Vec<(&str, u32)> = match options.flush.as_str() {

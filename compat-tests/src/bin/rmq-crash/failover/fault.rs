@@ -6,7 +6,7 @@ use super::machine::Machine;
 use super::network::{Cut, Network};
 
 /// A fault of one machine.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug)]
 pub enum Fault {
     /// The broker is killed.
     KillBroker,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use compat_tests::harness::until;
 use remoting::{Command, RequestCode};
 
 use super::group::route;
@@ -63,19 +64,13 @@ impl Load {
         Load { threads: threads.collect(), shared }
     }
 
-    /// Waits until a message is acknowledged that was sent after `since`. Returns the time from then to the begin
-    /// of its send; `None` after `limit`.
-    pub fn accepted_after(&self, since: Instant, limit: Duration) -> Option<Duration> {
-        let since = since.duration_since(self.shared.begun).as_millis() as u64;
-        let end = Instant::now() + limit;
-        while Instant::now() < end {
-            let accepted = self.shared.accepted.load(Ordering::Relaxed);
-            if accepted > since {
-                return Some(Duration::from_millis(accepted - since));
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        None
+    /// Waits until a message is acknowledged whose send begins after this call.
+    ///
+    /// # Panics
+    /// The group takes no message for minutes.
+    pub fn wait_until_writable(&self) {
+        let now = self.shared.begun.elapsed().as_millis() as u64;
+        until("the group takes messages", || self.shared.accepted.load(Ordering::Relaxed) > now);
     }
 
     /// Stops the producers. Returns the outcome of each message, by producer.

@@ -13,6 +13,7 @@ use super::network::{Network, address};
 pub const BROKER_NAME: &str = "broker-a";
 const NAMESRV: u16 = 9876;
 const CONTROLLER: u16 = 9878;
+const BROKER: u16 = 10911;
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 
 /// The servers of one machine.
@@ -39,6 +40,11 @@ pub fn controllers(machines: usize) -> Vec<String> {
     everywhere(machines, CONTROLLER)
 }
 
+/// The brokers' addresses.
+pub fn brokers(machines: usize) -> Vec<String> {
+    everywhere(machines, BROKER)
+}
+
 impl Machine {
     /// A machine whose servers do not run yet. `settings` are added to the broker's file.
     ///
@@ -57,7 +63,7 @@ impl Machine {
         );
         let mut broker = format!(
             "brokerClusterName=DefaultCluster\nbrokerName={BROKER_NAME}\nbrokerIP1={own}\nbrokerIP2={own}\n\
-             listenPort=10911\nnamesrvAddr={}\nenableControllerMode=true\ncontrollerAddr={}\n\
+             listenPort={BROKER}\nnamesrvAddr={}\nenableControllerMode=true\ncontrollerAddr={}\n\
              storePathRootDir={at}/store\nstorePathCommitLog={at}/store/commitlog\nmappedFileSizeCommitLog=16777216\n\
              cleanFileForciblyEnable=false\nfileReservedTime=7200\n",
             namesrvs(machines).join(";"),

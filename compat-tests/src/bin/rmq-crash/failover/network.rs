@@ -1,12 +1,17 @@
-//! Machines as network namespaces on a bridge. The clients are in the namespace of this process.
+//! Machines as network namespaces on a bridge. Bridge and clients are in a further namespace, so no packet reaches a
+//! real network, and several runs can share a computer.
 //!
 //! Packets are dropped by rules of `nftables` in the namespace of one machine, so that neither side gets an error.
 
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The clients' address.
 const CLIENTS: &str = "10.77.0.1";
+const BRIDGE: &str = "machines";
+/// This variable is set in a process that has a namespace of its own.
+const ISOLATED: &str = "RMQ_CRASH_ISOLATED";
 
 /// Which packets of a machine are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +26,6 @@ pub struct Cut {
 
 /// The network. Dropping it removes the namespaces.
 pub struct Network {
-    bridge: String,
     namespaces: Vec<String>,
 }
 
@@ -31,26 +35,22 @@ pub fn address(machine: usize) -> String {
 }
 
 impl Network {
-    /// Creates a network with so many machines.
+    /// Creates a network with so many machines. The program first starts again from its beginning, in a new namespace.
     ///
     /// # Errors
     /// This process may not create namespaces, or a program is missing.
     pub fn create(machines: usize) -> Result<Network, String> {
-        run("nft", &["--version"]).map_err(|error| format!("install nftables: {error}"))?;
+        isolate()?;
         let id = std::process::id();
-        let network = Network {
-            bridge: format!("fmq{id}"),
-            namespaces: (0..machines).map(|machine| format!("fmq{id}-{machine}")).collect(),
-        };
-        let bridge = network.bridge.as_str();
-        ip(&["link", "add", bridge, "type", "bridge"])?;
-        ip(&["address", "add", &format!("{CLIENTS}/24"), "dev", bridge])?;
-        ip(&["link", "set", bridge, "up"])?;
+        let network = Network { namespaces: (0..machines).map(|machine| format!("fmq{id}-{machine}")).collect() };
+        ip(&["link", "add", BRIDGE, "type", "bridge"])?;
+        ip(&["address", "add", &format!("{CLIENTS}/24"), "dev", BRIDGE])?;
+        ip(&["link", "set", BRIDGE, "up"])?;
         for (machine, name) in network.namespaces.iter().enumerate() {
-            let (outside, inside) = (format!("f{id}-{machine}"), "eth0");
+            let (outside, inside) = (format!("machine{machine}"), "eth0");
             ip(&["netns", "add", name])?;
             ip(&["link", "add", &outside, "type", "veth", "peer", "name", inside, "netns", name])?;
-            ip(&["link", "set", &outside, "master", bridge, "up"])?;
+            ip(&["link", "set", &outside, "master", BRIDGE, "up"])?;
             ip(&["-n", name, "address", "add", &format!("{}/24", address(machine)), "dev", inside])?;
             ip(&["-n", name, "link", "set", inside, "up"])?;
             ip(&["-n", name, "link", "set", "lo", "up"])?;
@@ -98,8 +98,20 @@ impl Drop for Network {
         for name in &self.namespaces {
             let _ = ip(&["netns", "del", name]);
         }
-        let _ = ip(&["link", "del", &self.bridge]);
     }
+}
+
+/// Replaces this process by the same command in a new network namespace, unless it is in one.
+fn isolate() -> Result<(), String> {
+    if std::env::var_os(ISOLATED).is_some() {
+        return Ok(());
+    }
+    // The trial fails without root, without the programs, and with a kernel that lacks `nftables`.
+    run("unshare", &["--net", "nft", "add table ip trial"])?;
+    let program = std::env::current_exe().map_err(|error| format!("the path of this program: {error}"))?;
+    let mut again = Command::new("unshare");
+    again.arg("--net").arg(program).args(std::env::args_os().skip(1)).env(ISOLATED, "1");
+    Err(format!("unshare does not run: {}", again.exec()))
 }
 
 fn ip(arguments: &[&str]) -> Result<(), String> {
