@@ -4,6 +4,7 @@ mod cargo;
 mod go;
 mod java;
 mod licences;
+mod namespaces;
 mod packages;
 mod programs;
 mod steps;

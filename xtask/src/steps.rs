@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::cargo::{cargo, program, run, target};
-use crate::{go, java, licences, programs, times};
+use crate::{go, java, licences, namespaces, programs, times};
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
 pub(crate) const COMPAT: &str = "compat";
@@ -39,6 +39,12 @@ pub(crate) const STEPS: &[Step] = &[
         about: "brokers and controller over a bad network, with thousands of seeds",
         needs: &["binaries"],
         run: |_| simulation(&[]),
+    },
+    Step {
+        name: "failover",
+        about: "kills, freezes and cuts off machines of a group; installs nftables, and skips without root",
+        needs: &["binaries"],
+        run: failover,
     },
     Step {
         name: "java",
@@ -116,6 +122,15 @@ fn built(name: &str) -> Command {
 /// Runs the simulations.
 pub(crate) fn simulation(arguments: &[String]) -> Result<(), String> {
     run(built("simulation").args(arguments))
+}
+
+/// Runs each fault once. The program says so if this machine cannot run it.
+fn failover(_: &[String]) -> Result<(), String> {
+    if let Err(why) = namespaces::TOOLS.provide() {
+        println!("{why}");
+    }
+    let arguments = ["failover", "--rounds", "8", "--longest", "1000", "--seed", "1"];
+    run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", directory()))
 }
 
 fn unit(_: &[String]) -> Result<(), String> {

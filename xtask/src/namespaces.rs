@@ -1,0 +1,20 @@
+//! The tools for tests in network namespaces.
+
+use std::process::Command;
+
+use crate::cargo::output;
+use crate::packages::Tools;
+
+pub(crate) const TOOLS: Tools = Tools {
+    need: "The test of fail-over needs nft, ip and unshare",
+    advice: "Install them to run it.",
+    missing,
+    apt: &[&["nftables", "iproute2", "util-linux"]],
+    dnf: &[&["nftables", "iproute", "util-linux"]],
+    apk: &[&["nftables", "iproute2", "util-linux"]],
+    brew: &[],
+};
+
+fn missing() -> Vec<&'static str> {
+    ["nft", "ip", "unshare"].into_iter().filter(|tool| output(Command::new(tool).arg("-V")).is_err()).collect()
+}
