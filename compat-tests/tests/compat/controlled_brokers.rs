@@ -176,14 +176,28 @@ fn ours_under_javas_controller_which_ours_replaces() {
     group.check();
 }
 
-#[test]
-fn ours_and_javas_under_javas_controller() {
-    let kinds = [ServerKind::FerroMq, ServerKind::Java];
-    let mut group = Group::start(Controller::start(ServerKind::Java, &[]), kinds);
+/// Each kind of broker replaces the other as the master, and copies it.
+fn ours_and_javas_under(controller: Controller) {
+    let mut group = Group::start(controller, [ServerKind::FerroMq, ServerKind::Java]);
     group.replace_master(0);
     group.replace_master(1);
     group.elect(1);
     group.check();
+}
+
+#[test]
+fn ours_and_javas_under_ours() {
+    ours_and_javas_under(Controller::start(ServerKind::FerroMq, &[]));
+}
+
+#[test]
+fn ours_and_javas_under_javas_controller() {
+    ours_and_javas_under(Controller::start(ServerKind::Java, &[]));
+}
+
+#[test]
+fn ours_and_javas_under_javas_controller_with_jraft() {
+    ours_and_javas_under(Controller::start_jraft(&[]));
 }
 
 #[test]
