@@ -13,6 +13,7 @@ use controller::admin::{Admin, AdminError};
 use controller::groups::{Group, Replica};
 use controller::handlers::import_groups;
 use remoting::body::fastjson;
+use remoting::body::sync_state::SyncStateSet;
 use remoting::client::Client;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::Value;
@@ -121,6 +122,49 @@ fn same_keys(recorded: &[u8], ours: &[u8]) {
     recorded.retain(|key| !["jraftConfig", "rocketmqHome"].contains(&key.as_str()));
     let ours = keys(ours);
     assert!(recorded.is_subset(&ours), "{:?}", recorded.difference(&ours));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn w_01_no_two_brokers_get_the_same_id() {
+    let controllers = Controllers::start(1).await;
+    let (mut a, mut b) = (Broker::new().await, Broker::new().await);
+    assert_eq!(a.register(&controllers).await, 2010, "an unknown broker name");
+    assert_eq!([a.next_id(&controllers).await, b.next_id(&controllers).await], [1, 1]);
+    assert_eq!([a.apply(&controllers, 1).await, a.apply(&controllers, 1).await], [0, 0]);
+    assert_eq!([b.apply(&controllers, 1).await, b.apply(&controllers, 5).await], [2014, 0]);
+    for next in [3, 4, 6] {
+        assert_eq!(b.next_id(&controllers).await, next);
+        assert_eq!(b.apply(&controllers, next).await, 0);
+    }
+    assert_eq!([b.apply(&controllers, 999).await, b.register(&controllers).await], [2014, 2010]);
+    controllers.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn w_03_only_a_dead_master_is_replaced_and_only_by_a_replica_in_sync() {
+    let mut controllers = Controllers::with(1, &[("scanInactiveMasterInterval", "100")]).await;
+    let (mut a, mut b) = (Broker::new().await, Broker::new().await);
+    a.join(&controllers).await;
+    assert_eq!(a.elect(&controllers).await, 0);
+    b.join(&controllers).await;
+    assert_eq!(b.elect(&controllers).await, 2011);
+
+    a.freeze(&controllers).await;
+    eventually(async || b.group(&controllers).await.0.is_none()).await;
+    assert_eq!(b.elect(&controllers).await, 2012);
+
+    a.beat(&controllers).await;
+    assert_eq!(a.elect(&controllers).await, 0);
+    let (_, epoch, set) = a.group(&controllers).await;
+    assert_eq!(a.alter(&controllers, epoch, &[1, 2], set.sync_state_set_epoch).await, 0);
+    a.freeze(&controllers).await;
+    let set = SyncStateSet { sync_state_set: [2].into(), sync_state_set_epoch: set.sync_state_set_epoch + 2 };
+    let elected = (Some(2), epoch + 1, set);
+    eventually(async || b.group(&controllers).await == elected).await;
+
+    controllers.restart().await;
+    assert_eq!(Broker::new().await.group(&controllers).await, elected);
+    controllers.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Answer, FIRST_ID, Group, Groups, MAX_ALL, MAX_REPLICAS, Replica, fit};
 
+/// How far an id may be above the next one.
+const MAX_GAP: i64 = 100;
+
 /// See the module. The broker repeats it with the same check code until it has an answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ApplyBrokerId {
@@ -35,7 +38,7 @@ impl ApplyBrokerId {
             if is_full {
                 return refused(format!("There are {MAX_ALL} brokers already, and {broker_name} would be one more"));
             }
-            let mut group = Group { cluster, name: broker_name.clone(), ..Group::default() };
+            let mut group = Group { cluster, name: broker_name.clone(), next_id: FIRST_ID, ..Group::default() };
             group.add(id, check_code);
             let answer = Answer::done(&group);
             groups.0.insert(broker_name, group);
@@ -54,7 +57,8 @@ impl ApplyBrokerId {
         if is_repeated {
             return Answer::done(group);
         }
-        let is_free = (FIRST_ID..=group.next_id).contains(&id) && !group.replicas.contains_key(&id);
+        let is_free =
+            (FIRST_ID..=group.next_id.saturating_add(MAX_GAP)).contains(&id) && !group.replicas.contains_key(&id);
         if !is_free || is_full || group.replicas.len() >= MAX_REPLICAS {
             return refused(format!("Fail to apply brokerId: {id} in broker-set: {broker_name}"));
         }
@@ -67,6 +71,7 @@ impl Group {
     fn add(&mut self, id: i64, check_code: String) {
         let address = check_code.split(';').next().unwrap_or_default().to_owned();
         self.replicas.insert(id, Replica { address, check_code });
-        self.next_id = self.next_id.max(id.saturating_add(1));
+        let mut later = self.next_id.saturating_add(1)..i64::MAX;
+        self.next_id = later.find(|next| !self.replicas.contains_key(next)).unwrap_or(i64::MAX);
     }
 }

@@ -43,12 +43,12 @@ impl Group {
     fn check(&self) -> Result<(), &'static str> {
         let epochs = [self.master_epoch, self.sync_state_set_epoch];
         let texts = self.replicas.values().flat_map(|replica| [&replica.address, &replica.check_code]);
-        let last = self.replicas.last_key_value().map_or(0, |(id, _)| *id);
+        let is_next_free = self.next_id >= FIRST_ID && !self.replicas.contains_key(&self.next_id);
         if self.name.is_empty() || !fit(&[&self.name, &self.cluster]) || !texts.into_iter().all(|text| fit(&[text])) {
             Err("a name or an address is missing, is too long or has control characters")
         } else if !(1..=MAX_REPLICAS).contains(&self.replicas.len()) {
             Err("a broker name has 1 to 100 brokers")
-        } else if self.replicas.keys().any(|id| *id < FIRST_ID) || self.next_id <= last {
+        } else if self.replicas.keys().any(|id| *id < FIRST_ID) || !is_next_free {
             Err("the ids of its brokers are wrong")
         } else if !self.sync_state_set.iter().all(|id| self.replicas.contains_key(id)) {
             Err("a replica in sync is none of its brokers")

@@ -55,7 +55,7 @@ pub struct Group {
     pub cluster: String,
     /// The broker name.
     pub name: String,
-    /// The id of the next new replica. Ids are not used again.
+    /// The id that the next new replica is offered. It is free, and grows with each new replica.
     pub next_id: i64,
     /// The replicas by id.
     pub replicas: BTreeMap<i64, Replica>,

@@ -74,7 +74,7 @@ fn an_id_belongs_to_the_broker_that_applied_first() {
     assert_eq!(groups.apply(apply_id(1, "a;1")).code, 0);
     assert_eq!(groups.apply(apply_id(1, "a;1")).code, 0, "repeated");
     assert_eq!(groups.apply(apply_id(1, "b;1")).code, 2014, "taken");
-    for wrong in [i64::MIN, -1, 0, 3, i64::MAX] {
+    for wrong in [i64::MIN, -1, 0, 103, i64::MAX] {
         assert_eq!(groups.apply(apply_id(wrong, "b;1")).code, 2014, "{wrong}");
     }
     assert_eq!(groups.apply(apply_id(2, "b;1")).code, 0);
@@ -318,7 +318,7 @@ proptest! {
             prop_assert_eq!(sets.entry(group.sync_state_set_epoch).or_insert(group.sync_state_set.clone()), &group.sync_state_set);
             prop_assert!(group.sync_state_set.iter().all(|id| group.replicas.contains_key(id)));
             prop_assert!(group.master.is_none_or(|master| group.sync_state_set.contains(&master)));
-            prop_assert!(group.replicas.keys().all(|id| *id < group.next_id));
+            prop_assert!(!group.replicas.contains_key(&group.next_id));
             let bytes = serde_json::to_vec(&(&groups, &command)).unwrap();
             prop_assert_eq!(serde_json::from_slice::<(Groups, Command)>(&bytes).unwrap(), (groups.clone(), command));
         }

@@ -45,12 +45,20 @@ impl Controllers {
         let ports = (0..count).map(|_| free_port()).collect();
         let keys = keys.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
         let mut controllers = Controllers { running: Vec::new(), ports, dir: tempfile::tempdir().unwrap(), keys };
-        let members: Vec<_> = (0..count).map(|number| controllers.member(number)).collect();
-        for number in 0..count {
-            controllers.run(number, &members).await;
-        }
-        controllers.leader().await;
+        controllers.restart().await;
         controllers
+    }
+
+    /// Stops those that run, starts all with their data, and waits for a leader.
+    pub async fn restart(&mut self) {
+        for running in self.running.drain(..).flatten() {
+            running.stop().await;
+        }
+        let members: Vec<_> = (0..self.ports.len()).map(|number| self.member(number)).collect();
+        for number in 0..members.len() {
+            self.run(number, &members).await;
+        }
+        self.leader().await;
     }
 
     fn member(&self, number: usize) -> String {
@@ -176,16 +184,33 @@ impl Broker {
         tokio::time::timeout(LIMIT, asked).await.unwrap()
     }
 
-    /// Gets an id, registers, and begins to send heartbeats.
-    pub async fn join(&mut self, controllers: &Controllers) {
-        let question = Command::request(RequestCode::CONTROLLER_GET_NEXT_BROKER_ID);
-        let next = self.ask(controllers, question).await;
-        self.id = next.get("nextBrokerId").unwrap().parse().unwrap();
+    /// Asks for the id of the next new broker.
+    pub async fn next_id(&self, controllers: &Controllers) -> i64 {
+        let next = self.ask(controllers, Command::request(RequestCode::CONTROLLER_GET_NEXT_BROKER_ID)).await;
+        next.get("nextBrokerId").unwrap().parse().unwrap()
+    }
+
+    /// Applies for an id, and uses it from now on. Returns the code of the answer.
+    pub async fn apply(&mut self, controllers: &Controllers, id: i64) -> i32 {
+        self.id = id;
         let application = Command::request(RequestCode::CONTROLLER_APPLY_BROKER_ID)
             .field("clusterName", "DefaultCluster")
-            .field("appliedBrokerId", self.id)
+            .field("appliedBrokerId", id)
             .field("registerCheckCode", format!("{};1", self.address));
-        assert_eq!(self.ask(controllers, application).await.code, 0);
+        self.ask(controllers, application).await.code
+    }
+
+    /// Asks for the master, its epoch and the replicas in sync.
+    pub async fn group(&self, controllers: &Controllers) -> (Option<i64>, i32, SyncStateSet) {
+        let answer = self.ask(controllers, Command::request(RequestCode::CONTROLLER_GET_REPLICA_INFO)).await;
+        let master = answer.get("masterBrokerId").map(|id| id.parse().unwrap());
+        (master, answer.get("masterEpoch").unwrap().parse().unwrap(), fastjson::from_slice(&answer.body).unwrap())
+    }
+
+    /// Gets an id, registers, and begins to send heartbeats.
+    pub async fn join(&mut self, controllers: &Controllers) {
+        let id = self.next_id(controllers).await;
+        assert_eq!(self.apply(controllers, id).await, 0);
         assert_eq!(self.register(controllers).await, 0);
         self.beat(controllers).await;
     }
