@@ -222,8 +222,15 @@ impl ControllerLink {
     async fn take_role(&self, id: i64, group: &Group, epoch: &mut Option<i32>) -> Result<bool, StepError> {
         let parts = &self.parts;
         let is_master = !parts.identity.role.is_slave();
-        let current =
-            Current { id, addr: &parts.identity.addr, epoch: *epoch, is_master, last_epoch: self.last_epoch() };
+        let master = parts.role_switch.master();
+        let current = Current {
+            id,
+            addr: &parts.identity.addr,
+            epoch: *epoch,
+            is_master,
+            follows: master.as_deref(),
+            last_epoch: self.last_epoch(),
+        };
         let to = match current.duty(group) {
             Duty::Keep => return Ok(true),
             Duty::Confirm => {

@@ -108,6 +108,8 @@ pub struct Current<'a> {
     pub epoch: Option<i32>,
     /// Whether it is the master.
     pub is_master: bool,
+    /// The address of the master that it copies.
+    pub follows: Option<&'a str>,
     /// The last epoch of its log.
     pub last_epoch: i32,
 }
@@ -139,6 +141,9 @@ impl Current<'_> {
             Some(epoch) if group.epoch == epoch && self.is_master == (master.id == self.id) => {
                 if self.is_master {
                     Duty::Confirm
+                } else if self.follows.is_some_and(|addr| addr != master.addr) {
+                    // Under Java's controllers a master that restarts quickly keeps its epoch, also at another address.
+                    Duty::Follow(master.clone())
                 } else {
                     Duty::Keep
                 }
@@ -203,13 +208,17 @@ mod tests {
 
     #[test]
     fn the_role_follows_the_newest_election() {
-        let slave = Current { id: 1, addr: "10.0.0.1:10911", epoch: Some(5), is_master: false, last_epoch: 5 };
+        let slave =
+            Current { id: 1, addr: "10.0.0.1:10911", epoch: Some(5), is_master: false, follows: None, last_epoch: 5 };
         let master = Current { is_master: true, ..slave };
         let other = |epoch| group(Some(2), epoch);
         let own = |epoch| group(Some(1), epoch);
         let follow = Duty::Follow(other(0).master.unwrap());
         for (current, group, duty) in [
             (slave, other(5), Duty::Keep),
+            (Current { follows: Some("10.0.0.2:10911"), ..slave }, other(5), Duty::Keep),
+            (Current { follows: Some("10.0.0.9:10911"), ..slave }, other(5), follow.clone()),
+            (Current { follows: Some("10.0.0.9:10911"), ..slave }, other(4), Duty::Keep),
             (slave, other(6), follow.clone()),
             (slave, own(6), Duty::BecomeMaster),
             (slave, own(4), Duty::Keep),
@@ -228,7 +237,8 @@ mod tests {
     /// A store was copied together with its `brokerIdentity`.
     #[test]
     fn of_two_brokers_with_one_id_only_the_elected_one_leads() {
-        let elected = Current { id: 1, addr: "10.0.0.1:10911", epoch: Some(5), is_master: false, last_epoch: 5 };
+        let elected =
+            Current { id: 1, addr: "10.0.0.1:10911", epoch: Some(5), is_master: false, follows: None, last_epoch: 5 };
         let other = Current { addr: "10.0.0.9:10911", ..elected };
         let group = group(Some(1), 6);
         assert_eq!(elected.duty(&group), Duty::BecomeMaster);
@@ -240,7 +250,8 @@ mod tests {
     /// Otherwise two parts of the log could have the same epoch and offset, and different messages.
     #[test]
     fn a_master_that_was_restarted_needs_a_new_epoch() {
-        let started = Current { id: 1, addr: "10.0.0.1:10911", epoch: None, is_master: false, last_epoch: 5 };
+        let started =
+            Current { id: 1, addr: "10.0.0.1:10911", epoch: None, is_master: false, follows: None, last_epoch: 5 };
         assert_eq!(started.duty(&group(Some(1), 5)), Duty::Resign);
         assert_eq!(started.duty(&group(Some(1), 6)), Duty::BecomeMaster);
         assert_eq!(started.duty(&group(Some(2), 5)), Duty::Follow(group(Some(2), 5).master.unwrap()));

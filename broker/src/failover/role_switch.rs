@@ -113,6 +113,11 @@ impl RoleSwitch {
         RoleSwitch { parts }
     }
 
+    /// The address of the master that this broker copies.
+    pub fn master(&self) -> Option<String> {
+        self.parts.slave.sync.master()
+    }
+
     /// Changes the role. On return the broker works in it, and the name servers that answer know it. A repeated
     /// change is harmless.
     ///

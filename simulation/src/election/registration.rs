@@ -156,8 +156,8 @@ impl Broker {
 
     /// As `ControllerLink::take_role`.
     fn take_role(&mut self, id: i64, group: &Group, now: u64) -> Change {
-        let (epoch, is_master) = (self.process.epoch, self.process.leads);
-        let current = Current { id, addr: &self.address, epoch, is_master, last_epoch: self.last_epoch() };
+        let (epoch, is_master, follows) = (self.process.epoch, self.process.leads, self.process.master.as_deref());
+        let current = Current { id, addr: &self.address, epoch, is_master, follows, last_epoch: self.last_epoch() };
         let duty = current.duty(group);
         if let Duty::BecomeMaster | Duty::Follow(_) = duty {
             assert!(self.last_epoch() <= group.epoch, "broker {id} has a log of a later epoch than {group:?}");
