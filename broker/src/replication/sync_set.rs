@@ -51,6 +51,8 @@ pub struct Replicas {
     /// The time of the election.
     since: u64,
     known_set: SyncStateSet,
+    /// Whether the controller's last answer had an older set than the known one.
+    is_controller_behind: bool,
     proposed: Option<BTreeSet<i64>>,
     /// No proposal is made before this time.
     retry_at: u64,
@@ -72,6 +74,7 @@ impl Default for Replicas {
             epoch: Epoch { number: 0, start: 0 },
             since: 0,
             known_set: SyncStateSet::default(),
+            is_controller_behind: false,
             proposed: None,
             retry_at: 0,
             joining: BTreeSet::new(),
@@ -110,8 +113,10 @@ impl Replicas {
         (self.is_master, self.alone) = (false, false);
     }
 
-    /// The set that the controller has confirmed. An older one than the known has no effect.
+    /// The set that the controller has confirmed. After an older one the known set stays and is proposed again, because
+    /// the controllers may have been restored from a backup.
     pub fn take_set(&mut self, set: SyncStateSet) {
+        self.is_controller_behind = set.sync_state_set_epoch < self.known_set.sync_state_set_epoch;
         if set.sync_state_set_epoch > self.known_set.sync_state_set_epoch {
             self.joining.retain(|id| !set.sync_state_set.contains(id));
             self.known_set = set;
@@ -214,7 +219,7 @@ impl Replicas {
         };
         let known = &self.known_set.sync_state_set;
         let joins = self.joining.iter().copied().find(|id| position(id) >= self.confirm_offset);
-        if !known.iter().all(stays) {
+        if self.is_controller_behind || !known.iter().all(stays) {
             self.proposed = Some(known.iter().copied().filter(stays).collect());
         } else if let Some(id) = joins {
             self.proposed = Some(known.iter().copied().chain([id]).collect());
@@ -268,6 +273,22 @@ mod tests {
 
     fn proposed(replicas: &Replicas) -> Option<Vec<i64>> {
         replicas.proposed().map(|set| set.iter().copied().collect())
+    }
+
+    #[test]
+    fn a_controller_with_an_older_set_is_told_the_known_one() {
+        for is_restored in [true, false] {
+            let mut replicas = master_of(&[1]);
+            replicas.take_set(set(3, &[1, 2]));
+            replicas.settle(1000, 0, LAG);
+            assert_eq!(replicas.proposal(), Some((3, set(5, &[1]))));
+            match is_restored {
+                true => replicas.take_set(set(6, &[1])),
+                false => replicas.set_refused(set(5, &[1]), 0),
+            }
+            replicas.settle(1000, RETRY_TIME, LAG);
+            assert_eq!(proposed(&replicas), None);
+        }
     }
 
     #[test]

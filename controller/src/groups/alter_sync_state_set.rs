@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use remoting::ResponseCode;
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Groups};
+use super::{Answer, Groups, MAX_EPOCH};
 use crate::elect::Alive;
 
 /// See the module.
@@ -33,13 +33,17 @@ impl AlterSyncStateSet {
     ///
     /// An answer is final for all requests before: a master no longer waits for a replica that was refused, so an older
     /// request that comes late, or the same one again, must not add it.
+    ///
+    /// If a master of ours knows a newer set than the group, the controllers were restored from a backup, and the
+    /// master's set counts. Requests without a number get Java's refusal.
     pub(super) fn apply(self, groups: &mut Groups) -> Answer {
         let AlterSyncStateSet { broker_name, master, master_epoch, set, set_epoch, alive, number } = self;
         let failed = ResponseCode::CONTROLLER_ALTER_SYNC_STATE_SET_FAILED;
         let Some(group) = groups.0.get_mut(&broker_name) else {
             return Answer::refused(failed, "Broker metadata is not existed");
         };
-        if group.sync_state_set == set {
+        let is_restored = number.is_some() && set_epoch > group.sync_state_set_epoch && set_epoch <= MAX_EPOCH;
+        if group.sync_state_set == set && !is_restored {
             let remark = "The newSyncStateSet is equal with oldSyncStateSet, no needed to update syncStateSet";
             return Answer::refused(failed, remark);
         }
@@ -62,7 +66,7 @@ impl AlterSyncStateSet {
             }
             group.last_request = number;
         }
-        if group.sync_state_set_epoch != set_epoch {
+        if group.sync_state_set_epoch != set_epoch && !is_restored {
             let known = group.sync_state_set_epoch;
             let reason = format!("the current syncStateSet epoch is:{{{known}}}, not {{{set_epoch}}}");
             return rejected(ResponseCode::CONTROLLER_FENCED_SYNC_STATE_SET_EPOCH, reason);
@@ -81,6 +85,7 @@ impl AlterSyncStateSet {
         if !set.contains(&master) {
             return rejected(failed, format!("the newSyncStateSet don't contains origin leader {{{master}}}"));
         }
+        group.sync_state_set_epoch = set_epoch;
         group.set_sync_state_set(set);
         Answer::done(group)
     }

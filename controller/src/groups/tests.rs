@@ -43,6 +43,12 @@ fn alter(master: i64, epochs: (i32, i32), set: &[i64], alive: Alive) -> Command 
     })
 }
 
+/// Returns the request for another set as a master of ours sends it.
+fn numbered(number: i64, alter: Command) -> Command {
+    let Command::AlterSyncStateSet(request) = alter else { unreachable!() };
+    Command::AlterSyncStateSet(AlterSyncStateSet { number: Some(number), ..request })
+}
+
 fn clean(ids: &[i64], even_living: bool, alive: Alive) -> Command {
     let ids = ids.iter().copied().collect();
     Command::CleanBrokerData(CleanBrokerData { broker_name: NAME.into(), ids, even_living, alive })
@@ -132,10 +138,7 @@ fn a_set_is_checked_in_javas_order() {
 #[test]
 fn a_request_that_was_overtaken_changes_nothing() {
     let mut groups = started(&[1]);
-    let mut code = |number, set: &[i64], alive| {
-        let Command::AlterSyncStateSet(request) = alter(1, (1, 1), set, alive) else { unreachable!() };
-        groups.apply(Command::AlterSyncStateSet(AlterSyncStateSet { number: Some(number), ..request })).code
-    };
+    let mut code = |number, set: &[i64], alive| groups.apply(numbered(number, alter(1, (1, 1), set, alive))).code;
     assert_eq!(code(8, &[1, 2], alive(&[(1, 9)])), 2006);
     assert_eq!([7, 8].map(|number| code(number, &[1, 2], alive(&[(1, 9), (2, 8)]))), [2001; 2]);
     assert_eq!(code(9, &[1, 2], alive(&[(1, 9), (2, 8)])), 0);
@@ -224,6 +227,24 @@ fn controllers_that_are_restored_from_an_old_backup_elect_again() {
     assert_eq!(groups.apply(elect(None, false, now(&[(1, 1, 9), (2, 1, 9), (3, 7, 30)]))).code, 2011);
     assert_eq!(groups.apply(elect(None, false, now(&[(2, 1, 9), (3, 7, 30)]))).code, 0);
     assert_eq!((group(&groups).master, group(&groups).master_epoch), (Some(2), 8));
+}
+
+/// The backup has the present master, but its set has changed since.
+#[test]
+fn controllers_that_are_restored_take_the_set_of_the_master() {
+    for (master, epochs, set, code, after) in [
+        (1, (1, 7), &[1][..], 0, (8, &[1][..])),
+        (1, (1, 3), &[1, 2], 0, (4, &[1, 2])),
+        (1, (1, 2), &[1, 2], 2013, (2, &[1, 2])),
+        (1, (1, i32::MAX), &[1], 2001, (2, &[1, 2])),
+        (1, (2, 7), &[1], 2000, (2, &[1, 2])),
+        (2, (1, 7), &[2], 2002, (2, &[1, 2])),
+    ] {
+        let mut groups = started(&[1, 2]);
+        assert_eq!(groups.apply(numbered(1, alter(master, epochs, set, alive(&[(1, 9), (2, 9)])))).code, code);
+        let Group { sync_state_set_epoch, sync_state_set, .. } = group(&groups).clone();
+        assert_eq!((sync_state_set_epoch, &Vec::from_iter(sync_state_set)[..]), after, "{epochs:?} {set:?}");
+    }
 }
 
 #[test]
