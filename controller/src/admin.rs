@@ -3,7 +3,7 @@
 //! `export` reads the groups of Java's controllers, and `import` gives them to ours. A broker keeps its id in a file,
 //! and a controller that does not know its group refuses it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use remoting::body::cluster::ClusterInfo;
@@ -121,7 +121,7 @@ impl Admin {
     /// The controllers do not answer or refuse the groups, or a master has changed since the export.
     pub async fn import(&self, controller: &str, mut groups: Vec<Group>, unchecked: bool) -> Result<(), AdminError> {
         for group in &mut groups {
-            match self.check_epoch(group).await {
+            match self.check_logs(group).await {
                 Err(AdminError::Unchecked { .. }) if unchecked => {}
                 checked => checked?,
             }
@@ -132,10 +132,15 @@ impl Admin {
         Ok(())
     }
 
-    /// Asks the brokers of a group for the newest epoch, and completes the name of its cluster.
-    async fn check_epoch(&self, group: &mut Group) -> Result<(), AdminError> {
-        let (mut is_checked, mut refusal) = (false, None);
-        for replica in group.replicas.values() {
+    /// Asks the brokers of a group how far their logs have got, and completes the name of its cluster.
+    ///
+    /// A replica may have fallen behind since the export. So it stays in sync only if it has what its master had a moment
+    /// before; the master proposes the others again.
+    async fn check_logs(&self, group: &mut Group) -> Result<(), AdminError> {
+        let (mut logs, mut refusal) = (BTreeMap::new(), None);
+        let mut master_first: Vec<_> = group.replicas.iter().collect();
+        master_first.sort_by_key(|(id, _)| group.master != Some(**id));
+        for (id, replica) in master_first {
             let question = Command::request(RequestCode::GET_BROKER_EPOCH_CACHE);
             let answer = match self.ask(&replica.address, question, TIMEOUT).await {
                 Ok(answer) => answer,
@@ -150,10 +155,14 @@ impl Admin {
                 return Err(AdminError::Outdated { name: group.name.clone(), now, exported: group.master_epoch });
             }
             group.cluster = epochs.cluster_name;
-            is_checked = true;
+            logs.insert(*id, (now, epochs.max_offset));
+        }
+        if let Some(master) = group.master {
+            let keeps_up = |id: &i64| logs.get(id).zip(logs.get(&master)).is_some_and(|(own, masters)| own >= masters);
+            group.sync_state_set.retain(|id| *id == master || keeps_up(id));
         }
         match refusal {
-            Some(reason) if !is_checked => {
+            Some(reason) if logs.is_empty() => {
                 Err(AdminError::Unchecked { name: group.name.clone(), reason: Box::new(reason) })
             }
             _ => Ok(()),

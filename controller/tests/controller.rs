@@ -245,16 +245,25 @@ async fn groups_move_to_other_controllers() {
     old.stop().await;
 
     let new = Controllers::start(1).await;
-    b.epoch(2);
+    b.set_log(2, 0);
     let outdated = admin.import(&new.address(0), groups.clone(), false).await;
     assert!(matches!(outdated, Err(AdminError::Outdated { now: 2, exported: 1, .. })), "{outdated:?}");
-    b.epoch(1);
+    b.set_log(1, 0);
     admin.import(&new.address(0), groups.clone(), false).await.unwrap();
     let mut silent = Group { name: "silent".to_owned(), ..groups[0].clone() };
     silent.replicas.values_mut().for_each(|replica| replica.address = "127.0.0.1:1".to_owned());
     let unchecked = admin.import(&new.address(0), vec![silent.clone()], false).await;
     assert!(matches!(unchecked, Err(AdminError::Unchecked { .. })), "{unchecked:?}");
     admin.import(&new.address(0), vec![silent], true).await.unwrap();
+    // Only a replica with all messages of the master stays in sync.
+    a.set_log(1, 100);
+    for (name, epoch, end) in [("behind", 1, 99), ("diverged", 0, 200), ("equal", 1, 100)] {
+        b.set_log(epoch, end);
+        admin.import(&new.address(0), vec![Group { name: name.to_owned(), ..groups[0].clone() }], false).await.unwrap();
+    }
+    let names = ["behind", "diverged", "equal", "silent"].map(str::to_owned).into();
+    let imported = admin.export(&new.address(0), &names).await.unwrap();
+    assert_eq!(imported.iter().map(|group| group.sync_state_set.len()).collect::<Vec<_>>(), [1, 1, 2, 1]);
     let again = admin.import(&new.address(0), groups, false).await.unwrap_err();
     assert!(again.to_string().contains("has this broker name already"), "{again}");
     assert_eq!(b.register(&new).await, 0, "it keeps its id");

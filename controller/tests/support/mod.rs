@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use config::{Config, ControllerSetup};
 use controller::Running;
+use parking_lot::Mutex;
 use remoting::body::epochs::{EpochEntryCache, EpochRange};
 use remoting::body::fastjson;
 use remoting::body::sync_state::SyncStateSet;
@@ -143,7 +143,7 @@ pub struct Broker {
     client: Client,
     beats: Option<JoinHandle<()>>,
     told: mpsc::UnboundedReceiver<(i64, i32)>,
-    epoch: Arc<AtomicI32>,
+    log: Arc<Mutex<(i32, i64)>>,
     stop: CancellationToken,
 }
 
@@ -151,15 +151,15 @@ impl Broker {
     /// Starts to listen for requests of controllers.
     pub async fn new() -> Broker {
         let (sender, told) = mpsc::unbounded_channel();
-        let epoch = Arc::new(AtomicI32::new(0));
+        let log = Arc::new(Mutex::new((0, 0)));
         let mut router = Router::new();
         router.on(RequestCode::NOTIFY_BROKER_ROLE_CHANGED, Lane::Inline, Arc::new(Told(sender)));
-        router.on(RequestCode::GET_BROKER_EPOCH_CACHE, Lane::Inline, Arc::new(Epochs(epoch.clone())));
+        router.on(RequestCode::GET_BROKER_EPOCH_CACHE, Lane::Inline, Arc::new(Epochs(log.clone())));
         let options = ServerOptions { listen: ([127, 0, 0, 1], 0).into(), ..ServerOptions::default() };
         let server = Server::bind(options, Arc::new(router)).unwrap();
         let (address, stop) = (server.local_addr().to_string(), CancellationToken::new());
         tokio::spawn(server.run(stop.clone()));
-        Broker { id: 0, address, client: Client::new(None), beats: None, told, epoch, stop }
+        Broker { id: 0, address, client: Client::new(None), beats: None, told, log, stop }
     }
 
     /// Starts a broker with the id of another one, as with a copied store.
@@ -297,9 +297,9 @@ impl Broker {
         tokio::time::timeout(LIMIT, self.told.recv()).await.unwrap().unwrap()
     }
 
-    /// Sets the newest epoch of its log.
-    pub fn epoch(&self, epoch: i32) {
-        self.epoch.store(epoch, Ordering::Relaxed);
+    /// Sets the newest epoch and the end of its log.
+    pub fn set_log(&self, epoch: i32, end: i64) {
+        *self.log.lock() = (epoch, end);
     }
 
     /// Sends no more heartbeats, but keeps its connections. The last heartbeat counts for a moment only.
@@ -341,15 +341,16 @@ impl Handler for Told {
     }
 }
 
-/// Answers with one epoch.
-struct Epochs(Arc<AtomicI32>);
+/// Answers with one epoch and the end of the log.
+struct Epochs(Arc<Mutex<(i32, i64)>>);
 
 impl Handler for Epochs {
     type Request<'a> = Empty;
 
     fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
-        let last = EpochRange { end_offset: i64::MAX, epoch: self.0.load(Ordering::Relaxed), start_offset: 0 };
-        let epochs = EpochEntryCache { epoch_list: vec![last], ..EpochEntryCache::default() };
+        let (epoch, max_offset) = *self.0.lock();
+        let last = EpochRange { end_offset: i64::MAX, epoch, start_offset: 0 };
+        let epochs = EpochEntryCache { epoch_list: vec![last], max_offset, ..EpochEntryCache::default() };
         Reply::ok().body(fastjson::to_vec(&epochs).unwrap()).into()
     }
 }
