@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use socket2::SockRef;
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -21,6 +22,10 @@ use crate::server::handle::{CallError, Clock, ConnHandle, ConnShared};
 use crate::server::{QUEUE_LIMIT_FACTOR, Router, ServerOptions};
 use crate::tls::Tls;
 use crate::wire::SerializeType;
+
+/// A connection is closed when the server's machine takes no data for so long. TCP would repeat the data in pauses that
+/// grow to two minutes, so heartbeats would be missing long after a network is repaired.
+const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(5);
 
 /// Why a call to a server failed.
 #[derive(Debug, Error)]
@@ -181,6 +186,8 @@ impl Client {
     async fn open(&self, addr: &str) -> io::Result<ConnHandle> {
         let mut socket = TcpStream::connect(addr).await?;
         socket.set_nodelay(true)?;
+        // Some sandboxes lack this option, and the connection works without it.
+        let _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT));
         let (peer, local) = (socket.peer_addr()?, socket.local_addr()?);
         let inner = &self.inner;
         if let Some(check) = &inner.options.check {

@@ -735,6 +735,20 @@ async fn a_server_that_does_not_answer_loses_its_connection() {
 }
 
 #[tokio::test]
+async fn one_way_requests_leave_a_connection_that_takes_no_data() {
+    let (addr, accepted) = deaf().await;
+    let client = Client::new(None);
+    // This fills the server's socket, and is far less than a connection may queue.
+    client.oneway(&addr, Command::request(ECHO).body(vec![0; 8 << 20]), LIMIT).await.unwrap();
+    test_support::eventually(async || {
+        client.oneway(&addr, Command::request(ECHO), LIMIT).await.unwrap();
+        accepted.load(Ordering::SeqCst) > 1
+    })
+    .await;
+    client.close();
+}
+
+#[tokio::test]
 async fn one_way_requests_to_a_server_that_does_not_read_have_a_limit() {
     let (addr, accepted) = deaf().await;
     let client = Client::new(None);
