@@ -13,7 +13,8 @@ use crate::groups::Group;
 /// Time limit for connecting to a broker.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Tells all living replicas of a group. A lost message costs a few seconds: brokers also ask for their master.
+/// Tells all replicas of a group, because one without heartbeats may be alive. A lost message costs a few seconds:
+/// brokers also ask for their master.
 pub fn tell(client: &Client, group: &Group, alive: &Alive) {
     let header = NotifyBrokerRoleChanged {
         master_address: group.master_address().map(Into::into),
@@ -26,10 +27,13 @@ pub fn tell(client: &Client, group: &Group, alive: &Alive) {
         Err(error) => return tracing::error!(%error, "brokers not told about their master"),
     };
     let command = Command::request(RequestCode::NOTIFY_BROKER_ROLE_CHANGED).header(&header).body(body);
-    for (id, replica) in group.replicas.iter().filter(|(id, _)| alive.may_live(**id)) {
+    for (id, replica) in &group.replicas {
         let (client, command, id, address) = (client.clone(), command.clone(), *id, replica.address.clone());
+        let may_live = alive.may_live(id);
         tokio::spawn(async move {
-            if let Err(error) = client.oneway(&address, command, TIMEOUT).await {
+            if let Err(error) = client.oneway(&address, command, TIMEOUT).await
+                && may_live
+            {
                 tracing::warn!(id, %error, "a broker was not told about its new master; it will ask for it");
             }
         });

@@ -184,7 +184,7 @@ async fn a_broker_in_sync_becomes_the_master_when_the_master_dies() {
     assert_eq!(b.alter(&controllers, 2, &[2, 3], 3).await, 0);
     // The connection stays open, but there are no heartbeats.
     b.freeze(&controllers).await;
-    assert_eq!(c.told().await, (3, 3));
+    assert_eq!((b.told().await, c.told().await), ((3, 3), (3, 3)));
     controllers.stop().await;
 }
 
