@@ -4,7 +4,8 @@
 //! resign as soon as such a member is back. So a member asks first, and becomes a candidate only if a majority would
 //! vote for it: members that hear no leader either, and have no newer entries.
 //!
-//! Members wait for different times, so that usually only one becomes a candidate.
+//! Members wait for different times, so that usually only one becomes a candidate. A member that has just started
+//! in a working group lets the others go first: it has not heard all brokers yet, and would have to wait for them.
 
 use std::time::Duration;
 
@@ -14,6 +15,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::members::ask;
 use super::messages::Status;
 use super::{Machine, Node};
+
+/// For how many election times after its start a member lets the others go first. They need two at most.
+const NEW_FOR: u32 = 3;
 
 impl<M: Machine> Node<M> {
     /// Notes a sign of life of the leader.
@@ -45,11 +49,13 @@ impl<M: Machine> Node<M> {
         let patience = node.times.election + node.times.election * rank / ids.len().max(1) as u32;
         let mut ticks = tokio::time::interval(node.times.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut tried = Instant::now();
+        let started = Instant::now();
+        let mut tried = started;
         loop {
             ticks.tick().await;
-            let last = tried.max(*node.heard.lock());
-            if last.elapsed() >= patience && self.would_win(node.times.heartbeat).await {
+            let heard = *node.heard.lock();
+            let is_new = heard > started && started.elapsed() < node.times.election * NEW_FOR;
+            if !is_new && tried.max(heard).elapsed() >= patience && self.would_win(node.times.heartbeat).await {
                 tried = Instant::now();
                 if node.raft.trigger().elect().await.is_err() {
                     return;

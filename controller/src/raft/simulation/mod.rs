@@ -307,6 +307,22 @@ fn a_member_that_was_cut_off_leaves_the_leader_alone() {
 }
 
 #[test]
+fn a_member_that_has_just_started_lets_the_others_go_first() {
+    run(4, async |seed| {
+        let mut group = Group::start_in(seed, 3, 0).await;
+        sleep(Duration::from_secs(10)).await;
+        let leader = group.leader().await.member().clone();
+        // The first one in the list would be the first candidate.
+        let new = group.members.iter().find(|member| **member != leader).cloned().unwrap();
+        group.power_off(&new).await;
+        group.heal().await;
+        group.power_off(&leader).await;
+        assert_ne!(*group.leader().await.member(), new);
+        group.stop().await;
+    });
+}
+
+#[test]
 fn a_single_member_answers_at_once() {
     run(1, async |seed| {
         let begin = Instant::now();
