@@ -206,7 +206,7 @@ impl ControllerLink {
             return Ok(RETRY);
         }
         match answer {
-            Answer::Unknown if !is_new => return Err(StepError::Unknown),
+            Answer::Unknown => return Err(StepError::Unknown),
             Answer::NoCandidate => return Err(StepError::NoCandidate),
             _ => {}
         }

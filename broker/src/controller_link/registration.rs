@@ -7,6 +7,9 @@
 //!  ^------------ taken -+          |                              ^  |
 //!                                  +------ there is a master -----+  +- there is none -> Electing
 //! ```
+//!
+//! A controller takes 1003 for a restart, after which a master is replaced. So a broker that new controllers do not know
+//! yet stays in its stage.
 
 use remoting::body::sync_state::SyncStateSet;
 
@@ -81,7 +84,6 @@ impl Stage {
             (Stage::Joining(id) | Stage::Electing(id) | Stage::Member(id), answer) => match answer {
                 Answer::Group(Group { master: Some(_), .. }) => Stage::Member(*id),
                 Answer::Group(Group { master: None, .. }) => Stage::Electing(*id),
-                Answer::Unknown => Stage::Joining(*id),
                 _ => self.clone(),
             },
             _ => self.clone(),
@@ -182,9 +184,9 @@ mod tests {
             (Answer::Group(group(Some(3), 1)), Stage::Member(3)),
             (Answer::Group(group(Some(1), 2)), Stage::Member(3)),
             (Answer::Group(group(None, 3)), Stage::Electing(3)),
-            (Answer::Unknown, Stage::Joining(3)),
-            (Answer::Unknown, Stage::Joining(3)),
+            (Answer::Unknown, Stage::Electing(3)),
             (Answer::Group(group(Some(1), 4)), Stage::Member(3)),
+            (Answer::Unknown, Stage::Member(3)),
         ];
         let mut stage = Stage::New;
         for (answer, next) in steps {
