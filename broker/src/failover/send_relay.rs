@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use remoting::client::Client;
+use remoting::client::{Client, ClientError};
 use remoting::server::{Cx, Outcome};
-use remoting::{Command, Reply, Request};
+use remoting::{Command, Reply, Request, ResponseCode};
 
 use super::Slave;
 use crate::identity::Identity;
@@ -55,8 +55,34 @@ impl SendRelay {
             };
             answer.unwrap_or_else(|error| {
                 tracing::debug!(master, %error, "the master does not take a send that was passed on");
-                Refusal::busy().into()
+                refusal(&error).into()
             })
         })))
+    }
+}
+
+/// Returns the answer to a send that the master has not answered. "Busy" promises that nothing is stored.
+fn refusal(error: &ClientError) -> Refusal {
+    match error {
+        ClientError::Connect { .. } => Refusal::busy(),
+        ClientError::Broken(_) | ClientError::Timeout { .. } => {
+            Refusal::new(ResponseCode::SYSTEM_ERROR, format!("the master may have stored the message: {error}"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_send_that_has_not_left_is_rejected() {
+        let addr = || "master:10911".to_owned();
+        let errors = [
+            ClientError::Connect { addr: addr(), source: std::io::ErrorKind::ConnectionRefused.into() },
+            ClientError::Broken(addr()),
+            ClientError::Timeout { addr: addr(), after: LIMIT },
+        ];
+        assert_eq!(errors.map(|error| refusal(&error).code.0), [2, 1, 1]);
     }
 }

@@ -22,6 +22,8 @@ const ROUTE_PACE: Duration = Duration::from_millis(100);
 /// Codes after which a message is in the log of the master, and perhaps nowhere else: FLUSH_DISK_TIMEOUT,
 /// SLAVE_NOT_AVAILABLE and FLUSH_SLAVE_TIMEOUT.
 const PERHAPS: [i32; 3] = [10, 11, 12];
+/// The remark of a slave that has passed a message on and got no answer.
+const PASSED_ON: &str = "the master may have stored the message";
 
 /// What a producer knows of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +103,7 @@ impl Shared {
                 Ok(answer) => match (answer.code, answer.get("queueOffset").and_then(|offset| offset.parse().ok())) {
                     (0, Some(offset)) => Outcome::Acked(offset),
                     (code, _) if PERHAPS.contains(&code) => Outcome::Unknown,
+                    _ if answer.remark.is_some_and(|remark| remark.starts_with(PASSED_ON)) => Outcome::Unknown,
                     _ => Outcome::Refused,
                 },
                 Err(_) => Outcome::Unknown,
