@@ -3,12 +3,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::binaries::binary;
 use compat_tests::harness::{
     Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scenarios, Scratch, ServerKind, until,
 };
 use serde_json::Value;
+use store::timer::RECORD_LEN;
 
 use crate::scenarios_store::{RECORDED, compare_messages, unpack_store};
 
@@ -35,9 +37,30 @@ fn wait_for_due_messages(broker: &Broker) {
     until("the waiting messages", || broker.ends("TopicTimer")[0] == 5 && broker.ends("TopicDelay")[0] == 2);
 }
 
+/// Moves the times of the timer as if the member had stopped three hours ago. Java's broker drops timed messages that
+/// have been due for seven days. It fills the wheel from the timer log.
+fn make_timers_recent(store: &Path) {
+    /// Where a record of the timer log has the time at which it was taken.
+    const WRITE_TIME: usize = 16;
+    let time = |bytes: &[u8]| i64::from_be_bytes(*bytes.first_chunk().expect("a time"));
+    let paths = ["config/timercheck", "timerlog/00000000000000000000"].map(|name| store.join(name));
+    let [mut checkpoint, mut log] = paths.each_ref().map(|path| std::fs::read(path).expect("a file of the timer"));
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+    let shift = (now.as_secs() as i64 - 3 * 3600) * 1000 - time(&checkpoint);
+    let records = log.chunks_exact_mut(RECORD_LEN).map(|record| &mut record[WRITE_TIME..]);
+    for bytes in records.chain([&mut checkpoint[..]]).filter(|bytes| time(bytes) != 0) {
+        let moved = time(bytes) + shift;
+        bytes[..8].copy_from_slice(&moved.to_be_bytes());
+    }
+    for (path, bytes) in paths.iter().zip([checkpoint, log]) {
+        std::fs::write(path, bytes).expect("a file of the timer");
+    }
+}
+
 #[test]
 fn javas_broker_serves_a_converted_member() {
     let (_scratch, store, manifest) = converted();
+    make_timers_recent(&store);
     let mut namesrv = Namesrv::start();
     let options = BrokerOptions::new(BROKER).kind(ServerKind::Java).store(&store).settings(&RECORDED);
     let mut broker = Broker::start(&options, &[&namesrv]);
