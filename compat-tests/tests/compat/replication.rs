@@ -47,20 +47,9 @@ fn slave_options(kind: ServerKind, id: usize) -> BrokerOptions {
 impl Group {
     /// Starts a master that waits for all its slaves.
     fn start(master: ServerKind, slaves: &[ServerKind]) -> Group {
-        Group::start_with(master, slaves, |options, _| options)
-    }
-
-    fn start_with(
-        master: ServerKind,
-        slaves: &[ServerKind],
-        adjust: impl Fn(BrokerOptions, SocketAddr) -> BrokerOptions,
-    ) -> Group {
         let namesrv = Namesrv::start_with(ServerKind::FerroMq, "JSON", &[]);
         let master = Broker::start(&options(master, slaves.len() + 1), &[&namesrv]);
-        let port = ha_address(&master);
-        let slave = |(index, kind): (usize, &ServerKind)| {
-            Broker::start(&adjust(slave_options(*kind, index + 1), port), &[&namesrv])
-        };
+        let slave = |(index, kind): (usize, &ServerKind)| Broker::start(&slave_options(*kind, index + 1), &[&namesrv]);
         let slaves = slaves.iter().enumerate().map(slave).collect();
         Group { namesrv, master, slaves }
     }
@@ -253,7 +242,7 @@ struct Proxy {
 }
 
 impl Proxy {
-    fn start() -> (Proxy, Arc<Mutex<Option<SocketAddr>>>) {
+    fn start(target: SocketAddr) -> Proxy {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
         let proxy = Proxy {
             address: listener.local_addr().expect("an address"),
@@ -262,15 +251,13 @@ impl Proxy {
             stop: Arc::default(),
             made: Arc::default(),
         };
-        let to: Arc<Mutex<Option<SocketAddr>>> = Arc::default();
-        let (target, network, open) = (to.clone(), proxy.network.clone(), proxy.open.clone());
+        let (network, open) = (proxy.network.clone(), proxy.open.clone());
         let (stop, made) = (proxy.stop.clone(), proxy.made.clone());
         std::thread::spawn(move || {
             while let Ok((slave, _)) = listener.accept() {
                 if stop.load(Ordering::SeqCst) {
                     return;
                 }
-                let Some(target) = *target.lock().unwrap() else { continue };
                 let Ok(master) = TcpStream::connect(target) else { continue };
                 made.fetch_add(1, Ordering::SeqCst);
                 for (from, to) in [(&slave, &master), (&master, &slave)] {
@@ -281,7 +268,7 @@ impl Proxy {
                 }
             }
         });
-        (proxy, to)
+        proxy
     }
 
     fn set(&self, network: Network) {
@@ -404,35 +391,24 @@ fn fewer_messages(master: ServerKind, slave: ServerKind) {
     group.namesrv.stop();
 }
 
-/// The connection between master and slave is closed, slow, and dead. A Java slave cannot be configured to use
-/// the proxy, so a thread tells it the address.
+/// The connection between master and slave is closed, slow, and dead.
 fn bad_network(master: ServerKind, slave: ServerKind) {
-    let (proxy, to) = Proxy::start();
+    let namesrv = Namesrv::start_with(ServerKind::FerroMq, "JSON", &[]);
+    // A Java slave cannot be configured to use the proxy. It takes the address from a request, and keeps it if the name
+    // server knows no master.
+    let is_told = slave == ServerKind::Java;
+    let master = Broker::start(&options(master, 2), (!is_told).then_some(&namesrv).as_slice());
+    let proxy = Proxy::start(ha_address(&master));
     let address = proxy.address.to_string();
-    let group = Group::start_with(master, &[slave], |options, port| {
-        *to.lock().unwrap() = Some(port);
-        match slave {
-            ServerKind::FerroMq => options.set("haMasterAddress", &address),
-            ServerKind::Java => options,
-        }
-    });
-    // A Java slave accepts the address from another broker until its next registration.
-    let telling = Arc::new(AtomicBool::new(slave == ServerKind::Java));
-    let teller = {
-        let (telling, broker, address) = (telling.clone(), group.slaves[0].address(), address.clone());
-        std::thread::spawn(move || {
-            while telling.load(Ordering::SeqCst) {
-                let Ok(mut connection) = Connection::try_open(&broker) else { continue };
-                let tell = Frame::request(EXCHANGE_BROKER_HA_INFO)
-                    .field("masterHaAddress", &address)
-                    .field("masterAddress", &address)
-                    .field("masterFlushOffset", 0);
-                connection.write(&tell.encode());
-                let _ = connection.receive(Duration::from_secs(5));
-                std::thread::sleep(Duration::from_millis(100));
-            }
-        })
-    };
+    let slave = Broker::start(&slave_options(slave, 1).set("haMasterAddress", &address), &[&namesrv]);
+    if is_told {
+        let tell = Frame::request(EXCHANGE_BROKER_HA_INFO)
+            .field("masterHaAddress", &address)
+            .field("masterAddress", master.address())
+            .field("masterFlushOffset", 0);
+        assert_eq!(Connection::open(&slave.address()).call(&tell).code, 0);
+    }
+    let group = Group { namesrv, master, slaves: vec![slave] };
     until("a connection through the proxy", || proxy.made.load(Ordering::SeqCst) > 0);
     group.wait_for_slaves();
     let load = Load::start(&group.master.address());
@@ -454,8 +430,6 @@ fn bad_network(master: ServerKind, slave: ServerKind) {
     proxy.set(Network::Good);
     load.wait(200);
     println!("dead: acknowledged again after {:?}", begin.elapsed());
-    telling.store(false, Ordering::SeqCst);
-    teller.join().expect("the teller ends");
     group.check(load);
 }
 
