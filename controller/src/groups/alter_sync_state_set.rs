@@ -37,13 +37,16 @@ impl AlterSyncStateSet {
     /// If a master of ours knows a newer set than the group, the controllers were restored from a backup, and the
     /// master's set counts. Requests without a number get Java's refusal.
     pub(super) fn apply(self, groups: &mut Groups) -> Answer {
-        let AlterSyncStateSet { broker_name, master, master_epoch, set, set_epoch, alive, number } = self;
+        let AlterSyncStateSet { broker_name, master, master_epoch, mut set, set_epoch, alive, number } = self;
         let failed = ResponseCode::CONTROLLER_ALTER_SYNC_STATE_SET_FAILED;
         let Some(group) = groups.0.get_mut(&broker_name) else {
             return Answer::refused(failed, "Broker metadata is not existed");
         };
         let is_restored = number.is_some() && set_epoch > group.sync_state_set_epoch && set_epoch <= MAX_EPOCH;
-        if group.sync_state_set == set && !is_restored {
+        if is_restored {
+            // A refusal would keep the outdated set, and the backup may lack a replica.
+            set.retain(|id| *id == master || alive.heard.contains_key(id));
+        } else if group.sync_state_set == set {
             let remark = "The newSyncStateSet is equal with oldSyncStateSet, no needed to update syncStateSet";
             return Answer::refused(failed, remark);
         }

@@ -234,6 +234,7 @@ fn controllers_that_are_restored_from_an_old_backup_elect_again() {
 fn controllers_that_are_restored_take_the_set_of_the_master() {
     for (master, epochs, set, code, after) in [
         (1, (1, 7), &[1][..], 0, (8, &[1][..])),
+        (1, (1, 7), &[1, 3, 9], 0, (8, &[1])),
         (1, (1, 3), &[1, 2], 0, (4, &[1, 2])),
         (1, (1, 2), &[1, 2], 2013, (2, &[1, 2])),
         (1, (1, i32::MAX), &[1], 2001, (2, &[1, 2])),
