@@ -17,7 +17,7 @@ pub struct Import {
 }
 
 impl Import {
-    /// Adds all groups or none. Their masters stay, so brokers that run notice nothing.
+    /// Adds all groups or none. Their masters stay.
     pub(super) fn apply(self, groups: &mut Groups) -> Answer {
         let refused = |remark: String| Answer::refused(ResponseCode::CONTROLLER_INVALID_REQUEST, remark);
         let mut all = groups.clone();
