@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_send_that_has_not_left_is_rejected() {
+    fn a_send_that_may_have_reached_the_master_is_not_rejected() {
         let addr = || "master:10911".to_owned();
         let errors = [
             ClientError::Connect { addr: addr(), source: std::io::ErrorKind::ConnectionRefused.into() },

@@ -69,7 +69,12 @@ impl Group {
     }
 
     fn replicas(&self) -> Replicas {
-        self.controller.replicas(GROUP).unwrap_or_default()
+        let mut replicas = None;
+        until("the controller's answer", || {
+            replicas = self.controller.replicas(GROUP);
+            replicas.is_some()
+        });
+        replicas.expect("until has seen it")
     }
 
     /// The number of the master in `brokers`.
@@ -148,8 +153,11 @@ impl Group {
     }
 
     fn check(mut self) {
-        let epochs = self.epochs();
-        assert_eq!(epochs.len(), 2, "{epochs:?}");
+        let mut epochs = Vec::new();
+        until("both brokers at the name server", || {
+            epochs = self.epochs();
+            epochs.len() == 2
+        });
         assert!(epochs[0].contains("epoch=") && epochs[0] == epochs[1], "{epochs:#?}");
         let end = log_end(&self.brokers[0]);
         self.brokers.iter_mut().for_each(Broker::kill);

@@ -109,7 +109,7 @@ fn javas_brokers_change_their_roles_as_our_controllers_say() {
     b.start_again(&[&namesrv]);
     wait_for(&controllers, &a, 2);
     send(&a, "4");
-    assert!(a.ends(TOPIC)[0] >= 5, "{:?}", a.ends(TOPIC));
+    until("all five messages in the queue", || a.ends(TOPIC)[0] >= 5);
     // A clean stop of Java's broker can take more than a minute.
     a.kill();
     b.kill();
