@@ -310,10 +310,12 @@ impl ControllerLink {
         let question = Stage::Member(id);
         let answer = self.controllers.ask(requests::request(&self.parts.identity, &question)).await?;
         let Answer::Group(group) = requests::answer(&question, &answer)? else { return Err(refusal.into()) };
-        tracing::info!(%refusal, set = ?group.set, "the controller has not changed the replicas in sync");
-        controller_mode.set_refused(group.set);
         // There may be another master.
         self.notified();
+        if !controller_mode.set_refused(group.epoch, group.set.clone()) {
+            return Err(refusal.into());
+        }
+        tracing::info!(%refusal, set = ?group.set, "the controller has not changed the replicas in sync");
         Ok(())
     }
 

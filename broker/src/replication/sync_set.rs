@@ -127,7 +127,13 @@ impl Replicas {
 
     /// The controller has refused the proposal, and after that it had `set`. Another proposal follows after a moment.
     /// The set is needed: an earlier request for the same proposal may have succeeded without an answer.
-    pub fn set_refused(&mut self, set: SyncStateSet, now: u64) {
+    ///
+    /// Returns false, and changes nothing, if the group had another `master_epoch` then. The replicas of a later master's
+    /// set may have removed messages that they have reported to this one.
+    pub fn set_refused(&mut self, master_epoch: i32, set: SyncStateSet, now: u64) -> bool {
+        if master_epoch != self.epoch.number {
+            return false;
+        }
         if set.sync_state_set_epoch <= self.known_set.sync_state_set_epoch {
             for id in self.proposed.take().iter().flatten().filter(|id| !self.known_set.sync_state_set.contains(id)) {
                 if let Some(replica) = self.connected.get_mut(id) {
@@ -137,6 +143,7 @@ impl Replicas {
             self.retry_at = now + RETRY_TIME;
         }
         self.take_set(set);
+        true
     }
 
     /// A replica has connected. Its older connection no longer counts.
@@ -284,10 +291,24 @@ mod tests {
             assert_eq!(replicas.proposal(), Some((3, set(5, &[1]))));
             match is_restored {
                 true => replicas.take_set(set(6, &[1])),
-                false => replicas.set_refused(set(5, &[1]), 0),
+                false => assert!(replicas.set_refused(3, set(5, &[1]), 0)),
             }
             replicas.settle(1000, RETRY_TIME, LAG);
             assert_eq!(proposed(&replicas), None);
+        }
+    }
+
+    /// 3 has become the master without the last messages, so 2 has removed them.
+    #[test]
+    fn the_set_of_a_later_epoch_confirms_nothing() {
+        for later in [&[2][..], &[1], &[1, 2], &[2, 3]] {
+            let mut replicas = master_of(&[1, 2, 3]);
+            replicas.joined(2, from(1), 0);
+            replicas.reported(2, from(1), 2000, 2000, 0);
+            replicas.settle(2000, CONNECT_TIME + 1, LAG);
+            assert!(!replicas.set_refused(5, set(8, later), CONNECT_TIME + 1));
+            replicas.settle(2000, CONNECT_TIME + 2, LAG);
+            assert_eq!((replicas.confirm_offset(), proposed(&replicas)), (1000, Some(vec![1, 2])), "{later:?}");
         }
     }
 
@@ -340,7 +361,7 @@ mod tests {
         replicas.take_set(set(5, &[1, 2]));
         replicas.settle(1600, 90_000, LAG);
         assert_eq!((replicas.confirm_offset(), proposed(&replicas)), (1000, Some(vec![1])));
-        replicas.set_refused(set(5, &[1, 2]), 90_000);
+        assert!(replicas.set_refused(3, set(5, &[1, 2]), 90_000));
         replicas.settle(1600, 90_000, LAG);
         assert_eq!((replicas.confirm_offset(), proposed(&replicas)), (1000, None));
         replicas.settle(1600, 91_000, LAG);
@@ -361,7 +382,7 @@ mod tests {
         replicas.settle(1001, 80_001 + LAG, LAG);
         assert_eq!(proposed(&replicas), Some(vec![1]));
         // The answer to the first request was lost, and the second one is refused.
-        replicas.set_refused(set(6, &[1]), 95_001);
+        assert!(replicas.set_refused(3, set(6, &[1]), 95_001));
         assert_eq!((replicas.proposed(), replicas.known_set().sync_state_set_epoch), (None, 6));
         // It comes back.
         replicas.reported(2, from(1), 1001, 1001, 99_100);
@@ -382,7 +403,7 @@ mod tests {
         assert_eq!(report(&mut replicas, 3, 0), Some(vec![1]));
         replicas.take_set(set(6, &[1]));
         assert_eq!(report(&mut replicas, 4, 10), Some(vec![1, 3]));
-        replicas.set_refused(set(6, &[1]), 20);
+        assert!(replicas.set_refused(3, set(6, &[1]), 20));
         assert_eq!(report(&mut replicas, 3, 1020), Some(vec![1, 4]));
         replicas.take_set(set(7, &[1, 4]));
         assert_eq!(report(&mut replicas, 3, 5000), None);

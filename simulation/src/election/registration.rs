@@ -122,7 +122,9 @@ impl Broker {
                 return Change::None;
             }
             Reply::Stage(Answer::Group(group)) => {
-                self.process.replicas.set_refused(group.set, now);
+                if !self.process.replicas.set_refused(group.epoch, group.set, now) {
+                    proposals.call.next = now + RETRY;
+                }
                 self.ask_soon(now);
             }
             Reply::Stage(_) | Reply::Refused => proposals.call.next = now + RETRY,
