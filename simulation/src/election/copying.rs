@@ -22,6 +22,8 @@ const SOCKET: usize = 3000;
 pub(super) struct Link {
     pub(super) slave: usize,
     pub(super) master: usize,
+    /// The start of the master's log when it last sent something. The slave may read that after the master's restart.
+    pub(super) master_start: u64,
     /// The slave's id.
     id: i64,
     addr: SocketAddr,
@@ -49,6 +51,7 @@ impl Link {
         Link {
             slave: places.0,
             master: places.1,
+            master_start: master.log.start(),
             id,
             addr,
             up: Pipe::default(),
@@ -69,6 +72,7 @@ impl Link {
     /// The master sends. Returns false if it closes the connection.
     pub(super) fn feed(&mut self, master: &Broker, now: u64) -> bool {
         let Some(feeder) = &mut self.feeder else { return true };
+        self.master_start = master.log.start();
         feeder.set_info(frame_info(master));
         if feeder.check(log_state(&master.log)).is_err() {
             return false;

@@ -316,7 +316,7 @@ impl World {
                 if let Err(reason) = result {
                     self.links[at].reading = None;
                     self.say(|| format!("{slave} closes its connection to {master}: {reason}"));
-                    self.must_remove(slave, master);
+                    self.must_remove(slave, self.links[at].master_start);
                 }
             }
             3 if slave_works && !link.report(&mut self.brokers[slave], now) => link.reading = None,

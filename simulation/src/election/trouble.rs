@@ -90,9 +90,9 @@ impl World {
     }
 
     /// A slave has compared its log with that of a master. If something must be removed, its process ends soon.
-    pub(super) fn must_remove(&mut self, place: usize, master: usize) {
+    pub(super) fn must_remove(&mut self, place: usize, master_start: u64) {
         let Some(removal) = self.brokers[place].process.removal else { return };
-        invariants::removed_logs::check(&self.brokers[place], removal, &self.brokers[master]);
+        invariants::removed_logs::check(&self.brokers[place], removal, master_start);
         let time = self.now + self.random.below(5000);
         let process = &mut self.brokers[place].process;
         process.stops_at.get_or_insert(time);
