@@ -197,8 +197,10 @@ fn millis(value: i32) -> Duration {
     Duration::from_millis(u64::try_from(value).unwrap_or(0))
 }
 
-/// Deletes log files that end at or before `dispatched`, from the front: all of them, or those that were last written
+/// Deletes log files that end before `dispatched`, from the front: all of them, or those that were last written
 /// at least `fileReservedTime` hours ago. Returns the number of deleted files.
+///
+/// The file with the last dispatched record stays, because a replica cannot join a log without records.
 fn delete_old(
     config: &MessageStoreConfig,
     log: &CommitLog,
@@ -211,7 +213,7 @@ fn delete_old(
     let most = usize::try_from(config.delete_file_batch_max).unwrap_or(0).max(1);
     let mut gone = 0;
     // One at a time: the pause must not keep the appender from a new file.
-    let is_old = |segment: &Segment| segment.end() <= dispatched && (at_once || is_older(segment.path(), age));
+    let is_old = |segment: &Segment| segment.end() < dispatched && (at_once || is_older(segment.path(), age));
     while log.segments().delete_one(is_old)? {
         gone += 1;
         if gone >= most || !pace.pause(config.delete_commit_log_files_interval) {
@@ -273,6 +275,8 @@ mod tests {
         assert_eq!(delete(dispatched, true), 2);
         assert_eq!(paused.load(Ordering::Relaxed), 2, "a pause between files");
         assert_eq!(delete(dispatched, true), 0, "a message is not in its queue yet");
+        dispatched += 1;
+        assert_eq!(delete(dispatched, true), 0, "the next file may lose all its records");
         dispatched += 1;
         assert_eq!(delete(dispatched, true), 1);
         assert_eq!(log.segments().first().unwrap().base(), 4 * 4096);

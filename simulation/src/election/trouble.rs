@@ -75,11 +75,12 @@ impl World {
         self.say(|| format!("{place} loses power, and of its log {synced}..{end}"));
     }
 
-    /// Log files expire. Only files that consumers can read are deleted.
+    /// Log files expire. As in the store, the file with the last record that consumers can read stays.
     fn delete_files(&mut self, place: usize) {
         let (start, readable) = (self.brokers[place].log.start(), self.brokers[place].process.readable);
         let before = start + self.random.below(readable.saturating_sub(start) + 1);
-        let before = if self.random.one_in(2) { readable } else { before } / FILE * FILE;
+        let before = if self.random.one_in(2) { readable } else { before };
+        let before = before.min(readable.saturating_sub(1)) / FILE * FILE;
         if before > start {
             let log = &mut self.brokers[place].log;
             self.invariants.deletes(log, before);
