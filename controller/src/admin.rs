@@ -134,8 +134,8 @@ impl Admin {
 
     /// Asks the brokers of a group how far their logs have got, and completes the name of its cluster.
     ///
-    /// A replica may have fallen behind since the export. So it stays in sync only if it has what its master had a moment
-    /// before; the master proposes the others again.
+    /// A replica may have fallen behind since the export. So it stays in sync only if it has what its master had a
+    /// moment before; the master proposes the others again.
     async fn check_logs(&self, group: &mut Group) -> Result<(), AdminError> {
         let (mut logs, mut refusal) = (BTreeMap::new(), None);
         let mut master_first: Vec<_> = group.replicas.iter().collect();

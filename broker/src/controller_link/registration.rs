@@ -8,8 +8,8 @@
 //!                                  +------ there is a master -----+  +- there is none -> Electing
 //! ```
 //!
-//! A controller takes 1003 for a restart, after which a master is replaced. So a broker that new controllers do not know
-//! yet stays in its stage.
+//! A controller takes 1003 for a restart, after which a master is replaced. So a broker that new controllers do not
+//! know yet stays in its stage.
 
 use remoting::body::sync_state::SyncStateSet;
 

@@ -142,8 +142,8 @@ impl ControllerMode {
         self.update(|replicas, _| replicas.take_set(set));
     }
 
-    /// The controller has refused the proposal, see [`Replicas::set_refused`]. After a time-out nothing is known, and the
-    /// same proposal has to be repeated.
+    /// The controller has refused the proposal, see [`Replicas::set_refused`]. After a time-out nothing is known, and
+    /// the same proposal has to be repeated.
     pub fn set_refused(&self, master_epoch: i32, set: SyncStateSet) -> bool {
         let mut counts = false;
         self.update(|replicas, now| counts = replicas.set_refused(master_epoch, set, now));

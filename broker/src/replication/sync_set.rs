@@ -128,8 +128,8 @@ impl Replicas {
     /// The controller has refused the proposal, and after that it had `set`. Another proposal follows after a moment.
     /// The set is needed: an earlier request for the same proposal may have succeeded without an answer.
     ///
-    /// Returns false, and changes nothing, if the group had another `master_epoch` then. The replicas of a later master's
-    /// set may have removed messages that they have reported to this one.
+    /// Returns false, and changes nothing, if the group had another `master_epoch` then. The replicas of a later
+    /// master's set may have removed messages that they have reported to this one.
     pub fn set_refused(&mut self, master_epoch: i32, set: SyncStateSet, now: u64) -> bool {
         if master_epoch != self.epoch.number {
             return false;
