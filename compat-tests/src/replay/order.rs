@@ -111,10 +111,11 @@ fn delay_heartbeat(session: &mut Session) -> bool {
 }
 
 /// Makes the next pull wait for the answer to a heartbeat, and the next send for the answer to the previous
-/// one. A pull needs the subscription, and a queue offset depends on the number of earlier messages. A send also waits
-/// for the answer that a topic does not exist, because it may create the topic.
+/// one. A pull needs the subscription, and a queue offset depends on the number of earlier messages. Sends and
+/// heartbeats also wait for the answer that a topic does not exist, because they may create the topic.
 fn wait_for_effects(session: &mut Session) {
     let sends = [RequestCode::SEND_MESSAGE_V2, RequestCode::SEND_BATCH_MESSAGE];
+    let creators = [&sends[..], &[RequestCode::HEART_BEAT]].concat();
     let pulls = [RequestCode::PULL_MESSAGE, RequestCode::LITE_PULL_MESSAGE];
     for at in 0..session.lines.len() {
         let asks = |at: usize, codes: &[RequestCode]| {
@@ -124,7 +125,9 @@ fn wait_for_effects(session: &mut Session) {
         let asks_route = asks(at, &[RequestCode::GET_ROUTEINFO_BY_TOPIC]);
         let next = if asks(at, &[RequestCode::HEART_BEAT]) {
             &pulls[..]
-        } else if asks(at, &sends) || asks_route {
+        } else if asks_route {
+            &creators[..]
+        } else if asks(at, &sends) {
             &sends[..]
         } else {
             continue;
@@ -190,9 +193,12 @@ mod tests {
 
     #[test]
     fn a_topic_is_created_after_the_answer_that_it_does_not_exist() {
-        let lines = |code| vec![line(true, 1, 105, 0, &[]), line(true, 2, 310, 0, &[]), line(false, 1, 105, code, &[])];
-        assert_eq!(played(lines(17)), [(true, 1), (false, 1), (true, 2)]);
-        assert_eq!(played(lines(0)), [(true, 1), (true, 2), (false, 1)]);
+        for creator in [310, 34] {
+            let lines =
+                |code| vec![line(true, 1, 105, 0, &[]), line(true, 2, creator, 0, &[]), line(false, 1, 105, code, &[])];
+            assert_eq!(played(lines(17)), [(true, 1), (false, 1), (true, 2)]);
+            assert_eq!(played(lines(0)), [(true, 1), (true, 2), (false, 1)]);
+        }
     }
 
     #[test]
