@@ -15,9 +15,13 @@ use super::session::{Event, Frame, Session};
 /// Response code for a request that waited too long in an overloaded server.
 const SYSTEM_BUSY: i32 = 2;
 const TOPIC_NOT_EXIST: i32 = 17;
-/// Answers that show that the heartbeat was not handled yet: "subscription not latest" and "no consumer".
-const TOO_EARLY: [(RequestCode, i32); 2] =
-    [(RequestCode::PULL_MESSAGE, 25), (RequestCode::GET_CONSUMER_LIST_BY_GROUP, 1)];
+/// Answers that show that the heartbeat was not handled yet: "subscription not latest", "no consumer", and no route of
+/// the retry topic.
+const TOO_EARLY: [(RequestCode, i32); 3] = [
+    (RequestCode::PULL_MESSAGE, 25),
+    (RequestCode::GET_CONSUMER_LIST_BY_GROUP, 1),
+    (RequestCode::GET_ROUTEINFO_BY_TOPIC, TOPIC_NOT_EXIST),
+];
 
 /// Sorts a session.
 pub fn put_in_order(session: &mut Session) {
