@@ -7,6 +7,7 @@ pub mod abort;
 mod background;
 pub mod checkpoint;
 mod clean;
+pub mod clock;
 pub mod commitlog;
 mod compacted;
 mod compaction;

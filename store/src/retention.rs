@@ -119,7 +119,7 @@ fn is_old(queue: &Queue, log: &CommitLog, offset: i64, end: i64, cutoff: i64) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commitlog::now_millis;
+    use crate::clock::now_millis;
     use crate::dispatch::tests::rig_with_queues;
 
     const HOUR: i64 = 3_600_000;

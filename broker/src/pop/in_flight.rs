@@ -69,7 +69,8 @@ impl Popper {
         self.revived.store(time, Ordering::Relaxed);
     }
 
-    pub(super) fn revived(&self) -> i64 {
+    /// The time (ms since the epoch) before which all timed-out messages are in their retry topics.
+    pub fn revived(&self) -> i64 {
         self.revived.load(Ordering::Relaxed)
     }
 

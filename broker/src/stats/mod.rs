@@ -14,7 +14,7 @@ mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 pub use counter::{Counter, Rate};
 pub use days::DayTotals;
@@ -22,6 +22,7 @@ pub use figures::Figure;
 pub use put_times::PutTimes;
 pub use queues::QueueCounters;
 pub use seconds::Traffic;
+pub use store::clock::now_millis;
 pub use topic_histograms::{Recorded, SIZES, TopicHistograms};
 pub use window::Window;
 
@@ -299,12 +300,6 @@ impl Stats {
     pub fn rates(&self, traffic: Traffic) -> [f64; 3] {
         self.seconds.rates(traffic)
     }
-}
-
-/// Milliseconds since the epoch.
-pub fn now_millis() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::Core;
 use crate::clean::Round;
-use crate::commitlog::now_millis;
+use crate::clock::now_millis;
 use crate::segment::newly_damaged;
 
 impl Core {

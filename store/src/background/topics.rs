@@ -7,7 +7,7 @@ use parking_lot::RwLockReadGuard;
 
 use super::Core;
 use crate::clean;
-use crate::commitlog::now_millis;
+use crate::clock::now_millis;
 use crate::error::StoreError;
 use crate::queue::Queue;
 use crate::types::TopicPolicy;

@@ -6,12 +6,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use memchr::memchr;
 use parking_lot::MutexGuard;
 
 use super::{Accepts, CommitLog, Tail};
+use crate::clock::now_millis;
 use crate::error::AppendError;
 use crate::failpoint::{self, Point};
 use crate::record::batch::Inner;
@@ -447,9 +448,4 @@ pub(super) fn checked_len(record: &NewRecord<'_>, limits: &AppendLimits) -> Resu
     let len = record.encoded_len();
     let limit = limits.max_body.saturating_add(OUTSIDE_BODY);
     if len > limit { Err(AppendError::TooLarge { size: len, limit }) } else { Ok(len) }
-}
-
-/// Milliseconds since the epoch.
-pub(crate) fn now_millis() -> i64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }

@@ -23,7 +23,6 @@ use std::sync::{Arc, OnceLock};
 use config::MessageStoreConfig;
 use parking_lot::Mutex;
 
-pub(crate) use append::now_millis;
 pub use append::{AppendLimits, Batch, NextOffset};
 pub use copy::CopyError;
 pub use numbered::Numbers;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, SeekFrom, access, seek};
 use rustix::io::Errno;
 
-use crate::commitlog::now_millis;
+use crate::clock::now_millis;
 use crate::dirs::{create_dir, sync_dir};
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Event};
