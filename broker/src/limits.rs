@@ -1,6 +1,10 @@
 //! How much of the broker's memory clients can take. `docs/operations.md#limits-for-clients` says what they get beyond
 //! it. The memory of connections and of waiting requests has limits in [`remoting::server`].
 
+mod budget;
+
+pub(crate) use self::budget::{LimitExceeded, MemoryBudget, Priority, Reservation};
+
 macro_rules! limits {
     ($($(#[doc = $doc:literal])+ $name:ident = $value:expr;)+) => {
         $($(#[doc = $doc])+ pub const $name: usize = $value;)+

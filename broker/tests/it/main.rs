@@ -7,6 +7,7 @@ mod common;
 
 mod admin;
 mod assignment;
+mod authorization;
 mod changes;
 mod clean;
 mod clients;
@@ -14,6 +15,7 @@ mod config_files;
 mod controlled;
 mod controlled_ha;
 mod delay;
+mod deletion;
 mod encryption;
 mod forward;
 mod golden_stores;

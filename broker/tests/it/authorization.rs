@@ -1,0 +1,1 @@
+//! Authorization by the owner of a message, and revocation.

@@ -1,0 +1,1 @@
+//! A recreated topic or group is a new one.
