@@ -50,12 +50,15 @@ enum Of<'a> {
 pub struct Exceeded {
     /// Its key.
     pub key: &'static str,
-    /// The time after which the request would pass.
+    /// The time after which the request would pass; [`Duration::MAX`] if it is larger than the whole quota.
     pub wait: Duration,
 }
 
 impl fmt::Display for Exceeded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.wait == Duration::MAX {
+            return write!(f, "[QUOTA]the request exceeds {}, split it or raise the quota", self.key);
+        }
         write!(f, "[QUOTA]system busy, {} is used up, try again later", self.key)
     }
 }
@@ -105,7 +108,8 @@ impl Quotas {
         let mut takes: SmallVec<[(&'static str, Take); 7]> = SmallVec::new();
         let mut add = |key: &'static str, quota: Option<NonZeroU64>, of: Of<'_>, amount: usize, window: u64| {
             let Some(quota) = quota.filter(|_| amount > 0) else { return };
-            let bucket = self.buckets.bucket((key, of));
+            // A bucket keeps its debt as a time, which is valid for one rate only.
+            let bucket = self.buckets.bucket((key, quota, of));
             let time = u128::from(window) * amount as u128 / u128::from(quota.get());
             takes.push((key, Take { bucket, time: u64::try_from(time).unwrap_or(u64::MAX), window }));
         };
@@ -124,7 +128,13 @@ impl Quotas {
             add("quotaTopicBytes", config.topic_bytes, topic, bytes, SECOND);
         }
         if let Some(creator) = user.or(address) {
-            add("quotaNewTopics", config.new_topics, creator, asked.new_topics, MINUTE);
+            let key = "quotaNewTopics";
+            // Unlike a large message, a list of topics can be split.
+            if config.new_topics.is_some_and(|quota| asked.new_topics as u64 > quota.get()) {
+                self.note(key, asked, now);
+                return Err(Exceeded { key, wait: Duration::MAX });
+            }
+            add(key, config.new_topics, creator, asked.new_topics, MINUTE);
         }
         let waits = takes.iter().map(|(key, take)| (self.buckets.wait(take, now), *key));
         if let Some((wait, key)) = waits.max().filter(|(wait, _)| *wait > 0) {
