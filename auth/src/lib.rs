@@ -1,7 +1,7 @@
 //! Users and rights: what Java's ACL 2.0 keeps, checks and answers. Without sockets and without an async runtime.
 //!
 //! [`Settings`] reads the configuration, [`Directory`] has the users and policies. For each request a server takes the
-//! present [`Snapshot`], finds the sender with [`Snapshot::authenticate`], and asks [`Account::authorize`] whether it
+//! present [`Snapshot`], finds the sender with [`Snapshot::authenticate`], and asks [`Directory::authorize`] whether it
 //! may do what the request needs. A [`Refusal`] is the answer.
 
 mod codes;
@@ -9,6 +9,7 @@ mod directory;
 mod files;
 mod java_address;
 mod manage;
+mod ownership;
 mod plain_acl;
 mod policy;
 mod refusal;
@@ -23,6 +24,7 @@ pub use codes::{Action, Decision, PolicyType, ResourceKind, ResourcePattern, Use
 pub use directory::Directory;
 pub use files::FilesError;
 pub use manage::{Answer, CopyError};
+pub use ownership::TopicOwner;
 pub use plain_acl::{OpenAddress, PlainAcl, PlainAclError};
 pub use policy::{Entry, Environment, Policies, Policy, Resource};
 pub use refusal::Refusal;

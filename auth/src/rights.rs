@@ -15,9 +15,9 @@ use crate::java_address::JavaAddress;
 use crate::policy::{Entry, Policy};
 use crate::refusal::Refusal;
 
-const RETRY_PREFIX: &str = "%RETRY%";
+pub(crate) const RETRY_PREFIX: &str = "%RETRY%";
 /// The beginning of the name of a light queue that belongs to a topic: `%LMQ%$TOPIC$QUEUE`.
-const LITE_PREFIX: &str = "%LMQ%$";
+pub(crate) const LITE_PREFIX: &str = "%LMQ%$";
 
 /// A resource that a request needs, and the actions of which its sender must be allowed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +55,35 @@ impl Rights {
     ) -> Result<(), Refusal> {
         for need in needs {
             let asked = Asked::new(&need);
-            match self.custom.decide(&asked, address).or_else(|| self.default.decide(&asked, address)) {
+            match self.decide(&asked, address).map(|rule| rule.decision) {
                 Some(Decision::Allow) => {}
                 decision => return Err(refusal(user, address, &asked, decision.is_some())),
             }
         }
         Ok(())
+    }
+
+    /// Rejects `need` if its actions are denied for any resource of its kind.
+    pub(crate) fn check_no_denial(&self, user: &str, address: IpAddr, need: Need<'_>) -> Result<(), Refusal> {
+        let rules = [&self.custom, &self.default].into_iter().flat_map(|rules| rules.literal.iter().chain(&rules.wide));
+        for rule in rules.filter(|rule| rule.decision == Decision::Deny && rule.kind == need.kind) {
+            // A name that the rule covers. Another rule may still take precedence.
+            let name = format!("{}{}", rule.name, if rule.pattern == ResourcePattern::Literal { "" } else { "*" });
+            let asked = Asked::new(&Need { name: Some(&name), ..need });
+            if self.decide(&asked, address).is_some_and(|rule| rule.decision == Decision::Deny) {
+                return Err(refusal(user, address, &asked, true));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the rule that decides about `need` spells out at least `prefix`.
+    pub(crate) fn is_decided_by_name(&self, address: IpAddr, need: Need<'_>, prefix: &str) -> bool {
+        self.decide(&Asked::new(&need), address).is_some_and(|rule| rule.name.starts_with(prefix))
+    }
+
+    fn decide(&self, asked: &Asked<'_>, address: IpAddr) -> Option<&Rule> {
+        self.custom.decide(asked, address).or_else(|| self.default.decide(asked, address))
     }
 }
 
@@ -151,8 +174,8 @@ impl Rules {
         Rules { literal, wide }
     }
 
-    /// The decision of the most exact rule that matches.
-    fn decide(&self, asked: &Asked<'_>, address: IpAddr) -> Option<Decision> {
+    /// The most exact rule that matches.
+    fn decide(&self, asked: &Asked<'_>, address: IpAddr) -> Option<&Rule> {
         let literal = asked.name.map_or(&[][..], |name| {
             let first = self.literal.partition_point(|rule| (rule.kind, &*rule.name) < (asked.kind, name));
             &self.literal[first..]
@@ -160,7 +183,7 @@ impl Rules {
         let literal = literal.iter().take_while(|rule| rule.kind == asked.kind && Some(&*rule.name) == asked.name);
         let mut rules = literal.chain(self.wide.iter().filter(|rule| rule.covers(asked)));
         let matches = |rule: &&Rule| rule.actions & asked.actions != 0 && rule.is_for(address);
-        rules.find(matches).map(|rule| rule.decision)
+        rules.find(matches)
     }
 }
 

@@ -58,14 +58,25 @@ impl Snapshot {
         if access_key.is_empty() {
             return Err(Refusal::NoUser);
         }
-        let account = self.accounts.get(access_key).ok_or_else(|| Refusal::UnknownUser(access_key.to_owned()))?;
-        if !account.is_enabled() {
-            return Err(Refusal::DisabledUser(access_key.to_owned()));
-        }
+        let account = self.enabled_account(access_key)?;
         if !account.key.verifies(signature, fields, signed) {
             return Err(Refusal::WrongSignature);
         }
         Ok(account)
+    }
+
+    /// The present state of an account that was authenticated earlier.
+    ///
+    /// # Errors
+    /// The user was deleted or disabled, or has another password.
+    pub fn revalidate(&self, earlier: &Account) -> Result<&Arc<Account>, Refusal> {
+        let account = self.enabled_account(earlier.name())?;
+        if account.user.password == earlier.user.password { Ok(account) } else { Err(Refusal::WrongSignature) }
+    }
+
+    fn enabled_account(&self, name: &str) -> Result<&Arc<Account>, Refusal> {
+        let account = self.accounts.get(name).ok_or_else(|| Refusal::UnknownUser(name.to_owned()))?;
+        if account.is_enabled() { Ok(account) } else { Err(Refusal::DisabledUser(name.to_owned())) }
     }
 
     /// Finds a user who may log in.
@@ -123,6 +134,10 @@ impl Account {
 
     fn is_enabled(&self) -> bool {
         self.user.user_status == UserStatus::Enable
+    }
+
+    pub(crate) fn rights(&self) -> &Rights {
+        &self.rights
     }
 
     /// The user's name.

@@ -4,6 +4,7 @@
 
 pub mod args;
 pub mod arrivals;
+pub mod authorization;
 pub mod clients;
 pub mod controller_link;
 pub mod failover;

@@ -163,6 +163,18 @@ pub fn pop_retry_topic_v2(topic: &str, group: &str) -> String {
     format!("{RETRY_PREFIX}{group}+{topic}")
 }
 
+/// Whether the broker keeps messages or state of other topics in this topic.
+pub(crate) fn is_internal_topic(topic: &str) -> bool {
+    topic.starts_with(REVIVE_PREFIX)
+        || holds_half_messages(topic)
+        || matches!(topic, SCHEDULE_TOPIC | TIMER_TOPIC | OP_HALF_TOPIC | ROCKSDB_OP_HALF_TOPIC)
+}
+
+/// Whether a topic holds half messages. Only the broker writes to it, so their `REAL_TOPIC` can be trusted.
+pub(crate) fn holds_half_messages(topic: &str) -> bool {
+    matches!(topic, HALF_TOPIC | ROCKSDB_HALF_TOPIC | TRANS_CHECK_MAX_TIME_TOPIC)
+}
+
 /// Topics that a client may never send to.
 pub fn is_send_forbidden(topic: &str) -> bool {
     matches!(

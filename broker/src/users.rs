@@ -58,7 +58,7 @@ impl Users {
             return true;
         }
         let need = Need { kind: ResourceKind::Topic, name: Some(topic), actions: &[Action::Pub] };
-        directory.current().account(user).is_some_and(|account| account.authorize(address, [need]).is_ok())
+        directory.current().account(user).is_some_and(|account| directory.authorize(account, address, [need]).is_ok())
     }
 
     /// Reads the users, and adds those of the configuration and of version 4. Also returns the credentials of the

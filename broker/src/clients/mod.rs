@@ -5,6 +5,7 @@ mod consumers;
 mod housekeeping;
 mod locks;
 mod producers;
+mod revocation;
 
 use std::sync::Arc;
 

@@ -17,6 +17,7 @@ use remoting::fields::FieldError;
 use smallvec::SmallVec;
 use thiserror::Error;
 
+pub use crate::authorization::Resource;
 use crate::names;
 
 /// One row of the rights for a request code. One of the actions is enough.
@@ -24,7 +25,7 @@ use crate::names;
 pub enum Access {
     /// Actions on the cluster of this broker.
     Cluster(&'static [Action]),
-    /// Actions on topics. A retry topic counts as its group.
+    /// Actions on topics. Retry and internal topics need the permissions of their owners.
     Topic(Names, &'static [Action]),
     /// Actions on consumer groups.
     Group(Names, &'static [Action]),
@@ -48,17 +49,6 @@ pub enum Names {
     /// The request has the position of a message in the log, and the topic is that of the message. `None` if the
     /// position cannot be read.
     OfMessage(fn(&Request<'_>) -> Option<u64>),
-}
-
-/// One resource of a request, and the actions of which its sender needs one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resource<'a> {
-    /// The kind of the resource.
-    pub kind: ResourceKind,
-    /// Its name. `None` for this broker's cluster, or for all topics or groups.
-    pub name: Option<Cow<'a, str>>,
-    /// The actions.
-    pub actions: &'static [Action],
 }
 
 /// The resources of a request. Those of sends and pulls need no allocation.

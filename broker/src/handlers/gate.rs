@@ -1,153 +1,166 @@
-//! The check of each request before its handler: who sends it, and whether that user may.
+//! Translates a remoting request for the [`Authorizer`]: its signature, its resources and its traffic.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
-use std::net::IpAddr;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use auth::{ACCESS_KEY, Account, Directory, FieldValue, Need, Refusal, SIGNATURE, Signed};
-use remoting::server::ConnHandle;
-use remoting::{Reply, Request, RequestCode, ResponseCode, Text};
-use store::Store;
-use store::record::RecordView;
-
-use super::access::{Access, Resource, ResourceKind, Resources, needs};
-use super::router::routes;
-use crate::names;
-use crate::parts::Parts;
-use crate::users::Users;
+use auth::{FieldValue, Need, SIGNATURE, Signed};
+use config::Addresses;
 use program::off_worker;
+use remoting::body::fastjson;
+use remoting::body::heartbeat::HeartbeatData;
+use remoting::server::ConnHandle;
+use remoting::{Request, RequestCode, Text};
+use store::Store;
 
-/// How many topics or groups of a change are logged.
-const LOGGED: usize = 10;
-/// The number of bytes of a text that are logged. The text may be megabytes long, and its sender is not checked yet.
-const LOGGED_BYTES: usize = 2048;
+use super::access::{Access, Action, Resource, ResourceKind, Resources, Unreadable, needs};
+use super::router::routes;
+use crate::authorization::{Authorizer, Operation, Principal, Rejection, Scope, Traffic, topic_of_message};
+use crate::clients::Consumers;
+use crate::failover::is_passed_on;
+use crate::parts::Parts;
+use crate::quotas::Quotas;
+use crate::users::Users;
 
-/// Messages this close to the end of the log (in bytes) are taken to be in memory.
-const NEW: u64 = 64 << 20;
+/// The requests that are [`Traffic::Receive`].
+pub(super) const RECEIVES: [RequestCode; 3] =
+    [RequestCode::PULL_MESSAGE, RequestCode::LITE_PULL_MESSAGE, RequestCode::POP_MESSAGE];
 
-/// Refuses requests of senders who may not send them.
+/// Requests for which Java needs Get, and Sub is enough here. A denial of Sub does not take them from a user with Get.
+const LOOKUPS: [RequestCode; 5] = [
+    RequestCode::SEARCH_OFFSET_BY_TIMESTAMP,
+    RequestCode::GET_MAX_OFFSET,
+    RequestCode::GET_MIN_OFFSET,
+    RequestCode::GET_EARLIEST_MSG_STORETIME,
+    RequestCode::VIEW_MESSAGE_BY_ID,
+];
+
+/// See the module documentation.
 pub(super) struct Gate {
+    authorizer: Authorizer,
     users: Arc<Users>,
+    quotas: Arc<Quotas>,
     store: Arc<Store>,
-    /// The cluster that policies for the broker name.
-    cluster: String,
+    consumers: Arc<Consumers>,
+    brokers: Addresses,
     /// The rights for each code. A code without them is left to super users.
     rights: HashMap<i32, Box<[Access]>>,
 }
 
 impl Gate {
-    /// `None` if no request is checked.
-    pub(super) fn new(parts: &Parts) -> Option<Gate> {
+    pub(super) fn new(parts: &Parts) -> Gate {
         let has_light_queues = parts.store_config.load().enable_lmq;
         let is_needed = |access: &&Access| has_light_queues || !matches!(access, Access::LightQueues(_));
-        parts.users.checks.are_on().then(|| Gate {
+        Gate {
+            authorizer: Authorizer::new(&parts.identity.cluster, parts.quotas.clone(), parts.topics.clone()),
             users: parts.users.clone(),
+            quotas: parts.quotas.clone(),
             store: parts.store.clone(),
-            cluster: parts.identity.cluster.clone(),
+            consumers: parts.clients.consumers.clone(),
+            brokers: parts.protection.ha_addresses.clone(),
             rights: routes()
                 .map(|route| (route.code.0, route.access.iter().filter(is_needed).copied().collect()))
                 .collect(),
-        })
+        }
     }
 
-    /// Returns the answer to a request that is refused.
-    ///
-    /// Policies see the address of the socket, because anybody can send a PROXY header.
-    pub(super) fn check(&self, conn: &ConnHandle, request: &Request<'_>) -> Option<Reply> {
-        if !self.users.checks.needs_login(request.code) {
-            return None;
-        }
-        let address = conn.peer().ip();
-        let admitted = match &self.users.directory {
-            Some(directory) => self.admit(directory, address, request),
-            None => Err(Refusal::NoUser),
-        };
-        let refusal = admitted.err()?.to_string();
-        let (user, code) = (field(request, ACCESS_KEY), RequestCode(request.code));
-        let (user, why) = (logged(&user), logged(&refusal));
-        tracing::info!(target: "audit", user, %address, %code, refusal = why, "a request was refused");
-        Some(Reply::error(ResponseCode(Refusal::CODE), refusal))
-    }
-
-    fn admit(&self, directory: &Directory, address: IpAddr, request: &Request<'_>) -> Result<(), Refusal> {
-        let current = directory.current();
-        let fields = request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
-        let signed = Signed { version: request.version, body: request.body };
-        let (user, signature) = (field(request, ACCESS_KEY), field(request, SIGNATURE));
-        let account = current.authenticate(&user, &signature, fields, signed)?;
-
-        let may_all = account.is_super() || !self.users.checks.needs_rights(request.code);
-        let Some(access) = self.rights.get(&request.code) else {
-            let refusal = || Refusal::NoRight { user: account.name().to_owned(), code: request.code };
-            return if may_all { Ok(()) } else { Err(refusal()) };
-        };
-        let is_for_super = |access: &Access| matches!(access, Access::Super(is_meant) if is_meant(request));
-        if !may_all && access.iter().any(is_for_super) {
-            return Err(Refusal::NoRight { user: account.name().to_owned(), code: request.code });
-        }
-        let is_change = access.iter().any(Access::is_change);
-        if may_all && !is_change {
+    /// Checks a request. Only the parts of it that a check needs are read.
+    pub(super) fn check(&self, conn: &ConnHandle, request: &Request<'_>) -> Result<(), Rejection> {
+        if !self.users.checks.are_on() && !self.quotas.are_on() {
             return Ok(());
         }
-        let resources = match needs(access, request, &|position| self.topic_at(position)) {
-            Ok(resources) => resources,
-            // The handler answers with the error.
-            Err(_) if may_all => return Ok(()),
-            Err(_) => return Err(Refusal::NoResource),
-        };
-        if !may_all {
-            account.authorize(address, resources.iter().map(|resource| self.need(resource)))?;
-        }
-        if is_change {
-            self.log_change(account, address, request, &resources);
-        }
-        Ok(())
-    }
-
-    fn need<'r>(&'r self, resource: &'r Resource<'_>) -> Need<'r> {
-        let cluster = (resource.kind == ResourceKind::Cluster).then_some(&*self.cluster);
-        Need { kind: resource.kind, name: resource.name.as_deref().or(cluster), actions: resource.actions }
-    }
-
-    /// The topic that the producer of a stored message sent it to.
-    fn topic_at(&self, position: u64) -> Option<String> {
-        let look_up = || {
-            let record = self.store.record_at(position)?;
-            let view = RecordView::parse(&record).ok()?;
-            // The position may lie inside a message whose bytes look like a record of another topic. Only queues know
-            // where records begin.
-            self.store.catch_up();
-            let entry = self.store.queue(view.topic(), view.queue_id())?.entry(view.queue_offset())?;
-            if u64::try_from(entry.unit.phys) != Ok(position) {
-                return None;
+        let principal = self.users.principal(conn, request);
+        let mut operation = Operation::new(Scope::SuperUser, None);
+        let (resources, subject, mut name);
+        let is_for_super = |access: &Access| matches!(access, Access::Super(is_meant) if is_meant(request));
+        let (is_restricted, access) = (principal.is_restricted(), self.rights.get(&request.code));
+        if let Some(access) = access.filter(|_| !principal.has_failed())
+            && !(is_restricted && access.iter().any(is_for_super))
+        {
+            let is_change = access.iter().any(Access::is_change);
+            if is_restricted || is_change {
+                resources = self.resources(&principal, access, request);
+                operation.scope = resources.as_deref().map_or(Scope::Malformed, Scope::Resources);
             }
-            let topic = match view.topic() {
-                names::HALF_TOPIC | names::SCHEDULE_TOPIC | names::TIMER_TOPIC => {
-                    view.properties().get("REAL_TOPIC").unwrap_or_default()
-                }
-                topic => topic,
-            };
-            Some(topic.to_owned())
-        };
-        let is_new = self.store.wrote().get().saturating_sub(position) < NEW;
-        if is_new { look_up() } else { off_worker(look_up) }
+            if is_change {
+                let named = ["username", "subject"].map(|name| field(request, name));
+                subject = named.into_iter().filter(|user| !user.is_empty()).collect::<Vec<_>>().join(", ");
+                operation.subject = (!subject.is_empty()).then_some(&*subject);
+            }
+            if self.quotas.are_on() {
+                name = None;
+                operation.traffic = self.traffic(request, &mut name);
+                operation.is_forwarded =
+                    !self.brokers.are_all() && self.brokers.allow(conn.peer().ip()) && is_passed_on(request);
+            }
+        }
+        self.authorizer.check(&principal, &operation)
     }
 
-    fn log_change(&self, account: &Account, address: IpAddr, request: &Request<'_>, resources: &Resources<'_>) {
-        let name = |need: Need<'_>| format!("{}:{}", need.kind.name(), need.name.unwrap_or("*"));
-        let mut names: Vec<_> = resources.iter().take(LOGGED).map(|resource| name(self.need(resource))).collect();
-        // Requests for users and policies are about one user.
-        let of = ["username", "subject"].map(|name| field(request, name));
-        names.extend(of.into_iter().filter(|user| !user.is_empty()).map(Cow::into_owned));
-        let (user, resources, code) = (account.name(), names.join(", "), RequestCode(request.code));
-        let resources = logged(&resources);
-        tracing::info!(target: "audit", user, %address, %code, resources, "a change was requested");
+    fn resources<'a>(
+        &self,
+        principal: &Principal,
+        access: &[Access],
+        request: &Request<'a>,
+    ) -> Result<Resources<'a>, Unreadable> {
+        let mut resources = needs(access, request, &|position| topic_of_message(&self.store, position))?;
+        let code = RequestCode(request.code);
+        if code == RequestCode::HEART_BEAT {
+            let topics = self.omitted_subscriptions(&fastjson::from_slice(request.body)?).into_iter();
+            let (kind, actions) = (ResourceKind::Topic, &[Action::Sub]);
+            resources.extend(topics.map(|topic| Resource { kind, name: Some(topic.into()), actions }));
+        } else if LOOKUPS.contains(&code) {
+            for resource in &mut resources {
+                let get = Need { kind: resource.kind, name: resource.name.as_deref(), actions: &[Action::Get] };
+                if principal.authorize([get]).is_ok() {
+                    resource.actions = &[Action::Get];
+                }
+            }
+        }
+        Ok(resources)
+    }
+
+    /// A heartbeat without subscriptions joins those that its groups have.
+    fn omitted_subscriptions(&self, heartbeat: &HeartbeatData) -> HashSet<String> {
+        let groups = heartbeat.consumer_data_set.iter().filter(|_| heartbeat.without_sub);
+        let groups: HashSet<_> = groups.map(|data| &data.group_name).collect();
+        let memberships = groups.into_iter().filter_map(|group| self.consumers.membership(group));
+        memberships.flat_map(|membership| membership.subscriptions.into_keys()).collect()
+    }
+
+    /// The result borrows its topic or group from `name`.
+    fn traffic<'n, 'a>(&self, request: &Request<'a>, name: &'n mut Option<Cow<'a, str>>) -> Option<Traffic<'n>> {
+        let (topic, properties) = match RequestCode(request.code) {
+            RequestCode::SEND_MESSAGE | RequestCode::SEND_REPLY_MESSAGE => ("topic", "properties"),
+            RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE | RequestCode::SEND_REPLY_MESSAGE_V2 => {
+                ("b", "i")
+            }
+            RequestCode::CONSUMER_SEND_MSG_BACK => {
+                let record = || self.store.record_at(field(request, "offset").parse().ok()?);
+                let bytes = off_worker(|| record().map_or(0, |record| record.len()));
+                return Some(Traffic::SendBack { group: name.insert(field(request, "group")), bytes });
+            }
+            code if RECEIVES.contains(&code) => {
+                return Some(Traffic::Receive { topic: name.insert(field(request, "topic")) });
+            }
+            _ => return None,
+        };
+        let bytes = request.body.len() + field(request, properties).len();
+        Some(Traffic::Send { topic: name.insert(field(request, topic)), bytes })
     }
 }
 
-fn logged(text: &str) -> &str {
-    &text[..text.floor_char_boundary(LOGGED_BYTES)]
+impl Users {
+    /// The sender of a remoting request. Each call verifies the signature, so the principal is bound to the password
+    /// that signed the request even if that changes between the gate and the handler.
+    pub(crate) fn principal(self: &Arc<Self>, conn: &ConnHandle, request: &Request<'_>) -> Principal {
+        let user = self.sender(request).unwrap_or_default();
+        self.authenticate(&user, conn.peer().ip(), RequestCode(request.code), |current| {
+            let fields = request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
+            let signed = Signed { version: request.version, body: request.body };
+            current.authenticate(&user, &field(request, SIGNATURE), fields, signed)
+        })
+    }
 }
 
 fn field<'a>(request: &Request<'a>, name: &str) -> Cow<'a, str> {

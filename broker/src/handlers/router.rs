@@ -6,7 +6,7 @@ use super::admission::Admission;
 use super::route::Route;
 use super::{admin, clients, messages};
 use crate::parts::Parts;
-use crate::{metrics, send};
+use crate::{authorization, metrics, send};
 
 /// All requests that a broker answers.
 pub fn routes() -> impl Iterator<Item = &'static Route> {
@@ -22,6 +22,8 @@ pub fn router(parts: &Parts) -> Router {
     for route in routes() {
         router.on(route.code, route.lane, (route.create)(parts));
     }
+    authorization::resolve_owners(&parts.users, &parts.topics);
+    parts.clients.follow_revocations(&parts.users);
     let admission = Admission::new(parts);
     router.set_gate(move |conn, request| admission.check(conn, request));
     let store = parts.store.clone();

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use super::logical::Located;
 use super::wait::deadline;
 use super::{Messages, Puller, Rejection, Request, Subscription, Waiter};
+use crate::authorization::Principal;
 use crate::message::refusal::Refusal;
 
 /// Flag: `commitOffset` is valid.
@@ -26,8 +27,19 @@ pub(super) fn without_effects(sys_flag: i32) -> i32 {
 }
 
 impl Puller {
-    /// Handles a pull; `lite` for LITE_PULL_MESSAGE.
+    /// Handles a pull; `lite` for LITE_PULL_MESSAGE. If it waits, its sender is not authorized again.
     pub fn answer_pull(self: &Arc<Self>, cx: &mut Cx<'_>, header: &PullMessage<'_>, lite: bool) -> Outcome {
+        self.answer_pull_as(cx, header, lite, &Principal::unchecked)
+    }
+
+    /// Handles a pull. If it waits, `principal` is called, and is authorized again before the response.
+    pub(crate) fn answer_pull_as(
+        self: &Arc<Self>,
+        cx: &mut Cx<'_>,
+        header: &PullMessage<'_>,
+        lite: bool,
+        principal: &dyn Fn() -> Principal,
+    ) -> Outcome {
         let mut request = request_of(cx, header, lite);
         let suspends = header.sys_flag & SUSPEND != 0;
         let mut commit_offset = header.commit_offset.filter(|_| header.sys_flag & COMMIT != 0);
@@ -47,7 +59,7 @@ impl Puller {
             Err(Rejection { code, remark, header }) => return cx.write(code, Some(&remark), &header, &[]),
         };
         let limited = self.parts.cold.is_on();
-        if limited && let Some(outcome) = self.put_off(cx, &request, &checked, &mut logical) {
+        if limited && let Some(outcome) = self.put_off(cx, &request, &checked, &mut logical, principal) {
             return outcome;
         }
         let is_beyond = || checked.queue.as_ref().is_some_and(|queue| request.offset > queue.max_offset());
@@ -88,6 +100,7 @@ impl Puller {
             };
             self.park(Waiter {
                 reply_to,
+                principal: Waiter::boxed(principal()),
                 queue,
                 group: checked.group,
                 filter: checked.filter,

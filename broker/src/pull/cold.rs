@@ -16,6 +16,7 @@ use store::record::RecordView;
 use super::logical::LogicalWait;
 use super::waiter::Waiter;
 use super::{Checked, Messages, Puller, Request};
+use crate::authorization::Principal;
 use crate::stats::now_millis;
 
 /// The duration of the delay.
@@ -31,6 +32,7 @@ impl Puller {
         request: &Request<'_>,
         checked: &Checked,
         logical: &mut Option<Box<LogicalWait>>,
+        principal: &dyn Fn() -> Principal,
     ) -> Option<Outcome> {
         let queue = checked.queue.as_ref().filter(|_| self.parts.cold.is_used_up(request.group))?;
         let entry = queue.entry(request.offset)?;
@@ -47,6 +49,7 @@ impl Puller {
                 let Ok(permit) = self.held.clone().try_acquire_owned() else { return busy() };
                 let waiter = Waiter {
                     reply_to: cx.reply_to(),
+                    principal: Waiter::boxed(principal()),
                     queue: queue.clone(),
                     group: checked.group.clone(),
                     filter: checked.filter.clone(),

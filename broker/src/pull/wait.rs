@@ -100,6 +100,12 @@ impl Puller {
     /// Checks the request of a waiter again. Returns `None` after an answer: the request is refused now, or the
     /// subscription has changed.
     fn check_again(&self, config: &BrokerConfig, waiter: Waiter) -> Option<(Waiter, Checked)> {
+        if let Some(principal) = &waiter.principal
+            && let Err(refusal) = principal.authorize_consume(waiter.queue.topic(), waiter.group.name())
+        {
+            waiter.reply_to.send(&refusal.into());
+            return None;
+        }
         let checked = match self.check(config, &waiter.request()) {
             Ok(checked) => checked,
             Err(rejection) => {

@@ -10,12 +10,15 @@ use store::Queue;
 
 use super::logical::LogicalWait;
 use super::{Request, Subscription};
+use crate::authorization::Principal;
 use crate::filter::Filter;
 use crate::long_polling::Waiting;
 
 /// A waiting pull, about 150 bytes.
 pub(super) struct Waiter {
     pub(super) reply_to: ReplyTo,
+    /// `None` if senders are not checked.
+    pub(super) principal: Option<Box<Principal>>,
     pub(super) queue: Arc<Queue>,
     /// Only its name is used.
     pub(super) group: Arc<SubscriptionGroupConfig>,
@@ -34,6 +37,11 @@ pub(super) struct Waiter {
 }
 
 impl Waiter {
+    /// The value of [`Waiter::principal`]. Without authentication it needs no allocation.
+    pub(super) fn boxed(principal: Principal) -> Option<Box<Principal>> {
+        (!principal.is_unchecked()).then(|| Box::new(principal))
+    }
+
     /// The request.
     pub(super) fn request(&self) -> Request<'_> {
         let subscription = match self.group_subscription {

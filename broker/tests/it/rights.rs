@@ -157,9 +157,9 @@ fn names_in_the_body() {
 fn topics_of_messages_in_the_log() {
     let id = |position: u32| format!(r#""topic":"Mine","msgId":"7F00000100002A9F{position:016X}""#);
     for (code, fields, expected) in [
-        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"7""#.to_owned(), &["Topic:Stored Get"][..]),
-        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"9""#.to_owned(), &["Topic:* Get"]),
-        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"-7""#.to_owned(), &["Topic:* Get"]),
+        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"7""#.to_owned(), &["Topic:Stored Sub|Get"][..]),
+        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"9""#.to_owned(), &["Topic:* Sub|Get"]),
+        (RequestCode::VIEW_MESSAGE_BY_ID, r#""topic":"Mine","offset":"-7""#.to_owned(), &["Topic:* Sub|Get"]),
         (
             RequestCode::END_TRANSACTION,
             r#""producerGroup":"p","tranStateTableOffset":"0","commitLogOffset":"7","commitOrRollback":"8""#.to_owned(),

@@ -14,7 +14,7 @@ use crate::static_topics::LogicalOffsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_EARLIEST_MSG_STORETIME,
     lane: Lane::Blocking,
-    access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
+    access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(EarliestStoreTime { store: parts.store.clone(), logical: parts.logical.clone() }),
 };
 

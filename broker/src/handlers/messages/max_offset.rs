@@ -14,7 +14,7 @@ use crate::static_topics::LogicalOffsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_MAX_OFFSET,
     lane: Lane::Inline,
-    access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
+    access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(MaxOffset { store: parts.store.clone(), logical: parts.logical.clone() }),
 };
 

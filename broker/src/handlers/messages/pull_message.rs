@@ -9,6 +9,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
 use crate::pull::Puller;
+use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PULL_MESSAGE,
@@ -17,7 +18,7 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), lite: false }),
+    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), users: parts.users.clone(), lite: false }),
 };
 
 pub(super) const LITE: Route = Route {
@@ -27,12 +28,13 @@ pub(super) const LITE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), lite: true }),
+    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), users: parts.users.clone(), lite: true }),
 };
 
 /// Handles pulls.
 struct Pull {
     puller: Arc<Puller>,
+    users: Arc<Users>,
     lite: bool,
 }
 
@@ -40,6 +42,7 @@ impl Handler for Pull {
     type Request<'a> = PullMessage<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        self.puller.answer_pull(cx, &request, self.lite)
+        let (conn, frame) = (cx.conn(), cx.request());
+        self.puller.answer_pull_as(cx, &request, self.lite, &|| self.users.principal(conn, frame))
     }
 }

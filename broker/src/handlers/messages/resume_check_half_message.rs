@@ -40,9 +40,9 @@ impl ResumeCheckHalfMessage {
         let id = id.and_then(MessageId::parse).ok_or(NOT_THERE)?;
         let record = self.store.record_at(id.phys_offset).ok_or(NOT_THERE)?;
         let view = RecordView::parse(&record).map_err(|_| NOT_THERE)?;
-        // Java accepts any message, but one without a target could never be ended.
+        // Java accepts any message, but the producer of an ordinary one can name any topic as its destination.
         let half = Half::of(&view);
-        if half.destination().is_none() || half.group.is_none() {
+        if !names::holds_half_messages(view.topic()) || half.destination().is_none() || half.group.is_none() {
             return Err(NOT_TAKEN);
         }
         let mut properties = Properties::default();

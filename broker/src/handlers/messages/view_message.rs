@@ -13,7 +13,7 @@ use crate::handlers::route::Route;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::VIEW_MESSAGE_BY_ID,
     lane: Lane::Blocking,
-    access: &[Access::Topic(Names::OfMessage(position), &[Action::Get])],
+    access: &[Access::Topic(Names::OfMessage(position), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(ViewMessage { store: parts.store.clone() }),
 };
 

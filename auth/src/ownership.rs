@@ -1,0 +1,65 @@
+//! Authorization of topics that hold messages of other topics: retry, dead letter and internal topics.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::codes::{Action, ResourceKind};
+use crate::refusal::Refusal;
+use crate::rights::Need;
+use crate::snapshot::Account;
+
+const DLQ_PREFIX: &str = "%DLQ%";
+
+/// Whose messages a topic holds, where only the broker can tell.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TopicOwner {
+    /// A pop retry topic: it holds the messages of one topic for one group.
+    Subscription {
+        /// The consumer group.
+        group: Arc<str>,
+        /// The topic that the group consumes.
+        topic: Arc<str>,
+    },
+    /// An internal topic: it holds messages of all topics and groups.
+    Broker,
+}
+
+/// Authorizes the access of a normal user to a topic. Without a name it may be any topic.
+pub(crate) fn authorize_topic(
+    account: &Account,
+    address: IpAddr,
+    need: Need<'_>,
+    owner: Option<TopicOwner>,
+) -> Result<(), Refusal> {
+    // Writing retries and checkpoints is part of consuming.
+    let is_write = need.actions == [Action::Pub];
+    let consuming = if is_write { &[Action::Sub] } else { need.actions };
+    let group = |name| Need { kind: ResourceKind::Group, name, actions: consuming };
+    if let Some(TopicOwner::Subscription { group: name, topic }) = &owner {
+        return account.authorize(address, [group(Some(name)), Need { name: Some(topic), actions: consuming, ..need }]);
+    }
+    account.authorize(address, [need])?;
+
+    let rights = account.rights();
+    // A wildcard must not lead around a denial.
+    let authorize_all_topics = || {
+        let all = Need { name: None, ..need };
+        account.authorize(address, [all])?;
+        [all, group(None)].into_iter().try_for_each(|all| rights.check_no_denial(account.name(), address, all))
+    };
+    let Some(name) = need.name else {
+        // A list of names shows no messages.
+        return if need.actions == [Action::List] { Ok(()) } else { authorize_all_topics() };
+    };
+    if owner == Some(TopicOwner::Broker) && !rights.is_decided_by_name(address, need, name) {
+        authorize_all_topics()?;
+        return account.authorize(address, is_write.then(|| group(None)));
+    }
+    match name.strip_prefix(DLQ_PREFIX) {
+        Some(name) if !rights.is_decided_by_name(address, need, DLQ_PREFIX) => {
+            authorize_all_topics().or_else(|_| account.authorize(address, [group(Some(name))]))
+        }
+        _ => Ok(()),
+    }
+}

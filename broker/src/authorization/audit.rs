@@ -1,0 +1,34 @@
+//! The audit log: rejected requests, and changes of topics, groups, users and the broker.
+
+use std::net::IpAddr;
+
+use auth::{Need, Refusal};
+use remoting::RequestCode;
+
+/// The number of resources of a change that are logged.
+const MAX_RESOURCES: usize = 10;
+/// The number of bytes of a string that are logged. An unauthenticated client can send megabytes.
+const MAX_BYTES: usize = 2048;
+
+pub(super) fn rejection(user: &str, address: IpAddr, code: RequestCode, refusal: &Refusal) {
+    let refusal = refusal.to_string();
+    let (user, refusal) = (truncated(user), truncated(&refusal));
+    tracing::info!(target: "audit", user, %address, %code, refusal, "a request was refused");
+}
+
+pub(super) fn change<'a>(
+    user: &str,
+    address: IpAddr,
+    code: RequestCode,
+    needs: impl Iterator<Item = Need<'a>>,
+    subject: Option<&str>,
+) {
+    let names = needs.take(MAX_RESOURCES).map(|need| format!("{}:{}", need.kind.name(), need.name.unwrap_or("*")));
+    let resources = names.chain(subject.map(str::to_owned)).collect::<Vec<_>>().join(", ");
+    let resources = truncated(&resources);
+    tracing::info!(target: "audit", user, %address, %code, resources, "a change was requested");
+}
+
+fn truncated(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_BYTES)]
+}

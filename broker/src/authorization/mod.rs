@@ -1,0 +1,16 @@
+//! Authorization, quotas and the audit log, for every protocol.
+//!
+//! A protocol authenticates a request with [`Users::authenticate`](crate::users::Users::authenticate), describes it as
+//! an [`Operation`], and calls [`Authorizer::check`]. A request that waits keeps its [`Principal`], and is authorized
+//! again before it gets messages.
+
+mod audit;
+mod authorizer;
+mod operation;
+mod ownership;
+mod principal;
+
+pub use authorizer::{Authorizer, Rejection};
+pub use operation::{Operation, Resource, Scope, Traffic};
+pub(crate) use ownership::{resolve_owners, topic_of_message};
+pub use principal::Principal;

@@ -1,0 +1,80 @@
+//! A request as authorization and quotas see it.
+
+use std::borrow::Cow;
+
+use auth::{Action, ResourceKind};
+
+/// What a request does.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Operation<'a> {
+    /// What it needs permissions for.
+    pub scope: Scope<'a>,
+    /// What the quotas for requests and bytes count. Other requests always pass them, so that a throttled client stays
+    /// in its group and commits its offsets.
+    pub traffic: Option<Traffic<'a>>,
+    /// Whether another broker forwards it, and has counted it for the client's address.
+    pub is_forwarded: bool,
+    /// The user whose account or policies it changes, for the audit log.
+    pub subject: Option<&'a str>,
+}
+
+impl<'a> Operation<'a> {
+    /// A request that comes directly from a client.
+    pub fn new(scope: Scope<'a>, traffic: Option<Traffic<'a>>) -> Operation<'a> {
+        Operation { scope, traffic, is_forwarded: false, subject: None }
+    }
+}
+
+/// What a request needs permissions for.
+#[derive(Clone, Copy, Debug)]
+pub enum Scope<'a> {
+    /// All these resources. Every user may send a request without any.
+    Resources(&'a [Resource<'a>]),
+    /// Only super users may send it.
+    SuperUser,
+    /// Its resources cannot be read.
+    Malformed,
+}
+
+/// One resource of a request, and the actions of which its sender needs one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Resource<'a> {
+    /// The kind of the resource.
+    pub kind: ResourceKind,
+    /// Its name. `None` for this broker's cluster, or for all topics or groups.
+    pub name: Option<Cow<'a, str>>,
+    /// The actions.
+    pub actions: &'static [Action],
+}
+
+impl Resource<'_> {
+    /// Whether the request changes the resource. Committing an offset is no such change.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.actions.iter().all(|action| matches!(action, Action::Create | Action::Update | Action::Delete))
+    }
+}
+
+/// A request that writes or reads messages.
+#[derive(Clone, Copy, Debug)]
+pub enum Traffic<'a> {
+    /// Sends messages.
+    Send {
+        /// The topic, which the request may create.
+        topic: &'a str,
+        /// The size of bodies and properties.
+        bytes: usize,
+    },
+    /// Stores a copy of a message for a retry.
+    SendBack {
+        /// The consumer group, whose retry topic the request may create.
+        group: &'a str,
+        /// The size of the message.
+        bytes: usize,
+    },
+    /// Pulls or pops.
+    Receive {
+        /// The topic.
+        topic: &'a str,
+    },
+}

@@ -1,0 +1,48 @@
+//! Finds the owners of retry topics, internal topics and stored messages.
+
+use std::sync::Arc;
+
+use auth::TopicOwner;
+use program::off_worker;
+use store::Store;
+use store::record::RecordView;
+
+use crate::message::properties::Known;
+use crate::names;
+use crate::tables::topics::TopicTable;
+use crate::users::Users;
+
+/// Messages this close to the end of the commit log are taken to be in memory.
+const CACHED_BYTES: u64 = 64 << 20;
+
+/// Makes authorization follow the owners of topics. Called before the first request.
+pub(crate) fn resolve_owners(users: &Users, _topics: &Arc<TopicTable>) {
+    let Some(directory) = &users.directory else { return };
+    directory.set_topic_owners(move |name| {
+        let Some(subscription) = name.strip_prefix(names::RETRY_PREFIX) else {
+            return names::is_internal_topic(name).then_some(TopicOwner::Broker);
+        };
+        let (group, topic) = subscription.split_once('+').map(|(group, topic)| (group.into(), topic.into()))?;
+        Some(TopicOwner::Subscription { group, topic })
+    });
+}
+
+/// The topic to which the message at an offset of the commit log was sent.
+pub(crate) fn topic_of_message(store: &Store, position: u64) -> Option<String> {
+    let look_up = || {
+        let record = store.record_at(position)?;
+        let view = RecordView::parse(&record).ok()?;
+        // The position may lie inside a message whose bytes look like a record of another topic. Only queues know where
+        // records begin.
+        store.catch_up();
+        let entry = store.queue(view.topic(), view.queue_id())?.entry(view.queue_offset())?;
+        if u64::try_from(entry.unit.phys) != Ok(position) {
+            return None;
+        }
+        // In other topics the producer may have set the property.
+        let real_topic = view.properties().get(Known::RealTopic.name());
+        Some(real_topic.filter(|_| names::is_internal_topic(view.topic())).unwrap_or(view.topic()).to_owned())
+    };
+    let is_cached = store.wrote().get().saturating_sub(position) < CACHED_BYTES;
+    if is_cached { look_up() } else { off_worker(look_up) }
+}

@@ -1,0 +1,135 @@
+//! The sender of a request.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use auth::{Account, Action, Need, ResourceKind, Snapshot};
+use remoting::{RequestCode, ResponseCode};
+
+use super::audit;
+use crate::message::refusal::Refusal;
+use crate::users::Users;
+
+/// The user and the address of a request. Every check uses the current users and policies, so it can be kept.
+#[derive(Clone)]
+pub struct Principal {
+    pub(super) address: IpAddr,
+    pub(super) code: RequestCode,
+    login: Login,
+}
+
+#[derive(Clone)]
+enum Login {
+    /// The request needs no authentication.
+    Unchecked,
+    /// `account` is the user as it was when the signature was verified.
+    Authenticated {
+        users: Arc<Users>,
+        account: Arc<Account>,
+    },
+    Failed(Box<FailedLogin>),
+}
+
+#[derive(Clone)]
+struct FailedLogin {
+    user: String,
+    reason: auth::Refusal,
+}
+
+impl Users {
+    /// Authenticates a request that claims to come from `user`. `verify` checks the protocol's signature; if it fails,
+    /// so does every check of the principal.
+    ///
+    /// `code` names the operation in the allowlists and the audit log. `address` is that of the socket, because anybody
+    /// can send a PROXY header.
+    pub fn authenticate(
+        self: &Arc<Self>,
+        user: &str,
+        address: IpAddr,
+        code: RequestCode,
+        verify: impl FnOnce(&Snapshot) -> Result<&Arc<Account>, auth::Refusal>,
+    ) -> Principal {
+        if !self.checks.needs_login(code.0) {
+            return Principal { address, code, login: Login::Unchecked };
+        }
+        let directory = self.directory.as_ref().ok_or(auth::Refusal::NoUser);
+        let login = match directory.and_then(|directory| verify(&directory.current()).cloned()) {
+            Ok(account) => Login::Authenticated { users: self.clone(), account },
+            Err(reason) => Login::Failed(Box::new(FailedLogin { user: user.to_owned(), reason })),
+        };
+        Principal { address, code, login }
+    }
+}
+
+impl Principal {
+    /// A caller that may do everything, such as the broker itself.
+    pub fn unchecked() -> Principal {
+        Principal { address: Ipv4Addr::UNSPECIFIED.into(), code: RequestCode(0), login: Login::Unchecked }
+    }
+
+    /// Checks that the sender may still consume a topic in a group. A rejection goes to the audit log.
+    ///
+    /// # Errors
+    /// The user was deleted or disabled, has another password, or lacks a permission.
+    pub fn authorize_consume(&self, topic: &str, group: &str) -> Result<(), Refusal> {
+        self.authorize_member(group, [topic])
+    }
+
+    /// As [`Principal::authorize_consume`], for any number of topics.
+    pub(crate) fn authorize_member<'a>(
+        &self,
+        group: &'a str,
+        topics: impl IntoIterator<Item = &'a str>,
+    ) -> Result<(), Refusal> {
+        let sub = |kind, name| Need { kind, name: Some(name), actions: &[Action::Sub] };
+        let topics = topics.into_iter().map(|topic| sub(ResourceKind::Topic, topic));
+        self.authorize([sub(ResourceKind::Group, group)].into_iter().chain(topics)).map_err(|refusal| {
+            self.audit_rejection(&refusal);
+            Refusal::new(ResponseCode::NO_PERMISSION, refusal.to_string())
+        })
+    }
+
+    /// Checks that the login is still valid, and that the user has these permissions.
+    pub(crate) fn authorize<'a>(&self, needs: impl IntoIterator<Item = Need<'a>>) -> Result<(), auth::Refusal> {
+        let (users, account) = match &self.login {
+            Login::Unchecked => return Ok(()),
+            Login::Authenticated { users, account } => (users, account),
+            Login::Failed(failed) => return Err(failed.reason.clone()),
+        };
+        let directory = users.directory.as_ref().ok_or(auth::Refusal::NoUser)?;
+        let current = directory.current();
+        let account = current.revalidate(account)?;
+        if users.checks.needs_rights(self.code.0) { directory.authorize(account, self.address, needs) } else { Ok(()) }
+    }
+
+    /// The authenticated user.
+    pub(crate) fn user(&self) -> Option<&str> {
+        match &self.login {
+            Login::Authenticated { account, .. } => Some(account.name()),
+            Login::Unchecked | Login::Failed(_) => None,
+        }
+    }
+
+    pub(crate) fn is_unchecked(&self) -> bool {
+        matches!(self.login, Login::Unchecked)
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.login, Login::Failed(_))
+    }
+
+    /// Whether policies applied to the request when it was authenticated.
+    pub(crate) fn is_restricted(&self) -> bool {
+        let Login::Authenticated { users, account } = &self.login else { return false };
+        !account.is_super() && users.checks.needs_rights(self.code.0)
+    }
+
+    #[cold]
+    pub(super) fn audit_rejection(&self, refusal: &auth::Refusal) {
+        let user = match &self.login {
+            Login::Failed(failed) => &failed.user,
+            _ => self.user().unwrap_or_default(),
+        };
+        audit::rejection(user, self.address, self.code, refusal);
+    }
+}
