@@ -4,6 +4,7 @@
 //! as in Java.
 
 mod copy;
+mod effect;
 mod policies;
 mod users;
 

@@ -107,31 +107,43 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Adds `new` policies. An entry replaces the one with the same resource.
+/// Adds `new` policies. Their entries replace all older ones with the same resource.
 pub(crate) fn update(policies: &mut Policies, new: Policies) {
     for new in new {
         let Some(old) = policies.iter_mut().find(|old| old.policy_type == new.policy_type) else {
             policies.push(new);
             continue;
         };
-        for entry in new.entries {
-            match old.entries.iter_mut().find(|old| old.resource == entry.resource) {
-                Some(old) => *old = entry,
-                None => old.entries.push(entry),
+        let named: Vec<_> = new.entries.iter().map(|entry| entry.resource.clone()).collect();
+        let mut added = new.entries;
+        for entry in std::mem::take(&mut old.entries) {
+            if named.contains(&entry.resource) {
+                old.entries.extend(added.extract_if(.., |new| new.resource == entry.resource));
+            } else {
+                old.entries.push(entry);
             }
         }
+        old.entries.append(&mut added);
     }
 }
 
-/// Removes the entry of a resource, and the policy if it has no other.
+/// Removes the entries of a resource, and the policy if it has no other.
 pub(crate) fn remove(policies: &mut Policies, policy_type: PolicyType, resource: &Resource) {
-    let Some(at) = policies.iter().position(|policy| policy.policy_type == policy_type) else { return };
-    let entries = &mut policies[at].entries;
-    if let Some(entry) = entries.iter().position(|entry| entry.resource == *resource) {
-        entries.remove(entry);
+    for policy in policies.iter_mut().filter(|policy| policy.policy_type == policy_type) {
+        policy.entries.retain(|entry| entry.resource != *resource);
     }
-    if entries.is_empty() {
-        policies.remove(at);
+    policies.retain(|policy| !policy.entries.is_empty());
+}
+
+/// Removes a resource from the `Custom` policy, and from `Default` unless the custom entry was an exception to it.
+pub(crate) fn remove_effective(policies: &mut Policies, resource: &Resource) {
+    let [custom, default] = [PolicyType::Custom, PolicyType::Default].map(|policy_type| {
+        let policy = policies.iter().find(|policy| policy.policy_type == policy_type)?;
+        policy.entries.iter().find(|entry| entry.resource == *resource).map(|entry| entry.decision)
+    });
+    remove(policies, PolicyType::Custom, resource);
+    if custom.is_none() || custom == default {
+        remove(policies, PolicyType::Default, resource);
     }
 }
 

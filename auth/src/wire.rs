@@ -31,6 +31,12 @@ impl UserInfo {
         }
     }
 
+    /// Rejects an unknown status or type, which Java ignores.
+    pub(crate) fn check_spelling(&self) -> Result<(), String> {
+        word(self.user_status.as_deref(), UserStatus::from_name, "The userStatus must be enable or disable.")?;
+        word(self.user_type.as_deref(), UserType::from_name, "The userType must be Super or Normal.").map(drop)
+    }
+
     /// The status; `None` for an unknown word, as in Java.
     pub(crate) fn status(&self) -> Option<UserStatus> {
         UserStatus::from_name(self.user_status.as_deref()?)
@@ -87,6 +93,27 @@ impl AclInfo {
         });
         AclInfo { policies: Some(policies.collect()), subject: Some(subject_of(user)) }
     }
+}
+
+/// Rejects unknown actions and policy types, which Java ignores.
+pub(crate) fn check_spelling(infos: &[PolicyInfo]) -> Result<(), String> {
+    let action = |name: &str| Action::from_name(name).filter(|action| *action != Action::Unknown);
+    for info in infos {
+        policy_type(info.policy_type.as_deref())?;
+        for name in info.entries.iter().flatten().flat_map(|entry| entry.actions.iter().flatten()) {
+            word(Some(name), action, "An action must be All, Pub, Sub, Create, Update, Delete, Get or List.")?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn policy_type(name: Option<&str>) -> Result<Option<PolicyType>, String> {
+    word(name, PolicyType::from_name, "The policyType must be Custom or Default.")
+}
+
+/// Parses an optional name of a value. A blank one counts as missing.
+fn word<T>(name: Option<&str>, parse: impl Fn(&str) -> Option<T>, error: &str) -> Result<Option<T>, String> {
+    name.filter(|name| !name.trim().is_empty()).map(|name| parse(name).ok_or_else(|| error.to_owned())).transpose()
 }
 
 /// Reads policies. The error is Java's text for what is wrong.

@@ -1,7 +1,6 @@
 //! AUTH_CREATE_ACL (3006) to AUTH_LIST_ACL (3010).
 
-use super::{Answer, Failure, SYSTEM_ERROR, answer};
-use crate::codes::PolicyType;
+use super::{Answer, Failure, SYSTEM_ERROR, answer, effect};
 use crate::directory::Directory;
 use crate::files::Change;
 use crate::policy::{self, Policy, Resource};
@@ -22,18 +21,15 @@ impl Directory {
             return Answer::system_error();
         };
         answer(self.change(|current| {
+            let spelling = wire::check_spelling(&policies);
             let new = wire::policies(policies).map_err(Failure::refused)?;
-            if current.user(user).is_none() {
+            spelling.map_err(Failure::refused)?;
+            let Some(known) = current.user(user) else {
                 return Err(Failure::refused(format!("The subject of {} is not exist.", subject_of(user))));
-            }
-            let policies = match current.policies_of(user) {
-                Some(old) => {
-                    let mut policies = old.clone();
-                    policy::update(&mut policies, new);
-                    policies
-                }
-                None => new,
             };
+            let mut policies = current.policies_of(user).cloned().unwrap_or_default();
+            policy::update(&mut policies, new.clone());
+            effect::check(known.user_type, &new, &policies).map_err(Failure::refused)?;
             Ok((vec![Change::Policies(user.to_owned(), Some(policies))], ()))
         }))
     }
@@ -52,8 +48,13 @@ impl Directory {
                 // Java deletes all policies if it cannot read the resource.
                 let resource = Resource::parse(resource).ok_or_else(|| Failure::refused("The resource is null."))?;
                 let mut policies = old.clone();
-                let policy_type = PolicyType::from_name(policy_type).unwrap_or(PolicyType::Custom);
-                policy::remove(&mut policies, policy_type, &resource);
+                match wire::policy_type(Some(policy_type)).map_err(Failure::refused)? {
+                    Some(policy_type) => policy::remove(&mut policies, policy_type, &resource),
+                    None => policy::remove_effective(&mut policies, &resource),
+                }
+                if policies == *old {
+                    return Err(Failure::refused(format!("The policy of {subject} has no entry for {resource}.")));
+                }
                 Some(policies).filter(|policies| !policies.is_empty())
             };
             Ok((vec![Change::Policies(user.to_owned(), left)], ()))

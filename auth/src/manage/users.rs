@@ -105,5 +105,8 @@ fn user_info(name: &str, body: &[u8]) -> Result<UserInfo, Answer> {
     if name.is_empty() {
         return Err(Answer::new(INVALID_PARAMETER, "The username is blank"));
     }
-    read_json(body).map_err(|what| Answer::new(SYSTEM_ERROR, format!("The body of user can not be read: {what}")))
+    let info: UserInfo = read_json(body)
+        .map_err(|what| Answer::new(SYSTEM_ERROR, format!("The body of user can not be read: {what}")))?;
+    info.check_spelling().map_err(|remark| Answer::new(INVALID_PARAMETER, remark))?;
+    Ok(info)
 }
