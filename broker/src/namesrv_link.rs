@@ -14,7 +14,7 @@ mod servers;
 
 pub(crate) use lookup::resolve;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -66,7 +66,9 @@ pub struct NamesrvLink {
     static_topics: Arc<StaticTopics>,
     /// Changed topics that are not registered yet, by name.
     pending: Mutex<BTreeMap<String, Arc<Topic>>>,
-    /// Wakes [`NamesrvLink::run`] for `pending`.
+    /// Deleted topics whose routes the name servers still have.
+    deleted: Mutex<BTreeSet<String>>,
+    /// Wakes [`NamesrvLink::run`] for `pending` and `deleted`.
     changed: Notify,
     /// Held during a registration. The version of the topics in the last one.
     turn: tokio::sync::Mutex<DataVersion>,
@@ -99,6 +101,7 @@ impl NamesrvLink {
             topics,
             static_topics,
             pending: Mutex::default(),
+            deleted: Mutex::default(),
             changed: Notify::new(),
             turn: tokio::sync::Mutex::default(),
             waiting: Semaphore::new(MOST_WAITING),
@@ -152,10 +155,34 @@ impl NamesrvLink {
         self.changed.notify_one();
     }
 
+    /// Queues the deletion of routes. A name server deletes a route for the whole cluster; brokers that still have the
+    /// topic restore their part with their next registration.
+    pub(crate) fn delete_routes(&self, topics: BTreeSet<String>) {
+        self.deleted.lock().extend(topics);
+        self.changed.notify_one();
+    }
+
+    /// Deletes the next queued route. One at a time, so that many do not hold up registrations and heartbeats.
+    async fn delete_next_route(&self) {
+        let _turn = self.turn.lock().await;
+        let Some(topic) = self.deleted.lock().pop_first() else { return };
+        self.changed.notify_one();
+        if self.topics.contains(&topic) {
+            return;
+        }
+        let command = requests::delete_topic(&self.who, &topic);
+        for (namesrv, response) in self.servers.send(&self.servers.reachable(), &command, SHORT_TIMEOUT).await {
+            if !response.is_ok_and(|response| response.code == ResponseCode::SUCCESS.0) {
+                tracing::warn!(namesrv, topic, "the route of a deleted retry topic remains; use `mqadmin deleteTopic`");
+            }
+        }
+    }
+
     /// Registers the queued topics. Returns when all name servers that can be reached have them.
     pub async fn register_changed(&self) {
         let mut sent = self.turn.lock().await;
         let mut pending = std::mem::take(&mut *self.pending.lock());
+        pending.retain(|topic, _| self.topics.contains(topic));
         if pending.is_empty() {
             return;
         }
@@ -252,7 +279,10 @@ impl NamesrvLink {
         let registrations = async {
             loop {
                 tokio::select! {
-                    () = self.changed.notified() => self.register_changed().await,
+                    () = self.changed.notified() => {
+                        self.register_changed().await;
+                        self.delete_next_route().await;
+                    }
                     _ = full.tick() => self.register_all(self.config.load().force_register).await,
                     // Also registers with name servers that a lookup has added.
                     _ = probe.tick() => self.probe().await,

@@ -1,5 +1,6 @@
 //! Creates the parts of a broker and connects them. Only this file and the lists of handlers see all parts.
 
+mod deletion;
 mod failover;
 mod open_store;
 
@@ -53,6 +54,8 @@ use crate::transaction::{CheckService, Checker, CheckerParts, Ending, EndingPart
 use crate::users::Users;
 use failover::Failover;
 use program::off_worker;
+
+pub(crate) use deletion::Deleter;
 
 /// The longest wait of a save of the consumer offsets for the flush of the log.
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);
@@ -200,6 +203,8 @@ impl Parts {
         let hides_rest = config.load().enable_controller_mode && ControllerMode::hides_rest(&store_config.load());
         let (store, unknown_topic) =
             open_store::open(&identity, hides_rest, &store_config, &topics, &filters, &arrivals)?;
+        groups.attach(store.deletions().clone());
+        topics.attach(store.deletions().clone(), groups.clone());
         let controller_mode = match config.load().enable_controller_mode {
             true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
             false => None,
@@ -396,7 +401,7 @@ impl Parts {
             config: store_config.clone(),
         });
         let routes = Arc::new(TopicRoutes::new(link.clone(), config.clone()));
-        Ok(Parts {
+        let parts = Parts {
             identity,
             config,
             users,
@@ -437,6 +442,26 @@ impl Parts {
             role_switch,
             controller_link,
             send_relay,
-        })
+        };
+        parts.deleter().maintain();
+        Ok(parts)
+    }
+
+    /// The service that deletes topics and groups.
+    pub(crate) fn deleter(&self) -> Deleter {
+        Deleter {
+            identity: self.identity.clone(),
+            config: self.config.clone(),
+            store: self.store.clone(),
+            topics: self.topics.clone(),
+            static_topics: self.static_topics.clone(),
+            groups: self.groups.clone(),
+            offsets: self.offsets.clone(),
+            popper: self.popper.clone(),
+            stats: self.stats.clone(),
+            transactions: self.transactions.clone(),
+            timer: self.timer.clone(),
+            link: self.link.clone(),
+        }
     }
 }

@@ -25,6 +25,7 @@ use crate::checkpoint::Checkpoint;
 use crate::clean::Cleaner;
 use crate::commitlog::{CommitLog, CommitTimes};
 use crate::compaction::Compaction;
+use crate::deletions::Deletions;
 use crate::disk::Gauge;
 use crate::dispatch::Dispatcher;
 use crate::error::StoreError;
@@ -64,6 +65,7 @@ pub(crate) struct Core {
     pub(crate) queues: Arc<QueueTable>,
     pub(crate) index: Option<Arc<Index>>,
     pub(crate) dispatcher: Dispatcher,
+    pub(crate) deletions: Arc<Deletions>,
     pub(crate) flusher: Arc<Flusher>,
     /// `None` while the `flush` thread uses it.
     syncer: Mutex<Option<Syncer>>,
@@ -115,6 +117,7 @@ impl Core {
         syncer: Syncer,
         abort: AbortFile,
         lock: StoreLock,
+        deletions: Arc<Deletions>,
     ) -> Core {
         let sync_flush = options.config.load().flush_disk_type == FlushDiskType::Sync;
         Core {
@@ -123,6 +126,7 @@ impl Core {
             queues,
             index,
             dispatcher,
+            deletions,
             flusher: Arc::clone(syncer.flusher()),
             syncer: Mutex::new(Some(syncer)),
             compaction: None,

@@ -13,6 +13,7 @@ mod compacted;
 mod compaction;
 mod copied_log;
 pub mod ctl;
+pub mod deletions;
 mod dirs;
 pub mod disk;
 pub mod dispatch;

@@ -14,6 +14,7 @@ use crate::background::Core;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::{Accepts, CommitLog};
 use crate::compaction::Compaction;
+use crate::deletions::Deletions;
 use crate::dirs::create_dir;
 use crate::dispatch::{DelayLevels, Dispatcher};
 use crate::error::{StoreError, io_error};
@@ -78,6 +79,7 @@ impl Core {
         let note_failure = |error: &StoreError| note_failed_start(&abort, stop, &log, error);
         let (end, index_cut) = recovery.truncate(from).inspect_err(note_failure)?;
         point(Point::OpenCut)?;
+        let deletions = Arc::new(Deletions::open(&root, &log, end.last_timestamp)?);
         let flushed = recovery.flushed_until(from);
         let mut syncer = Syncer::new(Arc::clone(&log), flushed, Arc::clone(&checkpoint), Arc::clone(&options.config));
         syncer.rewrite();
@@ -88,6 +90,7 @@ impl Core {
             DelayLevels::parse(&config.message_delay_level),
         )
         .with_filter_bits(options.filter_bits.clone())
+        .with_deletions(Arc::clone(&deletions))
         .with_light_queues(light);
         dispatcher.set_copied_log(copied);
         let index_cut = index_cut || index.as_ref().is_some_and(|index| index.is_damaged());
@@ -122,7 +125,7 @@ impl Core {
             let (config, log, flusher) = (Arc::clone(&options.config), Arc::clone(&log), Arc::clone(syncer.flusher()));
             Arc::new(Compaction::new(config, log, flusher, stop.is_clean(), end.last_timestamp))
         });
-        let core = Core::new(options, log, queues, index, dispatcher, checkpoint, syncer, abort, lock);
+        let core = Core::new(options, log, queues, index, dispatcher, checkpoint, syncer, abort, lock, deletions);
         Ok(core.with_compaction(compaction).with_checkpoint_pending(checkpoint_pending).with_read_limit(read_limit))
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::background::Core;
 pub use crate::background::Health;
 use crate::commitlog::CommitLog;
+use crate::deletions::{Deletions, Targets};
 use crate::disk;
 pub use crate::disk::{Gauge, Partition};
 pub use crate::dispatch::{Arrival, FilterBits};
@@ -326,6 +327,17 @@ impl Store {
     /// Deletes the queues of a topic with their files.
     pub fn delete_topic(&self, topic: &str) {
         self.core.delete_topic(topic);
+    }
+
+    /// As [`Store::delete_topic`] for each topic, and records the deletion of all targets at the end of the log. Once
+    /// [`Store::deletions`] are saved, no recovery restores the queues.
+    pub fn delete(&self, targets: &Targets, time: i64) {
+        self.core.delete(targets, time);
+    }
+
+    /// The latest deletions of topics and consumer groups.
+    pub fn deletions(&self) -> &Arc<Deletions> {
+        &self.core.deletions
     }
 
     /// Deletes log files older than `fileReservedTime` in the next rounds of the cleaner, at any hour: code 329.

@@ -12,7 +12,8 @@ use remoting::body::topic::{DataVersion, TopicConfig, TopicConfigAndMapping};
 use remoting::body::topic_queue_mapping::TopicQueueMappingInfo;
 use remoting::frame::DEFAULT_MAX_FRAME;
 use remoting::header::{
-    BrokerHeartbeat, GetBrokerMemberGroup, QueryDataVersion, RegisterBroker, RegisterTopic, UnRegisterBroker,
+    BrokerHeartbeat, DeleteTopicFromNamesrv, GetBrokerMemberGroup, QueryDataVersion, RegisterBroker, RegisterTopic,
+    UnRegisterBroker,
 };
 use remoting::{Command, RequestCode, ResponseCode};
 
@@ -88,6 +89,16 @@ pub fn register_topic(who: &Identity, topic: &TopicConfig) -> Command {
     let header = RegisterTopic { topic: Cow::Borrowed(&topic.topic_name), ..RegisterTopic::default() };
     let body = fastjson::to_vec(&route).unwrap_or_default();
     Command::request(RequestCode::REGISTER_TOPIC_IN_NAMESRV).header(&header).body(body)
+}
+
+/// DELETE_TOPIC_IN_NAMESRV (216) for the own cluster.
+pub fn delete_topic(who: &Identity, topic: &str) -> Command {
+    let header = DeleteTopicFromNamesrv {
+        topic: Cow::Borrowed(topic),
+        cluster_name: Some(Cow::Borrowed(&who.cluster)),
+        ..DeleteTopicFromNamesrv::default()
+    };
+    Command::request(RequestCode::DELETE_TOPIC_IN_NAMESRV).header(&header)
 }
 
 /// QUERY_DATA_VERSION (322): asks whether the name server has the current table; also a heartbeat.

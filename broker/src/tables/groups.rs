@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
@@ -17,6 +17,7 @@ use store::lmq::is_lmq;
 use crate::limits;
 use crate::names;
 use crate::tables::attributes::{self, AttributeError};
+use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
 use crate::tables::saved_table::{SavedTable, encode};
 
@@ -29,6 +30,7 @@ pub struct Groups {
     light: bool,
     /// The number of groups from which on clients create no more.
     most_created: usize,
+    deletions: OnceLock<Arc<Deletions>>,
 }
 
 #[derive(Default)]
@@ -56,13 +58,30 @@ impl Groups {
         for (name, group) in loaded.subscription_group_table {
             table.groups.insert(name.clone(), known(name, group));
         }
-        Ok(Groups { config, table: RwLock::new(table), file, light: false, most_created: limits::CREATED_GROUPS })
+        Ok(Groups {
+            config,
+            table: RwLock::new(table),
+            file,
+            light: false,
+            most_created: limits::CREATED_GROUPS,
+            deletions: OnceLock::new(),
+        })
     }
 
     /// Enables light groups (`enableLmq`), which need no creation.
     pub fn with_light(mut self, light: bool) -> Groups {
         self.light = light;
         self
+    }
+
+    /// Sets the deletions of the opened store; later calls have no effect.
+    pub(crate) fn attach(&self, deletions: Arc<Deletions>) {
+        let _ = self.deletions.set(deletions);
+    }
+
+    /// The latest deletion of a group together with its offsets (`cleanOffset`).
+    pub(crate) fn deletion(&self, group: &str) -> Option<Deletion> {
+        self.deletions.get()?.group(group)
     }
 
     fn is_light(&self, name: &str) -> bool {
@@ -242,6 +261,11 @@ impl Groups {
     /// Saves the table if it has changed. An error is logged; the next change or the stop tries again.
     pub fn persist(&self) {
         self.file.save_or_log(|| encode(&self.snapshot(), true));
+    }
+
+    /// As [`Groups::persist`], but returns the error.
+    pub(crate) fn save(&self) -> Result<(), StoreError> {
+        self.file.save(|| encode(&self.snapshot(), true))
     }
 
     /// Must be called under the table's lock, so that a later save contains the change.

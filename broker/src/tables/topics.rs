@@ -8,9 +8,10 @@
 mod create;
 mod initial;
 mod pull_cache;
+mod retry_owners;
 mod send_cache;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::path::Path;
@@ -28,12 +29,15 @@ use crate::limits;
 use crate::names::SystemTopics;
 use crate::stats::TopicStats;
 use crate::tables::attributes::{self, AttributeError};
+use crate::tables::deletions::{Deletion, DeletionLock, Deletions};
+use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 pub use create::CreateError;
 pub use pull_cache::{GroupPulls, PullCache};
 pub use remoting::body::topic::{PERM_INHERIT, PERM_READ, PERM_WRITE};
+pub(crate) use retry_owners::{Ownership, RetryOwner, RetryOwners};
 pub use send_cache::{CachedQueue, SendCache};
 
 /// The number of queues of [`SCHEDULE_TOPIC`](crate::names::SCHEDULE_TOPIC), one for each delay level.
@@ -126,6 +130,10 @@ pub struct TopicTable {
     light: Option<Arc<TopicStats>>,
     /// The number of topics from which on sends create no more.
     most_created: usize,
+    pub(crate) retry_owners: RetryOwners,
+    pub(crate) deletion_lock: DeletionLock,
+    deletions: OnceLock<Arc<Deletions>>,
+    groups: OnceLock<Arc<Groups>>,
 }
 
 struct Topics {
@@ -157,6 +165,7 @@ impl TopicTable {
             topic.topic_name = name;
             insert(&mut by_name, topic, &system, Change::default());
         }
+        let retry_owners = RetryOwners::load(dir, |topic| by_name.contains_key(topic))?;
         Ok(TopicTable {
             config,
             system,
@@ -168,7 +177,23 @@ impl TopicTable {
             settings_listener: OnceLock::new(),
             light: store.enable_lmq.then(Arc::default),
             most_created: limits::CREATED_TOPICS,
+            retry_owners,
+            deletion_lock: DeletionLock::default(),
+            deletions: OnceLock::new(),
+            groups: OnceLock::new(),
         })
+    }
+
+    /// Sets the deletions of the opened store, and the groups, whose names decide about retry topics. Later calls have
+    /// no effect.
+    pub(crate) fn attach(&self, deletions: Arc<Deletions>, groups: Arc<Groups>) {
+        let _ = self.deletions.set(deletions);
+        let _ = self.groups.set(groups);
+    }
+
+    /// The latest deletion of a topic.
+    pub(crate) fn deletion(&self, topic: &str) -> Option<Deletion> {
+        self.deletions.get()?.topic(topic)
     }
 
     /// Sets the function that is called after changes; later calls have no effect.
@@ -259,6 +284,7 @@ impl TopicTable {
     /// # Errors
     /// An attribute that cannot be changed this way. No topic is changed then.
     pub fn update(&self, requested: Vec<TopicConfig>) -> Result<Vec<Arc<Topic>>, AttributeError> {
+        let _no_deletion = self.deletion_lock.shared(requested.iter().map(|topic| &*topic.topic_name));
         let changed = {
             let mut topics = self.topics.write();
             let mut ready = Vec::with_capacity(requested.len());
@@ -305,6 +331,7 @@ impl TopicTable {
             topics.version = version;
             (changed, gone)
         };
+        gone.iter().for_each(|name| self.retry_owners.remove(name));
         self.persist();
         tracing::info!(changed = changed.len(), gone = gone.len(), "the topics were replaced by those of the master");
         if let Some(listener) = self.settings_listener.get() {
@@ -352,6 +379,20 @@ impl TopicTable {
 
     /// Deletes a topic; false when it did not exist.
     pub fn delete(&self, name: &str) -> bool {
+        let existed = self.remove(name);
+        self.persist();
+        existed
+    }
+
+    /// Deletes topics with one write of the file.
+    pub(crate) fn delete_all(&self, names: &BTreeSet<String>) -> Result<(), StoreError> {
+        names.iter().for_each(|name| _ = self.remove(name));
+        self.file.save(|| self.encode(true))?;
+        self.retry_owners.persist()
+    }
+
+    fn remove(&self, name: &str) -> bool {
+        self.retry_owners.remove(name);
         {
             let mut topics = self.topics.write();
             if topics.by_name.remove(name).is_none() {
@@ -361,7 +402,6 @@ impl TopicTable {
             self.count();
         }
         tracing::info!(topic = name, "a topic was deleted");
-        self.persist();
         true
     }
 

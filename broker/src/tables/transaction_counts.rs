@@ -116,6 +116,13 @@ impl TransactionCounts {
         });
     }
 
+    /// Removes the counters of a deleted topic.
+    pub(crate) fn remove(&self, topic: &str) {
+        if self.by_topic.write().remove(topic).is_some() {
+            self.file.changed();
+        }
+    }
+
     /// The counters of all topics.
     pub fn snapshot(&self) -> Vec<(String, Arc<Count>)> {
         self.by_topic.read().iter().map(|(topic, count)| (topic.clone(), count.clone())).collect()

@@ -8,6 +8,7 @@ use parking_lot::RwLockReadGuard;
 use super::Core;
 use crate::clean;
 use crate::clock::now_millis;
+use crate::deletions::{Deletion, Targets};
 use crate::error::StoreError;
 use crate::queue::Queue;
 use crate::types::TopicPolicy;
@@ -40,17 +41,38 @@ impl Core {
         result
     }
 
+    /// See [`crate::Store::delete`].
+    pub(crate) fn delete(&self, targets: &Targets, time: i64) {
+        let Some(_change) = self.begin_change() else { return };
+        targets.topics.iter().for_each(|topic| self.retire_queues(topic));
+        self.log.commit();
+        let deletion = Deletion { log_offset: self.log.wrote().get(), time };
+        // The dispatch skips what it has not reached yet, such as records that replicas have not confirmed.
+        self.dispatcher.paused(|| self.deletions.record(targets, deletion, &self.log));
+        self.dispatch();
+        targets.topics.iter().for_each(|topic| self.remove_queues(topic));
+    }
+
     /// See [`crate::Store::delete_topic`].
     pub(crate) fn delete_topic(&self, topic: &str) {
         let Some(_change) = self.begin_change() else { return };
         // All messages of the old queues are dispatched before the deletion. Later they would go to a new queue.
-        for queue in self.queues.of_topic(topic) {
-            self.log.retire(queue.next_offset(), |_| true);
-        }
+        self.retire_queues(topic);
         if self.is_sync_flush() {
             self.flusher.sync();
         }
         self.catch_up();
+        self.remove_queues(topic);
+    }
+
+    /// Makes appends to the queues of a topic fail.
+    fn retire_queues(&self, topic: &str) {
+        for queue in self.queues.of_topic(topic) {
+            self.log.retire(queue.next_offset(), |_| true);
+        }
+    }
+
+    fn remove_queues(&self, topic: &str) {
         self.retention.forget(topic);
         let compacted = self.compaction.as_ref().map_or(Ok(()), |compaction| compaction.delete_topic(topic));
         if let Err(error) = compacted.and(self.queues.delete_topic(topic)) {

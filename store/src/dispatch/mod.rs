@@ -24,6 +24,7 @@ pub use delay::DelayLevels;
 use self::index_feed::IndexFeed;
 use self::skipped::Skipped;
 use crate::commitlog::CommitLog;
+use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::failpoint::{self, Point};
 use crate::index::{Hashes, Index, IndexWriter, Keys, tags_code};
@@ -91,6 +92,7 @@ struct State {
     arrived: Option<Arrived>,
     levels: DelayLevels,
     filter_bits: Option<FilterBits>,
+    deletions: Option<Arc<Deletions>>,
     /// Records have entries in the light queues that they name.
     light: bool,
     recreated: RecreatedTopics,
@@ -119,6 +121,7 @@ impl Dispatcher {
                 arrived,
                 levels,
                 filter_bits: None,
+                deletions: None,
                 light: false,
                 recreated: Arc::clone(&recreated),
                 last: None,
@@ -150,6 +153,12 @@ impl Dispatcher {
     /// Sets the function for the filter bits, see [`crate::StoreOptions::filter_bits`].
     pub fn with_filter_bits(mut self, filter_bits: Option<FilterBits>) -> Dispatcher {
         self.state.get_mut().filter_bits = filter_bits;
+        self
+    }
+
+    /// Sets the deletions: records of deleted topics get no queue entries.
+    pub(crate) fn with_deletions(mut self, deletions: Arc<Deletions>) -> Dispatcher {
+        self.state.get_mut().deletions = Some(deletions);
         self
     }
 
@@ -339,6 +348,14 @@ impl State {
         let keys = Keys::of(record);
         let in_queue = is_in_queue(record);
         let tags_code = self.tags_code(record, &keys);
+        if self.is_deleted(phys, || record.topic()) {
+            // Light queues outlive the topic of their messages.
+            if self.light && in_queue {
+                self.put_light(phys, record, tags_code, follows)?;
+            }
+            self.index.put(phys, record, || Hashes::of_record(record));
+            return Ok(in_queue);
+        }
         let ext = (in_queue && self.queues.is_extended()).then(|| self.ext_unit(record, tags_code));
         if follows && in_queue && record.queue_offset() == 0 {
             self.recreate(record.topic(), record.queue_id(), phys)?;
@@ -370,6 +387,12 @@ impl State {
         }
         self.index.put(phys, record, || Hashes { prefix: queue.key_prefix(), keys });
         Ok(in_queue)
+    }
+
+    /// Whether a topic was deleted after the record at `phys` was stored.
+    #[inline]
+    fn is_deleted<'t>(&self, phys: u64, topic: impl FnOnce() -> &'t str) -> bool {
+        self.deletions.as_ref().is_some_and(|all| all.any_after(phys) && all.topic_deleted_after(topic(), phys))
     }
 
     /// The queue of a record, created if necessary. The records of a batch have the same one.

@@ -110,7 +110,11 @@ impl Retry {
     }
 
     fn put_copy(&mut self, point: &CheckPoint<'_>, view: &RecordView<'_>) -> Retried {
-        let topic = self.topic(point);
+        let claimed = match origin(&point.topic, &point.group) {
+            origin if origin.starts_with(names::RETRY_PREFIX) => Ok(self.topic(point)),
+            origin => self.parts.topics.claim_pop_retry_topic(&point.group, origin),
+        };
+        let Ok(topic) = claimed else { return Retried::Later };
         let queue_id = self.queue(&topic, point, view.queue_id());
         let times = view.reconsume_times().saturating_add(i32::from(!point.suspended));
         let message = NewMessage { born_host: self.parts.identity.store_host, reconsume_times: times, ..copy_of(view) };

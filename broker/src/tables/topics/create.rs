@@ -45,6 +45,7 @@ impl TopicTable {
         if let Some(topic) = self.get(name) {
             return Ok(self.on_disk(topic));
         }
+        let _no_deletion = self.deletion_lock.shared([name]);
         let created = {
             let mut topics = self.topics.write();
             if let Some(topic) = topics.by_name.get(name).cloned() {
@@ -84,6 +85,7 @@ impl TopicTable {
         {
             return self.on_disk(topic);
         }
+        let _no_deletion = self.deletion_lock.shared([name]);
         let wanted = TopicConfig { order, topic_sys_flag: sys_flag, ..TopicConfig::new(name, queues, perm) };
         let (topic, is_changed) = self.create_or_adjust(&mut self.topics.write(), wanted);
         if !is_changed {
@@ -100,6 +102,7 @@ impl TopicTable {
         if wanted.is_empty() {
             return;
         }
+        let _no_deletion = self.deletion_lock.shared(wanted.iter().map(|topic| &*topic.topic_name));
         let changed: Vec<_> = {
             let mut topics = self.topics.write();
             let all = wanted.into_iter().map(|wanted| self.create_or_adjust(&mut topics, wanted));
@@ -123,6 +126,7 @@ impl TopicTable {
 
     /// The topic with at least so many queues. If it does not exist, it is created readable and writable.
     pub fn create_with_queues(&self, name: &str, queues: i32) -> Arc<Topic> {
+        let _no_deletion = self.deletion_lock.shared([name]);
         let changed = {
             let mut topics = self.topics.write();
             let wanted = match topics.by_name.get(name) {

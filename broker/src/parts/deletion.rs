@@ -1,0 +1,161 @@
+//! Deletes topics and consumer groups with everything that belongs to them.
+//!
+//! A deletion is saved as pending first, and commits when its names are gone from `topics.json` or
+//! `subscriptionGroup.json`. After a crash, [`Deleter::maintain`] finishes it for the names that are gone and forgets it
+//! for the others. So it never removes a topic that another broker has used on this store in between.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::{BrokerConfig, Live};
+use store::{Store, StoreError};
+
+use crate::identity::Identity;
+use crate::names;
+use crate::namesrv_link::NamesrvLink;
+use crate::pop::Popper;
+use crate::stats::{Stats, now_millis};
+use crate::tables::deletions::Targets;
+use crate::tables::groups::Groups;
+use crate::tables::offsets::Offsets;
+use crate::tables::static_topics::StaticTopics;
+use crate::tables::topics::{Ownership, RetryOwner, TopicTable};
+use crate::tables::transaction_counts::TransactionCounts;
+use crate::timer::Timer;
+
+/// Deletes topics and groups. Its methods block on the disk.
+pub(crate) struct Deleter {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) config: Arc<Live<BrokerConfig>>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) topics: Arc<TopicTable>,
+    pub(crate) static_topics: Arc<StaticTopics>,
+    pub(crate) groups: Arc<Groups>,
+    pub(crate) offsets: Arc<Offsets>,
+    pub(crate) popper: Arc<Popper>,
+    pub(crate) stats: Arc<Stats>,
+    pub(crate) transactions: Arc<TransactionCounts>,
+    pub(crate) timer: Option<Arc<Timer>>,
+    pub(crate) link: Arc<NamesrvLink>,
+}
+
+impl Deleter {
+    /// Deletes a topic with its messages, offsets and pop retry topics.
+    pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
+        let with_retries = self.config.load().clear_retry_topic_when_delete_topic;
+        let deleted = self.delete(|| {
+            let mut topics = self.retry_topics(|owner| with_retries && *owner.topic == *topic);
+            topics.insert(topic.to_owned());
+            Targets { topics, groups: BTreeSet::new() }
+        })?;
+        // The administrator deletes the route of the topic itself.
+        self.link.delete_routes(deleted.topics.into_iter().filter(|name| name != topic).collect());
+        Ok(())
+    }
+
+    /// Deletes a group with its offsets and retries. Its dead letters stay.
+    pub(crate) fn delete_group(&self, group: &str) -> Result<(), StoreError> {
+        let deleted = self.delete(|| {
+            let mut topics = self.retry_topics(|owner| *owner.group == *group);
+            let own = names::retry_topic(group);
+            if self.topics.contains(&own) && self.topics.retry_owners.get(&own).is_none() {
+                topics.insert(own);
+            }
+            Targets { topics, groups: [group.to_owned()].into() }
+        })?;
+        self.link.delete_routes(deleted.topics);
+        Ok(())
+    }
+
+    /// Deletes only the settings of a group. If it is created again, it continues where it was.
+    pub(crate) fn delete_group_settings(&self, group: &str) -> Result<(), StoreError> {
+        let _running = self.topics.deletion_lock.running.lock();
+        self.groups.delete(group);
+        self.remove_group_stats(group);
+        self.groups.save()
+    }
+
+    /// Finishes the deletions that a crash or a disk error has interrupted.
+    pub(crate) fn maintain(&self) {
+        let _running = self.topics.deletion_lock.running.lock();
+        if let Err(error) = self.finish_pending() {
+            tracing::error!(%error, "cannot finish a deletion, trying again");
+        }
+    }
+
+    fn finish_pending(&self) -> Result<(), StoreError> {
+        let mut pending = self.store.deletions().pending();
+        if pending == Targets::default() {
+            return Ok(());
+        }
+        let deletion = self.topics.deletion_lock.exclusive(|| {
+            pending.topics.retain(|topic| !self.topics.contains(topic));
+            pending.groups.retain(|group| !self.groups.contains(group));
+            pending
+        });
+        tracing::info!(targets = ?deletion.targets, "finishing an interrupted deletion");
+        self.remove_and_record(&deletion.targets)
+    }
+
+    fn delete(&self, select: impl FnOnce() -> Targets) -> Result<Targets, StoreError> {
+        let _running = self.topics.deletion_lock.running.lock();
+        self.finish_pending()?;
+        let deletion = self.topics.deletion_lock.exclusive(select);
+        let targets = &deletion.targets;
+        if self.identity.role.is_slave() {
+            // The master may still have them. A recorded deletion would drop their messages after a failover.
+            self.remove(targets, || targets.topics.iter().for_each(|topic| self.store.delete_topic(topic)))?;
+            return Ok(Targets::default());
+        }
+        self.store.deletions().set_pending(targets.clone())?;
+        self.remove_and_record(targets)?;
+        Ok(targets.clone())
+    }
+
+    fn remove_and_record(&self, targets: &Targets) -> Result<(), StoreError> {
+        self.remove(targets, || self.store.delete(targets, now_millis() + 1))?;
+        self.store.deletions().set_pending(Targets::default())
+    }
+
+    /// Removes everything from memory, even if a file cannot be saved.
+    fn remove(&self, targets: &Targets, delete_queues: impl FnOnce()) -> Result<(), StoreError> {
+        // Topics first: after a crash in between, a group that is gone has no retry topics.
+        let mut saved = self.topics.delete_all(&targets.topics);
+        for group in &targets.groups {
+            self.groups.delete(group);
+            saved = saved.and(self.groups.save());
+        }
+        // Before the offsets: pops that are only in memory move them while the queues exist.
+        delete_queues();
+        for topic in &targets.topics {
+            self.static_topics.delete(topic);
+            self.offsets.remove_topic(topic);
+            self.stats.remove_topic(topic);
+            self.transactions.remove(topic);
+            if let Some(timer) = &self.timer {
+                timer.counts().remove(topic);
+            }
+        }
+        for group in &targets.groups {
+            // Pops that are only in memory would bring the offsets back.
+            self.popper.settle(now_millis(), true);
+            self.offsets.remove_group(group);
+            self.remove_group_stats(group);
+        }
+        self.transactions.persist();
+        saved.and(self.offsets.persist())
+    }
+
+    fn remove_group_stats(&self, group: &str) {
+        if self.config.load().auto_delete_unused_stats {
+            self.stats.remove_group(group);
+        }
+    }
+
+    /// The pop retry topics whose owner matches.
+    fn retry_topics(&self, matches: impl Fn(&RetryOwner) -> bool) -> BTreeSet<String> {
+        let owned = |ownership: &Ownership| matches!(ownership, Ownership::Exclusive(owner) if matches(owner));
+        let found = self.topics.retry_owners.find(owned);
+        found.into_iter().filter(|topic| !self.topics.is_group_retry_topic(topic)).collect()
+    }
+}

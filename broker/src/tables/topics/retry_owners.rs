@@ -1,0 +1,148 @@
+//! The owners of pop retry topics: `config/retryTopics.json`.
+//!
+//! The name `%RETRY%a_b_c` does not tell whose retries it holds: those of the group `a` from the topic `b_c`, of `a_b`
+//! from `c`, or the messages that the group `a_b_c` has sent back. Invariant: the owner is on disk before a retry is
+//! stored. A crash in between leaves an entry without a topic, which the next load drops.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use store::StoreError;
+
+use super::TopicTable;
+use crate::names;
+use crate::tables::saved_table::{Change, SavedTable, encode};
+
+/// The group whose retries a pop retry topic holds, and the topic from which it popped them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RetryOwner {
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<str>,
+}
+
+/// Whose messages a retry topic holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Ownership {
+    Exclusive(RetryOwner),
+    /// Messages of several owners. Pop neither reads nor writes it.
+    Shared,
+}
+
+pub(crate) struct RetryOwners {
+    table: RwLock<HashMap<String, (Ownership, Change)>>,
+    file: SavedTable,
+}
+
+/// An entry of the file; a shared topic has no group and no topic.
+#[derive(Default, Serialize, Deserialize)]
+struct Saved {
+    group: Option<String>,
+    topic: Option<String>,
+}
+
+impl TopicTable {
+    /// The owner of a pop retry topic. `None` for all other topics, also for the retry topic of an existing group.
+    pub(crate) fn retry_owner(&self, retry_topic: &str) -> Option<RetryOwner> {
+        match self.retry_owners.get(retry_topic)? {
+            Ownership::Exclusive(owner) if !self.is_group_retry_topic(retry_topic) => Some(owner),
+            _ => None,
+        }
+    }
+
+    /// The topic for the retries of a group that pops `topic`, durably recorded as theirs. The caller creates it. It
+    /// has the unambiguous V2 name with `enableRetryTopicV2`, or if the V1 name belongs to someone else.
+    ///
+    /// # Errors
+    /// The owner cannot be saved.
+    pub(crate) fn claim_pop_retry_topic(&self, group: &str, topic: &str) -> Result<String, StoreError> {
+        let owners = &self.retry_owners;
+        let wanted = Ownership::Exclusive(RetryOwner { group: group.into(), topic: topic.into() });
+        let v1 = names::pop_retry_topic_v1(topic, group);
+        let allows_v1 = !self.config.load().enable_retry_topic_v2 && !self.is_group_retry_topic(&v1);
+        let v1_exists = self.contains(&v1);
+        let (name, change) = {
+            let mut table = owners.table.write();
+            let is_free = table.get(&v1).map_or(!v1_exists, |(known, _)| *known == wanted);
+            let name = if allows_v1 && is_free { v1 } else { names::pop_retry_topic_v2(topic, group) };
+            let change = table.entry(name.clone()).or_insert_with(|| (wanted, owners.file.changed())).1;
+            (name, change)
+        };
+        if !owners.file.has(change) {
+            owners.save()?;
+        }
+        Ok(name)
+    }
+
+    /// Whether the topic is `%RETRY%group` of an existing group.
+    pub(crate) fn is_group_retry_topic(&self, topic: &str) -> bool {
+        let group = topic.strip_prefix(names::RETRY_PREFIX);
+        self.groups.get().zip(group).is_some_and(|(groups, group)| groups.contains(group))
+    }
+}
+
+impl RetryOwners {
+    /// Loads the entries of the topics that exist.
+    pub(super) fn load(dir: &Path, exists: impl Fn(&str) -> bool) -> Result<RetryOwners, StoreError> {
+        let file = SavedTable::new(dir.join("retryTopics.json"));
+        let mut table = HashMap::new();
+        for (name, saved) in file.load::<HashMap<String, Saved>>()?.unwrap_or_default() {
+            if !exists(&name) {
+                file.changed();
+                continue;
+            }
+            let ownership = match saved.group.zip(saved.topic) {
+                Some((group, topic)) => Ownership::Exclusive(RetryOwner { group: group.into(), topic: topic.into() }),
+                None => Ownership::Shared,
+            };
+            table.insert(name, (ownership, Change::default()));
+        }
+        Ok(RetryOwners { table: RwLock::new(table), file })
+    }
+
+    /// The entry of a topic. Takes no lock unless it is a retry topic.
+    pub(crate) fn get(&self, topic: &str) -> Option<Ownership> {
+        if !topic.starts_with(names::RETRY_PREFIX) {
+            return None;
+        }
+        self.table.read().get(topic).map(|(ownership, _)| ownership.clone())
+    }
+
+    /// The topics whose entry matches.
+    pub(crate) fn find(&self, matches: impl Fn(&Ownership) -> bool) -> Vec<String> {
+        let table = self.table.read();
+        table.iter().filter(|(_, (ownership, _))| matches(ownership)).map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(crate) fn set(&self, topic: &str, ownership: Ownership) {
+        let mut table = self.table.write();
+        table.insert(topic.to_owned(), (ownership, self.file.changed()));
+    }
+
+    pub(super) fn remove(&self, topic: &str) {
+        if self.table.write().remove(topic).is_some() {
+            self.file.changed();
+        }
+    }
+
+    /// Saves the table if it has changed. A broker without pop retries has no file.
+    pub(crate) fn persist(&self) -> Result<(), StoreError> {
+        if self.file.is_behind() { self.save() } else { Ok(()) }
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        let saved = |ownership: &Ownership| match ownership {
+            Ownership::Exclusive(RetryOwner { group, topic }) => {
+                Saved { group: Some(group.to_string()), topic: Some(topic.to_string()) }
+            }
+            Ownership::Shared => Saved::default(),
+        };
+        self.file.save(|| {
+            let entries: HashMap<_, _> =
+                self.table.read().iter().map(|(name, (ownership, _))| (name.clone(), saved(ownership))).collect();
+            encode(&entries, true)
+        })
+    }
+}
