@@ -5,6 +5,9 @@ mod budget;
 
 pub(crate) use self::budget::{LimitExceeded, MemoryBudget, Priority, Reservation};
 
+/// Compiled SQL92 expressions, long tag lists, and the saved expressions of groups.
+pub(crate) static FILTERS: MemoryBudget = MemoryBudget::new("message filters", 32);
+
 macro_rules! limits {
     ($($(#[doc = $doc:literal])+ $name:ident = $value:expr;)+) => {
         $($(#[doc = $doc])+ pub const $name: usize = $value;)+

@@ -8,19 +8,21 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
+use remoting::ResponseCode;
 use remoting::body::heartbeat::SubscriptionData;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::record::RecordView;
 
-use super::SQL92;
 use super::bloom::{Bloom, Positions};
-use super::sql::Expression;
-use crate::limits::EXPRESSIONS;
+use super::sql::{CompileError, Expression};
+use super::{Filter, SQL92, SqlFilter, TagFilter};
+use crate::limits::{FILTERS, LimitExceeded, Priority, Reservation};
+use crate::message::refusal::Refusal;
 use crate::stats::now_millis;
 use crate::tables::saved_table::{SavedTable, encode};
 
@@ -33,12 +35,17 @@ pub struct ConsumerFilters {
     bloom: Option<Bloom>,
     file: SavedTable,
     topics: RwLock<Topics>,
-    /// The size of all expressions, or more. Changed under the lock of `topics`.
-    bytes: AtomicUsize,
+    /// Whether there may be dead expressions to evict.
+    has_dead: AtomicBool,
 }
 
 /// The expressions by topic, then by group.
-type Topics = HashMap<String, BTreeMap<String, Arc<ConsumerFilter>>>;
+type Topics = HashMap<String, BTreeMap<String, Entry>>;
+
+struct Entry {
+    filter: Arc<ConsumerFilter>,
+    _memory: Reservation,
+}
 
 /// The expression of a group for a topic, in the format of the file. Times are milliseconds since the epoch.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -113,26 +120,75 @@ impl ConsumerFilters {
                 if filter.dead_time == 0 {
                     filter.dead_time = filter.born_time.max(now - DEAD_BEFORE_START);
                 }
-                topics.entry(topic.clone()).or_default().insert(group, Arc::new(filter));
+                let memory =
+                    FILTERS.reserve(entry_size(&group, &topic, filter.expression.as_deref().unwrap_or_default()));
+                let entry = Entry { filter: Arc::new(filter), _memory: memory };
+                topics.entry(topic.clone()).or_default().insert(group, entry);
             }
         }
         Ok(ConsumerFilters::new(config, bloom, file, topics))
     }
 
     fn new(config: Arc<Live<BrokerConfig>>, bloom: Option<Bloom>, file: SavedTable, topics: Topics) -> ConsumerFilters {
-        let bytes = AtomicUsize::new(size_of_all(&topics));
-        ConsumerFilters { config, bloom, file, topics: RwLock::new(topics), bytes }
+        ConsumerFilters { config, bloom, file, topics: RwLock::new(topics), has_dead: AtomicBool::new(true) }
     }
 
     /// Applies the subscriptions in a group's heartbeat. Expressions for topics without a subscription are
     /// marked as dead.
     pub fn register(&self, group: &str, subscriptions: &[SubscriptionData]) {
+        if let Err(error) = self.try_register(group, subscriptions) {
+            tracing::warn!(group, %error, "a filter expression was not registered");
+        }
+    }
+
+    /// As [`ConsumerFilters::register`]. Expressions that exceed the memory limit are left out.
+    pub(crate) fn try_register(&self, group: &str, subscriptions: &[SubscriptionData]) -> Result<(), LimitExceeded> {
+        let mut result = Ok(());
         for data in subscriptions.iter().filter(|data| !data.is_tag_type()) {
-            self.register_one(group, data, now_millis());
+            result = result.and(self.with_eviction(|| self.register_one(group, data, now_millis())));
         }
         let topics: HashSet<&str> = subscriptions.iter().map(|data| data.topic.as_str()).collect();
         let gone = |topic: &str| !topics.contains(topic);
         self.bury(group, gone);
+        result
+    }
+
+    /// The filter for the expression in a pop request. Its memory counts against a budget while it lives.
+    pub(crate) fn for_request(
+        &self,
+        topic: &str,
+        group: &str,
+        kind: Option<&str>,
+        text: Option<&str>,
+    ) -> Result<Filter, Refusal> {
+        let invalid =
+            || Refusal::new(ResponseCode::SUBSCRIPTION_PARSE_FAILED, "parse the consumer's subscription failed");
+        let Some(text) = text.filter(|text| !text.is_empty()) else {
+            return Ok(Filter::Tags(TagFilter::all()));
+        };
+        if matches!(kind, None | Some("" | "TAG")) {
+            return Ok(Filter::Tags(TagFilter::parse(text).map_err(|_| invalid())?.counted()?));
+        }
+        let filter = match self.get(topic, group).filter(|known| known.has_source(kind, text)) {
+            Some(known) => known,
+            None => self.unregistered(topic, group, kind, text)?,
+        };
+        match filter.compiled {
+            Some(_) => Ok(Filter::Sql(Arc::new(SqlFilter::new(Some(filter), None)))),
+            None => Err(invalid()),
+        }
+    }
+
+    /// A filter for one request. It has only the compiled expression, and none if the text is invalid.
+    pub(crate) fn unregistered(
+        &self,
+        topic: &str,
+        group: &str,
+        kind: Option<&str>,
+        text: &str,
+    ) -> Result<Arc<ConsumerFilter>, LimitExceeded> {
+        let compiled = self.with_eviction(|| compile(group, topic, kind, || Expression::try_shared(text)))?;
+        Ok(Arc::new(ConsumerFilter { compiled, ..ConsumerFilter::default() }))
     }
 
     /// Marks the expressions of a group as dead.
@@ -142,7 +198,7 @@ impl ConsumerFilters {
 
     /// The expression of a group for a topic.
     pub fn get(&self, topic: &str, group: &str) -> Option<Arc<ConsumerFilter>> {
-        self.topics.read().get(topic)?.get(group).cloned()
+        self.topics.read().get(topic)?.get(group).map(|entry| entry.filter.clone())
     }
 
     /// The bits of a message for the consume queue extension; `None` when they are not wanted
@@ -154,7 +210,7 @@ impl ConsumerFilters {
         let topics = self.topics.read();
         let filters = topics.get(std::str::from_utf8(record.topic_bytes()).ok()?)?;
         let mut bits = self.bloom?.empty();
-        for filter in filters.values() {
+        for Entry { filter, .. } in filters.values() {
             if let (Some(expression), Some(positions)) = (&filter.compiled, &filter.bloom_filter_data)
                 && expression.matches(record.property_bytes())
             {
@@ -177,7 +233,7 @@ impl ConsumerFilters {
     pub fn encode(&self, pretty: bool) -> Vec<u8> {
         let topics = self.topics.read();
         let by_topic = topics.iter().map(|(topic, filters)| {
-            let filters = filters.iter().map(|(group, filter)| (group.clone(), filter.shape()));
+            let filters = filters.iter().map(|(group, entry)| (group.clone(), entry.filter.shape()));
             (topic.clone(), ShapeOfTopic { group_filter_data: filters.collect(), topic: topic.clone() })
         });
         encode(&Shape { filter_data_by_topic: by_topic.collect() }, pretty)
@@ -185,87 +241,70 @@ impl ConsumerFilters {
 
     /// Applies a newer subscription. If its expression is invalid, the old one is removed as well, and the
     /// group's pulls are refused.
-    fn register_one(&self, group: &str, data: &SubscriptionData, now: i64) {
-        let Some(expression) = data.sub_string.as_deref().filter(|expression| !expression.is_empty()) else { return };
-        if let Some(known) = self.get(&data.topic, group)
-            && (data.sub_version < known.client_version || data.sub_version == known.client_version && !known.is_dead())
-        {
+    fn register_one(&self, group: &str, data: &SubscriptionData, now: i64) -> Result<(), LimitExceeded> {
+        let Some(text) = data.sub_string.as_deref().filter(|text| !text.is_empty()) else { return Ok(()) };
+        let (topic, kind, version) = (&data.topic, data.expression_type.as_deref(), data.sub_version);
+        let is_current = |known: &ConsumerFilter| {
+            version < known.client_version || version == known.client_version && !known.is_dead()
+        };
+        if self.get(topic, group).is_some_and(|known| is_current(&known)) {
             // The usual case: an unchanged heartbeat compiles no expression and takes no exclusive lock.
-            return;
+            return Ok(());
         }
         let mut topics = self.topics.write();
-        if !self.make_room(&mut topics, size_of(expression)) {
-            tracing::warn!(
-                group,
-                topic = data.topic,
-                "a filter expression was not registered: the expressions of all groups are too long"
-            );
-            return;
-        }
-        let filters = topics.entry(data.topic.clone()).or_default();
-        let positions = self.bloom.map(|bloom| bloom.positions(group, &data.topic));
-        let known = filters.get(group);
-        if let Some(known) = known.filter(|known| data.sub_version <= known.client_version) {
-            if data.sub_version == known.client_version && known.is_dead() {
-                filters.insert(group.to_owned(), Arc::new(ConsumerFilter { dead_time: 0, ..(**known).clone() }));
-                self.file.changed();
+        let positions = self.bloom.map(|bloom| bloom.positions(group, topic));
+        if let Some(Entry { filter: known, .. }) = topics.get_mut(topic).and_then(|filters| filters.get_mut(group)) {
+            if is_current(known) {
+                return Ok(());
             }
-            return;
+            if version == known.client_version || known.has_source(kind, text) && known.bloom_filter_data == positions {
+                *known = Arc::new(ConsumerFilter { client_version: version, dead_time: 0, ..(**known).clone() });
+                self.file.changed();
+                return Ok(());
+            }
         }
-        self.file.changed();
-        let same = known.filter(|known| {
-            known.expression.as_deref() == Some(expression)
-                && known.expression_type == data.expression_type
-                && known.bloom_filter_data == positions
-        });
-        let filter = match same {
-            Some(known) => ConsumerFilter { client_version: data.sub_version, dead_time: 0, ..(**known).clone() },
-            None => ConsumerFilter {
+        let bytes = entry_size(group, topic, text);
+        // Entries outlive their clients, so they leave room for the filters of requests.
+        let memory = FILTERS.try_reserve(bytes, Priority::Low)?;
+        let compiled = compile(group, topic, kind, || Expression::try_shared(text))?;
+        let filters = topics.entry(topic.clone()).or_default();
+        if compiled.is_some() {
+            tracing::info!(group, topic, expression = text, version, "a filter expression was registered");
+            let filter = ConsumerFilter {
                 bloom_filter_data: positions,
                 born_time: now,
-                client_version: data.sub_version,
-                ..ConsumerFilter::build(group, &data.topic, expression, data.expression_type.as_deref())
-            },
-        };
-        if filter.compiled.is_some() {
-            tracing::info!(
-                group,
-                topic = data.topic,
-                expression,
-                version = data.sub_version,
-                "a filter expression was registered"
-            );
-            filters.insert(group.to_owned(), Arc::new(filter));
+                client_version: version,
+                compiled,
+                ..ConsumerFilter::uncompiled(group, topic, text, kind)
+            };
+            filters.insert(group.to_owned(), Entry { filter: Arc::new(filter), _memory: memory });
         } else {
             filters.remove(group);
         }
         if filters.is_empty() {
-            topics.remove(&data.topic);
+            topics.remove(topic);
         }
+        self.file.changed();
+        Ok(())
     }
 
-    /// Counts `more` bytes if there is room for them. The expressions of groups that have left make room.
-    fn make_room(&self, topics: &mut Topics, more: usize) -> bool {
-        let mut bytes = self.bytes.load(Ordering::Relaxed);
-        if bytes + more > EXPRESSIONS {
-            bytes = size_of_all(topics);
+    /// Runs `allocate`. At the limit it evicts the expressions of groups that have left, and tries again.
+    fn with_eviction<T>(&self, allocate: impl Fn() -> Result<T, LimitExceeded>) -> Result<T, LimitExceeded> {
+        let result = allocate();
+        if result.is_ok() || !self.has_dead.swap(false, Ordering::Relaxed) {
+            return result;
         }
-        if bytes + more > EXPRESSIONS {
-            topics.retain(|_, filters| {
-                filters.retain(|_, filter| !filter.is_dead());
-                !filters.is_empty()
-            });
-            self.file.changed();
-            bytes = size_of_all(topics);
-        }
-        let has_room = bytes + more <= EXPRESSIONS;
-        self.bytes.store(if has_room { bytes + more } else { bytes }, Ordering::Relaxed);
-        has_room
+        self.topics.write().retain(|_, filters| {
+            filters.retain(|_, entry| !entry.filter.is_dead());
+            !filters.is_empty()
+        });
+        self.file.changed();
+        allocate()
     }
 
     fn bury(&self, group: &str, is_gone: impl Fn(&str) -> bool) {
-        let lives = |topic: &str, filters: &BTreeMap<String, Arc<ConsumerFilter>>| {
-            filters.get(group).is_some_and(|filter| !filter.is_dead()) && is_gone(topic)
+        let lives = |topic: &str, filters: &BTreeMap<String, Entry>| {
+            filters.get(group).is_some_and(|entry| !entry.filter.is_dead()) && is_gone(topic)
         };
         if !self.topics.read().iter().any(|(topic, filters)| lives(topic, filters)) {
             return;
@@ -273,7 +312,7 @@ impl ConsumerFilters {
         let now = now_millis();
         for (topic, filters) in self.topics.write().iter_mut() {
             if lives(topic, filters)
-                && let Some(filter) = filters.get_mut(group)
+                && let Some(Entry { filter, .. }) = filters.get_mut(group)
             {
                 tracing::info!(
                     group,
@@ -281,6 +320,7 @@ impl ConsumerFilters {
                     "a group has left: its filter expression is kept for filterDataCleanTimeSpan"
                 );
                 *filter = Arc::new(ConsumerFilter { dead_time: now, ..(**filter).clone() });
+                self.has_dead.store(true, Ordering::Relaxed);
                 self.file.changed();
             }
         }
@@ -288,8 +328,8 @@ impl ConsumerFilters {
 
     fn clean(&self, now: i64) {
         let span = self.config.load().filter_data_clean_time_span;
-        let is_over = |filter: &ConsumerFilter| filter.is_dead() && now - filter.dead_time >= span;
-        if !self.topics.read().values().flat_map(|filters| filters.values()).any(|filter| is_over(filter)) {
+        let is_over = |entry: &Entry| entry.filter.is_dead() && now - entry.filter.dead_time >= span;
+        if !self.topics.read().values().flat_map(|filters| filters.values()).any(is_over) {
             return;
         }
         self.topics.write().retain(|topic, filters| {
@@ -310,30 +350,54 @@ impl ConsumerFilters {
     }
 }
 
-/// About the bytes that an expression takes in memory, compiled and as text.
-fn size_of(expression: &str) -> usize {
-    const ENTRY: usize = 1000;
-    const COMPILED: usize = 16;
-    ENTRY + COMPILED * expression.len()
+/// The approximate bytes of an entry and of its copies during a save, without the compiled expression.
+fn entry_size(group: &str, topic: &str, text: &str) -> usize {
+    const FIXED: usize = 4096;
+    const COPIES: usize = 5;
+    FIXED + COPIES * (2 * group.len() + 3 * topic.len() + text.len())
 }
 
-fn size_of_all(topics: &Topics) -> usize {
-    let filters = topics.values().flat_map(BTreeMap::values);
-    filters.map(|filter| size_of(filter.expression.as_deref().unwrap_or_default())).sum()
+/// Compiles an expression of type SQL92 with `sql`. An unknown type or an invalid text is logged and gives `None`.
+fn compile(
+    group: &str,
+    topic: &str,
+    kind: Option<&str>,
+    sql: impl FnOnce() -> Result<Arc<Expression>, CompileError>,
+) -> Result<Option<Arc<Expression>>, LimitExceeded> {
+    if kind != Some(SQL92) {
+        tracing::warn!(group, topic, ?kind, "the expression type of a subscription is unknown: use TAG or SQL92");
+        return Ok(None);
+    }
+    match sql() {
+        Ok(compiled) => Ok(Some(compiled)),
+        Err(CompileError::Limit(error)) => Err(error),
+        Err(CompileError::Invalid(error)) => {
+            tracing::warn!(group, topic, %error, "the expression of a subscription is invalid: correct it in the consumer");
+            Ok(None)
+        }
+    }
 }
 
 impl ConsumerFilter {
     /// The filter of a live expression, without bits.
     pub fn build(group: &str, topic: &str, expression: &str, kind: Option<&str>) -> ConsumerFilter {
-        let mut filter = ConsumerFilter {
+        let mut filter = ConsumerFilter::uncompiled(group, topic, expression, kind);
+        filter.compile();
+        filter
+    }
+
+    fn uncompiled(group: &str, topic: &str, expression: &str, kind: Option<&str>) -> ConsumerFilter {
+        ConsumerFilter {
             consumer_group: group.to_owned(),
             topic: topic.to_owned(),
             expression: Some(expression.to_owned()),
             expression_type: kind.map(str::to_owned),
             ..ConsumerFilter::default()
-        };
-        filter.compile();
-        filter
+        }
+    }
+
+    fn has_source(&self, kind: Option<&str>, text: &str) -> bool {
+        self.expression.as_deref() == Some(text) && self.expression_type.as_deref() == kind
     }
 
     /// As the file has it, over several lines.
@@ -351,42 +415,7 @@ impl ConsumerFilter {
     }
 
     fn compile(&mut self) {
-        let expression = self.expression.as_deref().unwrap_or_default();
-        if self.expression_type.as_deref() != Some(SQL92) {
-            tracing::warn!(group = self.consumer_group, topic = self.topic, kind = ?self.expression_type, "the expression type of a subscription is unknown: use TAG or SQL92");
-            return;
-        }
-        match Expression::compile(expression) {
-            Ok(compiled) => self.compiled = Some(Arc::new(compiled)),
-            Err(error) => {
-                tracing::warn!(group = self.consumer_group, topic = self.topic, expression, %error, "the expression of a subscription is invalid: correct it in the consumer");
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn expressions_of_groups_that_have_left_make_room() {
-        let dir = tempfile::tempdir().unwrap();
-        let filters = ConsumerFilters::load(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
-        // Two of them fit.
-        let text = format!("a = '{}'", "x".repeat(EXPRESSIONS / 48));
-        let data = SubscriptionData {
-            topic: "T".to_owned(),
-            sub_string: Some(text),
-            expression_type: Some(SQL92.to_owned()),
-            ..SubscriptionData::default()
-        };
-        let register = |group: &str| {
-            filters.register(group, std::slice::from_ref(&data));
-            filters.get("T", group).is_some()
-        };
-        assert_eq!(["A", "B", "C", "A"].map(register), [true, true, false, true]);
-        filters.unregister("A");
-        assert_eq!(["C", "A", "B"].map(register), [true, false, true]);
+        let sql = || Ok(Expression::shared(self.expression.as_deref().unwrap_or_default())?);
+        self.compiled = compile(&self.consumer_group, &self.topic, self.expression_type.as_deref(), sql).ok().flatten();
     }
 }

@@ -3,20 +3,42 @@
 //! A queue entry carries Java's `String.hashCode` of the message's tag, so a filter is a set of hashes; the client
 //! compares the tags themselves (two tags may share a hash).
 
+use std::sync::Arc;
+
 use remoting::body::heartbeat::SubscriptionData;
 use smallvec::SmallVec;
 use store::ReadFilter;
 use store::record::java_hash;
 
+use crate::limits::{FILTERS, LimitExceeded, Priority, Reservation};
+
+/// The fixed cost of a waiting request covers this many tags.
+const UNCOUNTED_TAGS: usize = 32;
+
 /// A subscription to everything.
 pub const ALL: &str = "*";
 
 /// The tags of a subscription, as hashes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct TagFilter {
-    /// `None`: all messages.
-    codes: Option<SmallVec<[i32; 4]>>,
+    codes: Codes,
 }
+
+#[derive(Clone, Debug, Default)]
+enum Codes {
+    #[default]
+    All,
+    Owned(SmallVec<[i32; 4]>),
+    Counted(Arc<(Box<[i32]>, Reservation)>),
+}
+
+impl PartialEq for TagFilter {
+    fn eq(&self, other: &TagFilter) -> bool {
+        self.codes() == other.codes()
+    }
+}
+
+impl Eq for TagFilter {}
 
 impl TagFilter {
     /// Matches all messages.
@@ -51,12 +73,33 @@ impl TagFilter {
 
     /// The hashes that a client sent with its heartbeat.
     pub fn of_codes(codes: impl IntoIterator<Item = i32>) -> TagFilter {
-        TagFilter { codes: Some(codes.into_iter().collect()) }
+        TagFilter { codes: Codes::Owned(codes.into_iter().collect()) }
+    }
+
+    /// The filter for a request that may wait: a long list counts against [`FILTERS`] while it lives.
+    pub(crate) fn counted(self) -> Result<TagFilter, LimitExceeded> {
+        match self.codes {
+            Codes::Owned(codes) if codes.len() > UNCOUNTED_TAGS => {
+                let bytes = size_of_val(codes.as_slice());
+                let memory = FILTERS.try_reserve(bytes, Priority::of_size(bytes))?;
+                Ok(TagFilter { codes: Codes::Counted(Arc::new((codes.into_boxed_slice(), memory))) })
+            }
+            codes => Ok(TagFilter { codes }),
+        }
+    }
+
+    /// `None`: all messages.
+    fn codes(&self) -> Option<&[i32]> {
+        match &self.codes {
+            Codes::All => None,
+            Codes::Owned(codes) => Some(codes),
+            Codes::Counted(counted) => Some(&counted.0),
+        }
     }
 
     /// Whether the filter matches a queue entry with this tags code.
     pub fn wants(&self, tags_code: i64) -> bool {
-        match &self.codes {
+        match self.codes() {
             None => true,
             // Java narrows the stored long to an int.
             Some(codes) => codes.contains(&(tags_code as i32)),
@@ -65,7 +108,7 @@ impl TagFilter {
 
     /// Whether the filter matches all messages.
     pub fn is_all(&self) -> bool {
-        self.codes.is_none()
+        self.codes().is_none()
     }
 }
 
@@ -102,6 +145,15 @@ mod tests {
         assert!(!TagFilter::parse(" ").unwrap().wants(0));
         assert!(!TagFilter::parse("a|b").unwrap().wants(i64::from(java_hash("a"))));
         assert!(TagFilter::parse("a||").unwrap().wants(97));
+    }
+
+    #[test]
+    fn a_counted_filter_matches_the_same_tags() {
+        for tags in [0, 32, 33, 1000] {
+            let counted = TagFilter::of_codes(0..tags).counted().unwrap();
+            assert_eq!(counted, TagFilter::of_codes(0..tags));
+            assert!((0..tags).all(|code| counted.wants(code.into())) && !counted.wants(tags.into()));
+        }
     }
 
     #[test]

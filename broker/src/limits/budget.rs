@@ -26,6 +26,14 @@ pub(crate) enum Priority {
     Low,
 }
 
+impl Priority {
+    /// The priority of state of this size.
+    pub(crate) fn of_size(bytes: usize) -> Priority {
+        const MAX_ORDINARY_BYTES: usize = 16 << 10;
+        if bytes <= MAX_ORDINARY_BYTES { Priority::Normal } else { Priority::Low }
+    }
+}
+
 /// A budget is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the memory limit for {name} is reached ({limit} bytes, 1/{divisor} of the broker's memory)")]

@@ -11,6 +11,7 @@ use store::Queue;
 
 use super::{Client, Puller, Request, Subscription};
 use crate::filter::{ConsumerFilter, Filter, SqlFilter, TagFilter, tags};
+use crate::limits::LimitExceeded;
 use crate::message::refusal::{FAQ, no_group};
 use crate::names;
 use crate::tables::topics::{GroupPulls, PERM_READ, Topic};
@@ -139,7 +140,7 @@ impl Puller {
             return reject(ResponseCode::SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
         }
         if subscription.is_tag_type() {
-            return Ok(Filter::Tags(TagFilter::of(&subscription)));
+            return self.filter_by_tags(TagFilter::of(&subscription));
         }
         let Some(filter) = self.parts.filters.get(request.topic, request.group) else {
             let remark = "The broker's consumer filter data is not exist!Your expression may be wrong!";
@@ -166,14 +167,25 @@ impl Puller {
             Some("") => Some(TagFilter::of_codes([])),
             // An invalid expression matches all messages, as in Java.
             Some(kind) => {
-                let filter = ConsumerFilter::build(request.group, request.topic, text, Some(kind));
-                return self.filter_by(config, request, kind, Arc::new(filter));
+                let filter = self.parts.filters.unregistered(request.topic, request.group, Some(kind), text);
+                return self.filter_by(config, request, kind, filter.or_else(|error| self.reject_filter(error))?);
             }
         };
         match filter {
-            Some(filter) => Ok(Filter::Tags(filter)),
+            Some(filter) => self.filter_by_tags(filter),
             None => reject(ResponseCode::SUBSCRIPTION_PARSE_FAILED, "parse the consumer's subscription failed"),
         }
+    }
+
+    fn filter_by_tags(&self, tags: TagFilter) -> Result<Filter, Rejection> {
+        tags.counted().map(Filter::Tags).or_else(|error| self.reject_filter(error))
+    }
+
+    /// Rejects a filter, and frees some of those that the waiters of closed connections still hold.
+    #[cold]
+    fn reject_filter<T>(&self, error: LimitExceeded) -> Result<T, Rejection> {
+        self.long_polling.make_room();
+        reject(ResponseCode::SYSTEM_BUSY, error.to_string())
     }
 
     fn filter_by(

@@ -49,6 +49,22 @@ pub(super) enum Op {
     Or,
 }
 
+impl Op {
+    /// The approximate bytes of the instruction and its allocations.
+    pub(super) fn memory_size(&self) -> usize {
+        /// The allocator's header and padding, and the pointer.
+        const ALLOCATION: usize = 48;
+        let heap = match self {
+            Op::Property(name) => 2 * ALLOCATION + size_of::<Finder<'_>>() + name.finder.needle().len(),
+            Op::Constant(Value::Text(text)) => ALLOCATION + text.len(),
+            Op::Search { text, .. } | Op::False(text) => ALLOCATION + text.len(),
+            Op::In { texts, .. } => texts.texts.iter().map(|text| ALLOCATION + text.len()).sum(),
+            _ => 0,
+        };
+        size_of::<Op>() + heap
+    }
+}
+
 /// The name of a property, prepared for searches in property strings.
 #[derive(Clone, Debug)]
 pub(super) struct Name {

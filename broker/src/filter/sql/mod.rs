@@ -4,18 +4,29 @@
 //! program runs on the property bytes of a record (`run`), without a map of the properties and without recursion.
 //! Conversions and comparisons have Java's results (`value`), and errors have Java's texts.
 
+mod cache;
 mod code;
 mod parse;
 mod run;
 mod token;
 mod value;
 
+use cache::CacheEntry;
+pub(crate) use cache::CompileError;
 use code::Op;
 
 /// A compiled expression.
-#[derive(Debug, PartialEq)]
+#[derive(Debug)]
 pub struct Expression {
     code: Box<[Op]>,
+    /// `None` unless it is shared.
+    cache_entry: Option<CacheEntry>,
+}
+
+impl PartialEq for Expression {
+    fn eq(&self, other: &Expression) -> bool {
+        self.code == other.code
+    }
 }
 
 /// An invalid expression. The text is that of Java's exception, as brokers send it to clients.
@@ -53,7 +64,7 @@ impl Expression {
     /// # Errors
     /// The text is not an expression, or it is too large.
     pub fn compile(text: &str) -> Result<Expression, SqlError> {
-        parse::parse(text).map(|code| Expression { code: code.into_boxed_slice() })
+        parse::parse(text).map(|code| Expression { code: code.into_boxed_slice(), cache_entry: None })
     }
 
     /// Whether a message with these properties (`name 0x01 value 0x02`, repeated) matches. It does not match when the
