@@ -29,9 +29,7 @@ impl<V> GroupTopics<V> {
     pub fn new(most_created: usize) -> GroupTopics<V> {
         GroupTopics { table: RwLock::new(Table { groups: HashMap::new(), len: 0 }), most_created }
     }
-}
 
-impl<V: Default> GroupTopics<V> {
     /// Calls a function with an entry, if it exists. The entry stays in the table meanwhile.
     pub fn with<T>(&self, group: &str, topic: &str, call: impl FnOnce(&V) -> T) -> Option<T> {
         Some(call(self.table.read().groups.get(group)?.get(topic)?))
@@ -43,7 +41,10 @@ impl<V: Default> GroupTopics<V> {
     }
 
     /// The entry for a client, created if it does not exist. `None` if there are too many, or if a name is too long.
-    pub fn for_client(&self, group: &str, topic: &str) -> Option<Arc<V>> {
+    pub fn for_client(&self, group: &str, topic: &str) -> Option<Arc<V>>
+    where
+        V: Default,
+    {
         if let Some(known) = self.get(group, topic) {
             return Some(known);
         }
@@ -52,7 +53,7 @@ impl<V: Default> GroupTopics<V> {
         }
         let mut table = self.table.write();
         if table.len < self.most_created {
-            return Some(table.entry(group, topic));
+            return Some(table.entry(group, topic, V::default));
         }
         tracing::warn!(
             group,
@@ -64,8 +65,16 @@ impl<V: Default> GroupTopics<V> {
     }
 
     /// The entry, created if it does not exist, however many there are. Not for requests of clients.
-    pub fn entry(&self, group: &str, topic: &str) -> Arc<V> {
-        self.get(group, topic).unwrap_or_else(|| self.table.write().entry(group, topic))
+    pub fn entry(&self, group: &str, topic: &str) -> Arc<V>
+    where
+        V: Default,
+    {
+        self.get_or_insert_with(group, topic, V::default)
+    }
+
+    /// As [`GroupTopics::entry`], for a caller that limits the entries itself.
+    pub(crate) fn get_or_insert_with(&self, group: &str, topic: &str, create: impl FnOnce() -> V) -> Arc<V> {
+        self.get(group, topic).unwrap_or_else(|| self.table.write().entry(group, topic, create))
     }
 
     /// The topics of a group, sorted.
@@ -114,11 +123,11 @@ impl<V: Default> GroupTopics<V> {
     }
 }
 
-impl<V: Default> Table<V> {
-    fn entry(&mut self, group: &str, topic: &str) -> Arc<V> {
+impl<V> Table<V> {
+    fn entry(&mut self, group: &str, topic: &str, create: impl FnOnce() -> V) -> Arc<V> {
         let topics = self.groups.entry(group.into()).or_default();
         let before = topics.len();
-        let entry = topics.entry(topic.into()).or_default().clone();
+        let entry = topics.entry(topic.into()).or_insert_with(|| Arc::new(create())).clone();
         self.len += topics.len() - before;
         entry
     }

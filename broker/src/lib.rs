@@ -13,6 +13,7 @@ pub mod forward;
 pub mod group_topics;
 pub mod handlers;
 pub mod identity;
+mod lag;
 pub mod lifecycle;
 pub mod limits;
 pub mod long_polling;

@@ -3,7 +3,6 @@
 //! The hot path only adds to the counters of [`Stats`](crate::stats::Stats) and of the server. All other values are
 //! read from the broker's tables when Prometheus asks, so a deleted topic or group has no series.
 
-mod backlog;
 mod client_version;
 mod readers;
 mod scrape;

@@ -314,6 +314,7 @@ impl Parts {
             revive_log.clone(),
             was_killed,
         ));
+        offsets.set_snapshot_source(Arc::downgrade(&popper));
         if !hides_rest {
             popper.restore_offsets();
         }

@@ -399,10 +399,10 @@ pub struct BrokerConfig {
         "Export metrics of lag and of dead letters.";
     "channelExpiredTimeout" channel_expired_timeout: i64 = 120_000, dynamic,
         "Milliseconds without heartbeat after which a client is dropped.";
-    "subscriptionExpiredTimeout" subscription_expired_timeout: i64 = 600_000, inert,
-        "Milliseconds after which an idle subscription is dropped.";
-    "estimateAccumulation" estimate_accumulation: bool = true, inert,
-        "Estimate the lag of a group with a tag filter by sampling.";
+    "subscriptionExpiredTimeout" subscription_expired_timeout: i64 = 600_000, dynamic,
+        "Milliseconds for which consumer lag uses the subscription of a pull or pop.";
+    "estimateAccumulation" estimate_accumulation: bool = true, dynamic,
+        "Estimate the lag of a group with a filter by sampling.";
     "coldCtrStrategyEnable" cold_ctr_strategy_enable: bool = false, inert,
         "Adapt the limits for groups that read cold data.";
     "usePIDColdCtrStrategy" use_pid_cold_ctr_strategy: bool = true, inert,

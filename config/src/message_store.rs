@@ -373,9 +373,9 @@ pub struct MessageStoreConfig {
         "Let a new slave start with the master's last file.";
     "asyncLearner" async_learner: bool = false, dynamic,
         "Copy the master without counting as a replica.";
-    "maxConsumeQueueScan" max_consume_queue_scan: i32 = 20000, inert,
+    "maxConsumeQueueScan" max_consume_queue_scan: i32 = 20000, dynamic,
         "Entries after which a count of matching messages is estimated.";
-    "sampleCountThreshold" sample_count_threshold: i32 = 5000, inert,
+    "sampleCountThreshold" sample_count_threshold: i32 = 5000, dynamic,
         "Matches after which a count of matching messages is estimated.";
     "coldDataFlowControlEnable" cold_data_flow_control_enable: bool = false, dynamic,
         "Limit reads of cold data.";

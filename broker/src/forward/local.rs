@@ -194,7 +194,10 @@ impl Forwarder {
 
 /// Returns the queue id, or another one if the topic has fewer queues now.
 pub fn existing_queue(topics: &TopicTable, topic: &str, queue_id: i32) -> i32 {
-    let Some(topic) = topics.get(topic) else { return queue_id };
+    // An acknowledgement must follow its checkpoint, also into a revive queue that is no longer configured.
+    let Some(topic) = topics.get(topic).filter(|_| !topic.starts_with(crate::names::REVIVE_PREFIX)) else {
+        return queue_id;
+    };
     if topic.has_queue(queue_id) || topic.write_queue_nums <= 0 { queue_id } else { queue_id % topic.write_queue_nums }
 }
 

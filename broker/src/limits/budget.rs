@@ -24,9 +24,23 @@ pub(crate) enum Priority {
     Normal,
     /// Three quarters, so that unusually large state leaves room for ordinary clients.
     Low,
+    /// Half of it, for state that is both large and optional.
+    Bulk,
 }
 
 impl Priority {
+    /// The priority of a further queue for a group that consumes a topic with so many queues.
+    pub(crate) fn for_queues(queues: usize) -> Priority {
+        if queues <= Priority::MAX_ORDINARY_QUEUES { Priority::Normal } else { Priority::Low }
+    }
+
+    /// As [`Priority::for_queues`], for a group that is new to the topic. It leaves room for those that consume already.
+    pub(crate) fn for_new_group(queues: usize) -> Priority {
+        if queues <= Priority::MAX_ORDINARY_QUEUES { Priority::Low } else { Priority::Bulk }
+    }
+
+    const MAX_ORDINARY_QUEUES: usize = 64;
+
     /// The priority of state of this size.
     pub(crate) fn of_size(bytes: usize) -> Priority {
         const MAX_ORDINARY_BYTES: usize = 16 << 10;
@@ -67,6 +81,7 @@ impl MemoryBudget {
         let available = match priority {
             Priority::Normal => limit,
             Priority::Low => limit / 4 * 3,
+            Priority::Bulk => limit / 2,
         };
         if self.used.load(Ordering::Relaxed).saturating_add(bytes) > available {
             return Err(LimitExceeded { name: self.name, limit, divisor: self.divisor });

@@ -2,13 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use program::metrics::{self, Exported};
 use remoting::RequestCode;
 use remoting::server::Meter;
 
-use super::backlog::{self, Backlog};
 use super::table::TABLE;
+use crate::lag::{ConsumerLag, TopicLag};
 use crate::names;
 use crate::parts::Parts;
 use crate::stats::ReadStats;
@@ -39,13 +40,24 @@ impl Exported for Source {
         let config = parts.config.load_full();
         let readings = parts.stats.readings().into_iter().map(|(group, topic, stats)| Reading { group, topic, stats });
         let readings = readings.filter(|reading| parts.topics.contains(&reading.topic)).collect();
-        let backlogs = if config.enable_lag_and_dlq_metrics { backlog::read(parts) } else { Vec::new() };
+        let lags = if config.enable_lag_and_dlq_metrics { consumer_lag(parts) } else { Vec::new() };
         let topics = parts.topics.snapshot();
-        let scrape = Scrape { source: self.clone(), topics, readings, backlogs };
+        let scrape = Scrape { source: self.clone(), topics, readings, lags };
         let own = [("cluster", &*parts.identity.cluster), ("node_type", "broker"), ("node_id", &*parts.identity.name)];
         let sections = TABLE.iter().filter(|section| (section.is_on)(&config));
         metrics::write(out, &own, &config.metrics_label, sections.flat_map(|section| section.metrics), scrape)
     }
+}
+
+/// The lag of all groups, with and without members.
+fn consumer_lag(parts: &Parts) -> Vec<TopicLag> {
+    /// For the reads of the commit log and the queues.
+    const READ_TIMEOUT: Duration = Duration::from_secs(5);
+    let (lag, deadline) = (&ConsumerLag::new(parts), Instant::now() + READ_TIMEOUT);
+    let of_group = |group: Arc<str>| {
+        lag.subscribed_topics_of(&group).into_iter().map(move |topic| lag.of_topic(&group, topic, deadline))
+    };
+    parts.groups.names().into_iter().map(Arc::from).flat_map(of_group).collect()
 }
 
 /// The state of the broker during one answer.
@@ -54,7 +66,7 @@ pub(super) struct Scrape {
     pub(super) topics: Vec<Arc<Topic>>,
     /// What groups have read from existing topics.
     pub(super) readings: Vec<Reading>,
-    pub(super) backlogs: Vec<Backlog>,
+    pub(super) lags: Vec<TopicLag>,
 }
 
 /// The statistics of a group for a topic.

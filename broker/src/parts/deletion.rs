@@ -14,7 +14,7 @@ use crate::identity::Identity;
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::pop::Popper;
-use crate::stats::{Stats, now_millis};
+use crate::stats::Stats;
 use crate::tables::deletions::Targets;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
@@ -113,7 +113,7 @@ impl Deleter {
     }
 
     fn remove_and_record(&self, targets: &Targets) -> Result<(), StoreError> {
-        self.remove(targets, || self.store.delete(targets, now_millis() + 1))?;
+        self.remove(targets, || self.store.delete(targets, self.popper.fence()))?;
         self.store.deletions().set_pending(Targets::default())
     }
 
@@ -125,7 +125,8 @@ impl Deleter {
             self.groups.delete(group);
             saved = saved.and(self.groups.save());
         }
-        // Before the offsets: pops that are only in memory move them while the queues exist.
+        // Before the deletion is recorded, so that no buffered pop writes its checkpoint after it.
+        self.popper.forget(targets);
         delete_queues();
         for topic in &targets.topics {
             self.static_topics.delete(topic);
@@ -137,8 +138,6 @@ impl Deleter {
             }
         }
         for group in &targets.groups {
-            // Pops that are only in memory would bring the offsets back.
-            self.popper.settle(now_millis(), true);
             self.offsets.remove_group(group);
             self.remove_group_stats(group);
         }

@@ -3,193 +3,279 @@
 use std::sync::Arc;
 
 use remoting::ResponseCode;
-use remoting::body::batch_ack::BatchAck;
-use remoting::header::{AckMessage, ChangeInvisibleTime, ChangeInvisibleTimeResponse};
-use remoting::server::ConnHandle;
+use thiserror::Error;
 
-use super::order::Place;
+use super::clock::{CheckpointId, Timestamp};
+use super::flush::Written;
+use super::in_flight::{Batch, FlushScope};
+use super::order::{Acked, Place};
 use super::record::{Ack, CheckPoint};
-use super::{Handle, ORDERED, Popper, TopicKind};
+use super::{
+    Event, GroupQueue, Handle, InvisibleTime, Popper, QueueState, ReceiptHandle, Subscription, TopicKind, origin,
+};
 use crate::message::refusal::Refusal;
 use crate::send::Durable;
-use crate::stats::now_millis;
 
-impl Popper {
-    /// Acknowledges a message. Returns what the answer waits for.
-    ///
-    /// # Errors
-    /// The message or the handle does not exist. An acknowledgement that cannot be stored is no error, as in Java: the
-    /// message is delivered again.
-    pub fn ack(self: &Arc<Self>, request: &AckMessage<'_>, conn: &ConnHandle) -> Result<Option<Durable>, Refusal> {
-        let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
-        self.check_queue(topic, queue_id, conn)?;
-        let (min, max) = self.range(topic, queue_id);
-        if !(min..=max).contains(&offset) {
-            let remark = format!("offset is illegal, key:{topic}@{queue_id}, commit:{offset}, store:{min}~{max}");
-            return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
-        }
-        let handle = Handle::parse(&request.extra_info)?;
-        if handle.is_ordered() {
-            let place = Place { topic, group: &request.consumer_group, queue_id };
-            return self.ack_ordered(place, offset, handle.pop_time, conn).map(|()| None);
-        }
-        Ok(self.put_ack(topic, &request.consumer_group, queue_id, offset, &handle))
-    }
+/// Why a receipt handle was not accepted.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum AckError {
+    /// The message is consumed or gone, or the handle is from a deleted topic or group.
+    #[error("the receipt handle has expired")]
+    Expired,
+    /// The last ordered pop of the queue did not take this message.
+    #[error("offset {0} is not in the batch of the receipt handle")]
+    NotInBatch(i64),
+    /// The broker cannot store the change now. The message may be delivered again.
+    #[error("{}", .0.remark)]
+    Rejected(Refusal),
+}
 
-    /// Acknowledges several messages of one pop. Unknown queues and offsets are ignored, as in Java.
-    ///
-    /// # Errors
-    /// The topic kind or the bit set is malformed.
-    pub fn ack_batch(
-        self: &Arc<Self>,
-        ack: &BatchAck,
-        broker: Option<&str>,
-        conn: &ConnHandle,
-    ) -> Result<Option<Durable>, Refusal> {
-        let illegal = |what: &str| {
-            Refusal::new(ResponseCode::SYSTEM_ERROR, format!("java.lang.IllegalArgumentException: {what}"))
-        };
-        let kind = TopicKind::from_flag(&ack.retry).ok_or_else(|| illegal("getRetry fail, format is wrong"))?;
-        let topic = kind.name(&ack.topic, &ack.group);
-        if self.parts.store.queue(&topic, ack.queue_id).is_none() {
-            return Ok(None);
-        }
-        let (min, max) = self.range(&topic, ack.queue_id);
-        let bits = ack.offsets().ok_or_else(|| illegal("the bit set of the acknowledged messages cannot be read"))?;
-        let offsets: Vec<i64> = bits.filter(|offset| (min..=max).contains(offset)).take(CheckPoint::MOST).collect();
-        if offsets.is_empty() {
-            return Ok(None);
-        }
-        if ack.revive_queue == ORDERED {
-            let place = Place { topic: &topic, group: &ack.group, queue_id: ack.queue_id };
-            // As in Java the last refusal is the answer, and the other messages are acknowledged all the same.
-            let mut refused = None;
-            for offset in offsets {
-                refused = self.ack_ordered(place, offset, ack.pop_time, conn).err().or(refused);
-            }
-            return refused.map_or(Ok(None), Err);
-        }
-        let record = Ack {
-            offset: -1,
-            offsets: Some(offsets),
-            broker: broker.map(Into::into),
-            group: ack.group.as_str().into(),
-            pop_time: ack.pop_time,
-            queue_id: ack.queue_id,
-            start: ack.start,
-            topic,
-        };
-        Ok(self.store_ack(ack.revive_queue, &record, ack.invisible_time))
-    }
-
-    /// Changes for how long a message is invisible. Returns the parts of its new handle, and what the answer waits for.
-    ///
-    /// The new check point is stored before the acknowledgement of the old one, so that one of them always exists.
-    ///
-    /// # Errors
-    /// The message or the handle does not exist, or the check point cannot be stored.
-    pub fn change_invisible_time(
-        self: &Arc<Self>,
-        request: &ChangeInvisibleTime<'_>,
-        conn: &ConnHandle,
-    ) -> Result<(ChangeInvisibleTimeResponse, Option<Durable>), Refusal> {
-        let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
-        self.check_queue(topic, queue_id, conn)?;
-        let (min, max) = self.range(topic, queue_id);
-        if !(min..max).contains(&offset) {
-            return Err(Refusal::new(ResponseCode::NO_MESSAGE, NOT_SET));
-        }
-        let handle = Handle::parse(&request.extra_info)?;
-        let now = now_millis();
-        let group = request.consumer_group.as_ref();
-        if handle.is_ordered() {
-            let place = Place { topic, group, queue_id };
-            return Ok((self.change_ordered(place, offset, handle.pop_time, request.invisible_time, now), None));
-        }
-        let changed = ChangeInvisibleTimeResponse {
-            pop_time: now,
-            invisible_time: request.invisible_time,
-            revive_qid: handle.revive_queue,
-        };
-        if !self.log.has(handle.revive_queue) {
-            // There is no check point to replace.
-            return Ok((changed, None));
-        }
-        let phys = self.parts.store.queue(topic, queue_id).and_then(|queue| queue.entry(offset));
-        let point = CheckPoint {
-            broker: Some(handle.broker.into()),
-            group: group.into(),
-            topic: topic.into(),
-            queue_id,
-            start: offset,
-            distances: vec![0],
-            pop_time: now,
-            invisible_time: request.invisible_time,
-            suspended: request.suspend,
-            phys: phys.map(|entry| entry.unit.phys),
-            ..CheckPoint::default()
-        };
-        let stored = self.log.put_check_point(handle.revive_queue, &point.finish()).map_err(|refusal| {
-            tracing::warn!(group, topic, remark = %refusal.remark, "an invisible time was not changed");
-            Refusal::new(ResponseCode::SYSTEM_ERROR, NOT_SET)
-        })?;
-        if let Some((_, queue)) = self.topics.find_queue(topic, group, queue_id) {
-            queue.turn().in_flight.add(now, request.invisible_time, 1, self.revived());
-        }
-        let acked = self.put_ack(topic, group, queue_id, offset, &handle);
-        Ok((changed, acked.or(stored)))
-    }
-
-    fn check_queue(&self, topic: &str, queue_id: i32, conn: &ConnHandle) -> Result<(), Refusal> {
-        let settings = self.topic(topic)?;
-        if (0..settings.read_queue_nums).contains(&queue_id) {
-            return Ok(());
-        }
-        Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, settings.illegal_queue(queue_id, conn.peer())))
-    }
-
-    /// The minimum and maximum offset of a queue.
-    fn range(&self, topic: &str, queue_id: i32) -> (i64, i64) {
-        self.parts.store.queue(topic, queue_id).map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()))
-    }
-
-    fn put_ack(
-        self: &Arc<Self>,
-        topic: &str,
-        group: &str,
-        queue_id: i32,
-        offset: i64,
-        handle: &Handle<'_>,
-    ) -> Option<Durable> {
-        let ack = Ack {
-            offset,
-            offsets: None,
-            broker: Some(handle.broker.into()),
-            group: group.into(),
-            pop_time: handle.pop_time,
-            queue_id,
-            start: handle.start,
-            topic: topic.into(),
-        };
-        self.store_ack(handle.revive_queue, &ack, handle.invisible_time)
-    }
-
-    fn store_ack(self: &Arc<Self>, revive_queue: i32, ack: &Ack<'_>, invisible_time: i64) -> Option<Durable> {
-        if self.ack_kept(ack, invisible_time) {
-            return None;
-        }
-        self.log.put_ack(revive_queue, ack, invisible_time).unwrap_or_else(|refusal| {
-            tracing::warn!(
-                group = %ack.group,
-                topic = %ack.topic,
-                queue = ack.queue_id,
-                reason = %refusal.remark,
-                "an acknowledgement could not be stored; its messages are delivered again"
-            );
-            None
-        })
+impl From<Refusal> for AckError {
+    fn from(refusal: Refusal) -> AckError {
+        AckError::Rejected(refusal)
     }
 }
 
-/// The remark of refusals for which Java sets none.
-pub(super) const NOT_SET: &str = "not set any response code";
+/// How the next delivery of a message counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Redelivery {
+    /// As a retry: `reconsumeTimes` grows.
+    Retry,
+    /// Not at all: the consumer has only postponed it.
+    Suspended,
+}
+
+impl Popper {
+    /// Acknowledges a message, and waits until that is as durable as a send. The caller has authorized the request.
+    ///
+    /// # Errors
+    /// See [`AckError`].
+    pub async fn acknowledge(self: &Arc<Self>, handle: &ReceiptHandle<'_>) -> Result<(), AckError> {
+        let durable = self.ack_offsets(handle.place(), &handle.checkpoint, &[handle.offset])?;
+        self.parts.store.dispatch();
+        Ok(Self::confirm_ack(durable).await?)
+    }
+
+    /// Hides a message for a new time from now on, and returns the handle that replaces the old one. The caller has
+    /// authorized the request.
+    ///
+    /// # Errors
+    /// See [`AckError`].
+    pub async fn change_visibility<'a>(
+        self: &Arc<Self>,
+        handle: ReceiptHandle<'a>,
+        invisible_time: InvisibleTime,
+        redelivery: Redelivery,
+    ) -> Result<ReceiptHandle<'a>, AckError> {
+        let (checkpoint, durable) = self.renew(&handle, invisible_time, redelivery)?;
+        self.parts.store.dispatch();
+        Self::await_checkpoint(durable).await;
+        Ok(ReceiptHandle { checkpoint, ..handle })
+    }
+
+    /// Waits until an acknowledgement is flushed and replicated as configured.
+    pub(crate) async fn confirm_ack(durable: Option<Durable>) -> Result<(), Refusal> {
+        let Some(durable) = durable else { return Ok(()) };
+        match durable.reached().await {
+            ResponseCode::SUCCESS => Ok(()),
+            code => Err(Refusal::new(code, "the acknowledgement was not flushed or replicated in time")),
+        }
+    }
+
+    /// As [`Popper::confirm_ack`], for a checkpoint. A timeout is no error: if the checkpoint is lost, so is the record
+    /// that it replaces or the move of the offset, and the message is delivered again.
+    pub(crate) async fn await_checkpoint(durable: Option<Durable>) {
+        let _ = Self::confirm_ack(durable).await;
+    }
+
+    /// Acknowledges messages of one batch. Returns what the response waits for. The caller dispatches afterwards.
+    pub(super) fn ack_offsets(
+        self: &Arc<Self>,
+        place: Place<'_>,
+        handle: &Handle<'_>,
+        offsets: &[i64],
+    ) -> Result<Option<Durable>, AckError> {
+        if handle.is_ordered() {
+            return self.ack_ordered(place, handle, offsets);
+        }
+        let Some((subscription, queue)) = self.topics.find_queue(place.topic, place.group, place.queue_id) else {
+            return Ok(self.write_ack(place, handle, offsets)?);
+        };
+        let config = self.parts.config.load();
+        let mut state = queue.lock();
+        let was_throttled = self.is_throttled(&config, &mut state);
+        let durable = self.ack_locked(&queue, &mut state, handle, offsets)?;
+        if was_throttled && !self.is_throttled(&config, &mut state) {
+            drop(state);
+            self.wake(&subscription, Event::of(TopicKind::of(place.topic), place.queue_id));
+        }
+        Ok(durable)
+    }
+
+    fn ack_locked(&self, queue: &GroupQueue, state: &mut QueueState, handle: &Handle<'_>, offsets: &[i64]) -> Written {
+        if handle.broker != self.parts.identity.name {
+            return self.write_ack(queue.place(), handle, offsets);
+        }
+        let is_buffered = state.in_flight.get(handle.id()).is_some_and(|batch| batch.buffered.is_some());
+        let mut durable = None;
+        if !is_buffered || self.parts.identity.role.is_slave() {
+            durable = self.write_ack(queue.place(), handle, offsets)?;
+            self.parts.offsets.mark_changed();
+        }
+        state.in_flight.ack(handle.id(), offsets);
+        Ok(durable)
+    }
+
+    fn write_ack(&self, place: Place<'_>, handle: &Handle<'_>, offsets: &[i64]) -> Written {
+        let (offset, offsets) = match offsets {
+            [single] => (*single, None),
+            several => (-1, Some(several.to_vec())),
+        };
+        let ack = Ack {
+            offset,
+            offsets,
+            broker: Some(handle.broker.into()),
+            group: place.group.into(),
+            pop_time: handle.pop_time,
+            queue_id: place.queue_id,
+            start: handle.start,
+            topic: place.topic.into(),
+        };
+        self.log.put_ack(handle.revive_queue, &ack, handle.invisible_time)
+    }
+
+    /// Moves the position to the first unacknowledged message, and wakes a waiting pop if the queue is free.
+    fn ack_ordered(
+        self: &Arc<Self>,
+        place: Place<'_>,
+        handle: &Handle<'_>,
+        offsets: &[i64],
+    ) -> Result<Option<Durable>, AckError> {
+        let Some((subscription, queue)) = self.queue_of_handle(place)? else { return Ok(None) };
+        let mut state = queue.lock();
+        let Some(positions) = self.parts.offsets.positions(place.group, place.topic) else { return Ok(None) };
+        let Some(position) = positions.get(place.queue_id) else { return Ok(None) };
+        self.parts.order.align(place, position.committed);
+        let (mut next, mut is_free, mut foreign) = (position.committed, false, None);
+        for &offset in offsets.iter().filter(|offset| **offset >= position.committed) {
+            let acked;
+            (acked, is_free) = self.parts.order.ack(place, offset, handle.pop_time, Timestamp::now().0);
+            match acked {
+                Acked::Commit(resume) => next = resume,
+                // A crash has lost the batch. The group goes on message by message.
+                Acked::Unknown if offset == next && self.is_from_last_run(place, handle) => next = offset + 1,
+                Acked::Unknown | Acked::Outdated => {}
+                Acked::Illegal => foreign = Some(offset),
+            }
+        }
+        if next > position.committed {
+            // The committed offset must not pass concurrent pops that have no checkpoint.
+            if !state.in_flight.buffer().is_empty() {
+                self.flush(&queue, &mut state, FlushScope::All)?;
+            }
+            positions.update(place.queue_id, position.epoch, |position| position.advance(next));
+            state.has_unlogged_position = true;
+            self.mark_dirty(&queue, &mut state);
+        }
+        let written = match self.parts.sender.waits_for_safety() {
+            true => self.flush(&queue, &mut state, FlushScope::All),
+            false => Ok(None),
+        };
+        drop(state);
+        if is_free {
+            self.wake(&subscription, Event::Queue(place.queue_id));
+        }
+        let durable = written?;
+        foreign.map_or(Ok(durable), |offset| Err(AckError::NotInBatch(offset)))
+    }
+
+    /// Whether a handle is from before this broker became the master, and no deletion or reset has voided it.
+    fn is_from_last_run(&self, place: Place<'_>, handle: &Handle<'_>) -> bool {
+        Timestamp(handle.pop_time) < *self.serving_since.lock()
+            && !self.is_deleted(place, Timestamp(handle.pop_time), None)
+            && !self.parts.offsets.has_reset(place.group, place.topic, place.queue_id)
+    }
+
+    /// Changes the invisible time of a message. Returns its new handle, and what the response waits for. The caller
+    /// dispatches afterwards.
+    pub(super) fn renew<'a>(
+        &self,
+        handle: &ReceiptHandle<'a>,
+        invisible_time: InvisibleTime,
+        redelivery: Redelivery,
+    ) -> Result<(Handle<'a>, Option<Durable>), AckError> {
+        let (place, old, offset) = (handle.place(), handle.checkpoint, handle.offset);
+        let queue = self.queue_of_handle(place)?.map(|(_, queue)| queue);
+        if old.is_ordered() {
+            return Ok((self.renew_ordered(queue.as_deref(), handle, invisible_time)?, None));
+        }
+        let mut new = Handle { start: offset, pop_time: Timestamp::now().0, invisible_time: invisible_time.0, ..old };
+        // Without a checkpoint to replace, Java reports success too.
+        let Some(queue) = queue.filter(|_| self.log.has(old.revive_queue)) else { return Ok((new, None)) };
+        let mut state = queue.lock();
+        if state.in_flight.get(old.id()).is_none() {
+            if offset >= queue.queue.max_offset() || self.is_deleted(place, Timestamp(old.pop_time), None) {
+                return Err(AckError::Expired);
+            }
+            state.in_flight.expire(Timestamp(self.revived()));
+        }
+        state.in_flight.check_growth().map_err(Refusal::from)?;
+        let now = Timestamp::now();
+        let mut id =
+            self.issue_id(&mut state, CheckpointId { start: offset, pop_time: self.clock.pop_time(now) }, now)?;
+        if id == old.id() {
+            // Another master has issued the old one.
+            id = self.issue_id(&mut state, id, now)?;
+        }
+        new.pop_time = id.pop_time.0;
+        new.revive_queue %= self.log.queues();
+        let batch = Batch { unacked: vec![0], invisible_time, buffered: None };
+        let checkpoint = CheckPoint {
+            broker: Some(old.broker.into()),
+            suspended: redelivery == Redelivery::Suspended,
+            ..self.checkpoint(&queue, id, &batch)
+        };
+        // The new checkpoint comes before the acknowledgement of the old one, so that one of them always exists.
+        let stored = self.log.put_check_point(new.revive_queue, &checkpoint)?;
+        if self.log.is_own(&checkpoint) {
+            state.in_flight.insert(id, batch);
+        }
+        let acked = self.ack_locked(&queue, &mut state, &old, &[offset])?;
+        Ok((new, acked.or(stored)))
+    }
+
+    /// The handle of an ordered message keeps its pop time.
+    fn renew_ordered<'a>(
+        &self,
+        queue: Option<&GroupQueue>,
+        handle: &ReceiptHandle<'a>,
+        invisible_time: InvisibleTime,
+    ) -> Result<Handle<'a>, AckError> {
+        let (place, old) = (handle.place(), handle.checkpoint);
+        let visible_at = Timestamp::now() + invisible_time;
+        if let Some(_state) = queue.map(GroupQueue::lock) {
+            let position = self.parts.offsets.position(place.group, place.topic, place.queue_id);
+            if position.is_some_and(|position| handle.offset < position.committed) {
+                return Err(AckError::Expired);
+            }
+            self.parts.order.change(place, handle.offset, old.pop_time, visible_at.0);
+        }
+        Ok(Handle { invisible_time: visible_at.0.saturating_sub(old.pop_time), ..old })
+    }
+
+    /// The queue that a handle names. `None`: the group is unknown, so the handle is forged or outdated.
+    fn queue_of_handle(&self, place: Place<'_>) -> Result<Option<(Arc<Subscription>, Arc<GroupQueue>)>, AckError> {
+        let Place { topic, group, queue_id } = place;
+        if let Some(found) = self.topics.find_queue(topic, group, queue_id) {
+            return Ok(Some(found));
+        }
+        if !self.parts.groups.contains(group) && self.parts.offsets.positions(group, topic).is_none() {
+            return Ok(None);
+        }
+        let settings = self.parts.topics.get(topic).filter(|it| it.has_queue(queue_id)).ok_or(AckError::Expired)?;
+        let subscribed = self.parts.topics.get(origin(topic, group)).unwrap_or_else(|| settings.clone());
+        let subscription = self.topics.admit(&subscribed, group, Timestamp::now().0).map_err(Refusal::from)?;
+        let queue = self.open_queue(&subscription, &settings, queue_id).map_err(Refusal::from)?;
+        Ok(Some((subscription, queue)))
+    }
+}

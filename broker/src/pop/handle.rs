@@ -7,16 +7,40 @@
 //! The first six identify the check point of the batch. Clients build handles from the fields of an answer, and may
 //! send anything.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use thiserror::Error;
 
 use super::TopicKind;
+use super::clock::{CheckpointId, Timestamp};
+use super::order::Place;
 use crate::message::refusal::Refusal;
 use remoting::ResponseCode;
 
 /// The revive queue in handles of ordered messages, whose state is not in the revive topic.
 pub const ORDERED: i32 = 999;
+
+/// Identifies one delivery of a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceiptHandle<'a> {
+    /// The consumer group.
+    pub group: &'a str,
+    /// The topic or retry topic that the message was read from.
+    pub topic: Cow<'a, str>,
+    /// The queue.
+    pub queue_id: i32,
+    /// The offset of the message in the queue.
+    pub offset: i64,
+    /// The pop that took it.
+    pub checkpoint: Handle<'a>,
+}
+
+impl ReceiptHandle<'_> {
+    pub(super) fn place(&self) -> Place<'_> {
+        Place { topic: &self.topic, group: self.group, queue_id: self.queue_id }
+    }
+}
 
 /// The part of a handle that identifies the batch of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,6 +97,10 @@ impl<'a> Handle<'a> {
             kind: TopicKind::from_flag(kind).unwrap_or(TopicKind::Normal),
             broker,
         })
+    }
+
+    pub(super) fn id(&self) -> CheckpointId {
+        CheckpointId { start: self.start, pop_time: Timestamp(self.pop_time) }
     }
 
     /// Whether the message belongs to an ordered pop.

@@ -1,60 +1,65 @@
-//! Pop consumption: the broker assigns messages to the consumers of a group, and takes back those that are not
+//! Pop consumption: the broker assigns messages to the consumers of a group, and redelivers those that are not
 //! acknowledged in time.
 //!
-//! - [`Handle`]: the receipt handle of a message, which acknowledgements return.
-//! - [`Visits`]: which topics and queues a pop reads, and in which order.
-//! - [`SharedTopics`]: the turns at the queues. One request of a group reads a queue at a time; others skip it.
-//! - [`WaitingList`]: requests that wait for messages. An [`Event`] wakes them.
-//! - `listeners`: which groups a new message wakes.
-//! - `ledger` and `settle`: the latest pops, which are only in memory, and how they get into the log.
-//! - `in_flight`: how many messages are popped and not acknowledged.
-//! - [`record`] and [`revive_log`]: check points and acknowledgements in the log.
-//! - [`revive`]: delivers again what was not acknowledged in time.
-//! - [`recovery`]: brings the offsets of groups up to date after a crash.
-//! - [`order`]: the state of ordered queues (`order=true`, handles with the revive queue [`ORDERED`]), which have no
-//!   check points. Each call is made while the caller has the queue's turn ([`SharedQueue::turn`]).
+//! The core knows no protocol: [`Popper::receive`], [`Popper::acknowledge`] and [`Popper::change_visibility`].
+//! `remoting` translates headers to it. A group's position in a queue belongs to [`crate::tables::offsets`].
 //!
-//! Whatever frees an ordered queue wakes a request with [`Event::Queue`].
+//! | | |
+//! | --- | --- |
+//! | `request`, `fetch`, `long_poll` | a pop is validated, reads queues, and waits if they are empty |
+//! | `ack` | acknowledgements, and changes of the invisible time |
+//! | `subscriptions`, `queue`, `in_flight` | the state in memory: per group and topic, per queue, per checkpoint |
+//! | `flush`, [`revive_log`], [`recovery`] | that state goes to the commit log, and comes back after a restart |
+//! | [`revive`] | redelivers messages whose invisible time is over |
+//! | [`order`] | ordered pops, which block their queue instead of writing checkpoints |
+//! | `admin` | resets and deletions |
 
 mod ack;
-mod figures;
+mod admin;
+mod clock;
+mod deprecated;
+mod fetch;
+mod flush;
 mod handle;
 mod in_flight;
 mod kv_store;
-mod ledger;
-mod listeners;
-mod notice;
+mod long_poll;
+mod metrics;
 pub mod order;
-mod ordered;
 mod peek;
 mod popped;
 mod popper;
-mod read;
+mod queue;
 pub mod record;
 pub mod recovery;
+mod remoting;
+mod request;
 pub mod revive;
 pub mod revive_log;
-mod settle;
-mod shared;
+mod scan_order;
+mod subscriptions;
 mod topic_kind;
-mod turns;
-mod visits;
-mod wait;
-mod waiting;
-mod wanted;
 
-pub use handle::{Handle, HandleError, ORDERED};
-pub use in_flight::Taken;
+pub use ack::{AckError, Redelivery};
+pub use clock::InvisibleTime;
+#[allow(deprecated)]
+pub use deprecated::{Dice, SharedQueue, SharedTopic, SharedTopics, Turn, Visits, Wanted};
+pub use handle::{Handle, HandleError, ORDERED, ReceiptHandle};
 pub use kv_store::KvStoreError;
+pub use long_poll::list::{EARLY, Limits, Parked, Request, WaitingList};
+pub use metrics::Taken;
 pub use peek::Peeked;
-pub use popped::Popped;
+pub use popped::{Delivery, Popped, Received};
 pub use popper::{Popper, PopperParts};
-pub use shared::{ALL_QUEUES, Event, Poll, SharedTopic, SharedTopics};
+pub use queue::{GroupQueue, QueueState};
+pub use request::{InitialPosition, PopMode, PopRequest};
+pub use scan_order::{ScanOptions, ScanOrder};
+pub use subscriptions::{ALL_QUEUES, Event, Poll, Subscription, Subscriptions};
 pub use topic_kind::{TopicKind, origin};
-pub use turns::{SharedQueue, Turn};
-pub use visits::{Dice, Visits};
-pub use waiting::{EARLY, Limits, Parked, Request, WaitingList};
-pub use wanted::Wanted;
+
+use crate::limits::MemoryBudget;
+
+static MEMORY: MemoryBudget = MemoryBudget::new("pop state", 8);
 
 /// The names of the retry topics of a group for a topic.
 pub fn names_of_retry_topics(topic: &str, group: &str) -> [String; 2] {

@@ -5,15 +5,14 @@ use remoting::header::PeekMessage;
 use remoting::server::ConnHandle;
 use store::{ReadRequest, ReadResult, RecordSlice};
 
-use super::{ALL_QUEUES, Popper, TopicKind, origin};
+use super::popped::MAX_RESPONSE_BYTES;
+use super::{Popper, ScanOptions};
 use crate::filter::TagFilter;
 use crate::message::refusal::Refusal;
 use crate::send::random_queue;
 use crate::tables::topics::Topic;
 
-/// The most messages and bytes of an answer.
-const MOST: usize = 32;
-const MOST_BYTES: i32 = 128 * 1024 * 1024;
+const MAX_MESSAGES: usize = 32;
 
 /// The answer to a peek.
 #[derive(Default)]
@@ -33,47 +32,42 @@ impl Popper {
         let group = request.consumer_group.as_ref();
         let topic = self.check_look(&request.topic, group, request.queue_id, conn)?;
         self.parts.store.catch_up();
-        let random = random_queue(100).unwrap_or_default();
-        let most = usize::try_from(request.max_msg_nums).unwrap_or(0).min(MOST);
-        let kind = if config.enable_retry_topic_v2 { TopicKind::RetryV2 } else { TopicKind::RetryV1 };
-        let retries = self.parts.topics.get(&kind.name(&request.topic, group));
+        let random = random_queue(ScanOptions::RANDOM_RANGE).unwrap_or_default();
+        let limit = usize::try_from(request.max_msg_nums).unwrap_or(0).min(MAX_MESSAGES);
+        let retries = self.retry_topics(config, &request.topic, group);
         let mut peeked = Peeked::default();
-        let mut peek = |topic: &Topic, queue_id| self.peek_queue(topic, group, queue_id, most, &mut peeked);
-        let mut peek_all = |topic: &Topic| {
-            let queues = topic.read_queue_nums.max(0);
-            (0..queues).for_each(|index| peek(topic, (random + index) % queues));
+        let peek_all = |topic: &Topic, peeked: &mut Peeked| {
+            let queues = topic.read_queue_nums;
+            (0..queues).for_each(|index| self.peek_queue(topic, group, (random + index) % queues, limit, peeked));
         };
-        // One peek in five begins with messages that come again.
+        // One peek in five begins with retries.
         let retries_first = random % 5 == 0;
-        if let Some(retries) = retries.as_deref().filter(|_| retries_first) {
-            peek_all(retries);
+        if retries_first {
+            retries.iter().for_each(|retry| peek_all(retry, &mut peeked));
         }
         match request.queue_id {
-            ..=ALL_QUEUES => peek_all(&topic),
-            id => self.peek_queue(&topic, group, id, most, &mut peeked),
+            ..0 => peek_all(&topic, &mut peeked),
+            id => self.peek_queue(&topic, group, id, limit, &mut peeked),
         }
-        if let Some(retries) = retries.as_deref().filter(|_| !retries_first && peeked.messages.len() < most) {
-            let queues = retries.read_queue_nums.max(0);
-            (0..queues).for_each(|id| self.peek_queue(retries, group, id, most, &mut peeked));
+        if !retries_first && peeked.messages.len() < limit {
+            retries.iter().for_each(|retry| peek_all(retry, &mut peeked));
         }
         Ok(peeked)
     }
 
-    fn peek_queue(&self, topic: &Topic, group: &str, queue_id: i32, most: usize, peeked: &mut Peeked) {
+    fn peek_queue(&self, topic: &Topic, group: &str, queue_id: i32, limit: usize, peeked: &mut Peeked) {
         let Some(queue) = self.parts.store.queue(&topic.topic_name, queue_id) else { return };
-        let name = topic.topic_name.as_str();
-        // The latest pops may be in memory only.
-        let shared = self.topics.find(origin(name, group), group);
-        let shared = shared.and_then(|shared| shared.known_queue(TopicKind::of(name), queue_id));
-        let popped = shared.and_then(|shared| shared.turn().ledger.next());
-        let offset = popped.max(self.parts.offsets.query(group, name, queue_id)).unwrap_or(queue.min_offset());
+        let offset = self.next_offset(group, &queue);
         peeked.rest += (queue.max_offset() - offset).max(0);
-        let room = i32::try_from(most.saturating_sub(peeked.messages.len())).unwrap_or(0);
+        let room = i32::try_from(limit.saturating_sub(peeked.messages.len())).unwrap_or(0);
         if room > 0 {
             let mut read = ReadResult::default();
-            let request = ReadRequest { offset, max_messages: room, max_bytes: MOST_BYTES };
+            let request = ReadRequest { offset, max_messages: room, max_bytes: MAX_RESPONSE_BYTES as i32 };
             self.parts.store.read(&queue, &request, &TagFilter::all(), &mut read);
-            peeked.messages.append(&mut read.records);
+            let bytes: usize = peeked.messages.iter().map(|message| message.len()).sum();
+            if bytes == 0 || bytes + read.bytes <= MAX_RESPONSE_BYTES {
+                peeked.messages.append(&mut read.records);
+            }
         }
     }
 }

@@ -4,20 +4,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
-use store::Store;
+use parking_lot::Mutex;
+use remoting::ResponseCode;
+use smallvec::SmallVec;
+use store::{Queue, Store};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
-use super::figures::SettleTimes;
-use super::listeners::Crowds;
-use super::notice::Asker;
+use super::clock::{CheckpointId, PopClock, Timestamp};
+use super::flush::DirtyQueues;
+use super::long_poll::Waiter;
+use super::long_poll::listeners::DeferredWakeups;
+use super::long_poll::notification::Watcher;
+use super::metrics::FlushTimes;
 use super::order::OrderedQueues;
 use super::revive_log::ReviveLog;
-use super::settle::Unsettled;
-use super::wait::Waiter;
-use super::{SharedTopics, WaitingList, recovery};
+use super::{GroupQueue, MEMORY, QueueState, Subscription, Subscriptions, TopicKind, WaitingList, origin};
 use crate::filter::ConsumerFilters;
 use crate::identity::Identity;
+use crate::limits::{LimitExceeded, Priority};
+use crate::message::refusal::Refusal;
 use crate::send::Sender;
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
@@ -25,7 +31,7 @@ use crate::tables::offsets::Offsets;
 use crate::tables::topics::{Topic, TopicTable};
 
 /// How many pops search for matching messages at a time, outside the workers of the runtime.
-const SEARCHES: usize = 2;
+const MAX_CONCURRENT_SEARCHES: usize = 2;
 
 /// What a [`Popper`] works with.
 pub struct PopperParts {
@@ -57,23 +63,25 @@ pub struct PopperParts {
 pub struct Popper {
     pub(super) parts: PopperParts,
     /// The state that consumers of a group share.
-    pub topics: SharedTopics,
+    pub topics: Subscriptions,
     pub(super) log: Arc<ReviveLog>,
     pub(super) waiting: WaitingList<Waiter>,
-    pub(super) notices: WaitingList<Asker>,
-    pub(super) crowds: Crowds,
+    pub(super) notifications: WaitingList<Watcher>,
+    pub(super) deferred_wakeups: DeferredWakeups,
     /// Taken by each pop that searches a long queue for matching messages.
     pub(super) searches: Semaphore,
     /// Check points were stored outside a request, and must be dispatched.
     pub(super) undispatched: Notify,
     pub(super) runtime: Handle,
-    /// Queues with pops that are not in the log yet.
-    pub(super) unsettled: Unsettled,
-    pub(super) settle_times: SettleTimes,
+    pub(super) dirty: DirtyQueues,
+    pub(super) flush_times: FlushTimes,
     /// Messages that were visible before this time (ms since the epoch) are delivered again.
     pub(super) revived: AtomicI64,
     /// Whether the last broker was killed and [`Popper::restore_offsets`] was not called since.
-    was_killed: AtomicBool,
+    pub(super) was_killed: AtomicBool,
+    pub(super) clock: PopClock,
+    /// When this broker started, or last became the master.
+    pub(super) serving_since: Mutex<Timestamp>,
 }
 
 impl Popper {
@@ -81,27 +89,90 @@ impl Popper {
     pub fn new(parts: PopperParts, log: Arc<ReviveLog>, was_killed: bool) -> Popper {
         Popper {
             parts,
-            topics: SharedTopics::default(),
+            topics: Subscriptions::default(),
             log,
             waiting: WaitingList::new(false),
-            notices: WaitingList::new(true),
-            crowds: Crowds::default(),
-            searches: Semaphore::new(SEARCHES),
+            notifications: WaitingList::new(true),
+            deferred_wakeups: DeferredWakeups::default(),
+            searches: Semaphore::new(MAX_CONCURRENT_SEARCHES),
             undispatched: Notify::new(),
             runtime: Handle::current(),
-            unsettled: Unsettled::default(),
-            settle_times: SettleTimes::default(),
+            dirty: DirtyQueues::default(),
+            flush_times: FlushTimes::default(),
             revived: AtomicI64::default(),
             was_killed: AtomicBool::new(was_killed),
+            clock: PopClock::default(),
+            serving_since: Mutex::new(Timestamp::now()),
         }
     }
 
-    /// The first call after a crash brings the offsets of groups up to date, see [`recovery`]. It needs the whole log
-    /// to be readable.
-    pub fn restore_offsets(&self) {
-        if self.was_killed.swap(false, Ordering::Relaxed) {
-            recovery::restore_offsets(&self.parts.store, &self.parts.offsets, &self.log);
+    /// Notes that all messages that were visible before a time (ms since the epoch) are in their retry topics.
+    pub fn set_revived(&self, time: i64) {
+        self.revived.store(time, Ordering::Relaxed);
+    }
+
+    /// The time of [`Popper::set_revived`].
+    pub fn revived(&self) -> i64 {
+        self.revived.load(Ordering::Relaxed)
+    }
+
+    /// Saves the state of ordered queues.
+    pub fn save_order(&self) {
+        // A batch lasts as long as the position that it blocks, also while its topic has fewer queues.
+        let queues = |topic: &str, group: &str| self.parts.offsets.positions(group, topic).map(|_| i32::MAX);
+        self.parts.order.persist(Timestamp::now().0, queues);
+    }
+
+    /// A queue of the subscribed topic or of one of its retry topics, opened if the memory limit has room.
+    pub(super) fn open_queue(
+        &self,
+        subscription: &Subscription,
+        topic: &Topic,
+        id: i32,
+    ) -> Result<Arc<GroupQueue>, LimitExceeded> {
+        let (kind, group) = (TopicKind::of(&topic.topic_name), subscription.group());
+        // A client may subscribe to its retry topic by name. The queue must still have one state.
+        let origin = origin(&topic.topic_name, group);
+        let of_origin = (origin != &**subscription.topic()).then(|| self.topics.of(origin, group, Timestamp::now().0));
+        let subscription = of_origin.as_deref().unwrap_or(subscription);
+        if let Some(known) = subscription.known_queue(kind, id) {
+            return Ok(known);
         }
+        MEMORY.check(GroupQueue::BYTES, Priority::for_queues(usize::try_from(topic.read_queue_nums).unwrap_or(0)))?;
+        Ok(subscription.queue(kind, id, || topic.queue(&self.parts.store, id)))
+    }
+
+    /// The existing retry topics that belong to a group and a topic.
+    pub(crate) fn retry_topics(&self, config: &BrokerConfig, topic: &str, group: &str) -> SmallVec<[Arc<Topic>; 2]> {
+        if TopicKind::of(topic).is_retry() {
+            return SmallVec::new();
+        }
+        let reads_v1 = !config.enable_retry_topic_v2 || config.retrieve_message_from_pop_retry_topic_v1;
+        let kinds = reads_v1.then_some(TopicKind::RetryV1).into_iter().chain([TopicKind::RetryV2]);
+        let is_owned = |retry: &Arc<Topic>| {
+            let owner = self.parts.topics.retry_owner(&retry.topic_name);
+            owner.is_some_and(|owner| *owner.group == *group && *owner.topic == *topic)
+        };
+        kinds.filter_map(|kind| self.parts.topics.get(&kind.name(topic, group))).filter(is_owned).collect()
+    }
+
+    /// The offset of the next message that a group can pop from a queue.
+    pub(super) fn next_offset(&self, group: &str, queue: &Queue) -> i64 {
+        let position = self.parts.offsets.position(group, queue.topic(), queue.id());
+        position.map_or(0, |position| position.next_pop).max(queue.reported_min_offset())
+    }
+
+    /// Issues the first id from `earliest` on that no other checkpoint of the queue has.
+    pub(super) fn issue_id(
+        &self,
+        state: &mut QueueState,
+        earliest: CheckpointId,
+        now: Timestamp,
+    ) -> Result<CheckpointId, Refusal> {
+        let mut candidates = std::iter::from_fn(|| self.clock.issue(&mut state.recent_ids, earliest, now));
+        candidates.find(|id| state.in_flight.get(*id).is_none()).ok_or_else(|| {
+            Refusal::new(ResponseCode::SYSTEM_BUSY, "a message can get at most 1,000 receipt handles per second")
+        })
     }
 
     /// Drops the shared state of topics without recent pops, and of deleted topics and groups. `now` is the

@@ -21,6 +21,8 @@ use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
+use super::order::Place;
+
 /// The tag of check points.
 pub const CHECK_POINT: &str = "ck";
 /// The tag of acknowledgements of one message.
@@ -111,6 +113,10 @@ impl CheckPoint<'_> {
         self.count = i32::try_from(self.distances.len()).unwrap_or(i32::MAX);
         self.revive_time = self.visible_at();
         self
+    }
+
+    pub(super) fn place(&self) -> Place<'_> {
+        Place { topic: &self.topic, group: &self.group, queue_id: self.queue_id }
     }
 
     /// When messages without acknowledgement are delivered again (ms since the epoch).

@@ -1,87 +1,173 @@
-//! Brings the offsets of groups up to date after a crash.
+//! Restores positions and in-flight messages at startup: the saved offsets, plus the commit log after them.
 //!
-//! The file of the offsets is some seconds old then. Without a correction the queues would deliver again what was popped
-//! since, also what was acknowledged. Each check point has the offset of the group after its pop, so the newest one in
-//! the log says where the group is. The messages that were not acknowledged come again by their check points.
+//! After a crash the saved offsets are some seconds old. A checkpoint that moved a position has the new one, so the last
+//! such record says where the group is. Redelivery needs none of this: it follows from the checkpoints alone.
 
-use std::collections::HashMap;
+use std::fmt::Write;
+use std::sync::Weak;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use remoting::body::fastjson;
+use store::Store;
 use store::record::RecordView;
-use store::{Queue, Store};
 
-use super::record::{CHECK_POINT, CheckPoint};
+use super::clock::{CheckpointId, InvisibleTime, Timestamp};
+use super::in_flight::Batch;
+use super::order::Place;
+use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint};
 use super::revive::is_in_queue;
 use super::revive_log::ReviveLog;
+use super::{Popper, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
-use crate::tables::offsets::Offsets;
+use crate::tables::offsets::{Offsets, SnapshotSource};
 
-/// The offsets of pops so long before a save (ms) may be missing in the file.
-const MARGIN: i64 = 1000;
+/// A file without a log offset may lack the pops of so long before its modification time.
+const SAVE_MARGIN: Duration = Duration::from_secs(1);
 /// The most records that are searched in a queue. There are more only if the offsets could not be saved for long.
-const MOST: usize = 1_000_000;
+const MAX_RECORDS: usize = 1_000_000;
 
-/// Moves the offsets of groups over what they popped after the last save. Called after a crash, before the broker
-/// serves, or when it is elected. After a clean stop the file is right, also when an operator has changed it.
+enum Record {
+    Checkpoint(CheckPoint<'static>),
+    Ack(Ack<'static>),
+}
+
+/// Moves the offsets of groups past what they popped after the last save. [`Popper::restore_offsets`] also knows
+/// deletions and restores what is in flight.
+#[deprecated = "use `Popper::restore_offsets`"]
 pub fn restore_offsets(store: &Store, offsets: &Offsets, log: &ReviveLog) {
-    let since = offsets.saved_at().map_or(i64::MIN, |saved| saved.saturating_sub(MARGIN));
-    let mut found: HashMap<(String, String, i32), (i64, i64)> = HashMap::new();
-    let queues = (0..log.queues()).filter_map(|id| store.queue(log.topic(), id));
-    for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(queues) {
-        for (written, point) in check_points(store, log, &queue, since) {
-            let Some(next) = point.next.filter(|next| written >= since && has_popped(store, &point, *next)) else {
-                continue;
-            };
-            let key = (point.group.into_owned(), point.topic.into_owned(), point.queue_id);
-            let newest = found.entry(key).or_insert((written, next));
-            // Those of one settlement are written together. Otherwise a lower offset follows from a reset.
-            *newest = (written, next).max(*newest);
-        }
-    }
-    for ((group, topic, queue_id), (_, next)) in found {
-        let saved = offsets.query(&group, &topic, queue_id);
-        if saved.is_none_or(|saved| saved < next) {
-            tracing::info!(
-                group,
-                topic,
-                queue_id,
-                saved,
-                next,
-                "the group goes on after its last pop before the crash"
-            );
-            offsets.commit(&group, &topic, queue_id, next);
+    for (_, record) in unsaved_records(store, offsets, log) {
+        if let Record::Checkpoint(checkpoint) = record {
+            restore_position(store, offsets, &checkpoint);
         }
     }
 }
 
-/// Whether the queue is the one that a check point was written for, and reaches to the group's next offset.
-fn has_popped(store: &Store, point: &CheckPoint<'_>, next: i64) -> bool {
-    let end = store.queue(&point.topic, point.queue_id).map(|queue| queue.max_offset());
-    end.is_some_and(|end| next <= end) && is_in_queue(store, point)
+impl Popper {
+    /// Called before the broker serves as the master, when the whole log is readable. The log is replayed only after a
+    /// crash: after a graceful shutdown the file is right, also when an operator has edited it.
+    pub fn restore_offsets(&self) {
+        let (store, offsets) = (&self.parts.store, &self.parts.offsets);
+        *self.serving_since.lock() = Timestamp::now();
+        for line in offsets.take_saved_in_flight() {
+            if self.restore_line(&line).is_none() {
+                tracing::warn!(
+                    "an entry of popSnapshot is corrupt: consumer lag lacks its messages until they time out"
+                );
+            }
+        }
+        if !self.was_killed.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        for (phys, record) in unsaved_records(store, offsets, &self.log) {
+            match record {
+                Record::Checkpoint(point) if self.is_deleted(point.place(), Timestamp(point.pop_time), Some(phys)) => {}
+                Record::Checkpoint(point) => {
+                    restore_position(store, offsets, &point);
+                    let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
+                    self.restore_batch(point.place(), id, InvisibleTime(point.invisible_time), point.distances.clone());
+                }
+                Record::Ack(ack) => {
+                    if let Some((_, queue)) = self.topics.find_queue(&ack.topic, &ack.group, ack.queue_id) {
+                        let id = CheckpointId { start: ack.start, pop_time: Timestamp(ack.pop_time) };
+                        queue.lock().in_flight.ack(id, ack.offsets());
+                    }
+                }
+            }
+            offsets.mark_changed();
+        }
+    }
+
+    /// Reads a line of [`SnapshotSource::in_flight`].
+    fn restore_line(&self, line: &str) -> Option<()> {
+        let mut parts = line.split(';');
+        let mut names = parts.next()?.split('@');
+        let place = Place { topic: names.next()?, group: names.next()?, queue_id: names.next()?.parse().ok()? };
+        for batch in parts {
+            let mut words = batch.split(' ');
+            let mut number = || words.next()?.parse::<i64>().ok();
+            let id = CheckpointId { start: number()?, pop_time: Timestamp(number()?) };
+            let invisible_time = InvisibleTime(number()?);
+            if !self.is_deleted(place, id.pop_time, None) {
+                self.restore_batch(
+                    place,
+                    id,
+                    invisible_time,
+                    words.map(|word| word.parse().ok()).collect::<Option<_>>()?,
+                );
+            }
+        }
+        Some(())
+    }
+
+    fn restore_batch(&self, place: Place<'_>, id: CheckpointId, invisible_time: InvisibleTime, unacked: Vec<i32>) {
+        let Place { topic, group, queue_id } = place;
+        if let Some(queue) = self.parts.store.queue(topic, queue_id).filter(|_| !unacked.is_empty()) {
+            let subscription = self.topics.of(origin(topic, group), group, Timestamp::now().0);
+            let queue = subscription.queue(TopicKind::of(topic), queue_id, || queue);
+            queue.lock().in_flight.insert(id, Batch { unacked, invisible_time, buffered: None });
+        }
+    }
 }
 
-/// The check points that were stored since a time, the newest first, with the time when each was written. The timer
-/// stores a second copy when it is due.
-fn check_points(
-    store: &Store,
-    log: &ReviveLog,
-    queue: &Queue,
-    since: i64,
-) -> impl Iterator<Item = (i64, CheckPoint<'static>)> {
-    let newest = (queue.min_offset()..queue.max_offset()).rev().take(MOST);
-    let records = newest.map_while(move |offset| {
-        let entry = queue.entry(offset)?;
-        store.record_at(u64::try_from(entry.unit.phys).ok()?)
-    });
-    let views = records.map_while(move |record| {
-        let view = RecordView::parse(&record).ok()?;
-        let properties = view.properties();
-        // Clients may send timed messages with any tag.
-        let topic = properties.get(Known::RealTopic.name()).unwrap_or(view.topic());
-        let is_point = topic == log.topic() && properties.get(Known::Tags.name()) == Some(CHECK_POINT);
-        let point = || is_point.then(|| fastjson::from_slice(view.body()).ok()).flatten();
-        (view.store_timestamp() >= since).then(|| Some((view.born_timestamp(), point()?)))
-    });
-    views.flatten().filter(|(_, point): &(i64, CheckPoint<'_>)| log.is_own(point))
+impl SnapshotSource for Weak<Popper> {
+    fn log_end(&self) -> u64 {
+        self.upgrade().map_or(0, |popper| popper.parts.store.wrote().get())
+    }
+
+    /// A line for each queue: `topic@group@queue`, then `;start popTime invisibleTime distance...` for each checkpoint.
+    fn in_flight(&self) -> Vec<String> {
+        let subscriptions = self.upgrade().map(|popper| popper.topics.all()).unwrap_or_default();
+        let queues = subscriptions.iter().flat_map(|subscription| subscription.queues());
+        let lines = queues.filter(|queue| !queue.queue.is_deleted()).filter_map(|queue| {
+            let mut batches = String::new();
+            // Writing to a String cannot fail.
+            for (id, batch) in queue.lock().in_flight.batches().filter(|(_, batch)| batch.buffered.is_none()) {
+                let _ = write!(batches, ";{} {} {}", id.start, id.pop_time.0, batch.invisible_time.0);
+                batch.unacked.iter().for_each(|distance| _ = write!(batches, " {distance}"));
+            }
+            let Place { topic, group, queue_id } = queue.place();
+            (!batches.is_empty()).then(|| format!("{topic}@{group}@{queue_id}{batches}"))
+        });
+        lines.collect()
+    }
+}
+
+/// Takes the position from a checkpoint, if its queue is still the same and reaches that far.
+fn restore_position(store: &Store, offsets: &Offsets, point: &CheckPoint<'_>) {
+    let end = store.queue(&point.topic, point.queue_id).map_or(0, |queue| queue.max_offset());
+    if let Some(next) = point.next.filter(|next| *next <= end && is_in_queue(store, point)) {
+        offsets.set(&point.group, &point.topic, point.queue_id, next);
+    }
+}
+
+/// The records that the saved offsets may lack, in the order of the commit log, with their offsets there.
+fn unsaved_records(store: &Store, offsets: &Offsets, log: &ReviveLog) -> impl Iterator<Item = (u64, Record)> {
+    let (saved_offset, saved_at) = (offsets.saved_log_offset(), offsets.saved_at());
+    let mut unsaved = Vec::new();
+    for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(store.queues_of(log.topic())) {
+        let newest_first = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
+        unsaved.extend(newest_first.map_while(|offset| {
+            let phys = u64::try_from(queue.entry(offset)?.unit.phys).ok()?;
+            let is_newer = |saved| Timestamp(store.store_time(&queue, offset)) + SAVE_MARGIN >= Timestamp(saved);
+            saved_offset.map_or_else(|| saved_at.is_none_or(is_newer), |saved| phys >= saved).then_some(phys)
+        }));
+    }
+    unsaved.sort_unstable();
+    unsaved.into_iter().filter_map(|phys| Some((phys, parse(&RecordView::parse(&store.record_at(phys)?).ok()?, log)?)))
+}
+
+fn parse(view: &RecordView<'_>, log: &ReviveLog) -> Option<Record> {
+    let properties = view.properties();
+    // Clients may send timer messages with any tag, and the timer stores a second copy of each record when it is due.
+    let topic = properties.get(Known::RealTopic.name()).unwrap_or(view.topic());
+    if topic != log.topic() || properties.get(Known::TimerDequeueMs.name()).is_some() {
+        return None;
+    }
+    match properties.get(Known::Tags.name())? {
+        CHECK_POINT => fastjson::from_slice(view.body()).ok().filter(|point| log.is_own(point)).map(Record::Checkpoint),
+        ACK | BATCH_ACK => fastjson::from_slice(view.body()).ok().map(Record::Ack),
+        _ => None,
+    }
 }

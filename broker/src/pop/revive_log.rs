@@ -1,4 +1,4 @@
-//! Writes check points and acknowledgements. They pass through the timer into the revive topic, so they arrive there
+//! Writes checkpoints and acknowledgements. They pass through the timer into the revive topic, so they arrive there
 //! when the messages are due.
 
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use remoting::body::fastjson;
 
+use super::ORDERED;
 use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint, DONE, visible_at};
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
@@ -14,11 +15,14 @@ use crate::names;
 use crate::send::{Durable, Message, Sender};
 use crate::stats::now_millis;
 
-/// A check point arrives so long before its messages are due (ms), and its acknowledgements arrive when they are due.
+/// A checkpoint arrives so long before its messages are due (ms), and its acknowledgements arrive when they are due.
 const AHEAD: i64 = 1000;
 
 /// The group whose offsets are the progress of the revival.
 pub const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+
+/// The property of a checkpoint with the end of the commit log when it was written. The timer's copy keeps it.
+pub(super) const LOG_END: &str = "POP_LOG_END";
 
 /// The revive topic.
 pub struct ReviveLog {
@@ -41,7 +45,7 @@ impl ReviveLog {
         &self.topic
     }
 
-    /// Whether the messages of a check point are on this broker. Those of others come from slaves that act as master.
+    /// Whether the messages of a checkpoint are on this broker. Those of others come from slaves that act as master.
     pub fn is_own(&self, point: &CheckPoint<'_>) -> bool {
         point.broker.as_deref().is_none_or(|broker| broker == self.identity.name)
     }
@@ -51,12 +55,12 @@ impl ReviveLog {
         self.queues
     }
 
-    /// The queue for the check points of the next pop.
+    /// The queue for the checkpoints of the next pop.
     pub fn next_queue(&self) -> i32 {
         (self.turn.fetch_add(1, Ordering::Relaxed) % self.queues.unsigned_abs()) as i32
     }
 
-    /// Stores a check point. The caller dispatches afterwards.
+    /// Stores a checkpoint. The caller dispatches afterwards.
     ///
     /// # Errors
     /// The store does not accept it now. The messages must not be handed out.
@@ -79,7 +83,7 @@ impl ReviveLog {
         self.put(queue_id, tag, &ack.unique_key(), visible_at(ack.pop_time, invisible_time), &body)
     }
 
-    /// Stores a check point without messages, for its offset of the group. It arrives at once.
+    /// Stores a checkpoint without messages, for its offset of the group. It arrives at once.
     ///
     /// # Errors
     /// The store does not accept it now.
@@ -88,19 +92,19 @@ impl ReviveLog {
         self.put(self.next_queue(), CHECK_POINT, &point.unique_key(), now_millis(), &body)
     }
 
-    /// Marks the check point at an offset of a queue as done. Without the mark its messages may come twice after a
+    /// Marks the checkpoint at an offset of a queue as done. Without the mark its messages may come twice after a
     /// crash.
     pub fn put_done(&self, queue_id: i32, offset: i64) {
         let offset = offset.to_string();
         let key = format!("{queue_id}@{offset}@{DONE}");
         if let Err(refusal) = self.put(queue_id, DONE, &key, now_millis(), offset.as_bytes()) {
-            tracing::warn!(queue_id, offset, reason = %refusal.remark, "a revived check point was not marked as done");
+            tracing::warn!(queue_id, offset, reason = %refusal.remark, "a revived checkpoint was not marked as done");
         }
     }
 
-    /// Whether the topic has the queue. Handles can name any.
+    /// Whether a checkpoint can be in this queue. Handles can name any, and `reviveQueueNum` may have been higher.
     pub fn has(&self, queue_id: i32) -> bool {
-        (0..self.queues).contains(&queue_id)
+        (0..self.queues.max(ORDERED)).contains(&queue_id)
     }
 
     fn put(
@@ -118,6 +122,12 @@ impl ReviveLog {
         properties.append(Known::Tags, tag.as_bytes());
         properties.append(Known::UniqueKey, unique_key.as_bytes());
         properties.append(Known::TimerDeliverMs, itoa::Buffer::new().format(due).as_bytes());
+        if tag == CHECK_POINT {
+            let mut log_end = itoa::Buffer::new();
+            for part in [LOG_END, "\x01", log_end.format(self.sender.log_end()), "\x02"] {
+                properties.append_encoded(part.as_bytes());
+            }
+        }
         let message = Message {
             flag: 0,
             sys_flag: 0,

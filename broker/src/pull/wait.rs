@@ -147,9 +147,15 @@ impl Puller {
         }
     }
 
-    /// Stores the pull offset of the group.
+    /// Stores the pull offset of the group, and the subscription in its request.
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
-        self.parts.offsets.commit_pull(&checked.group_pulls.pulled, request.queue_id, next);
+        let pulls = &checked.group_pulls.state;
+        self.parts.offsets.record_pull(pulls, request.queue_id, next);
+        if let super::Subscription::Expression { text, kind } = request.subscription {
+            pulls.subscription.touch(store::clock::now_millis());
+            // Beyond the memory limit, consumer lag uses the previous filter.
+            let _ = pulls.subscription.set(kind, text);
+        }
     }
 }
 

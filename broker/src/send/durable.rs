@@ -72,6 +72,11 @@ impl Sender {
         self.need(true) != Ok(Need::NOTHING)
     }
 
+    /// The end of the commit log.
+    pub(crate) fn log_end(&self) -> u64 {
+        self.parts.store.wrote().get()
+    }
+
     fn copies(&self, config: &MessageStoreConfig) -> Result<Copies, Refusal> {
         let too_few = || Refusal::new(ResponseCode::SYSTEM_ERROR, "in-sync replicas not enough");
         let mut wanted = config.in_sync_replicas;

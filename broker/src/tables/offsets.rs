@@ -1,10 +1,13 @@
 //! Consumer offsets of all groups: `config/consumerOffset.json`, or with light queues (`enableLmq`)
 //! `config/lmqConsumerOffset.json`, as in Java.
 //!
-//! There are three tables: committed offsets, pull offsets, and resets that an operator has set for the next
-//! pull. Invariant: a commit replaces the old offset even if that is higher.
+//! There are three tables: the positions of groups, their pull offsets, and the resets that the next pull has to report
+//! to its client. Invariant: a commit replaces the old position even if that is higher.
 
 mod ahead;
+mod positions;
+mod requests;
+mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,9 +22,14 @@ use store::StoreError;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
 use self::ahead::AheadFile;
+use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
+pub(crate) use self::positions::{Epoch, Position, Positions};
+pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
+pub(crate) use self::snapshot::SnapshotSource;
+use self::snapshot::{LoadedFile, PopSnapshot};
 use crate::group_topics::GroupTopics;
-use crate::limits;
-use crate::tables::saved_table::{SavedTable, encode};
+use crate::limits::{LimitExceeded, Priority};
+use crate::tables::saved_table::SavedTable;
 
 /// Offsets of a group in the queues of one topic, by queue id.
 pub type QueueOffsets = BTreeMap<i32, i64>;
@@ -38,8 +46,8 @@ pub struct Offsets {
     file: SavedTable,
     ahead: AheadFile,
     committed: Table,
-    pulled: Table,
-    reset: Table,
+    pulled: GroupTopics<PullState>,
+    reset: GroupTopics<Mutex<QueueOffsets>>,
     version: Mutex<DataVersion>,
     /// Commits since the start. Every `consumerOffsetUpdateVersionStep`-th one increments the data version.
     commits: AtomicU64,
@@ -49,6 +57,8 @@ pub struct Offsets {
     light: bool,
     /// See [`Offsets::set_barrier`].
     barrier: OnceLock<Box<Barrier>>,
+    source: OnceLock<Box<dyn SnapshotSource>>,
+    saved: Mutex<Option<PopSnapshot>>,
 }
 
 /// The format of the file and of the answer to GET_ALL_CONSUMER_OFFSET. Keys are `topic@group`.
@@ -94,10 +104,10 @@ impl Offsets {
         Ok(Offsets::of(file, shape, config, true))
     }
 
-    fn of(file: SavedTable, shape: Option<OffsetTables>, config: Arc<Live<BrokerConfig>>, light: bool) -> Offsets {
-        let shape =
-            shape.unwrap_or_else(|| OffsetTables { data_version: DataVersion::new(), ..OffsetTables::default() });
-        let committed = Table::new(if light { limits::LIGHT_GROUP_TOPICS } else { limits::GROUP_TOPICS });
+    fn of(file: SavedTable, shape: Option<LoadedFile>, config: Arc<Live<BrokerConfig>>, light: bool) -> Offsets {
+        let shape = shape.unwrap_or_else(|| LoadedFile { data_version: DataVersion::new(), ..LoadedFile::default() });
+        // The tables are limited by `MEMORY`.
+        let committed = Table::new(usize::MAX);
         for (key, queues) in shape.offset_table {
             if let Some((topic, group)) = key.split_once('@') {
                 replace(&committed, group, topic, queues);
@@ -113,13 +123,15 @@ impl Offsets {
             ahead: AheadFile::beside(file.path()),
             file,
             committed,
-            pulled: Table::new(limits::GROUP_TOPICS),
-            reset: Table::new(limits::GROUP_TOPICS),
+            pulled: GroupTopics::new(usize::MAX),
+            reset: GroupTopics::new(usize::MAX),
             version: Mutex::new(shape.data_version),
             commits: AtomicU64::new(0),
             gone: AtomicU64::new(0),
             light,
             barrier: OnceLock::new(),
+            source: OnceLock::new(),
+            saved: Mutex::new(shape.pop_snapshot),
         }
     }
 
@@ -149,14 +161,62 @@ impl Offsets {
         if self.is_light(group) { LMQ_QUEUE } else { queue_id }
     }
 
-    /// Stores a committed offset. It may be lower than the old one. False: clients have committed offsets for too many
-    /// groups and topics, and these are not among them.
+    /// The positions of a group in a topic, if it has any.
+    pub(crate) fn positions<'a>(&'a self, group: &'a str, topic: &str) -> Option<Positions<'a>> {
+        Some(Positions { offsets: self, group, entry: self.committed.get(group, topic)? })
+    }
+
+    /// The positions of a group in a topic, created if the memory limit has room for so many queues.
+    pub(crate) fn positions_or_create<'a>(
+        &'a self,
+        group: &'a str,
+        topic: &str,
+        queues: usize,
+    ) -> Result<Positions<'a>, LimitExceeded> {
+        if let Some(positions) = self.positions(group, topic) {
+            return Ok(positions);
+        }
+        MEMORY.check(pair_bytes(group, topic) + queues * QUEUE_BYTES, Priority::for_new_group(queues))?;
+        Ok(Positions { offsets: self, group, entry: self.entry(group, topic) })
+    }
+
+    fn entry(&self, group: &str, topic: &str) -> Arc<Mutex<Entry>> {
+        let log_end = self.source.get().map_or(0, |source| source.log_end());
+        self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, log_end))
+    }
+
+    /// The position of a group in a queue.
+    pub(crate) fn position(&self, group: &str, topic: &str, queue_id: i32) -> Option<Position> {
+        self.committed.with(group, topic, |entry| entry.lock().get(self.queue_of(group, queue_id)).copied())?
+    }
+
+    /// Sets a position of the broker's own services, or one that recovery has found. No memory limit applies.
+    pub(crate) fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
+        let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
+        entry.lock().set(self.queue_of(group, queue_id), offset);
+        self.mark_changed();
+        self.count_commit();
+    }
+
+    /// Stores a committed offset. It may be lower than the old one. False: the memory limit has no room for it.
     pub fn commit(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> bool {
-        let store = |queues: &Pulled| queues.lock().insert(self.queue_of(group, queue_id), offset);
-        let stored = self.committed.with(group, topic, store);
-        let created = || self.committed.for_client(group, topic).map(|queues| store(&queues));
-        let Some(before) = stored.or_else(created) else {
-            return false;
+        self.try_commit(group, topic, queue_id, offset).is_ok()
+    }
+
+    /// As [`Offsets::commit`], with the limit as the error.
+    pub(crate) fn try_commit(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), LimitExceeded> {
+        let store = |entry: &Mutex<Entry>| {
+            let (mut entry, queue_id) = (entry.lock(), self.queue_of(group, queue_id));
+            let before = entry.get(queue_id).map(|position| position.committed);
+            if before.is_none() {
+                entry.check_growth()?;
+            }
+            entry.set(queue_id, offset);
+            Ok(before)
+        };
+        let before = match self.committed.with(group, topic, store) {
+            Some(stored) => stored?,
+            None => store(&self.positions_or_create(group, topic, 1)?.entry)?,
         };
         if before.is_some_and(|before| offset < before) {
             tracing::warn!(
@@ -171,6 +231,16 @@ impl Offsets {
         if before != Some(offset) {
             self.file.changed();
         }
+        self.count_commit();
+        Ok(())
+    }
+
+    /// Makes the next [`Offsets::persist`] write the file.
+    pub(crate) fn mark_changed(&self) {
+        self.file.changed();
+    }
+
+    fn count_commit(&self) {
         let step = u64::try_from(self.config.load().consumer_offset_update_version_step).unwrap_or(0).max(1);
         if (self.commits.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(step) {
             {
@@ -179,7 +249,13 @@ impl Offsets {
             }
             self.file.changed();
         }
-        true
+    }
+
+    /// Stores the pull offset of a queue, if the memory limit has room for it.
+    pub(crate) fn record_pull(&self, pulls: &PullState, queue_id: i32, offset: i64) {
+        if pulls.set(queue_id, offset).is_ok_and(|before| before != Some(offset)) {
+            self.file.changed();
+        }
     }
 
     /// Stores the pull offset of a queue; `pulled` is from [`Offsets::pulled_of`].
@@ -192,7 +268,21 @@ impl Offsets {
     /// The pull offsets of a group for the queues of a topic. The result is valid as long as
     /// [`Offsets::generation`] stays the same. If there are too many, tools do not see them.
     pub fn pulled_of(&self, group: &str, topic: &str) -> Arc<Pulled> {
-        self.pulled.for_client(group, topic).unwrap_or_default()
+        self.pulls_or_create(group, topic).offsets.clone()
+    }
+
+    /// The pulls of a group from a topic since startup.
+    pub(crate) fn pulls(&self, group: &str, topic: &str) -> Option<Arc<PullState>> {
+        self.pulled.get(group, topic)
+    }
+
+    /// As [`Offsets::pulled_of`], with the subscription.
+    pub(crate) fn pulls_or_create(&self, group: &str, topic: &str) -> Arc<PullState> {
+        let bytes = pair_bytes(group, topic);
+        self.pulls(group, topic).unwrap_or_else(|| match MEMORY.check(bytes, Priority::Bulk) {
+            Ok(()) => self.pulled.get_or_insert_with(group, topic, || PullState::new(bytes)),
+            Err(_) => Arc::new(PullState::new(0)),
+        })
     }
 
     /// The number of removed groups and topics.
@@ -203,21 +293,22 @@ impl Offsets {
     /// The offset to consume from: a reset by an operator (`useServerSideResetOffset`), or the committed one.
     pub fn query(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         if self.config.load().use_server_side_reset_offset
-            && let Some(offset) = find(&self.reset, group, topic, queue_id)
+            && let Some(offset) = self.pending_reset(group, topic, queue_id)
         {
             return Some(offset);
         }
-        find(&self.committed, group, topic, self.queue_of(group, queue_id))
+        self.position(group, topic, queue_id).map(|position| position.committed)
     }
 
     /// The pull offset of a group, or the committed offset if the group has not pulled since the start.
     pub fn query_pull(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        find(&self.pulled, group, topic, queue_id).or_else(|| self.query(group, topic, queue_id))
+        let pulled = self.pulled.with(group, topic, |pulls| pulls.offsets.lock().get(&queue_id).copied());
+        pulled.flatten().or_else(|| self.query(group, topic, queue_id))
     }
 
     /// Committed offsets of all queues of a topic; `None` if there are none.
     pub fn queues(&self, group: &str, topic: &str) -> Option<QueueOffsets> {
-        self.committed.with(group, topic, |queues| queues.lock().clone())
+        self.committed.with(group, topic, |entry| entry.lock().committed())
     }
 
     /// The topics for which the group has committed offsets, sorted.
@@ -256,9 +347,8 @@ impl Offsets {
         if !recreated.is_empty() {
             let known = |topic: &str, group: &str| theirs.contains_key(&format!("{topic}@{group}"));
             changed |= self.committed.retain(|group, topic| !recreated.contains(topic) || known(topic, group));
-            for table in [&self.pulled, &self.reset] {
-                changed |= table.retain(|_, topic| !recreated.contains(topic));
-            }
+            changed |= self.pulled.retain(|_, topic| !recreated.contains(topic));
+            changed |= self.reset.retain(|_, topic| !recreated.contains(topic));
             self.gone.fetch_add(1, Ordering::SeqCst);
         }
         for (key, queues) in theirs {
@@ -282,18 +372,18 @@ impl Offsets {
 
     /// Deletes all offsets of a group.
     pub fn remove_group(&self, group: &str) {
-        for table in [&self.committed, &self.pulled, &self.reset] {
-            table.remove_group(group);
-        }
+        self.committed.remove_group(group);
+        self.pulled.remove_group(group);
+        self.reset.remove_group(group);
         self.gone.fetch_add(1, Ordering::SeqCst);
         self.file.changed();
     }
 
     /// Deletes the offsets of all groups for a topic.
     pub fn remove_topic(&self, topic: &str) {
-        for table in [&self.committed, &self.pulled, &self.reset] {
-            table.retain(|_, known| known != topic);
-        }
+        self.committed.retain(|_, known| known != topic);
+        self.pulled.retain(|_, known| known != topic);
+        self.reset.retain(|_, known| known != topic);
         self.gone.fetch_add(1, Ordering::SeqCst);
         self.file.changed();
     }
@@ -312,17 +402,23 @@ impl Offsets {
             return;
         }
         let resets = self.reset.entry(group, topic);
-        // Held until the offset is stored: a pop that takes the reset commits a later one.
+        // Held until the offset is stored: a pull that takes the reset commits a later one.
         let mut waiting = resets.lock();
         waiting.insert(queue_id, offset);
-        self.committed.entry(group, topic).lock().insert(self.queue_of(group, queue_id), offset);
+        self.entry(group, topic).lock().set(self.queue_of(group, queue_id), offset);
         drop(waiting);
+        // What the group has pulled is no longer in flight.
+        self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
         self.file.changed();
+    }
+
+    fn pending_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        self.reset.with(group, topic, |queues| queues.lock().get(&queue_id).copied())?
     }
 
     /// Whether a reset waits for the next pull of a queue.
     pub fn has_reset(&self, group: &str, topic: &str, queue_id: i32) -> bool {
-        find(&self.reset, group, topic, queue_id).is_some()
+        self.pending_reset(group, topic, queue_id).is_some()
     }
 
     /// Takes a waiting reset. The pull that takes it must return the offset to the client.
@@ -334,79 +430,18 @@ impl Offsets {
     pub fn data_version(&self) -> DataVersion {
         *self.version.lock()
     }
-
-    /// All tables as JSON, on one line or indented by tabs as in the file.
-    pub fn encode(&self, pretty: bool) -> Vec<u8> {
-        encode(&self.tables(), pretty)
-    }
-
-    fn tables(&self) -> OffsetTables {
-        let mut shape = OffsetTables {
-            data_version: self.data_version(),
-            group_topic_map: BTreeMap::new(),
-            lmq_offset_table: None,
-            offset_table: by_key(&self.committed),
-            pull_offset_table: by_key(&self.pulled),
-        };
-        if self.light {
-            let is_light = |key: &str| key.split_once('@').is_some_and(|(_, group)| is_lmq(group));
-            let light = shape.offset_table.extract_if(.., |key, _| is_light(key));
-            let one = light.filter_map(|(key, queues)| Some((key, *queues.get(&LMQ_QUEUE)?)));
-            shape.lmq_offset_table = Some(one.collect());
-        }
-        for key in shape.offset_table.keys() {
-            if let Some((topic, group)) = key.split_once('@') {
-                shape.group_topic_map.entry(group.to_owned()).or_default().insert(topic.to_owned());
-            }
-        }
-        shape
-    }
-
-    /// The time of the last save (ms since the epoch); `None` without a file.
-    pub fn saved_at(&self) -> Option<i64> {
-        let saved = std::fs::metadata(self.file.path()).and_then(|file| file.modified()).ok()?;
-        i64::try_from(saved.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis()).ok()
-    }
-
-    /// Saves the tables if they have changed.
-    ///
-    /// # Errors
-    /// The file cannot be written, or the log is not on disk; the next call tries again.
-    pub fn persist(&self) -> Result<(), StoreError> {
-        self.file.try_save(|| {
-            let tables = self.tables();
-            let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
-                return Ok(encode(&tables, true));
-            };
-            self.ahead.save(log_end, tables)?;
-            let source = std::io::Error::other("not replaced, because the log of messages is not on disk");
-            Err(StoreError::Io { path: self.file.path().to_owned(), source })
-        })?;
-        self.ahead.remove();
-        Ok(())
-    }
 }
 
-fn read(file: &SavedTable) -> Result<Option<OffsetTables>, StoreError> {
-    file.load::<OffsetTables>()
+fn read(file: &SavedTable) -> Result<Option<LoadedFile>, StoreError> {
+    file.load()
 }
 
-/// Offsets by group, topic and queue id.
-type Table = GroupTopics<Mutex<QueueOffsets>>;
+/// Positions by group, topic and queue id.
+type Table = GroupTopics<Mutex<Entry>>;
 
-fn find(table: &Table, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-    table.with(group, topic, |queues| queues.lock().get(&queue_id).copied()).flatten()
-}
-
-/// Changes the offsets of a topic in place, because others hold a reference, see [`Offsets::pulled_of`].
+/// Changes the offsets of a topic in place, because pops hold a reference.
 fn replace(table: &Table, group: &str, topic: &str, queues: QueueOffsets) {
-    *table.entry(group, topic).lock() = queues;
-}
-
-/// The offsets by `topic@group`.
-fn by_key(table: &Table) -> BTreeMap<String, QueueOffsets> {
-    let entries = table.all().into_iter();
-    entries.map(|(group, topic, queues)| (format!("{topic}@{group}"), queues.lock().clone())).collect()
+    table.get_or_insert_with(group, topic, || Entry::new(group, topic, 0)).lock().replace(queues);
 }
 
 #[cfg(test)]

@@ -121,11 +121,11 @@ impl Checker {
         }
         let offsets = self.parts.offsets.clone();
         if position != first {
-            offsets.commit(GROUP, names::HALF_TOPIC, 0, position);
+            offsets.set(GROUP, names::HALF_TOPIC, 0, position);
         }
         let op_position = self.skip_done_ops(&op_queue, first_op..op_end, position..half_end);
         if op_position != first_op {
-            offsets.commit(GROUP, names::OP_HALF_TOPIC, 0, op_position);
+            offsets.set(GROUP, names::OP_HALF_TOPIC, 0, op_position);
         }
         if !whole {
             self.next_op = op_position;

@@ -17,7 +17,7 @@ fn hold_turn(broker: &TestBroker, limit: Duration) -> Sender<()> {
     let queue = shared.known_queue(TopicKind::Normal, 0).unwrap();
     let ((release, released), (hold, held)) = (channel(), channel());
     std::thread::spawn(move || {
-        let _turn = queue.turn();
+        let _turn = queue.lock();
         hold.send(()).unwrap();
         let _ = { released }.recv_timeout(limit);
     });

@@ -3,24 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use remoting::body::consume_stats::{ConsumeStats, OffsetWrapper};
+use remoting::body::consume_stats::ConsumeStats;
 use remoting::body::fastjson::ObjectKey;
 use remoting::body::message_queue::MessageQueue;
 use remoting::header::{GetConsumeStats, Header};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Request, RequestCode};
-use store::Store;
 
-use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::json;
 use crate::handlers::route::Route;
 use crate::identity::Identity;
+use crate::lag::ConsumerLag;
 use crate::stats::Stats;
 use crate::tables::offsets::Offsets;
 use crate::tables::queue_limit;
 use crate::tables::static_topics::StaticTopics;
-use crate::tables::topics::TopicTable;
+use crate::tables::topics::{Topic, TopicTable};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUME_STATS,
@@ -35,9 +34,8 @@ pub(super) const ROUTE: Route = Route {
             topics: parts.topics.clone(),
             static_topics: parts.static_topics.clone(),
             offsets: parts.offsets.clone(),
-            consumers: parts.clients.consumers.clone(),
+            lag: ConsumerLag::new(parts),
             stats: parts.stats.clone(),
-            store: parts.store.clone(),
         })
     },
 };
@@ -61,9 +59,8 @@ struct GroupStats {
     topics: Arc<TopicTable>,
     static_topics: Arc<StaticTopics>,
     offsets: Arc<Offsets>,
-    consumers: Arc<Consumers>,
+    lag: ConsumerLag,
     stats: Arc<Stats>,
-    store: Arc<Store>,
 }
 
 impl Handler for GroupStats {
@@ -71,7 +68,7 @@ impl Handler for GroupStats {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let group = request.consumer_group.as_ref();
-        let topics: Vec<_> = self.asked_for(&request).iter().filter_map(|topic| self.topics.get(topic)).collect();
+        let topics = self.requested_topics(&request);
         let queues = topics.iter().map(|topic| usize::try_from(topic.read_queue_nums).unwrap_or(0)).sum();
         let _held = match queue_limit::hold_list(cx, queues) {
             Ok(held) => held,
@@ -82,10 +79,14 @@ impl Handler for GroupStats {
             let name = topic.topic_name.as_str();
             // For a static topic the tool must distinguish a missing offset from 0, because the offset of the
             // logical queue may belong to another item.
-            let least = if self.static_topics.find(name, None).is_some() { -1 } else { 0 };
+            let is_static = self.static_topics.find(name, None).is_some();
             for id in 0..topic.read_queue_nums {
-                let queue = MessageQueue::new(name, &self.identity.name, id);
-                stats.offset_table.insert(ObjectKey(queue), self.queue(group, name, id, least));
+                let mut offsets = self.lag.offsets(group, name, id);
+                if is_static && self.offsets.query(group, name, id).is_none_or(|offset| offset < 0) {
+                    offsets.consumer_offset = -1;
+                    offsets.pull_offset = self.offsets.query_pull(group, name, id).unwrap_or(-1);
+                }
+                stats.offset_table.insert(ObjectKey(MessageQueue::new(name, &self.identity.name, id)), offsets);
             }
             stats.consume_tps += self.stats.group_rate(group, name);
         }
@@ -94,32 +95,16 @@ impl Handler for GroupStats {
 }
 
 impl GroupStats {
-    /// The topics to report: the list in the request, the single topic in it, or all topics for which the group
-    /// has offsets. In the last case a connected group reports only topics to which it subscribes.
-    fn asked_for(&self, request: &GetConsumeStats<'_>) -> BTreeSet<String> {
-        let list: BTreeSet<_> = split(request.topic_list.as_deref().unwrap_or_default()).map(str::to_owned).collect();
+    /// The list in the request, or its single topic if the group consumes that, or all that the group consumes.
+    fn requested_topics(&self, request: &GetConsumeStats<'_>) -> Vec<Arc<Topic>> {
+        let list: BTreeSet<_> = split(request.topic_list.as_deref().unwrap_or_default()).collect();
         if !list.is_empty() {
-            return list;
+            return list.into_iter().filter_map(|topic| self.topics.get(topic)).collect();
         }
         let group = request.consumer_group.as_ref();
-        let topics = match request.topic.as_deref().filter(|topic| !topic.trim().is_empty()) {
-            Some(topic) => vec![topic.to_owned()],
-            None => self.offsets.topics_of(group),
-        };
-        let anything = self.consumers.subscription_count(group) == 0;
-        topics.into_iter().filter(|topic| anything || self.consumers.subscription(group, topic).is_some()).collect()
-    }
-
-    fn queue(&self, group: &str, topic: &str, id: i32, least: i64) -> OffsetWrapper {
-        let queue = self.store.queue(topic, id);
-        let consumer_offset = self.offsets.query(group, topic, id).unwrap_or(-1).max(least);
-        let pulled = self.offsets.query_pull(group, topic, id).unwrap_or(-1);
-        let last = queue.as_ref().filter(|_| consumer_offset > 0);
-        OffsetWrapper {
-            broker_offset: queue.as_ref().map_or(0, |queue| queue.max_offset().max(0)),
-            consumer_offset,
-            last_timestamp: last.map_or(0, |queue| self.store.store_time(queue, consumer_offset - 1).max(0)),
-            pull_offset: consumer_offset.max(pulled),
+        match request.topic.as_deref().filter(|topic| !topic.trim().is_empty()) {
+            Some(topic) => self.topics.get(topic).filter(|_| self.lag.consumes(group, topic)).into_iter().collect(),
+            None => self.lag.topics_of(group),
         }
     }
 }

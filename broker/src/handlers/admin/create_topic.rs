@@ -17,6 +17,7 @@ use crate::handlers::route::Route;
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::parts::Parts;
+use crate::pop::Popper;
 use crate::tables::queue_limit;
 use crate::tables::topics::TopicTable;
 
@@ -50,6 +51,7 @@ struct Setter {
     config: Arc<Live<BrokerConfig>>,
     topics: Arc<TopicTable>,
     link: Arc<NamesrvLink>,
+    popper: Arc<Popper>,
 }
 
 impl Handler for CreateTopic {
@@ -89,7 +91,12 @@ impl Handler for CreateTopicList {
 
 impl Setter {
     fn new(parts: &Parts) -> Setter {
-        Setter { config: parts.config.clone(), topics: parts.topics.clone(), link: parts.link.clone() }
+        Setter {
+            config: parts.config.clone(),
+            topics: parts.topics.clone(),
+            link: parts.link.clone(),
+            popper: parts.popper.clone(),
+        }
     }
 
     fn set(&self, topics: Vec<TopicConfig>) -> Outcome {
@@ -106,6 +113,7 @@ impl Setter {
             Err(error) => return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),
         };
         self.link.topics_changed(&changed);
+        changed.iter().for_each(|topic| self.popper.topic_changed(&topic.topic_name));
         let link = self.link.clone();
         Outcome::Later(Box::pin(async move {
             link.register_changed().await;

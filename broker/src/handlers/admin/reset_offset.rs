@@ -20,6 +20,7 @@ use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::{NOT_SET, json};
 use crate::handlers::route::Route;
 use crate::identity::Identity;
+use crate::pop::Popper;
 use crate::push;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
@@ -39,6 +40,7 @@ pub(super) const ROUTE: Route = Route {
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
+            popper: parts.popper.clone(),
             consumers: parts.clients.consumers.clone(),
             store: parts.store.clone(),
         })
@@ -52,6 +54,7 @@ struct ResetOffset {
     topics: Arc<TopicTable>,
     groups: Arc<Groups>,
     offsets: Arc<Offsets>,
+    popper: Arc<Popper>,
     consumers: Arc<Consumers>,
     store: Arc<Store>,
 }
@@ -78,7 +81,7 @@ impl Handler for ResetOffset {
 }
 
 impl ResetOffset {
-    /// Sets the offsets for the group's next pulls.
+    /// Sets the offsets for the group's next pulls and pops.
     fn on_this_side(&self, request: &header::ResetOffset<'_>) -> Result<Reply, Reply> {
         if self.identity.role.is_slave() {
             return Err(Reply::error(ResponseCode::SYSTEM_ERROR, "Can not reset offset in slave broker"));
@@ -109,9 +112,9 @@ impl ResetOffset {
         if moved.is_empty() {
             return Err(Reply::error(ResponseCode::SYSTEM_ERROR, "No queues to reset."));
         }
-        for (id, offset) in &moved {
-            self.offsets.assign_reset(group, topic, *id, *offset);
-        }
+        self.popper.reset_offsets(group, topic, &moved).map_err(|error| {
+            Reply::error(ResponseCode::SYSTEM_ERROR, format!("the offsets are reset, but cannot be saved: {error}"))
+        })?;
         Ok(json(&self.table(topic, moved)))
     }
 

@@ -30,18 +30,16 @@ impl Handler for Ack {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         match self.popper.ack(&request, cx.conn()) {
-            Ok(durable) => once(durable, Reply::ok()),
+            Ok(durable) => confirm(durable),
             Err(refusal) => refusal.into(),
         }
     }
 }
 
-/// Answers when the stored record is flushed and replicated as configured. As in Java the answer is a success even if
-/// that takes too long.
-pub(super) fn once(durable: Option<Durable>, reply: Reply) -> Outcome {
-    let Some(durable) = durable else { return reply.into() };
-    Outcome::Later(Box::pin(async move {
-        let _ = durable.reached().await;
-        reply
-    }))
+/// Responds when the acknowledgement is flushed and replicated as configured.
+pub(super) fn confirm(durable: Option<Durable>) -> Outcome {
+    if durable.is_none() {
+        return Reply::ok().into();
+    }
+    Outcome::Later(Box::pin(async { Popper::confirm_ack(durable).await.map_or_else(Reply::from, |()| Reply::ok()) }))
 }

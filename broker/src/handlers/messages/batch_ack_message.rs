@@ -8,7 +8,7 @@ use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
-use super::ack_message::once;
+use super::ack_message::confirm;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
 use crate::handlers::route::Route;
@@ -57,6 +57,6 @@ impl Handler for BatchAck {
                 Err(refusal) => return refusal.into(),
             }
         }
-        once(durable, Reply::ok())
+        confirm(durable)
     }
 }

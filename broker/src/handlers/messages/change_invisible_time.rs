@@ -6,7 +6,6 @@ use remoting::header::{ChangeInvisibleTime, ChangeInvisibleTimeResponse};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 
-use super::ack_message::once;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::NOT_SET;
 use crate::handlers::route::Route;
@@ -31,7 +30,11 @@ impl Handler for Change {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         match self.popper.change_invisible_time(&request, cx.conn()) {
-            Ok((changed, durable)) => once(durable, Reply::ok().remark(NOT_SET).header(&changed)),
+            Ok((changed, None)) => Reply::ok().remark(NOT_SET).header(&changed).into(),
+            Ok((changed, durable)) => Outcome::Later(Box::pin(async move {
+                Popper::await_checkpoint(durable).await;
+                Reply::ok().remark(NOT_SET).header(&changed)
+            })),
             Err(refusal) => cx.write(refusal.code, Some(&refusal.remark), &ChangeInvisibleTimeResponse::default(), &[]),
         }
     }

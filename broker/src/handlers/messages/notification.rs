@@ -9,6 +9,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
 use crate::pop::Popper;
+use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::NOTIFICATION,
@@ -17,10 +18,11 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Notify { popper: parts.popper.clone() }),
+    create: |parts| Arc::new(Notify { users: parts.users.clone(), popper: parts.popper.clone() }),
 };
 
 struct Notify {
+    users: Arc<Users>,
     popper: Arc<Popper>,
 }
 
@@ -28,7 +30,8 @@ impl Handler for Notify {
     type Request<'a> = Notification<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        self.popper.answer_notification(cx, &request).unwrap_or_else(|refusal| {
+        let principal = self.users.principal(cx.conn(), cx.request());
+        self.popper.handle_notification(cx, &request, principal).unwrap_or_else(|refusal| {
             cx.write(refusal.code, Some(&refusal.remark), &NotificationResponse::default(), &[])
         })
     }

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use config::{BrokerConfig, Live};
 use remoting::RequestCode;
-use remoting::header::{PopMessage, PopMessageResponse};
+use remoting::header::PopMessage;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
 use crate::pop::Popper;
-use crate::stats::now_millis;
+use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::POP_MESSAGE,
@@ -19,11 +18,11 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Pop { config: parts.config.clone(), popper: parts.popper.clone() }),
+    create: |parts| Arc::new(Pop { users: parts.users.clone(), popper: parts.popper.clone() }),
 };
 
 struct Pop {
-    config: Arc<Live<BrokerConfig>>,
+    users: Arc<Users>,
     popper: Arc<Popper>,
 }
 
@@ -31,10 +30,6 @@ impl Handler for Pop {
     type Request<'a> = PopMessage<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let config = self.config.load();
-        match self.popper.check(&config, &request, cx.conn(), now_millis()) {
-            Ok(wanted) => self.popper.answer_pop(cx, &request, wanted),
-            Err(refusal) => cx.write(refusal.code, Some(&refusal.remark), &PopMessageResponse::default(), &[]),
-        }
+        self.popper.handle_pop(cx, &request, |cx| self.users.principal(cx.conn(), cx.request()))
     }
 }

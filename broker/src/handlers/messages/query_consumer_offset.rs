@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remoting::header::{self, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{RequestCode, ResponseCode};
-use store::{All, ReadRequest, ReadResult, ReadStatus, Store};
+use store::{All, Queue, ReadRequest, ReadResult, ReadStatus, Store};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
@@ -28,8 +28,8 @@ pub(super) const ROUTE: Route = Route {
     },
 };
 
-/// Answers with the committed offset. A group without one starts at 0 if the first message of the queue is
-/// still in memory; otherwise the client decides.
+/// Responds with the committed offset. A group without one starts at the first message if the queue is new to a topic
+/// that it consumes, or if that message is still in memory; otherwise the client decides.
 struct QueryConsumerOffset {
     offsets: Arc<Offsets>,
     store: Arc<Store>,
@@ -37,13 +37,19 @@ struct QueryConsumerOffset {
 }
 
 impl QueryConsumerOffset {
-    fn begins_at_hand(&self, topic: &str, queue_id: i32) -> bool {
-        let Some(queue) = self.store.queue(topic, queue_id).filter(|queue| queue.min_offset() <= 0) else {
+    fn initial_offset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        let queue = self.store.queue(topic, queue_id)?;
+        let is_new = self.offsets.positions(group, topic).is_some_and(|positions| positions.is_new_queue(&queue));
+        (is_new || self.begins_at_hand(&queue)).then(|| queue.min_offset().max(0))
+    }
+
+    fn begins_at_hand(&self, queue: &Queue) -> bool {
+        if queue.min_offset() > 0 {
             return false;
-        };
+        }
         let first = ReadRequest { offset: 0, max_messages: 1, max_bytes: i32::MAX };
         let mut read = ReadResult::default();
-        self.store.read(&queue, &first, &All, &mut read);
+        self.store.read(queue, &first, &All, &mut read);
         read.status == ReadStatus::Found && !read.suggest_slave
     }
 }
@@ -65,8 +71,8 @@ impl Handler for QueryConsumerOffset {
         }
         let why = if request.set_zero_if_not_found == Some(false) {
             "Not found, do not set to zero, maybe this group boot first"
-        } else if self.begins_at_hand(&request.topic, queue_id) {
-            return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset: 0 }, &[]);
+        } else if let Some(offset) = self.initial_offset(&request.consumer_group, &request.topic, queue_id) {
+            return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
         } else {
             "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first"
         };

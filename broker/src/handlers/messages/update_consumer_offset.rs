@@ -96,9 +96,8 @@ impl Handler for UpdateConsumerOffset {
         if self.config.load().use_server_side_reset_offset && self.offsets.has_reset(group, topic, queue_id) {
             return cx.write(ResponseCode::SUCCESS, Some("Offset has been previously reset"), &Empty, &[]);
         }
-        if !self.offsets.commit(group, topic, queue_id, offset) {
-            let remark = "the broker has offsets of too many groups and topics: delete unused groups";
-            return cx.write(ResponseCode::SYSTEM_ERROR, Some(remark), &Empty, &[]);
+        if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {
+            return cx.write(ResponseCode::SYSTEM_ERROR, Some(&exceeded.to_string()), &Empty, &[]);
         }
         cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
     }

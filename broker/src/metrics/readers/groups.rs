@@ -4,7 +4,7 @@ use program::metrics::Series;
 use remoting::RequestCode;
 
 use super::remoting::each_result;
-use crate::metrics::backlog::Backlog;
+use crate::lag::TopicLag;
 use crate::metrics::scrape::{Scrape, flag, is_retry_or_dlq};
 use crate::names;
 use crate::stats::{BYTES, MESSAGES, ReadStats};
@@ -45,29 +45,29 @@ fn add_counts(scrape: &Scrape, series: &mut Series<'_>, retries: bool, read: fn(
 }
 
 pub(in crate::metrics) fn unconsumed(scrape: &Scrape, series: &mut Series<'_>) {
-    add_backlogs(scrape, series, |backlog| Some(backlog.unconsumed.messages));
+    add_lags(scrape, series, |lag| Some(lag.total.count));
 }
 
 pub(in crate::metrics) fn unconsumed_age(scrape: &Scrape, series: &mut Series<'_>) {
-    add_backlogs(scrape, series, |backlog| backlog.unconsumed.age_millis());
+    add_lags(scrape, series, |lag| lag.total.age?.as_millis().try_into().ok());
 }
 
 pub(in crate::metrics) fn in_flight(scrape: &Scrape, series: &mut Series<'_>) {
-    add_backlogs(scrape, series, |backlog| Some(backlog.unconsumed.messages - backlog.unpulled.messages));
+    add_lags(scrape, series, |lag| Some(lag.total.count - lag.ready.count));
 }
 
 pub(in crate::metrics) fn unpulled(scrape: &Scrape, series: &mut Series<'_>) {
-    add_backlogs(scrape, series, |backlog| Some(backlog.unpulled.messages));
+    add_lags(scrape, series, |lag| Some(lag.ready.count));
 }
 
 pub(in crate::metrics) fn unpulled_age(scrape: &Scrape, series: &mut Series<'_>) {
-    add_backlogs(scrape, series, |backlog| backlog.unpulled.age_millis());
+    add_lags(scrape, series, |lag| lag.ready.age?.as_millis().try_into().ok());
 }
 
-fn add_backlogs(scrape: &Scrape, series: &mut Series<'_>, read: fn(&Backlog) -> Option<i64>) {
-    for backlog in &scrape.backlogs {
-        if let Some(value) = read(backlog) {
-            let (group, topic) = (&*backlog.group, backlog.topic.topic_name.as_str());
+fn add_lags(scrape: &Scrape, series: &mut Series<'_>, read: fn(&TopicLag) -> Option<i64>) {
+    for lag in &scrape.lags {
+        if let Some(value) = read(lag) {
+            let (group, topic) = (&*lag.group, lag.topic.topic_name.as_str());
             let is_retry = flag(topic.starts_with(names::RETRY_PREFIX));
             series.add(&[topic, group, is_retry, scrape.is_system_reading(group, topic)], value);
         }

@@ -141,8 +141,31 @@ impl Batch {
         }
         let Some(index) = self.index(offset) else { return Acked::Illegal };
         self.acked |= 1 << index;
-        let next = self.open().next();
-        Acked::Commit(next.unwrap_or_else(|| self.offset(self.offsets.len() - 1).saturating_add(1)))
+        Acked::Commit(self.resume_offset())
+    }
+
+    /// The first offset that is not acknowledged.
+    pub fn resume_offset(&self) -> i64 {
+        self.open().next().unwrap_or_else(|| self.offset(self.offsets.len() - 1).saturating_add(1))
+    }
+
+    /// Acknowledges the messages before a committed offset.
+    pub fn ack_before(&mut self, committed: i64) {
+        let consumed = (0..self.offsets.len()).filter(|index| self.offset(*index) < committed);
+        self.acked = consumed.fold(self.acked, |acked, index| acked | 1 << index);
+    }
+
+    /// The offsets from `committed` on while they are invisible. They all come again unless the first is acknowledged.
+    pub fn in_flight(&self, committed: i64, now: i64) -> Vec<i64> {
+        if self.resume_offset() > committed || self.free_at().is_none_or(|free_at| free_at <= now) {
+            return Vec::new();
+        }
+        (0..self.offsets.len()).map(|index| self.offset(index)).filter(|offset| *offset >= committed).collect()
+    }
+
+    /// Its memory, including its copy and its text during a save.
+    pub fn bytes(&self) -> usize {
+        1024 + 128 * self.offsets.len() + 4 * self.attempt.as_ref().map_or(0, String::len)
     }
 
     /// Changes the time at which a message is visible again. Returns whether the message belongs to the batch.

@@ -18,13 +18,14 @@ use store::StoreError;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use self::batch::Batch;
 pub use self::batch::{Acked, Attempt};
 pub use self::table::Place;
 use self::table::Table;
 use crate::stats::now_millis;
 use crate::tables::saved_table::{SavedTable, encode};
 
-/// The state of all ordered queues. Calls for one queue are made by the request that has the queue's turn.
+/// The state of all ordered queues. Calls for one queue are made by the request that holds the queue's lock.
 pub struct OrderedQueues {
     table: Mutex<Table>,
     file: SavedTable,
@@ -71,6 +72,38 @@ impl OrderedQueues {
     /// Changes the time at which a message is visible again. A message of an older batch keeps its time.
     pub fn change(&self, place: Place<'_>, offset: i64, pop_time: i64, visible_at: i64) {
         self.change_table(|table| table.change(place, offset, pop_time, visible_at));
+    }
+
+    /// Makes the batch follow the group's position, which a commit, a reset or recovery may have moved. Messages before
+    /// it are consumed, and a batch that lies ahead of it is void.
+    pub(super) fn align(&self, place: Place<'_>, committed: i64) {
+        let needs_change = |batch: &Batch| {
+            batch.resume_offset() > committed || batch.resume_offset() < committed && batch.free_at().is_some()
+        };
+        if self.table.lock().batch(place).is_some_and(needs_change) {
+            self.change_table(|table| table.align(place, committed));
+        }
+    }
+
+    pub(super) fn contains(&self, place: Place<'_>) -> bool {
+        self.table.lock().batch(place).is_some()
+    }
+
+    /// The offsets of the messages that block a queue, in order.
+    pub(super) fn in_flight(&self, place: Place<'_>, committed: i64, now: i64) -> Vec<i64> {
+        self.table.lock().batch(place).map(|batch| batch.in_flight(committed, now)).unwrap_or_default()
+    }
+
+    /// The offsets in the last batch that were delivered before, and how often.
+    pub(super) fn redeliveries(&self, place: Place<'_>) -> Vec<(i64, i32)> {
+        self.table.lock().batch(place).into_iter().flat_map(Batch::retries).collect()
+    }
+
+    /// Drops the batches for whose topic and group `matches` returns true.
+    pub(super) fn remove_where(&self, matches: impl Fn(&str, &str) -> bool) {
+        if self.table.lock().clean(now_millis(), |topic, group| (!matches(topic, group)).then_some(i32::MAX)) {
+            self.file.changed();
+        }
     }
 
     /// Frees a queue whose offset was reset.

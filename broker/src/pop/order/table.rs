@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::batch::{Acked, Attempt, Batch};
-use crate::pop::TopicKind;
+use crate::limits::Reservation;
+use crate::pop::{MEMORY, TopicKind};
 
 /// A batch is dropped after so many milliseconds without a pop, as in Java.
 const UNUSED: i64 = 24 * 3600 * 1000;
@@ -44,6 +45,7 @@ pub(super) struct Table {
 struct Entry {
     batch: Batch,
     ends_at: Option<i64>,
+    _memory: Reservation,
 }
 
 /// The file, with Java's names.
@@ -79,6 +81,22 @@ impl Table {
 
     fn find(&mut self, place: Place<'_>) -> Option<&mut Entry> {
         self.topics.get_mut(place.topic)?.get_mut(place.group)?.get_mut(&place.queue_id)
+    }
+
+    /// The last batch of a queue.
+    pub fn batch(&self, place: Place<'_>) -> Option<&Batch> {
+        Some(&self.topics.get(place.topic)?.get(place.group)?.get(&place.queue_id)?.batch)
+    }
+
+    /// See [`OrderedQueues::align`](super::OrderedQueues::align).
+    pub fn align(&mut self, place: Place<'_>, committed: i64) {
+        match self.find(place) {
+            Some(entry) if entry.batch.resume_offset() <= committed => {
+                entry.batch.ack_before(committed);
+                self.schedule(place);
+            }
+            _ => _ = self.remove(place),
+        }
     }
 
     /// Whether the queue is blocked for a pop.
@@ -124,7 +142,7 @@ impl Table {
                 groups.insert(place.group.into(), Queues::new());
             }
             if let Some(queues) = groups.get_mut(place.group) {
-                queues.insert(place.queue_id, Entry { batch, ends_at: None });
+                queues.insert(place.queue_id, Entry { _memory: MEMORY.reserve(batch.bytes()), batch, ends_at: None });
             }
         }
         self.schedule(place);

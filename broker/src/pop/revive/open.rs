@@ -1,9 +1,11 @@
-//! The check points of a revive queue whose messages may still be acknowledged.
+//! The checkpoints of a revive queue whose messages may still be acknowledged.
 //!
-//! The queue is read in order. A check point comes before its acknowledgements, so one pass matches them. All state
+//! The queue is read in order. A checkpoint comes before its acknowledgements, so one pass matches them. All state
 //! follows from the records behind the committed offset: after a restart they are read again.
 
 use std::collections::{BTreeMap, HashMap};
+
+use smallvec::SmallVec;
 
 use super::super::record::{Ack, CheckPoint};
 
@@ -14,48 +16,56 @@ pub const GRACE: i64 = 2000;
 #[derive(Debug, Default)]
 pub struct OpenCheckPoints {
     points: BTreeMap<i64, Open>,
-    /// The revive offsets of the check points, by their key.
-    keys: HashMap<String, i64>,
+    /// The revive offsets of the checkpoints, by their key. Java and older releases can give two checkpoints one key.
+    keys: HashMap<String, SmallVec<[i64; 1]>>,
 }
 
 #[derive(Debug)]
 struct Open {
     point: CheckPoint<'static>,
+    log_end: Option<u64>,
     acked: u32,
     key: String,
 }
 
-/// A check point whose time is over.
+/// A checkpoint whose time is over.
 #[derive(Debug, PartialEq)]
 pub struct Expired {
-    /// The check point.
+    /// The checkpoint.
     pub point: CheckPoint<'static>,
+    /// The end of the commit log when it was written.
+    pub log_end: Option<u64>,
     /// The offsets of the messages without acknowledgement.
     pub offsets: Vec<i64>,
 }
 
 impl OpenCheckPoints {
-    /// Adds a check point from the offset `at` of the revive queue. `own` is the name of this broker.
-    pub fn add(&mut self, at: i64, point: CheckPoint<'static>, own: &str) {
+    /// Adds a checkpoint from the offset `at` of the revive queue. `own` is the name of this broker.
+    pub fn add(&mut self, at: i64, point: CheckPoint<'static>, log_end: Option<u64>, own: &str) {
         if point.topic.is_empty() || point.group.is_empty() || point.is_empty() {
             return;
         }
         let key = point.key(own);
-        if let Some(replaced) = self.keys.insert(key.clone(), at) {
-            // The same check point was stored twice.
-            self.points.remove(&replaced);
+        let same_key = self.keys.entry(key.clone()).or_default();
+        // After a crash the timer may deliver a checkpoint twice.
+        if !same_key.iter().filter_map(|at| self.points.get(at)).any(|open| open.point == point) {
+            same_key.push(at);
+            self.points.insert(at, Open { point, log_end, acked: 0, key });
         }
-        self.points.insert(at, Open { point, acked: 0, key });
     }
 
-    /// Applies an acknowledgement. One without check point has no effect: its time was over before.
+    /// Applies an acknowledgement. One without checkpoint has no effect: its time was over before.
     pub fn ack(&mut self, ack: &Ack<'_>, own: &str) {
-        if let Some(at) = self.keys.get(&ack.key(own)) {
-            self.finish(*at, ack.offsets());
+        let same_key = self.keys.get(&ack.key(own)).cloned().unwrap_or_default();
+        for offset in ack.offsets() {
+            let awaits = |open: &Open| open.point.index_of(*offset).is_some_and(|index| open.acked & 1 << index == 0);
+            if let Some(at) = same_key.iter().find(|at| self.points.get(at).is_some_and(awaits)) {
+                self.finish(*at, &[*offset]);
+            }
         }
     }
 
-    /// Notes that messages of the check point `at` are done. The check point closes with its last message.
+    /// Notes that messages of the checkpoint `at` are done. The checkpoint closes with its last message.
     pub fn finish(&mut self, at: i64, offsets: &[i64]) {
         let Some(open) = self.points.get_mut(&at) else { return };
         for index in offsets.iter().filter_map(|offset| open.point.index_of(*offset)) {
@@ -66,29 +76,39 @@ impl OpenCheckPoints {
         }
     }
 
-    /// The offsets of the check points whose time is over. All acknowledgements up to `settled` (ms since the epoch) are
+    /// The offsets of the checkpoints whose time is over. All acknowledgements up to `settled` (ms since the epoch) are
     /// applied.
     pub fn expired(&self, settled: i64) -> Vec<i64> {
         let is_over = |open: &Open| open.point.visible_at().saturating_add(GRACE) < settled;
         self.points.iter().filter(|(_, open)| is_over(open)).map(|(at, _)| *at).collect()
     }
 
-    /// A check point with the messages that are not done.
+    /// A checkpoint with the messages that are not done.
     pub fn get(&self, at: i64) -> Option<Expired> {
         let open = self.points.get(&at)?;
         let left = (0..open.point.len()).filter(|index| open.acked & 1 << index == 0);
         let offsets = left.map(|index| open.point.offset_at(index)).collect();
-        Some(Expired { point: open.point.clone(), offsets })
+        Some(Expired { point: open.point.clone(), log_end: open.log_end, offsets })
     }
 
-    /// Drops a check point.
+    /// Drops a checkpoint.
     pub fn remove(&mut self, at: i64) {
-        if let Some(open) = self.points.remove(&at) {
-            self.keys.remove(&open.key);
+        if let Some(open) = self.points.remove(&at)
+            && let Some(same_key) = self.keys.get_mut(&open.key)
+        {
+            same_key.retain(|other| *other != at);
+            if same_key.is_empty() {
+                self.keys.remove(&open.key);
+            }
         }
     }
 
-    /// The offset of the first open check point. The records before it are not needed any more.
+    /// The earliest time at which an open checkpoint is visible (ms since the epoch).
+    pub fn first_timeout(&self) -> Option<i64> {
+        self.points.values().map(|open| open.point.visible_at()).min()
+    }
+
+    /// The offset of the first open checkpoint. The records before it are not needed any more.
     pub fn first(&self) -> Option<i64> {
         self.points.first_key_value().map(|(at, _)| *at)
     }
@@ -118,11 +138,11 @@ mod tests {
     #[test]
     fn messages_without_acknowledgement_expire() {
         let mut open = OpenCheckPoints::default();
-        open.add(5, point(10, &[0, 2, 3], 1000), "b");
-        open.add(6, point(20, &[0], 1000), "b");
-        open.add(7, point(30, &[0], 2000), "b");
+        open.add(5, point(10, &[0, 2, 3], 1000), None, "b");
+        open.add(6, point(20, &[0], 1000), None, "b");
+        open.add(7, point(30, &[0], 2000), None, "b");
         open.ack(&ack(10, 1000, 12), "b");
-        // Neither a message of the check point nor one of another pop.
+        // Neither a message of the checkpoint nor one of another pop.
         open.ack(&ack(10, 1000, 11), "b");
         open.ack(&ack(10, 1001, 13), "b");
         open.ack(&ack(20, 1000, 20), "b");
@@ -137,19 +157,29 @@ mod tests {
     #[test]
     fn a_check_point_that_was_stored_twice_counts_once() {
         let mut open = OpenCheckPoints::default();
-        open.add(1, point(10, &[0, 1], 1000), "b");
-        open.add(2, point(10, &[0, 1], 1000), "b");
+        open.add(1, point(10, &[0, 1], 1000), None, "b");
+        open.add(2, point(10, &[0, 1], 1000), None, "b");
         open.ack(&ack(10, 1000, 10), "b");
-        assert_eq!(open.expired(i64::MAX), [2]);
+        assert_eq!(open.expired(i64::MAX), [1]);
         open.ack(&ack(10, 1000, 11), "b");
         assert_eq!((open.points.len(), open.keys.len(), open.first()), (0, 0, None));
+    }
+
+    /// Release b167253 wrote these records for a change of the invisible time in the millisecond of the pop.
+    #[test]
+    fn checkpoints_with_one_key_keep_their_messages() {
+        let mut open = OpenCheckPoints::default();
+        open.add(1, point(10, &[0, 1, 2], 1000), None, "b");
+        open.add(2, point(10, &[0], 1000), None, "b");
+        open.ack(&ack(10, 1000, 10), "b");
+        assert_eq!([1, 2].map(|at| open.get(at).unwrap().offsets), [vec![11, 12], vec![10]]);
     }
 
     #[test]
     fn check_points_without_messages_are_ignored() {
         let mut open = OpenCheckPoints::default();
-        open.add(1, CheckPoint::default(), "b");
-        open.add(2, CheckPoint { count: -5, ..point(0, &[0], 1) }, "b");
+        open.add(1, CheckPoint::default(), None, "b");
+        open.add(2, CheckPoint { count: -5, ..point(0, &[0], 1) }, None, "b");
         assert_eq!(open.points.len(), 0);
     }
 }

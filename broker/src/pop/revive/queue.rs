@@ -10,16 +10,19 @@ use store::{All, Queue, ReadRequest, ReadResult, Store};
 use super::open::OpenCheckPoints;
 use super::retry::{Retried, Retry};
 use crate::message::properties::Known;
+use crate::names;
+use crate::pop::clock::Timestamp;
 use crate::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CheckPoint, DONE};
-use crate::pop::revive_log::{REVIVE_GROUP, ReviveLog};
+use crate::pop::revive_log::{LOG_END, REVIVE_GROUP, ReviveLog};
+use crate::pop::{Popper, origin};
 use crate::tables::offsets::Offsets;
 
 /// The most records of one read.
 const BATCH: i32 = 1024;
-/// The pauses before a check point whose message cannot be delivered is tried again, in seconds.
+/// The pauses before a checkpoint whose message cannot be delivered is tried again, in seconds.
 const PAUSES: [i64; 17] = [10, 20, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
 
-/// Reads check points and acknowledgements, and delivers again what was not acknowledged.
+/// Reads checkpoints and acknowledgements, and delivers again what was not acknowledged.
 pub struct ReviveQueue {
     queue: Arc<Queue>,
     open: OpenCheckPoints,
@@ -35,7 +38,9 @@ pub struct Tools<'a> {
     pub store: &'a Store,
     /// Consumer offsets.
     pub offsets: &'a Offsets,
-    /// Takes check points that are put again.
+    /// Knows deleted topics and groups.
+    pub popper: &'a Popper,
+    /// Takes checkpoints that are put again.
     pub log: &'a ReviveLog,
     /// The name of this broker.
     pub own: &'a str,
@@ -64,8 +69,13 @@ impl ReviveQueue {
         let done = self.open.first().unwrap_or(self.next) - 1;
         if done > self.done {
             self.done = done;
-            tools.offsets.commit(REVIVE_GROUP, self.queue.topic(), self.queue.id(), done);
+            tools.offsets.set(REVIVE_GROUP, self.queue.topic(), self.queue.id(), done);
         }
+    }
+
+    /// See [`OpenCheckPoints::first_timeout`].
+    pub fn first_timeout(&self) -> Option<i64> {
+        self.open.first_timeout()
     }
 
     fn read(&mut self, tools: &Tools<'_>) {
@@ -89,7 +99,10 @@ impl ReviveQueue {
         let body = record.body();
         match record.properties().get(Known::Tags.name()) {
             Some(CHECK_POINT) => match fastjson::from_slice::<CheckPoint<'static>>(body) {
-                Ok(point) => self.open.add(record.queue_offset(), point, own),
+                Ok(point) => {
+                    let log_end = record.properties().get(LOG_END).and_then(|end| end.parse().ok());
+                    self.open.add(record.queue_offset(), point, log_end, own);
+                }
                 Err(error) => self.skip(record, &error),
             },
             Some(ACK | BATCH_ACK) => match fastjson::from_slice(body) {
@@ -109,12 +122,15 @@ impl ReviveQueue {
         tracing::warn!(topic, queue, offset, %error, "a record of the revive topic cannot be read, and is skipped");
     }
 
-    /// Delivers the messages of a check point again.
+    /// Delivers the messages of a checkpoint again.
     fn revive(&mut self, at: i64, tools: &mut Tools<'_>) {
         let Some(expired) = self.open.get(at) else { return };
         let point = expired.point;
         let is_own = tools.log.is_own(&point);
-        if is_own && !tools.retry.is_current(&point) {
+        let affected = [&point.topic, origin(&point.topic, &point.group), &names::retry_topic(&point.group)];
+        let _no_deletion = tools.popper.parts.topics.deletion_lock.shared(affected);
+        let is_deleted = tools.popper.is_deleted(point.place(), Timestamp(point.pop_time), expired.log_end);
+        if is_own && (is_deleted || !tools.retry.is_current(&point)) {
             let (topic, group) = (&point.topic, &point.group);
             tracing::info!(%topic, %group, "popped messages are not delivered again: their topic or group was deleted");
             return self.open.remove(at);
@@ -127,7 +143,7 @@ impl ReviveQueue {
             match retried {
                 Retried::Done => _ = tools.revived.insert((point.topic.to_string(), point.group.to_string())),
                 Retried::Gone => {}
-                // Without a new check point this one stays open, and is tried again in the next turn.
+                // Without a new checkpoint this one stays open, and is tried again in the next turn.
                 Retried::Later if !self.put_again(&point, offset, tools) => continue,
                 Retried::Later => {}
             }
@@ -140,7 +156,7 @@ impl ReviveQueue {
         }
     }
 
-    /// Stores a check point for one message, to try again after a pause that grows. False: it cannot be stored.
+    /// Stores a checkpoint for one message, to try again after a pause that grows. False: it cannot be stored.
     fn put_again(&self, point: &CheckPoint<'static>, offset: i64, tools: &Tools<'_>) -> bool {
         let times = point.put_again.as_deref().map_or(0, |times| times.parse::<usize>().unwrap_or(PAUSES.len()));
         if times >= PAUSES.len() && tools.gives_up {

@@ -75,8 +75,10 @@ impl Retry {
 
     /// Whether this broker has topic and group of a check point.
     fn exists(&self, point: &CheckPoint<'_>) -> bool {
-        let RetryParts { topics, groups, .. } = &self.parts;
-        topics.contains(origin(&point.topic, &point.group)) && groups.contains(&point.group)
+        let RetryParts { topics, groups, offsets, .. } = &self.parts;
+        // A group that was deleted without its offsets goes on there when it is created again.
+        let has_group = groups.contains(&point.group) || offsets.positions(&point.group, &point.topic).is_some();
+        has_group && topics.contains(origin(&point.topic, &point.group))
     }
 
     /// Stores a copy of the message at a queue offset.

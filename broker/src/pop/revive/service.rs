@@ -1,6 +1,6 @@
 //! The thread of the revival.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -53,10 +53,8 @@ impl ReviveService {
         *self.stopped.lock() = false;
         self.parts.popper.set_revived(0);
         let service = Arc::clone(self);
-        let RetryParts { store, offsets, .. } = &self.parts.retry;
-        let log = &self.parts.log;
-        let queues =
-            (0..log.queues()).map(|id| ReviveQueue::new(store.queue_or_create(log.topic(), id), offsets)).collect();
+        let mut queues = BTreeMap::new();
+        self.open_queues(&mut queues);
         *running = Some(std::thread::Builder::new().name("pop-revive".into()).spawn(move || service.run(queues))?);
         Ok(())
     }
@@ -73,13 +71,22 @@ impl ReviveService {
         self.parts.popper.set_revived(i64::MAX);
     }
 
-    fn run(&self, mut queues: Vec<ReviveQueue>) {
+    /// Adds the configured queues, and those that have records from a time when `reviveQueueNum` was higher.
+    fn open_queues(&self, queues: &mut BTreeMap<i32, ReviveQueue>) {
+        let (RetryParts { store, offsets, .. }, log) = (&self.parts.retry, &self.parts.log);
+        for id in (0..log.queues()).chain(store.queues_of(log.topic()).iter().map(|queue| queue.id())) {
+            queues.entry(id).or_insert_with(|| ReviveQueue::new(store.queue_or_create(log.topic(), id), offsets));
+        }
+    }
+
+    fn run(&self, mut queues: BTreeMap<i32, ReviveQueue>) {
         let RetryParts { store, offsets, identity, config, .. } = &self.parts.retry;
         let log = &self.parts.log;
         let mut tools = Tools {
             store,
             offsets,
             log,
+            popper: &self.parts.popper,
             own: &identity.name,
             retry: Retry::new(self.parts.retry.clone()),
             gives_up: false,
@@ -97,12 +104,14 @@ impl ReviveService {
             if !self.catches_up() {
                 return;
             }
-            for queue in &mut queues {
+            self.open_queues(&mut queues);
+            for queue in queues.values_mut() {
                 queue.turn(settled, &mut tools);
             }
             // The copies are readable before their messages stop counting as in flight.
             store.dispatch();
-            self.parts.popper.set_revived(settled.saturating_sub(GRACE));
+            let open = queues.values().filter_map(ReviveQueue::first_timeout);
+            self.parts.popper.set_revived(open.fold(settled.saturating_sub(GRACE), i64::min));
             for (topic, group) in tools.revived.drain() {
                 if let Some(topic) = self.parts.popper.topics.find(origin(&topic, &group), &group) {
                     self.parts.popper.wake(&topic, Event::Retry);

@@ -8,7 +8,7 @@ use remoting::body::subscription_group::SubscriptionGroupConfig;
 use smallvec::SmallVec;
 
 use crate::stats::{ReadStats, Stats};
-use crate::tables::offsets::{Offsets, Pulled};
+use crate::tables::offsets::{Offsets, PullState, Pulled};
 
 /// The number of cached groups; the oldest one is replaced.
 const KEPT: usize = 16;
@@ -22,6 +22,7 @@ pub struct GroupPulls {
     generation: u64,
     /// The offsets up to which the group has pulled.
     pub pulled: Arc<Pulled>,
+    pub(crate) state: Arc<PullState>,
     reading: OnceLock<Arc<ReadStats>>,
 }
 
@@ -51,8 +52,9 @@ impl PullCache {
         if let Some(reader) = self.0.read().iter().find(fits) {
             return reader.clone();
         }
-        let pulled = offsets.pulled_of(group.name(), topic);
-        let reader = Arc::new(GroupPulls { group: group.clone(), generation, pulled, reading: OnceLock::new() });
+        let state = offsets.pulls_or_create(group.name(), topic);
+        let pulled = state.offsets.clone();
+        let reader = Arc::new(GroupPulls { group: group.clone(), generation, pulled, state, reading: OnceLock::new() });
         let mut readers = self.0.write();
         readers.retain(|known| known.generation == generation && !Arc::ptr_eq(&known.group, group));
         if readers.len() == KEPT {

@@ -15,30 +15,30 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use super::{ALL_QUEUES, Event, SharedTopic};
+use crate::pop::{ALL_QUEUES, Event, Subscription};
 
 /// The maximum number of groups that the thread that dispatches a message wakes itself.
-const AT_ONCE: usize = 32;
+const MAX_INLINE_WAKEUPS: usize = 32;
 
 /// The groups that a message wakes.
 pub enum Woken {
     /// These, with this event.
-    Now(SmallVec<[Arc<SharedTopic>; 4]>, Event),
-    /// More than `AT_ONCE`. A task has to wake them.
+    Now(SmallVec<[Arc<Subscription>; 4]>, Event),
+    /// More than `MAX_INLINE_WAKEUPS`. A task has to wake them.
     Later(Arc<Listeners>),
 }
 
 /// The groups of one topic that new messages wake.
 #[derive(Default)]
 pub struct Listeners {
-    groups: Mutex<Vec<Weak<SharedTopic>>>,
-    /// Whether it is in a list of [`Crowds`].
+    groups: Mutex<Vec<Weak<Subscription>>>,
+    /// Whether it is in a list of [`DeferredWakeups`].
     is_late: AtomicBool,
 }
 
 impl Listeners {
     /// Adds a group.
-    pub fn add(&self, group: &Arc<SharedTopic>) {
+    pub fn add(&self, group: &Arc<Subscription>) {
         let mut groups = self.groups.lock();
         if !group.listens.load(Ordering::SeqCst) {
             groups.push(Arc::downgrade(group));
@@ -48,14 +48,14 @@ impl Listeners {
 
     /// The groups to wake for a new message of a queue.
     pub fn woken_by(self: &Arc<Self>, queue_id: i32) -> Woken {
-        if self.groups.lock().len() > AT_ONCE {
+        if self.groups.lock().len() > MAX_INLINE_WAKEUPS {
             return Woken::Later(self.clone());
         }
         Woken::Now(self.waiting(), Event::Queue(queue_id))
     }
 
     /// The groups with waiting requests. The others leave the list.
-    pub fn waiting(&self) -> SmallVec<[Arc<SharedTopic>; 4]> {
+    pub fn waiting(&self) -> SmallVec<[Arc<Subscription>; 4]> {
         let mut waiting = SmallVec::new();
         self.groups.lock().retain(|group| {
             let Some(group) = group.upgrade() else { return false };
@@ -70,7 +70,7 @@ impl Listeners {
 }
 
 /// Takes a group without waiting requests off the list; false: a request waits now. The caller holds the list's lock.
-fn leaves(group: &SharedTopic) -> bool {
+fn leaves(group: &Subscription) -> bool {
     group.listens.store(false, Ordering::SeqCst);
     group.note(Event::Queue(ALL_QUEUES));
     fence(Ordering::SeqCst);
@@ -81,13 +81,13 @@ fn leaves(group: &SharedTopic) -> bool {
 
 /// Topics with new messages for very many groups.
 #[derive(Default)]
-pub struct Crowds {
+pub struct DeferredWakeups {
     topics: Mutex<Vec<Arc<Listeners>>>,
     added: Notify,
 }
 
-impl Crowds {
-    /// Notes a topic. [`Crowds::run`] wakes its groups.
+impl DeferredWakeups {
+    /// Notes a topic. [`DeferredWakeups::run`] wakes its groups.
     pub fn add(&self, topic: Arc<Listeners>) {
         if !topic.is_late.swap(true, Ordering::SeqCst) {
             self.topics.lock().push(topic);
@@ -96,7 +96,7 @@ impl Crowds {
     }
 
     /// Passes the groups to `wake`, for ever.
-    pub async fn run(&self, wake: impl Fn(&SharedTopic, Event)) {
+    pub async fn run(&self, wake: impl Fn(&Subscription, Event)) {
         loop {
             self.added.notified().await;
             let topics = std::mem::take(&mut *self.topics.lock());
@@ -113,8 +113,8 @@ impl Crowds {
 
 #[cfg(test)]
 mod tests {
-    use super::super::SharedTopics;
     use super::*;
+    use crate::pop::Subscriptions;
 
     fn woken(listeners: &Arc<Listeners>) -> Option<Vec<String>> {
         match listeners.woken_by(0) {
@@ -125,8 +125,8 @@ mod tests {
 
     #[test]
     fn only_groups_with_waiting_requests_are_woken() {
-        let (topics, listeners) = (SharedTopics::default(), Arc::<Listeners>::default());
-        let groups: Vec<_> = (0..=AT_ONCE).map(|number| topics.of("T", &number.to_string(), 0)).collect();
+        let (topics, listeners) = (Subscriptions::default(), Arc::<Listeners>::default());
+        let groups: Vec<_> = (0..=MAX_INLINE_WAKEUPS).map(|number| topics.of("T", &number.to_string(), 0)).collect();
         let polls: Vec<_> = groups.iter().map(|group| group.poll(0)).collect();
         polls[1].waiters.fetch_add(1, Ordering::SeqCst);
         groups[..3].iter().for_each(|group| listeners.add(group));

@@ -13,8 +13,8 @@ use config::BrokerConfig;
 use smallvec::SmallVec;
 use tokio_util::sync::CancellationToken;
 
-use super::shared::{Event, Poll, SharedTopic};
 use crate::long_polling::{LongPolling, Waiting};
+use crate::pop::{Event, Poll, Subscription};
 
 /// Java answers a waiting request so long before its time is over.
 pub const EARLY: Duration = Duration::from_millis(50);
@@ -91,7 +91,7 @@ impl<R: Request> WaitingList<R> {
 
     /// Notes an event, and takes the requests that should look for messages: one for all queues, and one for the queue.
     /// They must look, or the event is lost.
-    pub fn wake(&self, topic: &SharedTopic, event: Event) -> SmallVec<[R; 2]> {
+    pub fn wake(&self, topic: &Subscription, event: Event) -> SmallVec<[R; 2]> {
         let polls = topic.note(event);
         let woken = polls.iter().filter_map(|poll| self.take(poll));
         match event {
@@ -154,8 +154,8 @@ impl<R: Request> Waiting for Entry<R> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::shared::{ALL_QUEUES, SharedTopics};
     use super::*;
+    use crate::pop::{ALL_QUEUES, Subscriptions};
 
     #[derive(Debug, PartialEq, Eq)]
     struct Waiter(u32);
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_event_wakes_one_request_for_all_queues_and_one_for_the_queue() {
-        let topic = SharedTopics::default().of("T", "G", 0);
+        let topic = Subscriptions::default().of("T", "G", 0);
         let (all, third) = (topic.poll(ALL_QUEUES), topic.poll(3));
         for newest_first in [false, true] {
             let list = WaitingList::new(newest_first);
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn an_event_between_look_and_wait_is_seen() {
-        let topic = SharedTopics::default().of("T", "G", 0);
+        let topic = Subscriptions::default().of("T", "G", 0);
         let (list, poll) = (WaitingList::new(false), topic.poll(0));
         let seen = poll.events();
         list.wake(&topic, Event::Queue(1));
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn the_number_of_waiting_requests_is_limited() {
-        let topic = SharedTopics::default().of("T", "G", 0);
+        let topic = Subscriptions::default().of("T", "G", 0);
         let list = WaitingList::new(false);
         let park = |queue, id| {
             let poll = topic.poll(queue);

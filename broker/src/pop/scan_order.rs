@@ -1,7 +1,4 @@
 //! Which topics and queues a pop reads, and in which order.
-//!
-//! An answer must not name a queue twice, and does not tell the two kinds of retry topics apart there. So a pop reads
-//! at most one retry topic.
 
 use config::BrokerConfig;
 
@@ -9,8 +6,8 @@ use super::TopicKind;
 
 /// What the order depends on, besides the configuration.
 #[derive(Clone, Copy, Debug)]
-pub struct Dice {
-    /// A random number from 0 to 99.
+pub struct ScanOptions {
+    /// A random number, not negative. It selects the first queue; its last two digits decide percentages.
     pub random: i32,
     /// The pop is ordered: it reads no retry topic.
     pub ordered: bool,
@@ -18,10 +15,15 @@ pub struct Dice {
     pub priority_factor: Option<i64>,
 }
 
+impl ScanOptions {
+    /// The range of `random`: far above any number of queues, so that each is the first one equally often.
+    pub(super) const RANDOM_RANGE: i32 = 1_000_000_000;
+}
+
 /// The order of one pop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Visits {
-    /// The retry topic to read.
+pub struct ScanOrder {
+    /// The preferred retry topic.
     retry: Option<TopicKind>,
     /// Whether it comes before the topic itself.
     retry_first: bool,
@@ -29,24 +31,25 @@ pub struct Visits {
     descending: bool,
 }
 
-impl Visits {
+impl ScanOrder {
     /// Decides the order.
-    pub fn new(config: &BrokerConfig, dice: Dice) -> Visits {
-        let by_priority = dice.priority_factor.is_some_and(|factor| !dice.ordered && i64::from(dice.random) < factor);
+    pub fn new(config: &BrokerConfig, options: ScanOptions) -> ScanOrder {
+        let percent = options.random % 100;
+        let by_priority = options.priority_factor.is_some_and(|factor| !options.ordered && i64::from(percent) < factor);
         let first = match by_priority {
             true => config.pop_from_retry_probability_for_priority,
             false => config.pop_from_retry_probability,
         };
         let retry = match config.enable_retry_topic_v2 {
             // Messages that failed before the setting was changed are in the old topic.
-            true if config.retrieve_message_from_pop_retry_topic_v1 && dice.random % 2 == 0 => TopicKind::RetryV1,
+            true if config.retrieve_message_from_pop_retry_topic_v1 && options.random % 2 == 0 => TopicKind::RetryV1,
             true => TopicKind::RetryV2,
             false => TopicKind::RetryV1,
         };
-        Visits {
-            retry: (!dice.ordered).then_some(retry),
-            retry_first: dice.random < first,
-            start: if by_priority { 0 } else { dice.random },
+        ScanOrder {
+            retry: (!options.ordered).then_some(retry),
+            retry_first: percent < first,
+            start: if by_priority { 0 } else { options.random },
             descending: config.priority_order_asc,
         }
     }
@@ -62,11 +65,11 @@ impl Visits {
 
     /// The queues of a topic with `count` queues, in this order.
     pub fn queues(&self, count: i32) -> impl Iterator<Item = i32> + use<> {
-        let Visits { start, descending, .. } = *self;
+        let ScanOrder { start, descending, .. } = *self;
         (0..count).map(move |at| {
             let at = if descending { count - 1 - at } else { at };
             // The sum of two numbers below the limit of queues fits.
-            (at + start) % count
+            (at + start % count) % count
         })
     }
 }
@@ -75,48 +78,48 @@ impl Visits {
 mod tests {
     use super::*;
 
-    fn visits(config: &BrokerConfig, random: i32) -> Visits {
-        Visits::new(config, Dice { random, ordered: false, priority_factor: None })
+    fn order(config: &BrokerConfig, random: i32) -> ScanOrder {
+        ScanOrder::new(config, ScanOptions { random, ordered: false, priority_factor: None })
     }
 
     #[test]
     fn queues_are_visited_downwards_from_a_random_start() {
         let config = BrokerConfig::default();
-        assert_eq!(visits(&config, 1).queues(4).collect::<Vec<_>>(), [0, 3, 2, 1]);
-        assert_eq!(visits(&config, 98).queues(4).collect::<Vec<_>>(), [1, 0, 3, 2]);
-        assert_eq!(visits(&config, 5).queues(0).count(), 0);
+        assert_eq!(order(&config, 1).queues(4).collect::<Vec<_>>(), [0, 3, 2, 1]);
+        assert_eq!(order(&config, 98).queues(4).collect::<Vec<_>>(), [1, 0, 3, 2]);
+        assert_eq!(order(&config, 5).queues(0).count(), 0);
         let upwards = BrokerConfig { priority_order_asc: false, ..config };
-        assert_eq!(visits(&upwards, 2).queues(3).collect::<Vec<_>>(), [2, 0, 1]);
+        assert_eq!(order(&upwards, 2).queues(3).collect::<Vec<_>>(), [2, 0, 1]);
     }
 
     #[test]
     fn a_fifth_of_the_pops_reads_the_retry_topic_first() {
         let config = BrokerConfig::default();
-        let first = (0..100).filter(|random| visits(&config, *random).topics().next() == Some(TopicKind::RetryV1));
+        let first = (0..100).filter(|random| order(&config, *random).topics().next() == Some(TopicKind::RetryV1));
         assert_eq!(first.count(), 20);
-        let topics: Vec<_> = visits(&config, 50).topics().collect();
+        let topics: Vec<_> = order(&config, 50).topics().collect();
         assert_eq!(topics, [TopicKind::Normal, TopicKind::RetryV1]);
-        let ordered = Visits::new(&config, Dice { random: 0, ordered: true, priority_factor: None });
+        let ordered = ScanOrder::new(&config, ScanOptions { random: 0, ordered: true, priority_factor: None });
         assert_eq!(ordered.topics().collect::<Vec<_>>(), [TopicKind::Normal]);
     }
 
     #[test]
-    fn only_one_retry_topic_is_read() {
+    fn either_retry_topic_is_preferred_in_half_of_the_pops() {
         let mut config = BrokerConfig { enable_retry_topic_v2: true, ..BrokerConfig::default() };
-        assert_eq!(visits(&config, 50).topics().last(), Some(TopicKind::RetryV1));
-        assert_eq!(visits(&config, 51).topics().last(), Some(TopicKind::RetryV2));
+        assert_eq!(order(&config, 50).topics().last(), Some(TopicKind::RetryV1));
+        assert_eq!(order(&config, 51).topics().last(), Some(TopicKind::RetryV2));
         config.retrieve_message_from_pop_retry_topic_v1 = false;
-        assert_eq!(visits(&config, 50).topics().last(), Some(TopicKind::RetryV2));
+        assert_eq!(order(&config, 50).topics().last(), Some(TopicKind::RetryV2));
     }
 
     #[test]
     fn priorities() {
         let config = BrokerConfig::default();
-        let dice = Dice { random: 30, ordered: false, priority_factor: Some(100) };
-        let visits = Visits::new(&config, dice);
-        assert_eq!(visits.queues(4).collect::<Vec<_>>(), [3, 2, 1, 0]);
-        assert_eq!(visits.topics().next(), Some(TopicKind::Normal));
-        let seldom = Visits::new(&config, Dice { priority_factor: Some(30), ..dice });
+        let options = ScanOptions { random: 30, ordered: false, priority_factor: Some(100) };
+        let order = ScanOrder::new(&config, options);
+        assert_eq!(order.queues(4).collect::<Vec<_>>(), [3, 2, 1, 0]);
+        assert_eq!(order.topics().next(), Some(TopicKind::Normal));
+        let seldom = ScanOrder::new(&config, ScanOptions { priority_factor: Some(30), ..options });
         assert_eq!(seldom.queues(4).next(), Some(1));
     }
 }

@@ -1,0 +1,125 @@
+//! The lag of a group in a topic: the number and the age of the messages that match its filter.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use store::clock::now_millis;
+use store::{Queue, ReadFilter};
+
+use super::ConsumerLag;
+use crate::filter::Filter;
+use crate::tables::topics::Topic;
+
+/// The sample for an SQL92 filter, which has to read each message.
+const MAX_SAMPLED_RECORDS: i32 = 1000;
+
+/// The lag of a group in a topic.
+pub(crate) struct TopicLag {
+    pub(crate) group: Arc<str>,
+    pub(crate) topic: Arc<Topic>,
+    /// Messages that are ready or in flight.
+    pub(crate) total: Messages,
+    pub(crate) ready: Messages,
+}
+
+/// A number of messages, and the age of the oldest.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Messages {
+    pub(crate) count: i64,
+    /// Zero without messages; `None` if there was no time left to read it.
+    pub(crate) age: Option<Duration>,
+}
+
+impl Messages {
+    const NONE: Messages = Messages { count: 0, age: Some(Duration::ZERO) };
+
+    fn add(&mut self, other: Messages) {
+        self.count += other.count;
+        self.age = self.age.zip(other.age).map(|(own, other)| own.max(other));
+    }
+}
+
+/// Matching messages of one queue.
+struct Matches {
+    count: i64,
+    first_offset: i64,
+}
+
+impl ConsumerLag {
+    /// Ages and samples may be read from disk. After `deadline` ages are left out, and all messages count as matching.
+    pub(crate) fn of_topic(&self, group: &Arc<str>, topic: Arc<Topic>, deadline: Instant) -> TopicLag {
+        let name = topic.topic_name.as_str();
+        let filter = self.filter(group, name);
+        // The next member pulls again what the last one had not consumed when it left.
+        let has_members = self.consumers.find(group, name).is_some();
+        let (mut total, mut ready) = (Messages::NONE, Messages::NONE);
+        for queue in self.store.queues_of(name).iter().filter(|queue| queue.id() < topic.read_queue_nums) {
+            let Some(progress) = self.progress(group, queue) else { continue };
+            let (has_time, end) = (Instant::now() < deadline, queue.max_offset());
+            let matches = |offsets| self.count(queue, offsets, filter.as_ref().filter(|_| has_time));
+            let (in_flight, fetched) = match progress.oldest_popped {
+                Some(first_offset) => {
+                    (Matches { count: progress.fetched - progress.consumed, first_offset }, progress.fetched)
+                }
+                None => {
+                    let fetched = if has_members { progress.fetched } else { progress.consumed };
+                    (matches(progress.consumed..fetched.min(end)), fetched)
+                }
+            };
+            let [in_flight, unread] = [in_flight, matches(fetched..end)].map(|matches| match matches.count {
+                0 => Messages::NONE,
+                count => Messages { count, age: has_time.then(|| self.age(queue, matches.first_offset)) },
+            });
+            ready.add(unread);
+            total.add(unread);
+            total.add(in_flight);
+        }
+        TopicLag { group: group.clone(), topic, total, ready }
+    }
+
+    fn age(&self, queue: &Queue, offset: i64) -> Duration {
+        let stored = Some(self.store.store_time(queue, offset.max(queue.min_offset()))).filter(|time| *time > 0);
+        Duration::from_millis(stored.and_then(|stored| u64::try_from(now_millis() - stored).ok()).unwrap_or(0))
+    }
+
+    /// Counts the matching messages. A long range is extrapolated from its beginning (`maxConsumeQueueScan`,
+    /// `sampleCountThreshold`).
+    fn count(&self, queue: &Queue, offsets: Range<i64>, filter: Option<&Filter>) -> Matches {
+        let all = Matches { count: (offsets.end - offsets.start).max(0), first_offset: offsets.start };
+        let Some(filter) = filter.filter(|_| !queue.is_compacted()) else { return all };
+        let config = self.store_config.load();
+        let limit =
+            config.max_consume_queue_scan.min(if filter.reads_records() { MAX_SAMPLED_RECORDS } else { i32::MAX });
+        let sample_end = offsets.end.min(offsets.start.saturating_add(i64::from(limit)));
+        let is_sampling = |next, matched| next < sample_end && matched < i64::from(config.sample_count_threshold);
+        let (mut next, mut matched, mut first) = (offsets.start, 0, None);
+        while is_sampling(next, matched)
+            && let Some(mut entries) = queue.entries(next)
+        {
+            let before = next;
+            while is_sampling(next, matched)
+                && let Some(entry) = entries.next()
+            {
+                let record = || self.store.record_at(u64::try_from(entry.unit.phys).ok()?);
+                let is_match = match filter.reads_records() {
+                    true => record().is_some_and(|record| filter.by_record(&record)),
+                    false => filter.by_tags_code(entries.ext().map_or(entry.unit.tags_code, |ext| ext.tags_code)),
+                };
+                let end = entry.next_offset().clamp(next, offsets.end);
+                if is_match {
+                    matched += end - next;
+                    first.get_or_insert(next);
+                }
+                next = end;
+            }
+            if next == before {
+                break;
+            }
+        }
+        match matched.saturating_mul(all.count).checked_div(next - offsets.start) {
+            Some(count) => Matches { count, first_offset: first.unwrap_or(offsets.start) },
+            None => all,
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Consumer lag: what a group has yet to consume. Metrics and admin requests share this one calculation.
+//!
+//! Lag is the sum of *ready* messages, which no consumer has, and messages *in flight*, which are pulled or popped and
+//! not consumed. Only readable queues count, and no expired message.
+
+mod estimate;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::{BrokerConfig, Live, MessageStoreConfig};
+use remoting::body::consume_stats::OffsetWrapper;
+use remoting::body::heartbeat::MessageModel;
+use store::clock::now_millis;
+use store::{Queue, Store};
+
+pub(crate) use self::estimate::TopicLag;
+use crate::clients::Consumers;
+use crate::filter::{ConsumerFilters, Filter, SqlFilter, TagFilter};
+use crate::names;
+use crate::parts::Parts;
+use crate::pop::Popper;
+use crate::tables::offsets::{Offsets, RequestSubscription};
+use crate::tables::topics::{Topic, TopicTable};
+
+/// Calculates consumer lag.
+pub(crate) struct ConsumerLag {
+    config: Arc<Live<BrokerConfig>>,
+    store_config: Arc<Live<MessageStoreConfig>>,
+    topics: Arc<TopicTable>,
+    offsets: Arc<Offsets>,
+    consumers: Arc<Consumers>,
+    filters: Arc<ConsumerFilters>,
+    popper: Arc<Popper>,
+    store: Arc<Store>,
+}
+
+/// Where a group is in a queue.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    /// Messages from here to `fetched` are in flight. Popped ones may lie anywhere before, and count as the last ones.
+    consumed: i64,
+    /// Messages from here on are ready.
+    fetched: i64,
+    /// For a group that pops: the real offset of its oldest unacknowledged message.
+    oldest_popped: Option<i64>,
+}
+
+impl ConsumerLag {
+    pub(crate) fn new(parts: &Parts) -> ConsumerLag {
+        ConsumerLag {
+            config: parts.config.clone(),
+            store_config: parts.store_config.clone(),
+            topics: parts.topics.clone(),
+            offsets: parts.offsets.clone(),
+            consumers: parts.clients.consumers.clone(),
+            filters: parts.filters.clone(),
+            popper: parts.popper.clone(),
+            store: parts.store.clone(),
+        }
+    }
+
+    /// The topics in which a group has a position and that it still consumes, with their retry topics, sorted.
+    pub(crate) fn topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
+        self.consumed_topics(group, self.offsets.topics_of(group).into_iter().collect())
+    }
+
+    /// As [`ConsumerLag::topics_of`], and those that its members subscribe to without having a position.
+    pub(crate) fn subscribed_topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
+        let subscribed = self.consumers.membership(group).into_iter().flat_map(|it| it.subscriptions.into_keys());
+        self.consumed_topics(group, subscribed.chain(self.offsets.topics_of(group)).collect())
+    }
+
+    fn consumed_topics(&self, group: &str, mut names: BTreeSet<String>) -> Vec<Arc<Topic>> {
+        let config = self.config.load();
+        let retries: Vec<_> = names.iter().flat_map(|name| self.popper.retry_topics(&config, name, group)).collect();
+        names.extend(retries.iter().map(|retry| retry.topic_name.clone()));
+        names.iter().filter(|name| self.consumes(group, name)).filter_map(|name| self.topics.get(name)).collect()
+    }
+
+    /// False if the group has members, and neither their heartbeats nor recent requests name the topic.
+    pub(crate) fn consumes(&self, group: &str, topic: &str) -> bool {
+        let owner = self.topics.retry_owner(topic).filter(|owner| *owner.group == *group);
+        let topic = owner.as_ref().map_or(topic, |owner| &owner.topic);
+        self.consumers.subscription_count(group) == 0
+            || self.consumers.subscription(group, topic).is_some()
+            || self.with_recent_request(group, topic, |_| ()).is_some()
+    }
+
+    /// Reads the subscription of the latest pop or pull, unless it is older than `subscriptionExpiredTimeout`.
+    fn with_recent_request<T>(
+        &self,
+        group: &str,
+        topic: &str,
+        read: impl FnOnce(&RequestSubscription) -> T,
+    ) -> Option<T> {
+        let (pops, pulls) = (self.popper.topics.find(topic, group), self.offsets.pulls(group, topic));
+        let both = pops.iter().map(|pops| &pops.requested).chain(pulls.iter().map(|pulls| &pulls.subscription));
+        let oldest = now_millis().saturating_sub(self.config.load().subscription_expired_timeout).max(1);
+        both.max_by_key(|request| request.used_at()).filter(|request| request.used_at() >= oldest).map(read)
+    }
+
+    /// The filter of a group; `None` if all messages count. Retries have matched it before.
+    fn filter(&self, group: &str, topic: &str) -> Option<Filter> {
+        if !self.config.load().estimate_accumulation || topic.starts_with(names::RETRY_PREFIX) {
+            return None;
+        }
+        let filter = match self.consumers.subscription(group, topic) {
+            Some(subscription) if subscription.is_tag_type() => Filter::Tags(TagFilter::of(&subscription)),
+            Some(_) => Filter::Sql(Arc::new(SqlFilter::new(Some(self.filters.get(topic, group)?), None))),
+            None => {
+                let expression = self.with_recent_request(group, topic, RequestSubscription::expression)??;
+                self.filters.for_request(topic, group, Some(&expression.kind), Some(&expression.text)).ok()?
+            }
+        };
+        Some(filter).filter(|filter| !matches!(filter, Filter::Tags(tags) if *tags == TagFilter::all()))
+    }
+
+    /// `None`: the group has not begun to consume the topic, so it is unknown where it will start.
+    fn progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
+        let (topic, min) = (queue.topic(), queue.reported_min_offset().max(0));
+        if let Some((taken, oldest)) = self.popper.progress(group, queue) {
+            let fetched = taken.next.max(min);
+            return Some(Progress { consumed: fetched - taken.in_flight, fetched, oldest_popped: Some(oldest) });
+        }
+        let members = self.consumers.find(group, topic);
+        let pulled = self.offsets.pulls(group, topic).and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());
+        let committed = self.offsets.query(group, topic, queue.id());
+        let has_begun = || {
+            self.offsets.positions(group, topic).is_some_and(|positions| !positions.is_empty())
+                || self.topics.retry_owner(topic).is_some_and(|owner| *owner.group == *group)
+        };
+        let consumed = match members.as_ref().map(|members| members.message_model) {
+            // Its members keep their offsets themselves.
+            Some(Some(MessageModel::Broadcasting)) => pulled.or(committed)?,
+            _ if committed.is_some() || has_begun() => committed.unwrap_or(min),
+            Some(_) => pulled?,
+            None => return None,
+        };
+        let consumed = consumed.max(min);
+        Some(Progress { consumed, fetched: pulled.unwrap_or(consumed).max(consumed), oldest_popped: None })
+    }
+
+    /// The offsets of a queue as admin tools show them. Their differences are the lag without the group's filter.
+    pub(crate) fn offsets(&self, group: &str, topic: &str, queue_id: i32) -> OffsetWrapper {
+        let queue = self.store.queue(topic, queue_id);
+        let (consumer_offset, pull_offset) = match queue.as_ref().and_then(|queue| self.progress(group, queue)) {
+            Some(progress) => (progress.consumed, progress.fetched),
+            None => {
+                let first = queue.as_ref().map_or(0, |queue| queue.reported_min_offset());
+                let consumed = self.offsets.query(group, topic, queue_id).unwrap_or(first).max(0);
+                (consumed, self.offsets.query_pull(group, topic, queue_id).unwrap_or(0).max(consumed))
+            }
+        };
+        let last = queue.as_ref().filter(|_| consumer_offset > 0);
+        OffsetWrapper {
+            broker_offset: queue.as_ref().map_or(0, |queue| queue.max_offset().max(0)),
+            consumer_offset,
+            last_timestamp: last.map_or(0, |queue| self.store.store_time(queue, consumer_offset - 1).max(0)),
+            pull_offset,
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! Takes messages from the queues of a topic and of its retry topic.
+//!
+//! A queue is read under its lock, and the messages are recorded as in flight before they leave.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use config::BrokerConfig;
+use store::{Queue, ReadRequest, ReadResult, ReadStatus};
+
+use super::clock::{CheckpointId, Timestamp};
+use super::in_flight::{Batch, Buffered, FlushScope};
+use super::order::Attempt;
+use super::popped::MAX_RESPONSE_BYTES;
+use super::request::Fetch;
+use super::{
+    ALL_QUEUES, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions, ScanOrder,
+    TopicKind,
+};
+use crate::limits::Priority;
+use crate::message::refusal::Refusal;
+use crate::names;
+use crate::send::random_queue;
+use crate::tables::offsets::{Position, Positions};
+use crate::tables::topics::Topic;
+
+/// One pass over the queues.
+struct Scan<'a> {
+    popper: &'a Popper,
+    config: &'a BrokerConfig,
+    fetch: &'a Fetch,
+    now: Timestamp,
+    read: ReadResult,
+    popped: Popped,
+    failure: Option<Refusal>,
+}
+
+/// The queue that a [`Scan`] is at.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    topic: &'a Topic,
+    kind: TopicKind,
+    positions: &'a Positions<'a>,
+    queue: &'a Arc<GroupQueue>,
+}
+
+impl Popper {
+    /// Takes messages without waiting. The caller dispatches afterwards. The failure of a queue is returned only if no
+    /// other queue has messages.
+    pub(super) fn fetch(&self, config: &BrokerConfig, fetch: &Fetch) -> Result<Popped, Refusal> {
+        let (now, ordered) = (Timestamp::now(), fetch.attempt_id.is_some());
+        let mut popped = Popped::new(self.clock.pop_time(now).0, if ordered { ORDERED } else { self.log.next_queue() });
+        popped.counts = ordered.then(String::new);
+        let subscription = &fetch.subscription;
+        let topic = self.topic(subscription.topic())?;
+        let random = random_queue(ScanOptions::RANDOM_RANGE).unwrap_or_default();
+        let priority_factor = self.priority_factor(&topic, subscription.group());
+        let order = ScanOrder::new(config, ScanOptions { random, ordered, priority_factor });
+        let mut scan = Scan { popper: self, config, fetch, now, read: ReadResult::default(), popped, failure: None };
+        for kind in order.topics() {
+            if kind.is_retry() {
+                let mut retries = self.retry_topics(config, subscription.topic(), subscription.group());
+                retries.sort_by_key(|retry| TopicKind::of(&retry.topic_name) != kind);
+                retries.iter().for_each(|retry| scan.topic(retry, order.queues(retry.read_queue_nums)));
+            } else if fetch.queue_id == ALL_QUEUES {
+                scan.topic(&topic, order.queues(topic.read_queue_nums));
+            } else if fetch.queue_id < topic.read_queue_nums {
+                scan.topic(&topic, [fetch.queue_id]);
+            }
+        }
+        match scan.failure {
+            Some(failure) if scan.popped.is_empty() => Err(failure),
+            _ => Ok(scan.popped),
+        }
+    }
+
+    /// Whether a group has so many messages of a queue in flight that it gets no more (`popInflightMessageThreshold`).
+    pub(super) fn is_throttled(&self, config: &BrokerConfig, state: &mut QueueState) -> bool {
+        config.enable_pop_message_threshold && {
+            state.in_flight.expire(Timestamp(self.revived()));
+            state.in_flight.messages() as i64 > config.pop_inflight_message_threshold
+        }
+    }
+}
+
+impl Scan<'_> {
+    fn topic(&mut self, topic: &Topic, queue_ids: impl IntoIterator<Item = i32>) {
+        let (popper, subscription) = (self.popper, &self.fetch.subscription);
+        let (name, queues) = (topic.topic_name.as_str(), usize::try_from(topic.read_queue_nums).unwrap_or(0));
+        let positions = match popper.parts.offsets.positions_or_create(subscription.group(), name, queues) {
+            Ok(positions) => positions,
+            Err(exceeded) => return self.failure = Some(exceeded.into()),
+        };
+        let kind = TopicKind::of(name);
+        for id in queue_ids {
+            let queue = popper.open_queue(subscription, topic, id).map_err(Refusal::from);
+            let scanned =
+                queue.and_then(|queue| self.queue(Source { topic, kind, positions: &positions, queue: &queue }));
+            if let Err(failure) = scanned {
+                self.failure = Some(failure);
+            }
+        }
+    }
+
+    fn queue(&mut self, source: Source<'_>) -> Result<(), Refusal> {
+        let (popper, queue) = (self.popper, &source.queue.queue);
+        let unread = || (queue.max_offset() - popper.next_offset(&source.queue.group, queue)).max(0);
+        // A replica cannot write checkpoints.
+        let can_pop = self.fetch.attempt_id.is_some() || !popper.parts.identity.role.is_slave();
+        let Some(mut state) = can_pop.then(|| source.queue.begin_read()).flatten() else {
+            self.popped.rest += unread();
+            return Ok(());
+        };
+        if queue.is_deleted() || self.fetch.subscription.is_closed() {
+            return Ok(());
+        }
+        if popper.is_throttled(self.config, &mut state) {
+            self.popped.rest += unread();
+            return Ok(());
+        }
+        // The position is reset already. Until the notice for pull consumers is taken, commits are ignored.
+        popper.parts.offsets.take_reset(&source.queue.group, queue.topic(), queue.id());
+        if self.fetch.attempt_id.is_some() && !state.in_flight.buffer().is_empty() {
+            // An ordered pop starts at the committed offset.
+            popper.flush(source.queue, &mut state, FlushScope::All)?;
+        }
+        let position = match source.positions.get(queue.id()) {
+            Some(position) => position,
+            None => self.initialize(source)?,
+        };
+        if let Some(attempt) = self.fetch.attempt() {
+            popper.parts.order.align(source.queue.place(), position.committed);
+            if popper.parts.order.is_blocked(source.queue.place(), attempt, self.now.0) {
+                // Its messages do not count as left. Waiting pops are woken when the queue is free.
+                return Ok(());
+            }
+        }
+        let next = self.take(source, &mut state, position)?;
+        self.popped.leave(source.kind, queue.id(), source.queue.end_read(state).saturating_sub(next));
+        Ok(())
+    }
+
+    /// Gives the group its first position in a queue.
+    fn initialize(&self, source: Source<'_>) -> Result<Position, Refusal> {
+        let queue = &source.queue.queue;
+        let min = queue.min_offset();
+        let from_earliest = self.fetch.initial_position == InitialPosition::Earliest || source.kind.is_retry();
+        let offset = match from_earliest || source.positions.is_new_queue(queue) || self.starts_in_memory(queue) {
+            true => min,
+            // As in Java the last message is delivered.
+            false => (queue.max_offset() - 1).max(0),
+        };
+        // After a crash the group must not count as new, or it would skip to the end once more. One record is enough
+        // for all queues that it reads from their first message on.
+        let needs_record = !source.kind.is_retry() && (offset > min || source.positions.is_empty());
+        source.positions.initialize(queue.id(), offset, || {
+            match needs_record.then(|| self.popper.write_position(source.queue, offset)) {
+                Some(Err(failure)) if !from_earliest => Err(failure),
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// Whether a queue counts as new because its very first message is probably in memory.
+    fn starts_in_memory(&self, queue: &Queue) -> bool {
+        let store = &self.popper.parts.store;
+        let phys = || queue.entry(0).and_then(|entry| u64::try_from(entry.unit.phys).ok());
+        self.config.init_pop_offset_by_check_msg_in_mem
+            && queue.min_offset() <= 0
+            && phys().is_some_and(|phys| store.wrote().get().saturating_sub(phys) <= store.hot_bytes())
+    }
+
+    /// Reads from the position on, and adds what it finds to the result. Returns the offset of the next pop.
+    fn take(&mut self, source: Source<'_>, state: &mut QueueState, mut position: Position) -> Result<i64, Refusal> {
+        let (parts, queue) = (&self.popper.parts, &source.queue.queue);
+        let room = self.fetch.max_messages.saturating_sub(self.popped.len());
+        if room == 0 || !self.popped.accepts(source.kind) || position.next_pop == queue.max_offset() {
+            return Ok(position.next_pop);
+        }
+        let started = Instant::now();
+        let mut request =
+            ReadRequest { offset: position.next_pop, max_messages: room as i32, max_bytes: MAX_RESPONSE_BYTES as i32 };
+        parts.store.read(queue, &request, &self.fetch.filter, &mut self.read);
+        let is_outside = matches!(
+            self.read.status,
+            ReadStatus::OffsetTooSmall | ReadStatus::OffsetOverflowBadly | ReadStatus::OffsetFoundNull
+        );
+        if is_outside && self.read.next_offset != request.offset {
+            let (group, topic, from, to) = (&source.queue.group, queue.topic(), request.offset, self.read.next_offset);
+            tracing::warn!(%group, topic, queue = queue.id(), from, to, "a pop began outside the queue");
+            self.popper.flush(source.queue, state, FlushScope::All)?;
+            let corrected = Position::at(to);
+            source.positions.update(queue.id(), position.epoch, |position| *position = corrected);
+            (position, request.offset) = (corrected, to);
+            parts.store.read(queue, &request, &self.fetch.filter, &mut self.read);
+        }
+        let (start, next) = (request.offset, self.read.next_offset);
+        if self.read.status != ReadStatus::Found {
+            if next > start {
+                // Messages that the filter drops count as consumed. Otherwise the lag would grow for ever.
+                source.positions.update(queue.id(), position.epoch, |position| match position.committed == start {
+                    true => position.advance(next),
+                    false => position.next_pop = next,
+                });
+                self.popped.moved = true;
+            }
+            return Ok(next);
+        }
+        if !self.popped.has_room_for(self.read.bytes) {
+            return Ok(start);
+        }
+        let id =
+            self.popper.issue_id(state, CheckpointId { start, pop_time: Timestamp(self.popped.pop_time) }, self.now)?;
+        if id.pop_time.0 != self.popped.pop_time && !self.popped.is_empty() {
+            // All batches of a response have one pop time, and this queue has used it.
+            return Ok(start);
+        }
+        self.popped.pop_time = id.pop_time.0;
+        match self.fetch.attempt() {
+            Some(attempt) => self.record_ordered(source, position, attempt)?,
+            None => self.record_concurrent(source, state, position, id)?,
+        }
+        let reading = parts.stats.reading(&source.queue.group, queue.topic());
+        let user = !names::is_system_group(&source.queue.group) && source.topic.send_cache.user;
+        let (count, bytes) = (self.read.records.len() as u64, self.read.bytes as u64);
+        parts.stats.got(&reading, queue.id(), count, bytes, started.elapsed(), user);
+        self.popped.is_cold |= parts.store.is_on_disk(&self.read.records);
+        let messages = self.read.offsets.iter().copied().zip(self.read.records.drain(..));
+        self.popped.add(source.kind, queue.id(), start, messages.collect());
+        Ok(next)
+    }
+
+    fn record_concurrent(
+        &mut self,
+        source: Source<'_>,
+        state: &mut QueueState,
+        position: Position,
+        id: CheckpointId,
+    ) -> Result<(), Refusal> {
+        state.in_flight.expire(Timestamp(self.popper.revived()));
+        state.in_flight.check_growth()?;
+        let set_next =
+            |next| _ = source.positions.update(source.queue.queue.id(), position.epoch, |it| it.next_pop = next);
+        let batch = Batch {
+            unacked: self
+                .read
+                .offsets
+                .iter()
+                .map(|offset| i32::try_from(offset - id.start).unwrap_or(i32::MAX))
+                .collect(),
+            invisible_time: self.fetch.invisible_time,
+            buffered: Some(Buffered { revive_queue: self.popped.revive_queue, epoch: position.epoch, has_acks: false }),
+        };
+        set_next(self.read.next_offset);
+        let durable = self.popper.add_batch(source.queue, state, id, batch).inspect_err(|_| set_next(id.start))?;
+        // A later record covers the earlier ones.
+        self.popped.durable = durable.or(self.popped.durable.take());
+        Ok(())
+    }
+
+    /// Blocks the queue. The position stays at the first message until that is acknowledged.
+    fn record_ordered(&mut self, source: Source<'_>, position: Position, attempt: Attempt<'_>) -> Result<(), Refusal> {
+        let (order, place, offsets) = (&self.popper.parts.order, source.queue.place(), &self.read.offsets);
+        if let Err(exceeded) = MEMORY.check(0, Priority::Low)
+            && !order.contains(place)
+        {
+            return Err(exceeded.into());
+        }
+        let counts = self.popped.counts.get_or_insert_default();
+        order.popped(place, attempt, self.popped.pop_time, offsets, counts, self.now.0);
+        let redeliveries = order.redeliveries(place).into_iter();
+        self.popped.redeliveries.extend(redeliveries.map(|(offset, count)| ((place.queue_id, offset), count)));
+        if let Some(first) = offsets.first() {
+            source.positions.update(place.queue_id, position.epoch, |position| position.advance(*first));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Pops over the remoting protocol: translates headers to the core, and its results to frames.
+
+mod ack;
+mod encode;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::BrokerConfig;
+use remoting::header::{PopMessage, PopMessageResponse};
+use remoting::server::{ConnHandle, Cx, Outcome, ReplyTo};
+use remoting::{Reply, ResponseCode};
+use store::clock::now_millis;
+
+use self::encode::Frame;
+use super::long_poll::{Completion, MAX_LATENESS, Responder};
+use super::request::{Fetch, check_broker};
+use super::{InitialPosition, InvisibleTime, PopMode, PopRequest, Popped, Popper};
+use crate::authorization::Principal;
+use crate::message::refusal::Refusal;
+use crate::tables::topics::Topic;
+
+/// The remark where Java sets none.
+pub(super) const NOT_SET: &str = "not set any response code";
+const FOUND: &str = "FOUND";
+const NOT_FOUND: &str = "NO_MESSAGE_IN_QUEUE";
+
+/// What is left of `pollTime`, which counts from `bornTime` if the client sends that.
+pub(super) fn remaining_timeout(born_time: i64, poll_time: i64, now: i64) -> Duration {
+    let age = if born_time > 0 && poll_time > 0 { now.saturating_sub(born_time) } else { 0 };
+    Duration::from_millis(u64::try_from(poll_time.saturating_sub(age)).unwrap_or(0))
+}
+
+pub(super) fn decode<'a>(
+    config: &BrokerConfig,
+    header: &'a PopMessage<'_>,
+    conn: &ConnHandle,
+    now: i64,
+) -> Result<PopRequest<'a>, Refusal> {
+    let lateness = now.saturating_sub(header.born_time).saturating_sub(header.poll_time);
+    if header.born_time > 0 && lateness > MAX_LATENESS.as_millis() as i64 {
+        let remark = format!("the broker[{}] pop message is timeout too much", config.broker_ip1);
+        return Err(Refusal::new(ResponseCode::POLLING_TIMEOUT, remark));
+    }
+    Ok(PopRequest {
+        group: &header.consumer_group,
+        topic: &header.topic,
+        queue_id: Some(header.queue_id).filter(|id| *id >= 0),
+        max_messages: usize::try_from(header.max_msg_nums).unwrap_or(0),
+        invisible_time: InvisibleTime(header.invisible_time),
+        timeout: remaining_timeout(header.born_time, header.poll_time, now),
+        initial_position: if header.init_mode == 0 { InitialPosition::Earliest } else { InitialPosition::Latest },
+        expression_type: header.exp_type.as_deref(),
+        expression: header.exp.as_deref(),
+        mode: match header.order {
+            true => PopMode::Ordered { attempt_id: header.attempt_id.as_deref().unwrap_or_default() },
+            false => PopMode::Concurrent,
+        },
+        client: conn.peer(),
+    })
+}
+
+impl Popper {
+    /// Responds to a pop, or lets it wait. `principal` is called only then.
+    pub(crate) fn handle_pop(
+        self: &Arc<Self>,
+        cx: &mut Cx<'_>,
+        header: &PopMessage<'_>,
+        principal: impl FnOnce(&Cx<'_>) -> Principal,
+    ) -> Outcome {
+        let config = self.parts.config.load();
+        let request = decode(&config, header, cx.conn(), now_millis());
+        match request.and_then(|request| Ok((self.validate(&config, &request)?, request.timeout))) {
+            Ok((fetch, timeout)) => self.respond_or_park(cx, fetch, timeout, principal),
+            Err(refusal) => cx.write(refusal.code, Some(&refusal.remark), &PopMessageResponse::default(), &[]),
+        }
+    }
+
+    pub(super) fn respond_or_park(
+        self: &Arc<Self>,
+        cx: &mut Cx<'_>,
+        fetch: Fetch,
+        timeout: Duration,
+        principal: impl FnOnce(&Cx<'_>) -> Principal,
+    ) -> Outcome {
+        let done = self.start(&self.parts.config.load(), fetch, timeout, || {
+            let full = || Refusal::new(ResponseCode::POLLING_FULL, "the memory limit for waiting requests is reached");
+            Ok((Box::new(cx.park().ok_or_else(full)?), principal(cx)))
+        });
+        match done {
+            None => Outcome::Parked,
+            Some((fetch, Completion::Popped(popped))) if popped.durable.is_some() || popped.is_cold => {
+                Outcome::Later(Box::pin(self.deferred_reply(&fetch, popped)))
+            }
+            Some((fetch, completion)) => {
+                let (code, remark, header) = completion.head(&fetch);
+                cx.write_with(code, Some(remark), &header, |out| self.write_body(&fetch, &completion, out))
+            }
+        }
+    }
+
+    fn write_body(&self, fetch: &Fetch, completion: &Completion, out: &mut Vec<u8>) {
+        if let Completion::Popped(popped) = completion {
+            let frame = Frame {
+                topic: fetch.subscription.topic(),
+                invisible_time: fetch.invisible_time.0,
+                broker: &self.parts.identity.name,
+                keep_retry_topic: self.parts.config.load().pop_response_return_actual_retry_topic,
+            };
+            popped.write(frame, out);
+        }
+    }
+
+    /// The response for messages that wait for their checkpoint, or that have to be read from disk.
+    fn deferred_reply(&self, fetch: &Fetch, mut popped: Popped) -> impl Future<Output = Reply> + use<> {
+        let (topic, invisible_time) = (fetch.subscription.topic().clone(), fetch.invisible_time.0);
+        let keep_retry_topic = self.parts.config.load().pop_response_return_actual_retry_topic;
+        let identity = self.parts.identity.clone();
+        async move {
+            Popper::await_checkpoint(popped.durable.take()).await;
+            let is_cold = popped.is_cold;
+            let encode = move || {
+                let mut body = Vec::new();
+                popped.write(
+                    Frame { topic: &topic, invisible_time, broker: &identity.name, keep_retry_topic },
+                    &mut body,
+                );
+                Reply::ok().remark(FOUND).header(&popped.header(invisible_time)).body(body)
+            };
+            if !is_cold {
+                return encode();
+            }
+            let encoded = tokio::task::spawn_blocking(encode).await;
+            encoded.unwrap_or_else(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()))
+        }
+    }
+
+    /// Checks a request that only looks for messages.
+    ///
+    /// # Errors
+    /// The group may not read the queue, or the topic or the queue does not exist.
+    pub fn check_look(
+        &self,
+        topic: &str,
+        group: &str,
+        queue_id: i32,
+        conn: &ConnHandle,
+    ) -> Result<Arc<Topic>, Refusal> {
+        check_broker(&self.parts.config.load(), "peeking")?;
+        self.check_consumer(topic, group, queue_id, conn.peer())
+    }
+}
+
+impl Completion {
+    /// Code, remark and header of the response.
+    fn head(&self, fetch: &Fetch) -> (ResponseCode, &str, PopMessageResponse<'_>) {
+        let (code, remark, popped) = match self {
+            Completion::Popped(popped) if popped.is_empty() => (ResponseCode::POLLING_TIMEOUT, NOT_FOUND, popped),
+            Completion::Popped(popped) => (ResponseCode::SUCCESS, FOUND, popped),
+            Completion::Full(popped) => (ResponseCode::POLLING_FULL, NOT_FOUND, popped),
+            Completion::Rejected(refusal) => return (refusal.code, &refusal.remark, PopMessageResponse::default()),
+        };
+        (code, remark, popped.header(fetch.invisible_time.0))
+    }
+}
+
+impl Responder for ReplyTo {
+    fn is_open(&self) -> bool {
+        self.conn().is_open()
+    }
+
+    fn respond(self: Box<Self>, popper: &Popper, fetch: &Fetch, completion: Completion) {
+        match completion {
+            Completion::Popped(popped) if popped.durable.is_some() || popped.is_cold => {
+                let reply = popper.deferred_reply(fetch, popped);
+                popper.runtime.spawn(async move { self.send(&reply.await) });
+            }
+            completion => {
+                let (code, remark, header) = completion.head(fetch);
+                self.send_with(code, Some(remark), &header, |out| popper.write_body(fetch, &completion, out));
+            }
+        }
+    }
+}

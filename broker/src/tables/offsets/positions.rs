@@ -1,0 +1,158 @@
+//! The position of a group in each queue of a topic. Pulls, pops, ordered pops and resets all use this one record.
+//!
+//! Invariant: every message before `committed` is consumed, skipped, or covered by a checkpoint in the commit log.
+//! Messages from there to `next_pop` are popped, but only memory knows it, so a crash delivers them again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use store::Queue;
+
+use super::{Offsets, QueueOffsets};
+use crate::limits::{LimitExceeded, MemoryBudget, Priority, Reservation};
+
+pub(super) static MEMORY: MemoryBudget = MemoryBudget::new("consumer offsets", 16);
+
+/// The memory for one queue, including its copy and its text during a save.
+pub(super) const QUEUE_BYTES: usize = 128;
+
+/// As [`QUEUE_BYTES`], for a pair of group and topic.
+pub(super) fn pair_bytes(group: &str, topic: &str) -> usize {
+    1024 + 6 * (group.len() + topic.len())
+}
+
+/// Changes whenever a commit or a reset sets a position. A pop that began in an earlier epoch must not move it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Epoch(u64);
+
+/// Where a group is in a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Position {
+    /// The offset that is saved, and that clients query.
+    pub(crate) committed: i64,
+    /// The offset of the next pop; never below `committed`.
+    pub(crate) next_pop: i64,
+    pub(crate) epoch: Epoch,
+}
+
+impl Position {
+    /// A position in a new epoch.
+    pub(crate) fn at(offset: i64) -> Position {
+        static EPOCHS: AtomicU64 = AtomicU64::new(1);
+        Position { committed: offset, next_pop: offset, epoch: Epoch(EPOCHS.fetch_add(1, Ordering::Relaxed)) }
+    }
+
+    /// Moves the committed offset forward.
+    pub(crate) fn advance(&mut self, offset: i64) {
+        self.committed = self.committed.max(offset);
+        self.next_pop = self.next_pop.max(offset);
+    }
+}
+
+/// The table's entry for a group and a topic.
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// Sorted by queue id.
+    queues: Vec<(i32, Position)>,
+    /// The end of the commit log when the group got its first position; 0 if that was before startup.
+    joined_at: u64,
+    pair_bytes: usize,
+    memory: Reservation,
+}
+
+impl Entry {
+    pub(super) fn new(group: &str, topic: &str, joined_at: u64) -> Mutex<Entry> {
+        let pair_bytes = pair_bytes(group, topic);
+        Mutex::new(Entry { queues: Vec::new(), joined_at, pair_bytes, memory: MEMORY.reserve(pair_bytes) })
+    }
+
+    pub(super) fn get(&mut self, queue_id: i32) -> Option<&mut Position> {
+        let index = self.queues.binary_search_by_key(&queue_id, |(id, _)| *id).ok()?;
+        Some(&mut self.queues[index].1)
+    }
+
+    /// Sets a position, even beyond the memory limit.
+    pub(super) fn set(&mut self, queue_id: i32, offset: i64) -> Position {
+        let position = Position::at(offset);
+        match self.queues.binary_search_by_key(&queue_id, |(id, _)| *id) {
+            Ok(index) => self.queues[index].1 = position,
+            Err(index) => {
+                self.queues.insert(index, (queue_id, position));
+                self.memory.resize(self.pair_bytes + self.queues.len() * QUEUE_BYTES);
+            }
+        }
+        position
+    }
+
+    /// Checks that a client may add a queue.
+    pub(super) fn check_growth(&self) -> Result<(), LimitExceeded> {
+        MEMORY.check(QUEUE_BYTES, Priority::for_queues(self.queues.len()))
+    }
+
+    pub(super) fn replace(&mut self, offsets: QueueOffsets) {
+        self.queues = offsets.into_iter().map(|(id, offset)| (id, Position::at(offset))).collect();
+        self.memory.resize(self.pair_bytes + self.queues.len() * QUEUE_BYTES);
+    }
+
+    pub(super) fn committed(&self) -> QueueOffsets {
+        self.queues.iter().map(|(id, position)| (*id, position.committed)).collect()
+    }
+}
+
+/// The positions of a group in a topic. After one of the two is deleted, changes have no effect.
+pub(crate) struct Positions<'a> {
+    pub(super) offsets: &'a Offsets,
+    pub(super) group: &'a str,
+    pub(super) entry: Arc<Mutex<Entry>>,
+}
+
+impl Positions<'_> {
+    pub(crate) fn get(&self, queue_id: i32) -> Option<Position> {
+        self.entry.lock().get(self.offsets.queue_of(self.group, queue_id)).copied()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entry.lock().queues.is_empty()
+    }
+
+    /// Whether all messages of a queue arrived after the group had begun to consume the topic. The group then starts at
+    /// the first of them. The queues that a new group finds are not such queues: there its client chooses the start.
+    pub(crate) fn is_new_queue(&self, queue: &Queue) -> bool {
+        let first = queue.entry(queue.min_offset()).and_then(|entry| u64::try_from(entry.unit.phys).ok());
+        let entry = self.entry.lock();
+        !entry.queues.is_empty() && first.is_some_and(|first| first >= entry.joined_at)
+    }
+
+    /// Gives a queue its first position, unless it has one by now. For `log` see [`Positions::update`].
+    pub(crate) fn initialize<E: From<LimitExceeded>>(
+        &self,
+        queue_id: i32,
+        offset: i64,
+        log: impl FnOnce() -> Result<(), E>,
+    ) -> Result<Position, E> {
+        let (queue_id, mut entry) = (self.offsets.queue_of(self.group, queue_id), self.entry.lock());
+        if let Some(position) = entry.get(queue_id) {
+            return Ok(*position);
+        }
+        entry.check_growth()?;
+        log()?;
+        let position = entry.set(queue_id, offset);
+        self.offsets.mark_changed();
+        Ok(position)
+    }
+
+    /// Changes a position if it is still in `epoch`. A record that `change` appends to the commit log is atomic with
+    /// the change: a save that starts after the record contains the change.
+    pub(crate) fn update<T>(&self, queue_id: i32, epoch: Epoch, change: impl FnOnce(&mut Position) -> T) -> Option<T> {
+        let mut entry = self.entry.lock();
+        let position = entry.get(self.offsets.queue_of(self.group, queue_id)).filter(|known| known.epoch == epoch)?;
+        let before = position.committed;
+        let result = change(position);
+        if position.committed != before {
+            self.offsets.mark_changed();
+            self.offsets.count_commit();
+        }
+        Some(result)
+    }
+}

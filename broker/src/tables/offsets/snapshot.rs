@@ -1,0 +1,127 @@
+//! Saves the offsets, together with the point in the commit log from which recovery replays pops.
+
+use std::collections::BTreeMap;
+
+use remoting::body::topic::DataVersion;
+use serde::{Deserialize, Serialize};
+use store::StoreError;
+use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
+
+use super::{OffsetTables, Offsets, QueueOffsets};
+use crate::group_topics::GroupTopics;
+use crate::tables::saved_table::encode;
+
+/// What FerroMQ adds to Java's file. Java ignores it, and drops it with its next save.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct PopSnapshot {
+    /// The file reflects all pop records before this offset of the commit log.
+    pub(crate) log_offset: u64,
+    /// Checkpoints with unacknowledged messages, one line each.
+    pub(crate) in_flight: Vec<String>,
+}
+
+/// Supplies the parts of a [`PopSnapshot`].
+pub(crate) trait SnapshotSource: Send + Sync {
+    fn log_end(&self) -> u64;
+    fn in_flight(&self) -> Vec<String>;
+}
+
+/// The part of the file that is read back.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct LoadedFile {
+    pub(super) data_version: DataVersion,
+    pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,
+    pub(super) offset_table: BTreeMap<String, QueueOffsets>,
+    pub(super) pop_snapshot: Option<PopSnapshot>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SavedFile {
+    #[serde(flatten)]
+    tables: OffsetTables,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pop_snapshot: Option<PopSnapshot>,
+}
+
+impl Offsets {
+    /// All tables as JSON, on one line or indented by tabs as in the file.
+    pub fn encode(&self, pretty: bool) -> Vec<u8> {
+        encode(&self.tables(), pretty)
+    }
+
+    fn tables(&self) -> OffsetTables {
+        let mut shape = OffsetTables {
+            data_version: self.data_version(),
+            group_topic_map: BTreeMap::new(),
+            lmq_offset_table: None,
+            offset_table: by_key(&self.committed, |entry| entry.lock().committed()),
+            pull_offset_table: by_key(&self.pulled, |pulls| pulls.offsets.lock().clone()),
+        };
+        if self.light {
+            let is_light = |key: &str| key.split_once('@').is_some_and(|(_, group)| is_lmq(group));
+            let light = shape.offset_table.extract_if(.., |key, _| is_light(key));
+            let one = light.filter_map(|(key, queues)| Some((key, *queues.get(&LMQ_QUEUE)?)));
+            shape.lmq_offset_table = Some(one.collect());
+        }
+        for key in shape.offset_table.keys() {
+            if let Some((topic, group)) = key.split_once('@') {
+                shape.group_topic_map.entry(group.to_owned()).or_default().insert(topic.to_owned());
+            }
+        }
+        shape
+    }
+
+    /// The time of the last save (ms since the epoch); `None` without a file.
+    pub fn saved_at(&self) -> Option<i64> {
+        let saved = std::fs::metadata(self.file.path()).and_then(|file| file.modified()).ok()?;
+        i64::try_from(saved.duration_since(std::time::UNIX_EPOCH).ok()?.as_millis()).ok()
+    }
+
+    /// The [`PopSnapshot::log_offset`] of the last save; `None` for a file of Java or of an older release.
+    pub(crate) fn saved_log_offset(&self) -> Option<u64> {
+        self.saved.lock().as_ref().map(|saved| saved.log_offset)
+    }
+
+    /// Takes the [`PopSnapshot::in_flight`] that was loaded at startup.
+    pub(crate) fn take_saved_in_flight(&self) -> Vec<String> {
+        self.saved.lock().as_mut().map(|saved| std::mem::take(&mut saved.in_flight)).unwrap_or_default()
+    }
+
+    /// Later calls have no effect.
+    pub(crate) fn set_snapshot_source(&self, source: impl SnapshotSource + 'static) {
+        let _ = self.source.set(Box::new(source));
+    }
+
+    /// Saves the tables if they have changed.
+    ///
+    /// # Errors
+    /// The file cannot be written, or the log is not on disk; the next call tries again.
+    pub fn persist(&self) -> Result<(), StoreError> {
+        self.file.try_save(|| {
+            // The log offset is read first: replaying a record that the tables already reflect is harmless.
+            let source = self.source.get();
+            let pop_snapshot =
+                source.map(|from| PopSnapshot { log_offset: from.log_end(), in_flight: from.in_flight() });
+            let tables = self.tables();
+            let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
+                if let Some(snapshot) = &pop_snapshot {
+                    self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
+                }
+                return Ok(encode(&SavedFile { tables, pop_snapshot }, true));
+            };
+            self.ahead.save(log_end, tables)?;
+            let source = std::io::Error::other("not replaced, because the log of messages is not on disk");
+            Err(StoreError::Io { path: self.file.path().to_owned(), source })
+        })?;
+        self.ahead.remove();
+        Ok(())
+    }
+}
+
+/// The offsets by `topic@group`.
+fn by_key<V>(table: &GroupTopics<V>, offsets: impl Fn(&V) -> QueueOffsets) -> BTreeMap<String, QueueOffsets> {
+    table.all().into_iter().map(|(group, topic, entry)| (format!("{topic}@{group}"), offsets(&entry))).collect()
+}

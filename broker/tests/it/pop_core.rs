@@ -1,0 +1,108 @@
+//! The protocol-neutral pop API, as a service in the broker's process calls it.
+
+use std::time::Duration;
+
+use broker::authorization::Principal;
+use broker::pop::{AckError, InitialPosition, PopMode, PopRequest, Received, Redelivery};
+use remoting::{Command, RequestCode};
+
+use crate::common::client::until;
+use crate::common::{LIMIT, records};
+use crate::pop::{RW, send};
+use crate::pop_state::{fill, start};
+
+fn request(max_messages: usize, invisible_time: Duration) -> PopRequest<'static> {
+    PopRequest {
+        group: "G",
+        topic: "T",
+        queue_id: None,
+        max_messages,
+        invisible_time: invisible_time.into(),
+        timeout: LIMIT,
+        initial_position: InitialPosition::Earliest,
+        expression_type: None,
+        expression: None,
+        mode: PopMode::Concurrent,
+        client: "127.0.0.1:1".parse().unwrap(),
+    }
+}
+
+fn bodies(received: &Received) -> Vec<String> {
+    received.messages().flat_map(|message| records(message.record)).map(|stored| stored.body).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_pop_takes_no_message() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let (popper, request) = (&broker.running().parts().popper, request(1, 10 * LIMIT));
+    tokio::select! {
+        _ = popper.receive(Principal::unchecked(), &request) => panic!("there is no message"),
+        () = until(|| popper.waiting("T", "G", -1) == 1) => {}
+    }
+    let (received, ()) =
+        tokio::join!(popper.receive(Principal::unchecked(), &request), send(&mut peer, "T", 0, &["x"]));
+    assert_eq!(bodies(&received.unwrap()), ["x"]);
+    let short = PopRequest { timeout: Duration::from_millis(100), ..request };
+    assert_eq!(popper.receive(Principal::unchecked(), &short).await.unwrap().messages().count(), 0);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_right_after_the_pop_lose_no_message() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let (popper, short) = (&broker.running().parts().popper, Duration::from_millis(500));
+    fill(&mut peer, "T", 0, 300).await;
+    let (mut fresh, mut retried) = (0, 0);
+    while fresh < 300 || retried < 300 {
+        let invisible_time = if fresh < 300 { short } else { LIMIT };
+        let received = popper.receive(Principal::unchecked(), &request(6, invisible_time)).await.unwrap();
+        assert!(received.messages().next().is_some(), "only {retried} of 300 came again");
+        for message in received.messages() {
+            let mut handle = message.handle;
+            if handle.topic == "%RETRY%G_T" {
+                retried += 1;
+                popper.acknowledge(&handle).await.unwrap();
+                continue;
+            }
+            fresh += 1;
+            for _ in 0..if handle.offset == handle.checkpoint.start { 2 } else { 0 } {
+                let old = handle.checkpoint;
+                handle = popper.change_visibility(handle, short.into(), Redelivery::Retry).await.unwrap();
+                assert!(handle.checkpoint.pop_time > old.pop_time);
+            }
+        }
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordered_messages_count_their_deliveries() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let popper = &broker.running().parts().popper;
+    send(&mut peer, "T", 0, &["a", "b"]).await;
+    let ordered = PopRequest { mode: PopMode::Ordered { attempt_id: "" }, ..request(1, LIMIT) };
+    for (body, redeliveries) in [("a", 0), ("a", 1), ("b", 0)] {
+        let received = popper.receive(Principal::unchecked(), &ordered).await.unwrap();
+        let message = received.messages().next().unwrap();
+        assert_eq!((bodies(&received), message.redeliveries), (vec![body.to_owned()], redeliveries));
+        match redeliveries {
+            0 => _ = popper.change_visibility(message.handle, Duration::ZERO.into(), Redelivery::Retry).await.unwrap(),
+            _ => popper.acknowledge(&message.handle).await.unwrap(),
+        }
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handle_expires_with_its_topic() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let popper = &broker.running().parts().popper;
+    send(&mut peer, "T", 0, &["old"]).await;
+    let received = popper.receive(Principal::unchecked(), &request(1, LIMIT)).await.unwrap();
+    assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
+    peer.create_topic("T", 1, RW).await;
+    fill(&mut peer, "T", 0, 1).await;
+    let handle = received.messages().next().unwrap().handle;
+    assert_eq!(popper.change_visibility(handle, LIMIT.into(), Redelivery::Retry).await, Err(AckError::Expired));
+    broker.stop().await;
+}

@@ -1,0 +1,251 @@
+//! Pops where they meet changed settings, limits and a store that rejects writes. Sequences of pops, acknowledgements,
+//! resets and crashes are in the consumption model.
+
+use std::collections::BTreeSet;
+
+use config::{BrokerSetup, FlushDiskType};
+use remoting::{Command, RequestCode};
+
+use crate::common::client::until;
+use crate::common::{Peer, TestBroker, batch, number};
+use crate::pop::{RW, ack, bodies, change, pop, pop_all, send, set, taken};
+use crate::pop_look::notification;
+
+pub(super) fn quick(setup: &mut BrokerSetup) {
+    setup.store.timer_precision_ms = 100;
+    setup.broker.revive_interval = 50;
+}
+
+/// A broker with the topic T.
+pub(super) async fn start(queues: i32, adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, Peer) {
+    let broker = TestBroker::with(|setup| {
+        quick(setup);
+        adjust(setup);
+    })
+    .await;
+    let mut peer = broker.connect().await;
+    peer.create_topic("T", queues, RW).await;
+    (broker, peer)
+}
+
+pub(super) async fn fill(peer: &mut Peer, topic: &str, queue_id: i32, count: usize) {
+    assert_eq!(peer.call(batch(topic, queue_id, "", &vec![("", "x"); count])).await.code, 0);
+    peer.wait_for_offset(topic, queue_id, count as i64).await;
+}
+
+pub(super) fn pop_some(count: usize, invisible_time: i64) -> Command {
+    set(set(pop("G", "T", -1), "maxMsgNums", count), "invisibleTime", invisible_time)
+}
+
+/// Sends a pop that waits for longer than any test. Returns its opaque.
+async fn park(broker: &TestBroker, peer: &mut Peer, request: Command) -> i32 {
+    let group = request.get("consumerGroup").unwrap().to_owned();
+    let waiting = || broker.running().parts().popper.waiting("T", &group, -1);
+    let before = waiting();
+    let opaque = peer.send(set(request, "pollTime", 600_000)).await;
+    until(|| waiting() > before).await;
+    opaque
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fewer_revive_queues_lose_neither_messages_nor_acknowledgements() {
+    let (mut broker, mut peer) = start(1, |_| {}).await;
+    fill(&mut peer, "T", 0, 20).await;
+    let mut handles = Vec::new();
+    for invisible_time in [600_000; 8].into_iter().chain([2000; 12]) {
+        handles.push(taken(&peer.call(pop_some(1, invisible_time)).await).remove(0).1);
+    }
+    let fewer = |setup: &mut BrokerSetup| {
+        quick(setup);
+        setup.broker.revive_queue_num = 3;
+    };
+    broker.restart(fewer, |_| {}).await;
+    let mut peer = broker.connect().await;
+    for handle in &handles[..8] {
+        assert!(number(&peer.call(change("G", "T", handle, 100)).await, "reviveQid") < 3);
+    }
+    assert_eq!(pop_all(&mut peer, &pop_some(32, 600_000), 20).await.len(), 20);
+    until(|| broker.running().parts().popper.taken("G", "T", 0).is_none()).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_pops_follow_the_settings_of_group_topic_and_broker() {
+    for forbidden in ["group", "topic", "broker"] {
+        let (broker, mut peer) = start(1, |_| {}).await;
+        let mut waiting = vec![peer.send(notification(-1, 600_000)).await];
+        for _ in 0..3 {
+            waiting.push(park(&broker, &mut peer, pop_some(1, 60_000)).await);
+        }
+        match forbidden {
+            "group" => peer.create_group("G", r#","consumeEnable":false"#).await,
+            "topic" => peer.create_topic("T", 1, 2).await,
+            _ => _ = broker.running().parts().config.update(&[("brokerPermission", "2")]).unwrap(),
+        }
+        send(&mut peer, "T", 0, &["x"]).await;
+        for opaque in waiting {
+            let response = peer.answer(opaque).await;
+            assert_eq!((response.code, response.body.len()), (16, 0), "{forbidden}");
+        }
+        assert!(broker.running().parts().popper.taken("G", "T", 0).is_none());
+        broker.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_pops_see_a_new_queue_and_a_deletion() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let mut waiting = Vec::new();
+    for _ in 0..3 {
+        waiting.push(park(&broker, &mut peer, pop_some(1, 60_000)).await);
+    }
+    peer.create_topic("T", 2, RW).await;
+    send(&mut peer, "T", 1, &["new"]).await;
+    until(|| broker.running().parts().popper.taken("G", "T", 1).is_some()).await;
+    assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
+    let mut codes = Vec::new();
+    for opaque in waiting {
+        codes.push(peer.answer(opaque).await.code);
+    }
+    codes.sort_unstable();
+    assert_eq!(codes, [0, 17, 17]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newer_filter_of_a_group_counts() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let old = park(&broker, &mut peer, pop_some(1, 60_000).field("exp", "old")).await;
+    let new = park(&broker, &mut peer, pop_some(1, 60_000).field("exp", "old || new")).await;
+    peer.put("T", 0, "TAGS=new;", "x").await;
+    assert_eq!(peer.answer(old).await.code, 210);
+    assert_eq!(bodies(&taken(&peer.answer(new).await)), ["x"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_in_v2_topics_reach_every_waiting_group() {
+    let (broker, mut peer) = start(1, |setup| setup.broker.enable_retry_topic_v2 = true).await;
+    send(&mut peer, "T", 0, &["x"]).await;
+    let mut waiting = Vec::new();
+    for group in 0..36 {
+        let request = pop(&format!("G{group}"), "T", -1);
+        assert_eq!(peer.call(set(request.clone(), "invisibleTime", 100)).await.code, 0);
+        waiting.push(peer.send(set(request, "pollTime", 600_000)).await);
+    }
+    for opaque in waiting {
+        assert_eq!(bodies(&taken(&peer.answer(opaque).await)), ["x"]);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_fits_into_one_frame() {
+    let (broker, mut peer) = start(8, |_| {}).await;
+    let body = "x".repeat(3_500_000);
+    for queue in 0..8 {
+        peer.put("T", queue, "", &body).await;
+    }
+    for (group, ordered) in [("G", true), ("H", false)] {
+        let peek = Command { code: RequestCode::PEEK_MESSAGE.0, ..pop(group, "T", -1) };
+        assert_eq!(peer.call(peek).await.body.len() / body.len(), 2);
+        for rest in [6, 4, 2, 0] {
+            let response = peer.call(pop(group, "T", -1).field("order", ordered)).await;
+            assert_eq!((taken(&response).len(), number(&response, "restNum")), (2, rest));
+        }
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_queue_of_a_large_topic_starves() {
+    let (broker, mut peer) = start(128, |_| {}).await;
+    for queue in 0..128 {
+        send(&mut peer, "T", queue, &[&queue.to_string()]).await;
+    }
+    let mut unread: BTreeSet<i32> = (0..128).collect();
+    // The chance that 5,000 fair pops miss a queue is 1 in 10^15.
+    for _ in 0..5000 {
+        let (message, _) = taken(&peer.call(pop_some(1, 600_000)).await).remove(0);
+        let queue = message.body.parse().unwrap();
+        if unread.remove(&queue) && unread.is_empty() {
+            break;
+        }
+        send(&mut peer, "T", queue, &[&message.body]).await;
+    }
+    assert_eq!(unread, BTreeSet::new());
+    broker.stop().await;
+}
+
+/// The store rejects writes with the same error as on a full disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_stored_is_an_error_and_can_be_repeated() {
+    let (broker, mut peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
+    let parts = broker.running().parts();
+    fill(&mut peer, "T", 0, 8).await;
+    let plain = taken(&peer.call(pop_some(3, 600_000)).await);
+    let ordered = taken(&peer.call(pop("O", "T", 0).field("order", true)).await);
+    let requests = [
+        ack("G", "T", &plain[0].1),
+        change("G", "T", &plain[1].1, 600_000),
+        ack("O", "T", &ordered[0].1),
+        pop_some(32, 600_000),
+    ];
+    parts.store.set_copied(true).unwrap();
+    for request in requests.iter().chain(&requests) {
+        let response = peer.call(request.clone()).await;
+        assert!(response.code != 0 && response.remark.as_ref().unwrap().contains("disk is full"), "{response:?}");
+    }
+    let progress = || parts.popper.taken("G", "T", 0).map(|taken| (taken.next, taken.in_flight));
+    assert_eq!(progress(), Some((3, 3)));
+    parts.store.set_copied(false).unwrap();
+    for request in requests {
+        assert_eq!(peer.call(request).await.code, 0);
+    }
+    assert_eq!((progress(), parts.offsets.query("O", "T", 0)), (Some((8, 7)), Some(1)));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buffered_acknowledgements_wait_for_a_writable_store() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let parts = broker.running().parts();
+    fill(&mut peer, "T", 0, 3).await;
+    parts.store.set_copied(true).unwrap();
+    let messages = taken(&peer.call(pop_some(3, 600_000)).await);
+    assert_eq!(peer.call(ack("G", "T", &messages[1].1)).await.code, 0);
+    parts.popper.settle(0, true);
+    assert_eq!(parts.offsets.query("G", "T", 0), Some(0), "no checkpoint covers the other two");
+    parts.store.set_copied(false).unwrap();
+    until(|| parts.offsets.query("G", "T", 0) == Some(3)).await;
+    assert_eq!(parts.popper.taken("G", "T", 0).unwrap().in_flight, 2);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_existing_group_starts_a_new_queue_at_its_first_message() {
+    let cold = |setup: &mut BrokerSetup| {
+        setup.store.access_message_in_memory_max_ratio = 0;
+        setup.broker.init_pop_offset_by_check_msg_in_mem = false;
+    };
+    let (mut broker, mut peer) = start(2, cold).await;
+    let query = |group, queue| Command { code: RequestCode::QUERY_CONSUMER_OFFSET.0, ..pop(group, "T", queue) };
+    let latest = |queue| set(pop("G", "T", queue), "initMode", 1);
+    fill(&mut peer, "T", 0, 6).await;
+    fill(&mut peer, "T", 1, 6).await;
+    for queue in [0, 1] {
+        assert_eq!(peer.call(query("G", queue)).await.code, 22, "the client chooses in queues older than the group");
+        assert_eq!(taken(&peer.call(latest(queue)).await).len(), 1);
+    }
+    peer.create_topic("T", 4, RW).await;
+    fill(&mut peer, "T", 2, 6).await;
+    fill(&mut peer, "T", 3, 6).await;
+    for queue in [2, 3] {
+        assert_eq!(peer.call(query("New", queue)).await.code, 22);
+        assert_eq!(number(&peer.call(query("G", queue)).await, "offset"), 0);
+        assert_eq!(taken(&peer.call(latest(queue)).await).len(), 6);
+        broker.restart(cold, |_| {}).await;
+        peer = broker.connect().await;
+    }
+    broker.stop().await;
+}
