@@ -22,7 +22,7 @@ use crate::controller_link::ControllerLink;
 use crate::failover::master_services::MasterServices;
 use crate::failover::{ActingMaster, RoleSwitch, SendRelay, Slave, SyncParts};
 use crate::filter::ConsumerFilters;
-use crate::forward::{EscapeBridge, Forwarder, ForwarderParts};
+use crate::forward::{EscapeBridge, Forwarder, ForwarderParts, RetryTopics};
 use crate::identity::Identity;
 use crate::identity::Members;
 use crate::message::delay_levels::DelayLevels;
@@ -443,7 +443,7 @@ impl Parts {
             controller_link,
             send_relay,
         };
-        parts.deleter().maintain();
+        parts.deleter().reconcile();
         Ok(parts)
     }
 
@@ -462,6 +462,13 @@ impl Parts {
             transactions: self.transactions.clone(),
             timer: self.timer.clone(),
             link: self.link.clone(),
+            retries: RetryTopics {
+                store: self.store.clone(),
+                topics: self.topics.clone(),
+                groups: self.groups.clone(),
+                offsets: self.offsets.clone(),
+                forwarder: self.forwarder.clone(),
+            },
         }
     }
 }

@@ -23,6 +23,10 @@ const CROWD_PERIOD: Duration = Duration::from_secs(1);
 const TELL_PERIOD: Duration = Duration::from_secs(15);
 /// How often automatically created groups are saved.
 const GROUPS_PERIOD: Duration = Duration::from_secs(1);
+/// How often retry topics are checked for missing or several owners, if topics, groups or the role have changed.
+const RETRY_OWNERS_PERIOD: Duration = Duration::from_secs(1);
+/// How often they are checked without a change, and a failed deletion is retried.
+const RECONCILE_PERIOD: Duration = Duration::from_secs(30);
 /// How often a slave counts the copied messages.
 const COPIED_PERIOD: Duration = Duration::from_secs(1);
 /// How often a configured pause is read again while it lasts.
@@ -109,6 +113,17 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
     workers.spawn(every(cold_limits::PERIOD, cold_limits::PERIOD, stop.clone(), move || cold.end_period(now_millis())));
     let groups = parts.groups.clone();
     workers.spawn(every(GROUPS_PERIOD, GROUPS_PERIOD, stop.clone(), move || groups.persist()));
+    let (deleter, mut seen) = (parts.deleter(), None);
+    workers.spawn(every(RETRY_OWNERS_PERIOD, RETRY_OWNERS_PERIOD, stop.clone(), move || {
+        let state = (deleter.topics.generation(), deleter.groups.data_version(), deleter.identity.role.is_slave());
+        program::off_worker(|| {
+            if seen.is_none_or(|(known, until)| known != state || Instant::now() >= until) {
+                seen = Some((state, Instant::now() + RECONCILE_PERIOD));
+                deleter.reconcile();
+            }
+            deleter.split_shared_retry_topics();
+        });
+    }));
     if let Some(timer) = parts.timer.clone() {
         let topics = parts.topics.clone();
         let forget = move || timer.counts().retain(|topic| topics.contains(topic));

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use super::master_client::SyncError;
 use super::metadata::MetadataSync;
+use crate::tables::deletions::{Deletion, Targets};
 
 /// How many of all topics are compared each time.
 const BATCH: usize = 16;
@@ -93,6 +94,7 @@ impl MetadataSync {
         let store = &self.parts.store;
         let before = store.dispatched();
         let mut told = true;
+        let mut deleted_end = None;
         for queue in store.queues_of(topic) {
             let id = queue.id();
             // Compacted queues are read from the compacted log, whatever the master's queue holds.
@@ -107,12 +109,24 @@ impl MetadataSync {
             if self.client.max_offset(master, topic, id).await? != 0 {
                 continue;
             }
-            let max = queue.max_offset();
+            let (max, end) = (queue.max_offset(), u64::try_from(queue.max_phys()).ok());
             if program::off_worker(|| store.forget_queue(&queue, before))? {
+                deleted_end = deleted_end.max(end);
                 tracing::info!(topic, queue = id, max, "deleted a queue that the master has deleted");
             } else {
                 told = false;
             }
+        }
+        if let Some(log_offset) = deleted_end
+            && !self.parts.topics.contains(topic)
+            && store.queues_of(topic).iter().all(|queue| queue.max_offset() == 0)
+        {
+            // Keeps recovery from restoring the queues. The deletion is only known to follow their last message.
+            let targets = Targets { topics: [topic.to_owned()].into(), ..Targets::default() };
+            program::off_worker(|| {
+                store.deletions().record(&targets, Deletion { log_offset, time: 0 }, store.log());
+                store.deletions().save()
+            })?;
         }
         Ok(told)
     }

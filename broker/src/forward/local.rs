@@ -71,7 +71,7 @@ impl<'a> Destination<'a> {
 pub enum Forwarded {
     /// The message is stored, here or (`None`) on another broker.
     Done(Option<Appended>),
-    /// The message can never be stored. This was reported, and the caller goes on with the next one.
+    /// The message can never be stored. This was reported, unless its topic was deleted. The caller goes on.
     Never,
     /// The message cannot be stored now. The caller tries again later.
     Later,
@@ -120,7 +120,13 @@ impl Forwarder {
         to: Destination<'_>,
         properties: &mut Properties,
     ) -> Forwarded {
+        // A copy has a new log offset, so no deletion may come between the check and the append.
+        let no_deletion = self.parts.topics.deletion_lock.shared(final_destination(record));
+        if destination_was_deleted(&self.parts.store, record) {
+            return Forwarded::Never;
+        }
         if self.goes_elsewhere() {
+            drop(no_deletion);
             return self.hand_over(record, to.topic, &NewMessage { properties: properties.as_bytes(), ..*message });
         }
         let store = &self.parts.store;
@@ -189,6 +195,25 @@ impl Forwarder {
             let user = !self.parts.topics.system.contains(topic);
             self.parts.stats.put(&found.stats, message_type, appended.end - appended.phys_offset, user);
         }
+    }
+}
+
+/// Whether the record is a scheduled or half message for a topic, or a retry for a group, that was deleted after the
+/// record was stored.
+pub(crate) fn destination_was_deleted(store: &Store, record: &RecordView<'_>) -> bool {
+    let Some(topic) = final_destination(record) else { return false };
+    let (deletions, offset) = (store.deletions(), record.phys_offset() as u64);
+    deletions.topic_deleted_after(topic, offset)
+        || topic.strip_prefix(names::RETRY_PREFIX).is_some_and(|group| deletions.group_deleted_after(group, offset))
+}
+
+/// The topic for which a scheduled or half message waits; `None` for other records.
+fn final_destination<'a>(record: &RecordView<'a>) -> Option<&'a str> {
+    match record.topic() {
+        names::SCHEDULE_TOPIC | names::TIMER_TOPIC | names::HALF_TOPIC | names::TRANS_CHECK_MAX_TIME_TOPIC => {
+            record.properties().get(Known::RealTopic.name())
+        }
+        _ => None,
     }
 }
 

@@ -7,6 +7,9 @@
 
 mod local;
 mod remote;
+mod retry_topics;
 
+pub(crate) use local::destination_was_deleted;
 pub use local::{Destination, Forwarded, Forwarder, ForwarderParts, NoDestination, append, copy_of, existing_queue};
 pub use remote::{EscapeBridge, EscapeError};
+pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, marks_pop_retry};

@@ -18,7 +18,7 @@ pub const PROPERTY_SEPARATOR: u8 = 2;
 const MAX_LENGTH: usize = i16::MAX as usize;
 
 /// Entries of the broker that can be dropped from long strings, in this order.
-const OPTIONAL: [Known; 11] = [
+const OPTIONAL: [Known; 13] = [
     Known::TransactionId,
     Known::Cluster,
     Known::TraceOn,
@@ -29,6 +29,8 @@ const OPTIONAL: [Known; 11] = [
     Known::PreparedQueueOffset,
     Known::CheckTimes,
     Known::OriginMessageId,
+    Known::OriginGroup,
+    Known::FirstPopTime,
     Known::RetryTopic,
 ];
 

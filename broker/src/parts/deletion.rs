@@ -1,7 +1,7 @@
 //! Deletes topics and consumer groups with everything that belongs to them.
 //!
 //! A deletion is saved as pending first, and commits when its names are gone from `topics.json` or
-//! `subscriptionGroup.json`. After a crash, [`Deleter::maintain`] finishes it for the names that are gone and forgets it
+//! `subscriptionGroup.json`. After a crash, [`Deleter::reconcile`] finishes it for the names that are gone and forgets it
 //! for the others. So it never removes a topic that another broker has used on this store in between.
 
 use std::collections::BTreeSet;
@@ -10,6 +10,7 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live};
 use store::{Store, StoreError};
 
+use crate::forward::RetryTopics;
 use crate::identity::Identity;
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
@@ -37,11 +38,16 @@ pub(crate) struct Deleter {
     pub(crate) transactions: Arc<TransactionCounts>,
     pub(crate) timer: Option<Arc<Timer>>,
     pub(crate) link: Arc<NamesrvLink>,
+    pub(crate) retries: RetryTopics,
 }
 
 impl Deleter {
     /// Deletes a topic with its messages, offsets and pop retry topics.
     pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
+        if self.topics.retry_owners.get(topic) == Some(Ownership::Shared) {
+            // `mqadmin deleteSubGroup` deletes the group's retry topic by name.
+            self.split_shared_retry_topics();
+        }
         let with_retries = self.config.load().clear_retry_topic_when_delete_topic;
         let deleted = self.delete(|| {
             let mut topics = self.retry_topics(|owner| with_retries && *owner.topic == *topic);
@@ -70,16 +76,30 @@ impl Deleter {
     /// Deletes only the settings of a group. If it is created again, it continues where it was.
     pub(crate) fn delete_group_settings(&self, group: &str) -> Result<(), StoreError> {
         let _running = self.topics.deletion_lock.running.lock();
+        if self.topics.retry_owners.get(&names::retry_topic(group)).is_some() {
+            // Marks the topic as shared, or it would return to its former owner with this group's messages.
+            self.retries.assign_owners()?;
+        }
         self.groups.delete(group);
         self.remove_group_stats(group);
         self.groups.save()
     }
 
-    /// Finishes the deletions that a crash or a disk error has interrupted.
-    pub(crate) fn maintain(&self) {
+    /// Finishes the deletions that a crash or a disk error has interrupted, and finds missing owners of retry topics.
+    pub(crate) fn reconcile(&self) {
         let _running = self.topics.deletion_lock.running.lock();
-        if let Err(error) = self.finish_pending() {
-            tracing::error!(%error, "cannot finish a deletion, trying again");
+        if let Err(error) = self.finish_pending().and(self.retries.assign_owners()) {
+            tracing::error!(%error, "cannot save a deletion or the owners of retry topics, trying again");
+        }
+    }
+
+    /// See [`RetryTopics::split_shared`]. Does nothing on a slave.
+    pub(crate) fn split_shared_retry_topics(&self) {
+        let _running = self.topics.deletion_lock.running.lock();
+        if !self.identity.role.is_slave()
+            && let Err(error) = self.retries.split_shared()
+        {
+            tracing::error!(%error, "cannot move retries out of a shared retry topic, trying again");
         }
     }
 
@@ -89,17 +109,23 @@ impl Deleter {
             return Ok(());
         }
         let deletion = self.topics.deletion_lock.exclusive(|| {
-            pending.topics.retain(|topic| !self.topics.contains(topic));
             pending.groups.retain(|group| !self.groups.contains(group));
+            // Retry topics follow their group.
+            let follows = |topic: &str| !pending.groups.is_empty() && !self.topics.is_group_retry_topic(topic);
+            pending.topics.retain(|topic| !self.topics.contains(topic) || follows(topic));
             pending
         });
         tracing::info!(targets = ?deletion.targets, "finishing an interrupted deletion");
-        self.remove_and_record(&deletion.targets)
+        let retry_topics = deletion.targets.topics.iter().filter(|topic| topic.starts_with(names::RETRY_PREFIX));
+        self.remove_and_record(&deletion.targets)?;
+        self.link.delete_routes(retry_topics.cloned().collect());
+        Ok(())
     }
 
     fn delete(&self, select: impl FnOnce() -> Targets) -> Result<Targets, StoreError> {
         let _running = self.topics.deletion_lock.running.lock();
         self.finish_pending()?;
+        self.retries.assign_owners()?;
         let deletion = self.topics.deletion_lock.exclusive(select);
         let targets = &deletion.targets;
         if self.identity.role.is_slave() {
@@ -119,12 +145,12 @@ impl Deleter {
 
     /// Removes everything from memory, even if a file cannot be saved.
     fn remove(&self, targets: &Targets, delete_queues: impl FnOnce()) -> Result<(), StoreError> {
-        // Topics first: after a crash in between, a group that is gone has no retry topics.
-        let mut saved = self.topics.delete_all(&targets.topics);
+        let mut saved = Ok(());
         for group in &targets.groups {
             self.groups.delete(group);
             saved = saved.and(self.groups.save());
         }
+        saved = saved.and(self.topics.delete_all(&targets.topics));
         // Before the offsets: pops that are only in memory move them while the queues exist.
         delete_queues();
         for topic in &targets.topics {

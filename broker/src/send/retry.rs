@@ -6,6 +6,7 @@ use remoting::ResponseCode;
 use remoting::header::SendRequest;
 
 use super::Sender;
+use crate::forward::marks_pop_retry;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
@@ -27,6 +28,17 @@ impl Sender {
         properties: &mut Properties,
     ) -> Result<Option<(String, i32)>, Refusal> {
         let name = &fields.topic[names::RETRY_PREFIX.len()..];
+        if marks_pop_retry(&fields.topic, properties) {
+            if !self.parts.groups.contains(name) {
+                // An acting master forwards a pop retry. A group of this name would take the topic from its owner.
+                return Ok(None);
+            }
+            if properties.get(Known::RetryTopic).is_none() {
+                let remark = format!("the retry topic of the group {name} accepts no pop retries of another group");
+                return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
+            }
+            properties.remove(Known::OriginGroup);
+        }
         let Some(group) = self.parts.groups.find_or_create(name) else {
             let remark = format!("subscription group not exist, {name} {FAQ}");
             return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));

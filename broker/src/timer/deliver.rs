@@ -10,7 +10,7 @@ use store::timer::{Slot, TimerRecord};
 use super::copy::Way;
 use super::property;
 use super::worker::{BATCH, Worker};
-use crate::forward::Forwarded;
+use crate::forward::{Forwarded, destination_was_deleted};
 use crate::names;
 
 /// The slot that is being delivered.
@@ -83,7 +83,7 @@ impl Worker<'_> {
         self.run = Some(Run { time: slot.time, positions, next, recalled });
     }
 
-    /// The message of a record, if the log still contains it.
+    /// The message of a record, if the log still contains it and its topic was not deleted since.
     fn message(&self, record: &TimerRecord) -> Option<RecordSlice> {
         let found = u64::try_from(record.phys).ok().and_then(|phys| self.timer.parts.store.record_at(phys));
         let same = |found: &RecordSlice| {
@@ -95,7 +95,8 @@ impl Worker<'_> {
         if message.is_none() {
             tracing::warn!(offset = record.phys, "a timed message is missing in the log and is skipped");
         }
-        message
+        let is_deleted = |view: RecordView<'_>| destination_was_deleted(&self.timer.parts.store, &view);
+        message.filter(|message| !RecordView::parse(message).is_ok_and(is_deleted))
     }
 
     /// Processes one message of a slot: delivers, rolls or drops it.

@@ -1,5 +1,6 @@
 //! The interface of the timer to the rest of the broker: start and stop, notices of new messages, and numbers.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -144,11 +145,14 @@ impl Timer {
 
     /// Corrects the counters by the content of the wheel. The saved ones may be a second old.
     fn count_anew(&self, found: &Found) {
-        let counted = self.files.count_by_topic(found.marks.read_time, found.delivered);
         let topics = self.parts.topics.snapshot();
         let known = self.counts.snapshot();
         let names = topics.iter().map(|topic| topic.topic_name.as_str()).chain(known.keys().map(String::as_str));
-        let mut left = counted;
+        let deletion = |topic| Some((topic_hash(topic), self.parts.topics.deletion(topic)?));
+        let deletions: HashMap<_, _> = names.clone().filter_map(deletion).collect();
+        let mut left = self.files.count_matching(found.marks.read_time, found.delivered, |record| {
+            deletions.get(&record.topic_hash).is_none_or(|deletion| record.phys as u64 >= deletion.log_offset)
+        });
         let by_topic = names.filter_map(|topic| Some((topic.to_owned(), left.remove(&topic_hash(topic))?))).collect();
         self.counts.correct(&by_topic);
     }

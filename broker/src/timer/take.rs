@@ -10,7 +10,7 @@ use super::property;
 use super::redelivery::Identity;
 use super::service::topic_hash;
 use super::worker::{BATCH, Worker};
-use crate::forward::{Destination, Forwarded};
+use crate::forward::{Destination, Forwarded, destination_was_deleted};
 
 impl Worker<'_> {
     /// Takes messages from the topic; true: there was one.
@@ -63,7 +63,7 @@ impl Worker<'_> {
                 return true;
             }
         };
-        if self.is_taken(phys, due, &view) {
+        if self.is_taken(phys, due, &view) || destination_was_deleted(&timer.parts.store, &view) {
             return true;
         }
         let deletes = properties.get_bytes(property::DELETE_KEY).is_some();

@@ -17,6 +17,7 @@ use store::record::{RecordView, sys_flag};
 
 use super::half_states::{Commit, State};
 use super::{Half, HalfStates, NO_REMARK, OpLog};
+use crate::forward::destination_was_deleted;
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::Refusal;
@@ -100,7 +101,14 @@ impl Ending {
         if view.queue_offset() != request.tran_state_table_offset {
             return Some(wrong("The transaction state table offset wrong"));
         }
+        let _no_deletion = self.parts.topics.deletion_lock.shared(half.topic);
+        let is_deleted = destination_was_deleted(&self.parts.store, &view);
         match wish {
+            // The next transaction check discards the half message.
+            Wish::Commit if is_deleted => {
+                Some((ResponseCode::TOPIC_NOT_EXIST, Some("the topic of the transaction was deleted".into())))
+            }
+            Wish::RollBack if is_deleted => no_remark(ResponseCode::SUCCESS),
             Wish::Commit => match self.commit(&view, &half) {
                 Ok(()) => Some((ResponseCode::SUCCESS, None)),
                 Err(refusal) => Some((refusal.code, Some(refusal.remark))),

@@ -94,6 +94,16 @@ impl TimerFiles {
     /// The number of waiting messages by the hash of their topic. The first `delivered` messages of the slot at
     /// `read_time` are not counted; records that cancel others are skipped.
     pub fn count_by_topic(&self, read_time: i64, delivered: u64) -> HashMap<i32, i64> {
+        self.count_matching(read_time, delivered, |_| true)
+    }
+
+    /// As [`Self::count_by_topic`], for the records that match.
+    pub fn count_matching(
+        &self,
+        read_time: i64,
+        delivered: u64,
+        matches: impl Fn(&TimerRecord) -> bool,
+    ) -> HashMap<i32, i64> {
         let mut counts: HashMap<i32, i64> = HashMap::new();
         let mut log = self.log.reader();
         for slot in self.wheel.live_slots() {
@@ -102,7 +112,7 @@ impl TimerFiles {
                 let leaves = record.rolls() || !record.deletes();
                 if leaves && gone > 0 {
                     gone -= 1;
-                } else {
+                } else if matches(&record) {
                     *counts.entry(record.topic_hash).or_default() += i64::from(counts_for(&record));
                 }
             }

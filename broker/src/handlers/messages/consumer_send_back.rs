@@ -13,6 +13,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use store::Store;
 use store::record::{MessageId, RecordView};
 
+use crate::forward::marks_pop_retry;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
 use crate::identity::Identity;
@@ -87,6 +88,7 @@ impl SendBack {
         if group.retry_queue_nums <= 0 {
             return Ok(());
         }
+        let _no_deletion = self.topics.deletion_lock.shared([topic.as_str()]);
         let mut queue_id = random_queue(group.retry_queue_nums)?;
         let flags = if request.unit_mode { FLAG_UNIT_SUB } else { 0 };
         let rw = PERM_READ | PERM_WRITE;
@@ -100,6 +102,10 @@ impl SendBack {
             let remark = format!("look message by offset failed, {}", request.offset);
             return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
         };
+        if self.store.deletions().topic_deleted_after(view.topic(), view.phys_offset() as u64) {
+            // After an error the client would send the message to the retry topic itself.
+            return Ok(());
+        }
         let own = request.max_reconsume_times.filter(|_| version >= MAX_RECONSUME_VERSION);
         let max = own.unwrap_or(group.retry_max_times);
         let dead = view.reconsume_times() >= max || request.delay_level < 0;
@@ -114,6 +120,9 @@ impl SendBack {
             self.topics.create_for_send_back(&topic, DLQ_QUEUES, rw, false, 0);
         }
         let mut properties = copied_properties(&view, level);
+        if marks_pop_retry(&topic, &properties) {
+            properties.remove(Known::OriginGroup);
+        }
         let message = Message {
             flag: view.flag(),
             sys_flag: view.sys_flag(),

@@ -57,6 +57,12 @@ impl Notes {
 impl Checker {
     /// Carries out a verdict.
     pub(super) fn carry_out(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
+        if forward::destination_was_deleted(&self.parts.store, view) {
+            // Recorded like a rollback, so that replicas drop it too.
+            let (newest, _) = self.parts.half_states.end(view.queue_offset());
+            self.parts.ops.add(0, newest);
+            return Forwarded::Never;
+        }
         let half = Half::of(view);
         if self.parts.forwarder.goes_elsewhere() {
             return self.hand_over(view, &half);
