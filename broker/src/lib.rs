@@ -7,6 +7,7 @@ pub mod arrivals;
 pub mod authorization;
 pub mod clients;
 pub mod controller_link;
+mod deletion;
 pub mod failover;
 pub mod filter;
 pub mod forward;

@@ -1,6 +1,5 @@
 //! Creates the parts of a broker and connects them. Only this file and the lists of handlers see all parts.
 
-mod deletion;
 mod failover;
 mod open_store;
 
@@ -55,7 +54,7 @@ use crate::users::Users;
 use failover::Failover;
 use program::off_worker;
 
-pub(crate) use deletion::Deleter;
+use crate::deletion::Deleter;
 
 /// The longest wait of a save of the consumer offsets for the flush of the log.
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);

@@ -78,6 +78,11 @@ impl RetryTopics {
         Ok(())
     }
 
+    /// The groups that pop from a shared topic.
+    pub(crate) fn pop_groups<'a>(&self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        pairs(name).map(|(group, _)| group).filter(move |group| self.has_offsets(group, name))
+    }
+
     /// The pairs whose pop retries a topic holds.
     fn owners(&self, name: &str, recorded: Option<&RetryOwner>, has_group: bool) -> Vec<RetryOwner> {
         let is_owner = |&(group, topic): &(&str, &str)| {
@@ -114,7 +119,7 @@ impl RetryTopics {
         let mut offset = self.offsets.query(group, queue.topic(), queue.id()).unwrap_or(0);
         let commit = |offset| {
             self.offsets.take_reset(group, queue.topic(), queue.id());
-            self.offsets.commit(group, queue.topic(), queue.id(), offset);
+            self.offsets.set(group, queue.topic(), queue.id(), offset);
         };
         for _ in 0..MAX_READS {
             let request = ReadRequest { offset, max_messages: MESSAGES_PER_READ, max_bytes: i32::MAX };
@@ -147,7 +152,7 @@ impl RetryTopics {
     /// A group reads its retries from the first one on.
     fn init_offset(&self, group: &str, topic: &str, queue_id: i32) {
         if self.offsets.query(group, topic, queue_id).is_none() {
-            self.offsets.commit(group, topic, queue_id, 0);
+            self.offsets.set(group, topic, queue_id, 0);
         }
     }
 }

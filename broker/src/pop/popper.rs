@@ -7,7 +7,7 @@ use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::ResponseCode;
 use smallvec::SmallVec;
-use store::{Queue, Store};
+use store::{Queue, ReadFilter, ReadRequest, ReadResult, Store};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
@@ -21,6 +21,7 @@ use super::order::OrderedQueues;
 use super::revive_log::ReviveLog;
 use super::{GroupQueue, MEMORY, QueueState, Subscription, Subscriptions, TopicKind, WaitingList, origin};
 use crate::filter::ConsumerFilters;
+use crate::forward::SharedRetryFilter;
 use crate::identity::Identity;
 use crate::limits::{LimitExceeded, Priority};
 use crate::message::refusal::Refusal;
@@ -154,6 +155,23 @@ impl Popper {
             owner.is_some_and(|owner| *owner.group == *group && *owner.topic == *topic)
         };
         kinds.filter_map(|kind| self.parts.topics.get(&kind.name(topic, group))).filter(is_owned).collect()
+    }
+
+    /// Reads a queue. In a shared retry topic the retries of other groups are skipped.
+    pub(super) fn read(
+        &self,
+        group: &str,
+        queue: &Queue,
+        request: &ReadRequest,
+        filter: &dyn ReadFilter,
+        result: &mut ReadResult,
+    ) {
+        // If a topic becomes shared during a pop, its former owner must not skip its own retries.
+        let is_direct = origin(queue.topic(), group) == queue.topic();
+        match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, queue.topic(), filter) {
+            Some(filter) if is_direct => self.parts.store.read(queue, request, &filter, result),
+            _ => self.parts.store.read(queue, request, filter, result),
+        }
     }
 
     /// The offset of the next message that a group can pop from a queue.

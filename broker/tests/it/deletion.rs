@@ -332,6 +332,8 @@ async fn two_pairs_with_the_same_retry_name_get_separate_topics() {
     let mut peer = restart(&mut broker, crash).await;
     peer.create_topic("x_payroll", 1, RW).await;
     time_out(&mut peer, "shop", "x_payroll", "%RETRY%shop+x_payroll").await;
+    let retries = crate::pop::taken(&peer.call(pop("shop", "x_payroll", -1)).await);
+    assert_eq!(retries.iter().map(|(retry, _)| retry.property("ORIGIN_GROUP")).collect::<Vec<_>>(), [Some("shop")]);
     ok(&mut peer, delete_topic("x_payroll")).await;
     assert_eq!(peer.max_offset("%RETRY%shop+x_payroll", 0).await, 0);
     assert_eq!(peer.max_offset("%RETRY%shop_x_payroll", 0).await, 1);
@@ -369,6 +371,7 @@ async fn a_new_group_with_the_name_of_a_pop_retry_topic_is_kept_apart() {
     assert_eq!(read(&mut peer, "%RETRY%G+T").await, ["popped"]);
     ok(&mut peer, delete_topic("T")).await;
     assert_eq!(read(&mut peer, "%RETRY%G_T").await, ["own"]);
+    assert_eq!(crate::pop::bodies(&pop_all(&mut peer, &pop("G_T", "%RETRY%G_T", 0), 1).await), ["own"]);
     broker.stop().await;
 }
 
@@ -380,6 +383,23 @@ async fn mqadmin_deleting_such_a_group_keeps_the_pop_retries() {
     ok(&mut peer, delete_group("G_T")).await;
     ok(&mut peer, delete_topic("%RETRY%G_T")).await;
     assert_eq!(read(&mut peer, "%RETRY%G+T").await, ["kept"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shared_retry_topic_is_not_deleted_while_retries_are_in_flight() {
+    let (broker, mut peer) = start(fast).await;
+    time_out(&mut peer, "G", "T", "%RETRY%G_T").await;
+    let request = set(pop("G", "T", -1), "invisibleTime", 600_000);
+    let (_, handle) = pop_all(&mut peer, &request, 1).await.remove(0);
+    broker.running().parts().popper.settle(0, true);
+    peer.create_group("G_T", "").await;
+    ok(&mut peer, delete_group("G_T")).await;
+    let rejected = peer.call(delete_topic("%RETRY%G_T")).await;
+    assert!(rejected.code == 1 && rejected.remark.unwrap().contains("pop retries of the group G"));
+    ok(&mut peer, crate::pop::change("G", "T", &handle, 100)).await;
+    test_support::eventually(async || peer.call(delete_topic("%RETRY%G_T")).await.code == 0).await;
+    assert_eq!(pop_all(&mut peer, &request, 1).await[0].0.reconsume_times, 2);
     broker.stop().await;
 }
 

@@ -6,9 +6,9 @@ use remoting::header::DeleteSubscriptionGroup;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
+use crate::deletion::Deleter;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
-use crate::parts::Deleter;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::DELETE_SUBSCRIPTIONGROUP,

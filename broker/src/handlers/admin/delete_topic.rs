@@ -7,9 +7,9 @@ use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
+use crate::deletion::Deleter;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::Route;
-use crate::parts::Deleter;
 use crate::tables::topics::TopicTable;
 
 pub(super) const ROUTE: Route = Route {
@@ -44,7 +44,7 @@ impl Handler for DeleteTopic {
         }
         match self.deleter.delete_topic(topic) {
             Ok(()) => Reply::ok().into(),
-            Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, format!("cannot save the deletion: {error}")).into(),
+            Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt::{Display, Write};
 
 use remoting::header::PopMessageResponse;
+use store::RecordSlice;
 use store::record::{NewRecord, RecordView, Version};
 
 use crate::message::properties::{Known, Properties};
@@ -54,7 +55,7 @@ impl Popped {
             for (offset, message) in &batch.messages {
                 if is_renamed && let Ok(view) = RecordView::parse(message) {
                     let handle = self.handle(batch, frame.invisible_time, frame.broker);
-                    append_renamed(&view, frame.topic, handle.of_message(batch.queue_id, *offset), out);
+                    append_renamed(message, &view, frame.topic, handle.of_message(batch.queue_id, *offset), out);
                 } else {
                     store::copy_record(message, out);
                 }
@@ -64,12 +65,15 @@ impl Popped {
 }
 
 /// Appends a record with another topic and the handle of the message.
-fn append_renamed(record: &RecordView<'_>, topic: &str, handle: impl Display, out: &mut Vec<u8>) {
+fn append_renamed(stored: &RecordSlice, record: &RecordView<'_>, topic: &str, handle: impl Display, out: &mut Vec<u8>) {
     let mut properties = Properties::default();
     properties.fill_from(record, &[]);
     let handle = handle.to_string();
-    let fits = properties.shorten(Known::PopCheckPoint.name().len() + handle.len() + 2);
-    if fits && properties.get(Known::PopCheckPoint).is_none() {
+    if !properties.shorten(Known::PopCheckPoint.name().len() + handle.len() + 2) {
+        // Without the property a client needs the name of the retry topic to build the handle.
+        return store::copy_record(stored, out);
+    }
+    if properties.get(Known::PopCheckPoint).is_none() {
         properties.append(Known::PopCheckPoint, handle.as_bytes());
     }
     let renamed = NewRecord {

@@ -6,8 +6,8 @@ use config::{BrokerConfig, Live};
 use store::record::RecordView;
 use store::{All, NewMessage, ReadRequest, ReadResult, RecordSlice, Store};
 
+use super::super::origin;
 use super::super::record::CheckPoint;
-use super::super::{TopicKind, origin};
 use crate::forward::{Destination, EscapeBridge, Forwarded, Forwarder, copy_of};
 use crate::identity::Identity;
 use crate::message::MessageType;
@@ -113,7 +113,7 @@ impl Retry {
 
     fn put_copy(&mut self, point: &CheckPoint<'_>, view: &RecordView<'_>) -> Retried {
         let claimed = match origin(&point.topic, &point.group) {
-            origin if origin.starts_with(names::RETRY_PREFIX) => Ok(self.topic(point)),
+            origin if origin.starts_with(names::RETRY_PREFIX) => Ok(point.topic.to_string()),
             origin => self.parts.topics.claim_pop_retry_topic(&point.group, origin),
         };
         let Ok(topic) = claimed else { return Retried::Later };
@@ -154,16 +154,6 @@ impl Retry {
         store.record_at(phys).ok_or_else(without)
     }
 
-    /// The retry topic for the messages of a check point.
-    pub fn topic(&self, point: &CheckPoint<'_>) -> String {
-        if point.topic.starts_with(names::RETRY_PREFIX) {
-            return point.topic.to_string();
-        }
-        let v2 = self.parts.config.load().enable_retry_topic_v2;
-        let kind = if v2 { TopicKind::RetryV2 } else { TopicKind::RetryV1 };
-        kind.name(&point.topic, &point.group).into_owned()
-    }
-
     /// The queue for a message from the queue `from`. Creates the retry topic, whose messages the group reads from the
     /// first one on.
     fn queue(&self, topic: &str, point: &CheckPoint<'_>, from: i32) -> i32 {
@@ -174,7 +164,7 @@ impl Retry {
         if !topics.contains(topic) || separate {
             topics.create_with_queues(topic, wanted);
             for queue in (0..wanted).filter(|queue| offsets.query(&point.group, topic, *queue).is_none()) {
-                offsets.commit(&point.group, topic, queue, 0);
+                offsets.set(&point.group, topic, queue, 0);
             }
         }
         if separate && from < wanted { from } else { 0 }

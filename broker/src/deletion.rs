@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
 use store::{Store, StoreError};
+use thiserror::Error;
 
 use crate::forward::RetryTopics;
 use crate::identity::Identity;
@@ -23,6 +24,15 @@ use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::{Ownership, RetryOwner, TopicTable};
 use crate::tables::transaction_counts::TransactionCounts;
 use crate::timer::Timer;
+
+/// Why a topic was not deleted.
+#[derive(Debug, Error)]
+pub(crate) enum DeleteError {
+    #[error("cannot save the deletion: {0}")]
+    Store(#[from] StoreError),
+    #[error("the topic also holds pop retries of the group {0}: delete it again when they are consumed")]
+    InUse(String),
+}
 
 /// Deletes topics and groups. Its methods block on the disk.
 pub(crate) struct Deleter {
@@ -43,10 +53,13 @@ pub(crate) struct Deleter {
 
 impl Deleter {
     /// Deletes a topic with its messages, offsets and pop retry topics.
-    pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
+    pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), DeleteError> {
         if self.topics.retry_owners.get(topic) == Some(Ownership::Shared) {
             // `mqadmin deleteSubGroup` deletes the group's retry topic by name.
             self.split_shared_retry_topics();
+            if let Some(group) = self.retries.pop_groups(topic).find(|group| self.has_unconsumed(group, topic)) {
+                return Err(DeleteError::InUse(group.to_owned()));
+            }
         }
         let with_retries = self.config.load().clear_retry_topic_when_delete_topic;
         let deleted = self.delete(|| {
@@ -101,6 +114,13 @@ impl Deleter {
         {
             tracing::error!(%error, "cannot move retries out of a shared retry topic, trying again");
         }
+    }
+
+    fn has_unconsumed(&self, group: &str, topic: &str) -> bool {
+        self.store.queues_of(topic).iter().any(|queue| {
+            self.popper.progress(group, queue).is_some()
+                || self.offsets.query(group, topic, queue.id()).unwrap_or(0) < queue.max_offset()
+        })
     }
 
     fn finish_pending(&self) -> Result<(), StoreError> {
