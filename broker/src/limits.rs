@@ -1,12 +1,58 @@
 //! How much of the broker's memory clients can take. `docs/operations.md#limits-for-clients` says what they get beyond
 //! it. The memory of connections and of waiting requests has limits in [`remoting::server`].
 
+mod body;
 mod budget;
 
+use std::collections::HashMap;
+use std::hash::Hash;
+
+pub(crate) use self::body::decode_body;
 pub(crate) use self::budget::{LimitExceeded, MemoryBudget, Priority, Reservation};
 
 /// Compiled SQL92 expressions, long tag lists, and the saved expressions of groups.
 pub(crate) static FILTERS: MemoryBudget = MemoryBudget::new("message filters", 32);
+/// The members of producer and consumer groups, and the subscriptions of consumer groups.
+pub(crate) static MEMBERS: MemoryBudget = MemoryBudget::new("group members and subscriptions", 16);
+/// The locks of ordered consumers.
+pub(crate) static QUEUE_LOCKS: MemoryBudget = MemoryBudget::new("queue locks", 32);
+/// The counters of groups by topic and queue.
+pub(crate) static STATISTICS: MemoryBudget = MemoryBudget::new("consumer statistics", 32);
+static REQUEST_BODIES: MemoryBudget = MemoryBudget::new("decoded request bodies", 16);
+static GROUPS: MemoryBudget = MemoryBudget::new("consumer groups", 16);
+static TOPICS: MemoryBudget = MemoryBudget::new("topics", 8);
+
+/// Bytes of a group or topic with the longest name. Most of them are the copies that saving its table needs.
+const METADATA_BYTES: usize = 4 << 10;
+
+/// Checks that a client may create a consumer group beside the `existing` ones.
+pub(crate) fn check_new_group(existing: usize) -> Result<(), LimitExceeded> {
+    GROUPS.check((existing + 1) * METADATA_BYTES, Priority::Normal)
+}
+
+/// Checks that a client may create a topic beside the `existing` ones.
+pub(crate) fn check_new_topic(existing: usize) -> Result<(), LimitExceeded> {
+    TOPICS.check((existing + 1) * METADATA_BYTES, Priority::Normal)
+}
+
+/// Bytes of one member of a group in [`MEMBERS`].
+pub(crate) fn member_size(group: &str, client_id: &str) -> usize {
+    const FIXED: usize = 1280;
+    FIXED + 2 * group.len() + client_id.len()
+}
+
+/// The priority of a connection that is a member of `groups` groups and needs `bytes` more.
+pub(crate) fn member_priority(groups: usize, bytes: usize) -> Priority {
+    const MAX_ORDINARY_GROUPS: usize = 16;
+    if groups < MAX_ORDINARY_GROUPS { Priority::of_size(bytes) } else { Priority::Low }
+}
+
+/// Frees the capacity that removed entries have left, which no reservation covers.
+pub(crate) fn shrink_if_sparse<K: Eq + Hash, V>(map: &mut HashMap<K, V>) {
+    if map.len() < map.capacity() / 4 {
+        map.shrink_to_fit();
+    }
+}
 
 macro_rules! limits {
     ($($(#[doc = $doc:literal])+ $name:ident = $value:expr;)+) => {
@@ -22,12 +68,6 @@ limits! {
     GROUPS_OF_CLIENT = 10_000;
     /// Bytes of a client's id, and of the name of a producer group.
     CLIENT_ID = 1024;
-    /// Bytes of subscriptions that a group can always have, however many groups there are.
-    SMALL_SUBSCRIPTIONS = 4 << 10;
-    /// Bytes that the larger subscriptions of all groups take together.
-    SUBSCRIPTIONS = 256 << 20;
-    /// Bytes that the SQL92 expressions of all groups take together.
-    EXPRESSIONS = 256 << 20;
     /// Steps of an SQL92 expression, and texts of IN. It runs for each message and each waiting pull, on the thread that
     /// received the message.
     EXPRESSION_STEPS = 10_000;
@@ -42,25 +82,30 @@ limits! {
     LIGHT_GROUP_TOPICS = 10_000_000;
     /// Locks of ordered consumers.
     LOCKS = 1_000_000;
-    /// Topics and queues of groups that pop, which are kept although no request uses them.
-    UNUSED_POP_QUEUES = 100_000;
 }
+
+/// Has no effect.
+#[deprecated = "the limit for subscriptions is a share of the memory"]
+pub const SMALL_SUBSCRIPTIONS: usize = 4 << 10;
+/// Has no effect.
+#[deprecated = "the limit for subscriptions is a share of the memory"]
+pub const SUBSCRIPTIONS: usize = 256 << 20;
+/// Has no effect.
+#[deprecated = "the limit for filters is a share of the memory"]
+pub const EXPRESSIONS: usize = 256 << 20;
+/// Has no effect.
+#[deprecated = "the limit for pop state is a share of the memory"]
+pub const UNUSED_POP_QUEUES: usize = 100_000;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The number as the table has it: `4 KiB`, `256 MiB`, `10,000`.
+    /// The number as the table has it: `10,000`.
     fn shown(number: usize) -> String {
-        match number {
-            _ if number.is_multiple_of(1 << 20) => format!("{} MiB", number >> 20),
-            4096 => "4 KiB".to_owned(),
-            _ => {
-                let digits = number.to_string();
-                let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-                groups.join(",")
-            }
-        }
+        let digits = number.to_string();
+        let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+        groups.join(",")
     }
 
     #[test]
@@ -70,5 +115,8 @@ mod tests {
         let section = section.split("\n## ").next().unwrap();
         let missing: Vec<_> = ALL.iter().filter(|(_, number)| !section.contains(&shown(*number))).collect();
         assert!(missing.is_empty(), "{missing:?}");
+        for budget in [&FILTERS, &MEMBERS, &QUEUE_LOCKS, &STATISTICS, &REQUEST_BODIES, &GROUPS, &TOPICS] {
+            assert!(section.contains(&format!("| {} | 1/{} |", budget.name, budget.divisor)), "{budget:?}");
+        }
     }
 }

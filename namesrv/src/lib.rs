@@ -125,7 +125,7 @@ pub async fn start(setup: NamesrvSetup) -> Result<Running, StartError> {
         tracing::warn!("clusterTest has no effect");
     }
     let (changes, received) = notify::queue();
-    let limits = Limits::of_memory(config::memory::total());
+    let limits = Limits::of_memory(config::memory::heap_limit());
     let routes = Arc::new(Routes::new(kv.clone(), limits, move |change| {
         if let Err(error) = changes.try_send(change) {
             tracing::warn!(%error, "notification about the minimum broker id dropped: the queue is full or closed");

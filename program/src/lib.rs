@@ -19,6 +19,7 @@ pub mod tls;
 use std::error::Error;
 use std::process::ExitCode;
 
+use remoting::server::{Budget, Limits};
 use structopt::StructOpt;
 use structopt::clap::ErrorKind;
 
@@ -52,6 +53,7 @@ impl Program {
                      hard limit (LimitNOFILE of systemd, ulimit -Hn)"
                 );
             }
+            Budget::init_process(Limits::of_memory(config::memory::heap_limit()));
             let done = body(flags, &output);
             log.end(done.as_ref().err().map(|error| &**error));
             done
@@ -91,6 +93,12 @@ pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     if processors < LEAST && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(LEAST);
+    }
+    if let Some(limit) = config::memory::data_limit() {
+        // Stacks count against this limit in full, so those of blocking threads get an eighth of it. The minimum is
+        // above the 16 threads of a server's blocking lane, and the maximum is tokio's default.
+        const STACK_BYTES: u64 = 2 << 20;
+        builder.max_blocking_threads((limit / 8 / STACK_BYTES).clamp(20, 512) as usize);
     }
     builder.enable_all().build()
 }

@@ -609,7 +609,7 @@ async fn long_headers_of_parked_requests_have_a_limit() {
     }
     socket.write_all(&request(PARK, 10, &[("text", "short")], b"")).await.unwrap();
     works(&running).await;
-    assert!((900_000..1 << 20).contains(&budget.bytes()), "{}", budget.bytes());
+    assert!((450_000..1 << 19).contains(&budget.bytes()), "{}", budget.bytes());
     running.stop().await;
 }
 

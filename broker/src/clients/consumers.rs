@@ -10,7 +10,7 @@ use remoting::server::ConnHandle;
 
 use super::{Client, Member};
 use crate::filter::ConsumerFilters;
-use crate::limits::{SMALL_SUBSCRIPTIONS, SUBSCRIPTIONS};
+use crate::limits::{self, LimitExceeded, MEMBERS, Priority, Reservation};
 use crate::push::ids_changed;
 
 /// The members of a larger group get one notice for all changes of a second, because each change concerns all of them.
@@ -32,10 +32,8 @@ pub struct Consumers {
 #[derive(Default)]
 struct Table {
     groups: HashMap<String, Group>,
-    /// The groups of a connection.
-    by_conn: HashMap<u64, HashSet<String>>,
-    /// The sum of [`Group::large`].
-    large: usize,
+    /// The groups of a connection, each with the memory of the membership.
+    by_conn: HashMap<u64, HashMap<String, Reservation>>,
 }
 
 #[derive(Default)]
@@ -45,8 +43,8 @@ struct Group {
     consume_type: Option<ConsumeType>,
     message_model: Option<MessageModel>,
     from_where: Option<ConsumeFromWhere>,
-    /// The size of the subscriptions, see [`large_size`].
-    large: usize,
+    /// The memory of the subscriptions.
+    memory: Option<Reservation>,
 }
 
 /// The subscriptions in a heartbeat.
@@ -100,20 +98,42 @@ impl Consumers {
         notify: bool,
         now: i64,
     ) -> bool {
+        self.try_register(client, data, subscriptions, notify, now).unwrap_or_else(|error| {
+            tracing::warn!(group = data.group_name, client = &*client.id, %error, "a heartbeat was not applied");
+            false
+        })
+    }
+
+    /// As [`Consumers::register`]. A heartbeat that adds nothing never exceeds a memory limit. If only a filter
+    /// expression does, the client is a member in spite of the error.
+    pub(crate) fn try_register(
+        &self,
+        client: &Client,
+        data: &ConsumerData,
+        subscriptions: Subscriptions,
+        notify: bool,
+        now: i64,
+    ) -> Result<bool, LimitExceeded> {
         let name = data.group_name.as_str();
+        let admitted = self.table.read().admit(client, data)?;
+        let register_filters = || match subscriptions {
+            Subscriptions::Given => self.filters.try_register(name, &data.subscription_data_set),
+            Subscriptions::Unchanged => Ok(()),
+        };
         // Members pull at once after a notice, so the expressions must be stored before it.
-        if subscriptions == Subscriptions::Given {
-            self.filters.register(name, &data.subscription_data_set);
-        }
+        let mut filters = register_filters();
         let members = {
             let mut table = self.table.write();
-            let Table { groups, by_conn, large } = &mut *table;
+            let Table { groups, by_conn } = &mut *table;
             let id = client.conn.id();
-            by_conn.entry(id).or_default().insert(name.to_owned());
+            // The member and the subscriptions get their own reservations under this lock.
+            drop(admitted);
+            let memory = MEMBERS.reserve(limits::member_size(name, &client.id));
+            by_conn.entry(id).or_default().insert(name.to_owned(), memory);
             let group = groups.entry(name.to_owned()).or_default();
-            if group.members.is_empty() && subscriptions == Subscriptions::Given {
+            if group.members.is_empty() {
                 // The last member may have left meanwhile, and its expressions with it.
-                self.filters.register(name, &data.subscription_data_set);
+                filters = register_filters();
             }
             group.consume_type = data.consume_type;
             group.message_model = data.message_model;
@@ -122,22 +142,16 @@ impl Consumers {
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
             }
-            let mut topics_changed = false;
-            if subscriptions == Subscriptions::Given {
-                topics_changed = group.subscribe(&data.subscription_data_set);
-                *large -= group.large;
-                group.large = large_size(group.subscriptions.values().map(|data| &**data));
-                *large += group.large;
-            }
+            let topics_changed = subscriptions == Subscriptions::Given && group.subscribe(&data.subscription_data_set);
             if !joined && !topics_changed {
-                return false;
+                return filters.map(|()| false);
             }
             (notify && !group.is_broadcast()).then(|| group.connections())
         };
         if let Some(members) = members {
             self.tell(name, members);
         }
-        true
+        filters.map(|()| true)
     }
 
     /// Removes a client from a group on its request.
@@ -154,7 +168,7 @@ impl Consumers {
         let changed: Vec<_> = {
             let mut table = self.table.write();
             let groups = table.by_conn.remove(&conn.id()).unwrap_or_default();
-            groups.into_iter().map(|name| (table.leave(&name, conn.id()), name)).collect()
+            groups.into_keys().map(|name| (table.leave(&name, conn.id()), name)).collect()
         };
         for (members, group) in changed {
             self.forget_filters(&group);
@@ -196,21 +210,20 @@ impl Consumers {
 
     /// Whether there is room for the subscriptions of a group.
     pub fn has_room(&self, data: &ConsumerData) -> bool {
-        let size = large_size(&data.subscription_data_set);
-        let others = |table: &Table| table.large - table.groups.get(&data.group_name).map_or(0, |group| group.large);
-        size == 0 || others(&self.table.read()) + size <= SUBSCRIPTIONS
+        let bytes = self.table.read().subscription_growth(data);
+        bytes == 0 || MEMBERS.check(bytes, Priority::of_size(bytes)).is_ok()
     }
 
     /// How many groups a connection is a member of.
     pub fn groups_joined(&self, conn: &ConnHandle) -> usize {
-        self.table.read().by_conn.get(&conn.id()).map_or(0, HashSet::len)
+        self.table.read().by_conn.get(&conn.id()).map_or(0, HashMap::len)
     }
 
     /// The time of the last heartbeat of a connection in any group.
     pub fn last_seen(&self, conn: &ConnHandle) -> Option<i64> {
         let table = self.table.read();
         let groups = table.by_conn.get(&conn.id())?;
-        groups.iter().filter_map(|name| table.groups.get(name)?.members.get(&conn.id()).map(|member| member.seen)).max()
+        groups.keys().filter_map(|name| table.groups.get(name)?.members.get(&conn.id()).map(|member| member.seen)).max()
     }
 
     /// The group and its subscription to a topic; `None` if no member is connected.
@@ -303,24 +316,48 @@ impl Consumers {
     }
 }
 
-/// About the bytes that subscriptions take in memory; 0 if they are small.
-fn large_size<'s>(subscriptions: impl IntoIterator<Item = &'s SubscriptionData>) -> usize {
-    /// The entry in the table, and one for each tag.
-    const ENTRY: usize = 300;
-    const TAG: usize = 50;
-    let size = |data: &SubscriptionData| {
-        let tags: usize = data.tags_set.iter().map(|tag| tag.len() + TAG).sum();
-        ENTRY + data.topic.len() + data.sub_string.as_ref().map_or(0, String::len) + tags + TAG * data.code_set.len()
-    };
-    Some(subscriptions.into_iter().map(size).sum()).filter(|size| *size > SMALL_SUBSCRIPTIONS).unwrap_or(0)
+/// The approximate bytes of a subscription in memory.
+fn subscription_size(data: &SubscriptionData) -> usize {
+    const FIXED: usize = 400;
+    /// The first nodes of the sets of tags and codes.
+    const SETS: usize = 350;
+    const TAG: usize = 80;
+    const CODE: usize = 16;
+    let texts: usize = [&data.sub_string, &data.expression_type].into_iter().flatten().map(String::len).sum();
+    let tags = data.tags_set.iter().map(|tag| tag.len() + TAG).sum::<usize>() + CODE * data.code_set.len();
+    FIXED + 2 * data.topic.len() + texts + if tags == 0 { 0 } else { SETS + tags }
 }
 
 impl Table {
+    /// Reserves the memory that a heartbeat adds, if any.
+    fn admit(&self, client: &Client, data: &ConsumerData) -> Result<Option<Reservation>, LimitExceeded> {
+        let (name, conn) = (&data.group_name, client.conn.id());
+        let member = match self.groups.get(name).and_then(|group| group.members.get(&conn)) {
+            Some(known) => client.id.len().saturating_sub(known.client.id.len()),
+            None => limits::member_size(name, &client.id),
+        };
+        let bytes = member + self.subscription_growth(data);
+        let joined = self.by_conn.get(&conn).map_or(0, HashMap::len);
+        (bytes > 0).then(|| MEMBERS.try_reserve(bytes, limits::member_priority(joined, bytes))).transpose()
+    }
+
+    /// The bytes that new and replaced subscriptions add to their group.
+    fn subscription_growth(&self, data: &ConsumerData) -> usize {
+        let group = self.groups.get(&data.group_name);
+        let growth = |new: &SubscriptionData| match group.and_then(|group| group.subscriptions.get(&new.topic)) {
+            Some(old) if new.sub_version <= old.sub_version => 0,
+            Some(old) => subscription_size(new).saturating_sub(subscription_size(old)),
+            None => subscription_size(new),
+        };
+        data.subscription_data_set.iter().map(growth).sum()
+    }
+
     /// Removes a member. Returns the remaining connections for a notice. `None`: it was no member, or the group
     /// is in broadcasting mode and does not share queues.
     fn leave(&mut self, name: &str, conn: u64) -> Option<Vec<ConnHandle>> {
         if let Some(groups) = self.by_conn.get_mut(&conn) {
             groups.remove(name);
+            limits::shrink_if_sparse(groups);
             if groups.is_empty() {
                 self.by_conn.remove(&conn);
             }
@@ -330,7 +367,6 @@ impl Table {
         tracing::info!(group = name, client = &*left.client.id, peer = %left.client.conn.client(), "a consumer left");
         let told = (!group.is_broadcast()).then(|| group.connections());
         if group.members.is_empty() {
-            self.large -= group.large;
             self.groups.remove(name);
         }
         told
@@ -360,6 +396,9 @@ impl Group {
         let before = self.subscriptions.len();
         let topics: HashSet<&str> = given.iter().map(|data| data.topic.as_str()).collect();
         self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
+        limits::shrink_if_sparse(&mut self.subscriptions);
+        let bytes = self.subscriptions.values().map(|data| subscription_size(data)).sum();
+        self.memory.get_or_insert_with(|| MEMBERS.reserve(0)).resize(bytes);
         changed || self.subscriptions.len() != before
     }
 }
@@ -379,24 +418,16 @@ mod tests {
     }
 
     #[test]
-    fn large_subscriptions_have_a_limit() {
-        let dir = tempfile::tempdir().unwrap();
-        let config = Arc::new(Live::new(BrokerConfig::default()));
-        let consumers = Consumers::new(config.clone(), Arc::new(ConsumerFilters::load(dir.path(), config).unwrap()));
-        let subscribe = |data: &ConsumerData| {
-            let mut table = consumers.table.write();
-            let large = large_size(&data.subscription_data_set);
-            table.large += large;
-            table.groups.insert(data.group_name.clone(), Group { large, ..Group::default() });
+    fn only_what_a_heartbeat_adds_needs_memory() {
+        let (mut table, known) = (Table::default(), group("A", 1, 5000));
+        table.groups.entry("A".to_owned()).or_default().subscribe(&known.subscription_data_set);
+        let newer = |text| {
+            let mut data = group("A", 1, text);
+            data.subscription_data_set[0].sub_version = 1;
+            data
         };
-        let largest = group("A", 1, SUBSCRIPTIONS - 1000);
-        assert!(consumers.has_room(&largest));
-        subscribe(&largest);
-        assert!(consumers.has_room(&largest), "a group may repeat and replace its own");
-        let others = [(1, 0), (1, 3000), (10, 0), (1, 4096), (20, 0)];
-        assert_eq!(
-            others.map(|(topics, text)| consumers.has_room(&group("B", topics, text))),
-            [true, true, true, false, false]
-        );
+        assert_eq!([known, newer(10), newer(5007)].map(|data| table.subscription_growth(&data)), [0, 0, 7]);
+        // The long subscription is not replaced by the same version, so it does not make room for a second one.
+        assert_eq!(table.subscription_growth(&group("A", 2, 10)), table.subscription_growth(&group("B", 1, 10)));
     }
 }

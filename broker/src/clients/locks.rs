@@ -6,6 +6,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use remoting::body::message_queue::MessageQueue;
 
+use crate::limits::{self, LimitExceeded, Priority, QUEUE_LOCKS, Reservation};
+
+/// Bytes of a lock without its names.
+const LOCK_BYTES: usize = 320;
+
 /// The lifetime of a lock that is not renewed (ms).
 pub const LOCK_LIFE: i64 = 60_000;
 
@@ -29,6 +34,7 @@ struct Holder {
     client: Arc<str>,
     /// The time of the last renewal (ms since the epoch).
     at: i64,
+    _memory: Reservation,
 }
 
 impl Holder {
@@ -45,24 +51,48 @@ impl QueueLocks {
 
     /// Locks free queues and renews the client's own locks. Returns the queues that the client holds now.
     pub fn lock(&self, group: &str, client: &str, queues: BTreeSet<MessageQueue>, now: i64) -> BTreeSet<MessageQueue> {
+        self.try_lock(group, client, queues, now).0
+    }
+
+    /// As [`QueueLocks::lock`]; also returns the memory limit if it kept a queue from being locked.
+    pub(crate) fn try_lock(
+        &self,
+        group: &str,
+        client: &str,
+        queues: BTreeSet<MessageQueue>,
+        now: i64,
+    ) -> (BTreeSet<MessageQueue>, Option<LimitExceeded>) {
         let mut table = self.table.lock();
         let Table { groups, len } = &mut *table;
         let holders = groups.entry(group.to_owned()).or_default();
         let client: Arc<str> = client.into();
-        let mut held = BTreeSet::new();
+        let (mut held, mut exceeded) = (BTreeSet::new(), None);
+        let requested = queues.len();
         for queue in queues {
             match holders.get_mut(&key(&queue)) {
                 Some(holder) if holder.client != client && !holder.is_expired(now) => {
                     tracing::debug!(group, %client, ?queue, %holder.client, "the queue is locked by another client");
                     continue;
                 }
-                Some(holder) => *holder = Holder { client: client.clone(), at: now },
+                Some(holder) if holder.client == client => holder.at = now,
                 None if *len >= self.most => {
                     tracing::warn!(group, %client, ?queue, locks = *len, "the queue was not locked: there are too many locks");
                     continue;
                 }
-                None => {
-                    holders.insert(key(&queue), Holder { client: client.clone(), at: now });
+                _ => {
+                    let key = key(&queue);
+                    // An expired lock gives its memory to the new one.
+                    let expired = holders.remove(&key).is_some();
+                    *len -= usize::from(expired);
+                    let bytes = LOCK_BYTES + group.len() + client.len() + queue.topic.as_ref().map_or(0, String::len);
+                    let priority = if expired { Priority::Normal } else { Priority::of_size(bytes * requested) };
+                    match QUEUE_LOCKS.try_reserve(bytes, priority) {
+                        Ok(memory) => holders.insert(key, Holder { client: client.clone(), at: now, _memory: memory }),
+                        Err(error) => {
+                            exceeded = Some(error);
+                            continue;
+                        }
+                    };
                     *len += 1;
                 }
             }
@@ -71,7 +101,7 @@ impl QueueLocks {
         if holders.is_empty() {
             groups.remove(group);
         }
-        held
+        (held, exceeded)
     }
 
     /// Releases the client's locks on these queues.
@@ -85,6 +115,7 @@ impl QueueLocks {
                 *len -= 1;
             }
         }
+        limits::shrink_if_sparse(holders);
         if holders.is_empty() {
             groups.remove(group);
         }
@@ -105,6 +136,7 @@ impl QueueLocks {
                 holder.at = holder.at.min(now);
                 !holder.is_expired(now)
             });
+            limits::shrink_if_sparse(holders);
         }
         table.groups.retain(|_, holders| !holders.is_empty());
         table.len = table.groups.values().map(HashMap::len).sum();

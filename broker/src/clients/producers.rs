@@ -1,6 +1,6 @@
 //! Connected producer groups, for administrators, transaction checks and replies.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,6 +9,7 @@ use parking_lot::RwLock;
 use remoting::server::ConnHandle;
 
 use super::{Client, Member};
+use crate::limits::{self, LimitExceeded, MEMBERS, Reservation};
 
 /// The connected producers. A member is a connection; a group is in the table exactly while it has members.
 pub struct Producers {
@@ -21,9 +22,26 @@ pub struct Producers {
 #[derive(Default)]
 struct Table {
     groups: HashMap<String, BTreeMap<u64, Member>>,
-    by_conn: HashMap<u64, HashSet<String>>,
+    by_conn: HashMap<u64, Connection>,
     /// By the client id.
     by_client: HashMap<Arc<str>, Client>,
+}
+
+#[derive(Default)]
+struct Connection {
+    /// Its groups, each with the memory of the membership.
+    groups: HashMap<String, Reservation>,
+    /// The number of its memberships by client id. A proxy has several ids on one connection.
+    client_ids: HashMap<Arc<str>, usize>,
+}
+
+/// When a connection gets the replies for its client id. It never takes them from another user's open connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Claim {
+    /// Unless another open connection has the id.
+    IfFree,
+    /// Also from another connection of its user: the client has reconnected.
+    FromSameUser,
 }
 
 impl Producers {
@@ -34,26 +52,36 @@ impl Producers {
 
     /// Applies the heartbeat of a group member.
     pub fn register(&self, group: &str, client: &Client, now: i64) {
+        if let Err(error) = self.try_register(group, client, now) {
+            tracing::warn!(group, client = &*client.id, %error, "a producer was not registered");
+        }
+    }
+
+    /// As [`Producers::register`]. Only a new member can exceed the memory limit.
+    pub(crate) fn try_register(&self, group: &str, client: &Client, now: i64) -> Result<(), LimitExceeded> {
         let id = client.conn.id();
         let mut table = self.table.write();
         if let Some(member) = table.groups.get_mut(group).and_then(|members| members.get_mut(&id)) {
             member.seen = now;
             member.client.user.clone_from(&client.user);
-            return;
+            let client = member.client.clone();
+            table.claim_client_id(&client, Claim::IfFree);
+            return Ok(());
         }
         let config = self.config.load();
         if !config.enable_register_producer && config.reject_transaction_message {
-            return;
+            return Ok(());
         }
+        let bytes = limits::member_size(group, &client.id);
+        let memory = MEMBERS.try_reserve(bytes, limits::member_priority(table.groups_joined(id), bytes))?;
         tracing::info!(group, client = &*client.id, peer = %client.conn.client(), "a producer joined");
         let member = Member { client: client.clone(), seen: now };
         table.groups.entry(group.to_owned()).or_default().insert(id, member);
-        table.by_conn.entry(id).or_default().insert(group.to_owned());
-        // Replies go to a client id, so another user cannot take one that is in use.
-        let is_taken = |known: &Client| known.user != client.user && known.conn.is_open();
-        if !table.by_client.get(&client.id).is_some_and(is_taken) {
-            table.by_client.insert(client.id.clone(), client.clone());
-        }
+        let connection = table.by_conn.entry(id).or_default();
+        connection.groups.insert(group.to_owned(), memory);
+        *connection.client_ids.entry(client.id.clone()).or_default() += 1;
+        table.claim_client_id(client, Claim::FromSameUser);
+        Ok(())
     }
 
     /// Removes a client from a group on its request.
@@ -64,7 +92,8 @@ impl Producers {
     /// Removes a closed connection from all its groups.
     pub fn closed(&self, conn: &ConnHandle) {
         let mut table = self.table.write();
-        for group in table.by_conn.remove(&conn.id()).unwrap_or_default() {
+        let Some(connection) = table.by_conn.get_mut(&conn.id()) else { return };
+        for group in std::mem::take(&mut connection.groups).into_keys() {
             table.leave(&group, conn.id());
         }
     }
@@ -88,14 +117,14 @@ impl Producers {
 
     /// How many groups a connection is a member of.
     pub fn groups_joined(&self, conn: &ConnHandle) -> usize {
-        self.table.read().by_conn.get(&conn.id()).map_or(0, HashSet::len)
+        self.table.read().groups_joined(conn.id())
     }
 
     /// The time of the last heartbeat of a connection in any group.
     pub fn last_seen(&self, conn: &ConnHandle) -> Option<i64> {
         let table = self.table.read();
-        let groups = table.by_conn.get(&conn.id())?;
-        groups.iter().filter_map(|name| table.groups.get(name)?.get(&conn.id()).map(|member| member.seen)).max()
+        let groups = &table.by_conn.get(&conn.id())?.groups;
+        groups.keys().filter_map(|name| table.groups.get(name)?.get(&conn.id()).map(|member| member.seen)).max()
     }
 
     /// The connection of the producer with a client id (request-reply).
@@ -126,23 +155,43 @@ impl Producers {
 }
 
 impl Table {
-    fn leave(&mut self, name: &str, conn: u64) {
-        if let Some(groups) = self.by_conn.get_mut(&conn) {
-            groups.remove(name);
-            if groups.is_empty() {
-                self.by_conn.remove(&conn);
-            }
+    fn groups_joined(&self, conn: u64) -> usize {
+        self.by_conn.get(&conn).map_or(0, |connection| connection.groups.len())
+    }
+
+    fn claim_client_id(&mut self, client: &Client, claim: Claim) {
+        let yields = |owner: &Client| {
+            owner.conn.id() == client.conn.id()
+                || !owner.conn.is_open()
+                || claim == Claim::FromSameUser && owner.user == client.user
+        };
+        if self.by_client.get(&client.id).is_none_or(yields) {
+            self.by_client.insert(client.id.clone(), client.clone());
         }
+    }
+
+    fn leave(&mut self, name: &str, conn: u64) {
         let Some(members) = self.groups.get_mut(name) else { return };
         let Some(left) = members.remove(&conn) else { return };
         if members.is_empty() {
             self.groups.remove(name);
         }
         tracing::info!(group = name, client = &*left.client.id, peer = %left.client.conn.client(), "a producer left");
-        if self.by_client.get(&left.client.id).is_some_and(|found| found.conn.id() == conn)
-            && !self.by_conn.contains_key(&conn)
-        {
-            self.by_client.remove(&left.client.id);
+        let Some(connection) = self.by_conn.get_mut(&conn) else { return };
+        connection.groups.remove(name);
+        match connection.client_ids.get_mut(&left.client.id) {
+            Some(memberships) if *memberships > 1 => *memberships -= 1,
+            _ => {
+                connection.client_ids.remove(&left.client.id);
+                if self.by_client.get(&left.client.id).is_some_and(|owner| owner.conn.id() == conn) {
+                    self.by_client.remove(&left.client.id);
+                }
+            }
+        }
+        limits::shrink_if_sparse(&mut connection.groups);
+        limits::shrink_if_sparse(&mut connection.client_ids);
+        if connection.client_ids.is_empty() {
+            self.by_conn.remove(&conn);
         }
     }
 }

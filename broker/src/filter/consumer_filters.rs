@@ -264,8 +264,7 @@ impl ConsumerFilters {
             }
         }
         let bytes = entry_size(group, topic, text);
-        // Entries outlive their clients, so they leave room for the filters of requests.
-        let memory = FILTERS.try_reserve(bytes, Priority::Low)?;
+        let memory = FILTERS.try_reserve(bytes, Priority::of_size(bytes))?;
         let compiled = compile(group, topic, kind, || Expression::try_shared(text))?;
         let filters = topics.entry(topic.clone()).or_default();
         if compiled.is_some() {

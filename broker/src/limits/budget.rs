@@ -11,9 +11,9 @@ use crate::message::refusal::Refusal;
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     /// What it holds, for error messages.
-    name: &'static str,
+    pub(super) name: &'static str,
     /// The limit is the process's memory divided by this.
-    divisor: u64,
+    pub(super) divisor: u64,
     used: AtomicUsize,
 }
 
@@ -63,7 +63,7 @@ impl MemoryBudget {
 
     /// Checks that `bytes` more would fit. Concurrent callers can each exceed the limit by their own request.
     pub(crate) fn check(&self, bytes: usize, priority: Priority) -> Result<(), LimitExceeded> {
-        let limit = usize::try_from(config::memory::total() / self.divisor).unwrap_or(usize::MAX);
+        let limit = usize::try_from(config::memory::heap_limit() / self.divisor).unwrap_or(usize::MAX);
         let available = match priority {
             Priority::Normal => limit,
             Priority::Low => limit / 4 * 3,
@@ -89,7 +89,9 @@ impl MemoryBudget {
 impl Reservation {
     /// Changes the size, even beyond the limit.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        *self = self.budget.reserve(bytes);
+        // The difference wraps around when it shrinks, and so does the sum.
+        self.budget.used.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
+        self.bytes = bytes;
     }
 }
 
@@ -106,7 +108,7 @@ mod tests {
     #[test]
     fn large_state_leaves_room_and_dropped_state_frees_it() {
         static BUDGET: MemoryBudget = MemoryBudget::new("tests", 1024);
-        let quarter = (config::memory::total() / 1024 / 4) as usize;
+        let quarter = (config::memory::heap_limit() / 1024 / 4) as usize;
         let mut large = BUDGET.try_reserve(3 * quarter, Priority::Low).unwrap();
         assert!(BUDGET.check(1, Priority::Low).unwrap_err().to_string().contains("limit for tests"));
         let small = BUDGET.try_reserve(quarter, Priority::Normal).unwrap();

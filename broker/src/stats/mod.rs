@@ -12,8 +12,8 @@ mod seconds;
 mod topic_histograms;
 mod window;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 pub use counter::{Counter, Rate};
@@ -27,7 +27,7 @@ pub use topic_histograms::{Recorded, SIZES, TopicHistograms};
 pub use window::Window;
 
 use crate::group_topics::GroupTopics;
-use crate::limits;
+use crate::limits::{self, Priority, Reservation, STATISTICS};
 use crate::message::MessageType;
 use crate::names;
 use days::Mornings;
@@ -72,6 +72,15 @@ impl ReadStats {
     }
 }
 
+/// Bytes of a [`ReadStats`] with the samples of a day, without its names and queues.
+const READ_STATS_BYTES: usize = 2048;
+
+#[derive(Debug, Default)]
+struct ReadEntry {
+    stats: Arc<ReadStats>,
+    memory: OnceLock<Reservation>,
+}
+
 /// The counters of a broker.
 #[derive(Debug)]
 pub struct Stats {
@@ -111,7 +120,7 @@ pub struct Stats {
     delayed: QueueCounters<3>,
     /// By queue of the schedule topic: messages that were delivered, their bytes, and requests.
     delivered: QueueCounters<3>,
-    readings: GroupTopics<ReadStats>,
+    readings: GroupTopics<ReadEntry>,
     /// The number of removed groups and topics.
     gone: AtomicU64,
     ticks: Ticks,
@@ -192,7 +201,7 @@ impl Stats {
     pub fn got(&self, reading: &ReadStats, queue_id: i32, messages: u64, bytes: u64, took: Duration, user: bool) {
         reading.got.add([messages, bytes, 1]);
         let millis = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        reading.latency.add(if self.detailed { queue_id } else { 0 }, [millis, 1]);
+        reading.latency.add_within_budget(if self.detailed { queue_id } else { 0 }, [millis, 1]);
         self.reads_found.add([1]);
         self.gets.add([messages]);
         if user {
@@ -208,11 +217,23 @@ impl Stats {
     /// The counters of a group for a topic, created if they do not exist. The hot path keeps them. If there are too
     /// many, new ones are not in the table, and tools do not see them.
     pub fn reading(&self, group: &str, topic: &str) -> Arc<ReadStats> {
-        self.readings.for_client(group, topic).unwrap_or_default()
+        self.find_reading(group, topic).or_else(|| self.create_reading(group, topic)).unwrap_or_default()
+    }
+
+    fn create_reading(&self, group: &str, topic: &str) -> Option<Arc<ReadStats>> {
+        static WARNING: Once = Once::new();
+        let memory = STATISTICS.try_reserve(READ_STATS_BYTES + group.len() + topic.len(), Priority::Normal);
+        if let Err(error) = &memory {
+            WARNING.call_once(|| tracing::warn!(group, topic, %error, "further groups get no statistics"));
+        }
+        let memory = memory.ok()?;
+        let entry = self.readings.for_client(group, topic)?;
+        entry.memory.get_or_init(|| memory);
+        Some(entry.stats.clone())
     }
 
     fn find_reading(&self, group: &str, topic: &str) -> Option<Arc<ReadStats>> {
-        self.readings.get(group, topic)
+        self.readings.with(group, topic, |entry| entry.stats.clone())
     }
 
     /// Removes a group.
@@ -234,7 +255,7 @@ impl Stats {
 
     /// All readings: group, topic, counters.
     pub fn readings(&self) -> Vec<(Arc<str>, Arc<str>, Arc<ReadStats>)> {
-        self.readings.all()
+        self.readings.all().into_iter().map(|(group, topic, entry)| (group, topic, entry.stats.clone())).collect()
     }
 
     /// Takes the samples that are due; called once a second with the number of the second since the start.

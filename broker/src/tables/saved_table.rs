@@ -151,7 +151,10 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {
 pub fn encode<T: serde::Serialize>(table: &T, pretty: bool) -> Vec<u8> {
     let text = if pretty { fastjson::to_vec_pretty(table) } else { fastjson::to_vec(table) };
     // Tables of strings and numbers can always be encoded.
-    text.unwrap_or_default()
+    let mut text = text.unwrap_or_default();
+    // Up to half of the buffer is unused, and a save also reads the previous file into memory.
+    text.shrink_to_fit();
+    text
 }
 
 #[cfg(test)]

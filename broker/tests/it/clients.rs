@@ -116,6 +116,36 @@ async fn k_03_silent_members_go() {
     running.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_claims_a_client_id_that_has_become_free() {
+    let dir = tempfile::tempdir().unwrap();
+    let running = start(dir.path()).await;
+    let clients = &running.parts().clients;
+    let peers = [Peer::of(&running), Peer::of(&running)];
+    peers[0].heartbeat("old", "G", &["T"]).await;
+    peers[1].heartbeat("new", "G", &["T"]).await;
+    let client = |conn: &str, id: &str, user: &str| broker::clients::Client {
+        id: id.into(),
+        user: Some(user.into()),
+        ..clients.consumers.client("G", conn).unwrap()
+    };
+    let owns_after_heartbeat = |client: &broker::clients::Client| {
+        clients.producers.register(&format!("P-{}", client.id), client, now_millis());
+        clients.producers.find(&client.id).unwrap().id() == client.conn.id()
+    };
+    let (old, same_user) = (client("old", "a", "ann"), client("new", "a", "ann"));
+    assert_eq!([&old, &same_user, &old].map(owns_after_heartbeat), [true, true, false]);
+    let (old, other_user) = (client("old", "b", "ann"), client("new", "b", "bob"));
+    assert_eq!([&old, &other_user, &other_user].map(owns_after_heartbeat), [true, false, false]);
+    peers[0].close();
+    until(|| clients.producers.find("b").is_none()).await;
+    assert!(owns_after_heartbeat(&other_user));
+    // An id ends with its last group, even if the connection has other ids.
+    clients.producers.unregister("P-b", &other_user.conn);
+    assert!(clients.producers.find("b").is_none() && clients.producers.find("a").is_some());
+    running.stop().await;
+}
+
 /// The last member leaves while another joins. The group always has members, so its expression must be kept.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expression_lives_while_its_group_has_members() {

@@ -11,10 +11,16 @@
 //! limit is checked before the handler runs, because its effects cannot be undone.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, OnceLock};
 
 /// Every connection may hold this many bytes, even if the total exceeds the limit.
 const GUARANTEED: usize = 64 * 1024;
+
+/// A connection with fewer requests than this may use a reserve of an eighth above their limit, so that a few
+/// connections cannot lock out all others.
+const FEW_REQUESTS: usize = 64;
+
+static PROCESS: OnceLock<Arc<Budget>> = OnceLock::new();
 
 /// The limits for all peers together. One connection may have half of the requests.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +38,23 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits { bytes: 512 * 1024 * 1024, requests: 200_000, parked: 1_000_000, stall_limit: 10 }
+    }
+}
+
+impl Limits {
+    /// The default limits, reduced to fit a process that may allocate `memory` bytes.
+    pub fn of_memory(memory: u64) -> Limits {
+        /// What a request with a short header costs while it waits.
+        const REQUEST_BYTES: usize = 1024;
+        /// Room for the largest frame, its copy and some others.
+        const MIN_BYTES: usize = 40 << 20;
+        let (memory, max) = (usize::try_from(memory).unwrap_or(usize::MAX), Limits::default());
+        Limits {
+            bytes: (memory / 8).clamp(MIN_BYTES, max.bytes),
+            requests: max.requests.min(memory / 32 / REQUEST_BYTES),
+            parked: max.parked.min(memory / 16 / REQUEST_BYTES),
+            ..max
+        }
     }
 }
 
@@ -80,8 +103,23 @@ impl Budget {
 
     /// Returns the budget of this process.
     pub fn process() -> Arc<Budget> {
-        static PROCESS: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(Limits::default()));
-        PROCESS.clone()
+        PROCESS.get_or_init(|| Budget::new(Limits::default())).clone()
+    }
+
+    /// Sets the limits of [`Budget::process`]. Has no effect once that budget is in use.
+    pub fn init_process(limits: Limits) {
+        PROCESS.get_or_init(|| Budget::new(limits));
+    }
+
+    /// Describes the limits that keep a request from waiting.
+    pub(crate) fn park_limit_remark(&self) -> String {
+        let Limits { parked, bytes, .. } = self.limits;
+        format!(
+            "the memory limit for waiting requests is reached ({parked} requests, {} per connection, {} bytes for long \
+             headers)",
+            parked.div_ceil(2),
+            bytes / 2
+        )
     }
 
     /// Returns the number of bytes that peers hold.
@@ -114,7 +152,9 @@ pub(crate) struct Count {
 impl Count {
     /// Whether a connection that has `own` such requests may have another.
     pub(crate) fn has_room(&self, own: &AtomicUsize) -> bool {
-        self.taken.load(Ordering::Relaxed) < self.limit && own.load(Ordering::Relaxed) < self.limit.div_ceil(2)
+        let own = own.load(Ordering::Relaxed);
+        let reserve = if own < FEW_REQUESTS { self.limit / 8 } else { 0 };
+        self.taken.load(Ordering::Relaxed) < self.limit.saturating_add(reserve) && own < self.limit.div_ceil(2)
     }
 
     pub(crate) fn enter(&self, own: &AtomicUsize) {
@@ -140,11 +180,17 @@ impl Held {
         Held { budget: budget.clone(), bytes: 0 }
     }
 
-    /// Holds bytes for one of any number of requests; `None` if there is no room.
-    fn many(budget: &Arc<Budget>, bytes: usize) -> Option<Held> {
+    /// Holds bytes for a long time; `None` if memory would become short for the other peers.
+    fn long_term(budget: &Arc<Budget>, bytes: usize) -> Option<Held> {
         let mut held = Held::new(budget);
         held.set(bytes);
-        (budget.bytes() <= budget.limits.bytes).then_some(held)
+        (!budget.is_short()).then_some(held)
+    }
+
+    /// As [`Held::set`], for one of a connection's `pending` requests. They share its guaranteed bytes.
+    pub(crate) fn set_for_request(&mut self, bytes: usize, pending: usize) -> bool {
+        self.set(bytes)
+            && (bytes.saturating_mul(pending) <= GUARANTEED || self.budget.bytes() <= self.budget.limits.bytes)
     }
 
     /// Changes the number of bytes. Returns false if it exceeds the limit.
@@ -177,15 +223,15 @@ pub(crate) struct HeldHeader {
 impl HeldHeader {
     /// The bytes of a header that are not counted.
     const SHORT: usize = 2048;
-    /// What a request keeps of a byte of its header: a filter is larger than its text.
-    const GROWTH: usize = 16;
+    /// What a request may keep for a byte of its header. Handlers count anything larger, such as compiled filters.
+    const GROWTH: usize = 8;
 
     /// For a header of so many bytes; `None` if there is no room.
     pub(crate) fn new(budget: &Arc<Budget>, bytes: usize) -> Option<HeldHeader> {
         if bytes <= HeldHeader::SHORT {
             return Some(HeldHeader::default());
         }
-        Held::many(budget, bytes * HeldHeader::GROWTH).map(|held| HeldHeader { _held: Some(Box::new(held)) })
+        Held::long_term(budget, bytes * HeldHeader::GROWTH).map(|held| HeldHeader { _held: Some(Box::new(held)) })
     }
 }
 
@@ -206,6 +252,22 @@ mod tests {
         assert!(two.set(4 * GUARANTEED));
         drop(two);
         assert_eq!(budget.bytes(), 0);
+    }
+
+    #[test]
+    fn the_requests_of_a_connection_share_its_guaranteed_bytes() {
+        let mut held = Held::new(&Budget::new(Limits { bytes: 0, ..Limits::default() }));
+        assert!(held.set_for_request(GUARANTEED / 2, 2) && !held.set_for_request(GUARANTEED / 2, 3));
+    }
+
+    #[test]
+    fn limits_scale_with_memory_up_to_the_defaults() {
+        let of = |memory| {
+            let Limits { bytes, requests, parked, .. } = Limits::of_memory(memory);
+            (bytes >> 20, requests, parked)
+        };
+        assert_eq!([of(256 << 20), of(1 << 30)], [(40, 8192, 16_384), (128, 32_768, 65_536)]);
+        assert_eq!([of(16 << 30), of(u64::MAX)], [(512, 200_000, 1_000_000); 2]);
     }
 
     #[test]

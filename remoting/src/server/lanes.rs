@@ -79,7 +79,7 @@ impl Lanes {
             return false;
         }
         let mut admitted = Admitted::new(conn);
-        if !admitted.held.set(raw.len()) {
+        if !admitted.held.set_for_request(raw.len(), conn.0.deferred.load(Ordering::Relaxed)) {
             return false;
         }
         let (lanes, conn, entry, raw) = (self.clone(), conn.clone(), entry.clone(), raw.to_vec());

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::code::{RequestCode, ResponseCode};
 use crate::fields::FieldError;
@@ -158,11 +158,16 @@ impl<'s> Cx<'s> {
         ReplyTo::parked(self.conn, self.request, self.timing)
     }
 
+    /// The remark for a request that [`Cx::park`] has rejected. It names the limits.
+    pub fn park_limit_remark(&self) -> String {
+        self.conn.0.budget.park_limit_remark()
+    }
+
     /// Counts `bytes` that the handler keeps for this request until the result is dropped. `None` if peers hold
     /// too much memory.
     pub fn hold(&self, bytes: usize) -> Option<Held> {
         let mut held = Held::new(&self.conn.0.budget);
-        held.set(bytes).then_some(held)
+        held.set_for_request(bytes, self.conn.0.deferred.load(Ordering::Relaxed)).then_some(held)
     }
 }
 

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
-use remoting::body::fastjson;
 use remoting::body::heartbeat::CheckClient;
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::filter::SQL92;
-use crate::filter::sql::Expression;
+use crate::filter::sql::{CompileError, Expression};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
 use crate::handlers::route::Route;
+use crate::limits::decode_body;
+use crate::message::refusal::Refusal;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CHECK_CLIENT_CONFIG,
@@ -23,12 +24,12 @@ pub(super) const ROUTE: Route = Route {
 };
 
 fn group(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let body: Option<CheckClient> = fastjson::from_slice(request.body)?;
+    let (body, _memory) = decode_body::<Option<CheckClient>>(request.body)?;
     Ok(body.and_then(|body| body.group).into_iter().collect())
 }
 
 fn topic(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let body: Option<CheckClient> = fastjson::from_slice(request.body)?;
+    let (body, _memory) = decode_body::<Option<CheckClient>>(request.body)?;
     Ok(body.and_then(|body| body.subscription_data).into_iter().map(|data| data.topic).collect())
 }
 
@@ -45,7 +46,7 @@ impl Handler for CheckClientConfig {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        let body: Option<CheckClient> = match fastjson::from_slice(cx.body()) {
+        let (body, _memory) = match decode_body::<Option<CheckClient>>(cx.body()) {
             Ok(body) => body,
             Err(error) => return bad_body(&error).into(),
         };
@@ -63,9 +64,10 @@ impl Handler for CheckClientConfig {
         if kind != SQL92 {
             return failed.remark(NO_SUCH_FILTER).into();
         }
-        match Expression::compile(&expression) {
+        match Expression::try_shared(&expression) {
             Ok(_) => Reply::ok().into(),
-            Err(error) => failed.remark(error.to_string()).into(),
+            Err(CompileError::Limit(error)) => Refusal::from(error).into(),
+            Err(CompileError::Invalid(error)) => failed.remark(error.to_string()).into(),
         }
     }
 }

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
-use remoting::body::fastjson;
 use remoting::body::heartbeat::{ConsumeType, ConsumerData, HeartbeatData};
 use remoting::body::topic::{FLAG_UNIT_SUB, PERM_READ, PERM_WRITE, TopicConfig};
 use remoting::header;
@@ -18,7 +17,8 @@ use crate::clients::{Client, Clients, Subscriptions};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
 use crate::handlers::route::Route;
-use crate::limits::{CLIENT_ID, GROUPS_OF_CLIENT};
+use crate::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
+use crate::message::refusal::Refusal;
 use crate::names;
 use crate::stats::{Counter, Stats, now_millis};
 use crate::tables::groups::Groups;
@@ -43,12 +43,12 @@ pub(super) const ROUTE: Route = Route {
 };
 
 fn groups(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let heartbeat: HeartbeatData = fastjson::from_slice(request.body)?;
+    let (heartbeat, _memory) = decode_body::<HeartbeatData>(request.body)?;
     Ok(heartbeat.consumer_data_set.into_iter().map(|data| data.group_name).collect())
 }
 
 fn topics(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let heartbeat: HeartbeatData = fastjson::from_slice(request.body)?;
+    let (heartbeat, _memory) = decode_body::<HeartbeatData>(request.body)?;
     let subscriptions = heartbeat.consumer_data_set.into_iter().flat_map(|data| data.subscription_data_set);
     Ok(subscriptions.map(|data| data.topic).collect())
 }
@@ -75,10 +75,6 @@ impl Heartbeat {
         if heartbeat.producer_data_set.iter().any(|data| data.group_name.len() > CLIENT_ID) {
             return Some(format!("the name of a producer group is longer than {CLIENT_ID} bytes"));
         }
-        if let Some(data) = heartbeat.consumer_data_set.iter().find(|data| !self.clients.consumers.has_room(data)) {
-            let group = &data.group_name;
-            return Some(format!("there is no room for the subscriptions of the group {group}: make them shorter"));
-        }
         let named = heartbeat.consumer_data_set.len() + heartbeat.producer_data_set.len();
         // Groups that the client has left count until they expire.
         let is_full = named > GROUPS_OF_CLIENT || self.clients.groups_joined(cx.conn()) > 2 * GROUPS_OF_CLIENT;
@@ -100,18 +96,23 @@ impl Heartbeat {
     }
 
     /// Applies one group of the heartbeat; returns whether the client must send its subscriptions again.
-    fn consumer(&self, client: &Client, data: &ConsumerData, fingerprint: i32, without_sub: bool) -> bool {
-        let Some(group) = self.groups.get(&data.group_name) else { return false };
+    fn consumer(
+        &self,
+        client: &Client,
+        data: &ConsumerData,
+        fingerprint: i32,
+        without_sub: bool,
+    ) -> Result<bool, LimitExceeded> {
+        let Some(group) = self.groups.get(&data.group_name) else { return Ok(false) };
+        // After a start the broker has no subscriptions, so none can be unchanged.
+        let unknown = without_sub && self.clients.consumers.subscription_count(&data.group_name) == 0;
+        let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
+        let notify = group.notify_consumer_ids_changed_enable;
+        self.clients.consumers.try_register(client, data, subscriptions, notify, now_millis())?;
         // Clients can invent any number of light groups.
         let is_kept = !is_lmq(&data.group_name);
         let before = is_kept.then(|| self.fingerprints.lock().insert(data.group_name.clone(), fingerprint)).flatten();
-        // After a start the broker has no subscriptions, so none can be unchanged.
-        let unknown = without_sub && self.clients.consumers.subscription_count(&data.group_name) == 0;
-        let changed = before.is_some_and(|before| before != fingerprint) || unknown;
-        let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
-        let notify = group.notify_consumer_ids_changed_enable;
-        self.clients.consumers.register(client, data, subscriptions, notify, now_millis());
-        changed
+        Ok(before.is_some_and(|before| before != fingerprint) || unknown)
     }
 }
 
@@ -124,7 +125,7 @@ impl Handler for Heartbeat {
     type Request<'a> = header::Heartbeat<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Self::Request<'_>) -> Outcome {
-        let heartbeat: HeartbeatData = match fastjson::from_slice(cx.body()) {
+        let (heartbeat, _memory) = match decode_body::<HeartbeatData>(cx.body()) {
             Ok(heartbeat) => heartbeat,
             Err(error) => return bad_body(&error).into(),
         };
@@ -141,18 +142,25 @@ impl Handler for Heartbeat {
         let fingerprint = heartbeat.heartbeat_fingerprint;
         let without_sub = heartbeat.without_sub && fingerprint != 0;
         let reject_pull = self.config.load().reject_pull_consumer_enable;
-        let mut changed = false;
+        // A group beyond a limit does not end the loops: the other memberships of the client must not expire.
+        let (mut changed, mut exceeded) = (false, None);
         let is_taken = |data: &&ConsumerData| !(reject_pull && data.consume_type == Some(ConsumeType::Actively));
         self.create(heartbeat.consumer_data_set.iter().filter(is_taken));
         for data in heartbeat.consumer_data_set.iter().filter(is_taken) {
             let start = Instant::now();
-            changed |= self.consumer(&client, data, fingerprint, without_sub);
+            match self.consumer(&client, data, fingerprint, without_sub) {
+                Ok(resend) => changed |= resend,
+                Err(error) => exceeded = Some(error),
+            }
             registered(&self.stats.consumer_registrations, start);
         }
         for data in &heartbeat.producer_data_set {
             let start = Instant::now();
-            self.clients.producers.register(&data.group_name, &client, now_millis());
+            exceeded = exceeded.or(self.clients.producers.try_register(&data.group_name, &client, now_millis()).err());
             registered(&self.stats.producer_registrations, start);
+        }
+        if let Some(error) = exceeded {
+            return Refusal::from(error).into();
         }
         // A client of the first heartbeat version always sends all subscriptions, and needs this answer.
         Reply::ok().field("IS_SUPPORT_HEART_BEAT_V2", true).field("IS_SUB_CHANGE", fingerprint == 0 || changed).into()

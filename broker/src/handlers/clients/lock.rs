@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use remoting::body::fastjson;
 use remoting::body::lock::{LockBatch, LockBatchResult};
 use remoting::body::message_queue::MessageQueue;
 use remoting::header::LockBatchMq;
@@ -14,8 +13,8 @@ use crate::clients::QueueLocks;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
 use crate::handlers::route::Route;
-use crate::limits::CLIENT_ID;
-use crate::message::refusal::no_group;
+use crate::limits::{CLIENT_ID, decode_body};
+use crate::message::refusal::{Refusal, no_group};
 use crate::stats::now_millis;
 use crate::tables::groups::Groups;
 use crate::tables::static_topics::StaticTopics;
@@ -37,13 +36,13 @@ pub(super) const ROUTE: Route = Route {
 
 /// The group in the body. UNLOCK_BATCH_MQ has the same body.
 pub(super) fn group(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let body: LockBatch = fastjson::from_slice(request.body)?;
+    let (body, _memory) = decode_body::<LockBatch>(request.body)?;
     Ok(vec![body.consumer_group.unwrap_or_default()])
 }
 
 /// The topics of the queues in the body.
 pub(super) fn topics(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
-    let body: LockBatch = fastjson::from_slice(request.body)?;
+    let (body, _memory) = decode_body::<LockBatch>(request.body)?;
     let topics: BTreeSet<String> = body.mq_set.into_iter().filter_map(|queue| queue.topic).collect();
     Ok(topics.into_iter().collect())
 }
@@ -69,7 +68,7 @@ impl Handler for Lock {
     type Request<'a> = LockBatchMq<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Self::Request<'_>) -> Outcome {
-        let LockBatch { client_id, consumer_group, mut mq_set, .. } = match fastjson::from_slice(cx.body()) {
+        let (LockBatch { client_id, consumer_group, mut mq_set, .. }, _memory) = match decode_body(cx.body()) {
             Ok(body) => body,
             Err(error) => return bad_body(&error).into(),
         };
@@ -83,6 +82,11 @@ impl Handler for Lock {
             return Reply::error(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, no_group(&group)).into();
         }
         mq_set.retain(|queue| self.exists(queue));
-        json(&LockBatchResult { locked: self.locks.lock(&group, &client, mq_set, now_millis()) }).into()
+        match self.locks.try_lock(&group, &client, mq_set, now_millis()) {
+            (locked, Some(error)) if locked.is_empty() => Refusal::from(error).into(),
+            // The client must learn which locks it holds, even if others exceeded the limit.
+            (locked, Some(error)) => json(&LockBatchResult { locked }).remark(error.to_string()).into(),
+            (locked, None) => json(&LockBatchResult { locked }).into(),
+        }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use remoting::body::fastjson;
 use remoting::body::lock::LockBatch;
 use remoting::header::UnlockBatchMq;
 use remoting::server::{Cx, Handler, Lane, Outcome};
@@ -13,6 +12,7 @@ use crate::clients::QueueLocks;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::bad_body;
 use crate::handlers::route::Route;
+use crate::limits::decode_body;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UNLOCK_BATCH_MQ,
@@ -33,7 +33,7 @@ impl Handler for Unlock {
     type Request<'a> = UnlockBatchMq<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Self::Request<'_>) -> Outcome {
-        let body: LockBatch = match fastjson::from_slice(cx.body()) {
+        let (body, _memory) = match decode_body::<LockBatch>(cx.body()) {
             Ok(body) => body,
             Err(error) => return bad_body(&error).into(),
         };
