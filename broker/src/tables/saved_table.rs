@@ -7,6 +7,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use program::off_worker;
@@ -14,6 +15,10 @@ use remoting::body::fastjson;
 use serde::de::DeserializeOwned;
 use store::StoreError;
 use store::json_file::{JsonFile, Parsed};
+
+/// Bytes per second that the periodic saves of one table may write. A save writes the whole table, so at a fixed
+/// interval the cost of growing a table would be quadratic.
+const PERIODIC_SAVE_RATE: f64 = (1 << 20) as f64;
 
 /// The file of a table, and the changes that it contains.
 #[derive(Debug)]
@@ -27,6 +32,8 @@ pub struct SavedTable {
     saved: AtomicU64,
     /// Held during a save.
     saving: Mutex<()>,
+    /// See [`SavedTable::is_due`].
+    next_periodic_save: Mutex<Instant>,
 }
 
 /// A change of a [`SavedTable`], identified by the save that writes it.
@@ -42,6 +49,7 @@ impl SavedTable {
             wanted: AtomicU64::new(0),
             saved: AtomicU64::new(0),
             saving: Mutex::new(()),
+            next_periodic_save: Mutex::new(Instant::now()),
         }
     }
 
@@ -102,6 +110,11 @@ impl SavedTable {
         self.wanted.load(Ordering::SeqCst) >= self.next.load(Ordering::SeqCst)
     }
 
+    /// Whether a periodic save may run `now`: the larger the table, the longer the pause after a save.
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
+        now >= *self.next_periodic_save.lock()
+    }
+
     /// As [`SavedTable::save`], for changes that stay in memory after an error: the error is logged.
     pub fn save_or_log(&self, encode: impl FnOnce() -> Vec<u8>) {
         if let Err(error) = self.save(encode) {
@@ -131,7 +144,12 @@ impl SavedTable {
             let save = self.next.load(Ordering::SeqCst);
             // Set before the table is read: a later change belongs to the next save.
             self.next.store(save + 1, Ordering::SeqCst);
-            match encode().and_then(|text| self.file.save(&String::from_utf8_lossy(&text))) {
+            let write = |text: Vec<u8>| {
+                let pause = Duration::from_secs_f64(text.len() as f64 / PERIODIC_SAVE_RATE);
+                *self.next_periodic_save.lock() = Instant::now() + pause;
+                self.file.save(&String::from_utf8_lossy(&text))
+            };
+            match encode().and_then(write) {
                 Ok(()) => self.saved.store(save, Ordering::Release),
                 Err(error) => {
                     self.wanted.fetch_max(save + 1, Ordering::SeqCst);
@@ -166,6 +184,19 @@ mod tests {
     fn save(file: &SavedTable, text: &str) {
         file.changed();
         file.save(|| text.into()).unwrap();
+    }
+
+    #[test]
+    fn the_pause_between_periodic_saves_grows_with_the_table() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = SavedTable::new(dir.path().join("x.json"));
+        let (before, second) = (Instant::now(), Duration::from_secs(1));
+        assert!(file.is_due(before));
+        save(&file, &format!("[{}]", " ".repeat(3 << 20)));
+        assert!(!file.is_due(before + 2 * second) && file.is_due(Instant::now() + 4 * second));
+        save(&file, "[1]");
+        assert_eq!(file.load::<Vec<i32>>().unwrap(), Some(vec![1]), "other saves do not wait");
+        assert!(file.is_due(Instant::now() + second / 100));
     }
 
     /// Cases F-01, F-03 and F-04 on one file.
