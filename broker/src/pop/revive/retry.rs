@@ -75,8 +75,10 @@ impl Retry {
 
     /// Whether this broker has topic and group of a check point.
     fn exists(&self, point: &CheckPoint<'_>) -> bool {
-        let RetryParts { topics, groups, .. } = &self.parts;
-        topics.contains(origin(&point.topic, &point.group)) && groups.contains(&point.group)
+        let RetryParts { topics, groups, offsets, .. } = &self.parts;
+        // A group that was deleted without its offsets goes on there when it is created again.
+        let has_group = groups.contains(&point.group) || offsets.positions(&point.group, &point.topic).is_some();
+        has_group && topics.contains(origin(&point.topic, &point.group))
     }
 
     /// Stores a copy of the message at a queue offset.
@@ -110,7 +112,11 @@ impl Retry {
     }
 
     fn put_copy(&mut self, point: &CheckPoint<'_>, view: &RecordView<'_>) -> Retried {
-        let topic = self.topic(point);
+        let claimed = match origin(&point.topic, &point.group) {
+            origin if origin.starts_with(names::RETRY_PREFIX) => Ok(self.topic(point)),
+            origin => self.parts.topics.claim_pop_retry_topic(&point.group, origin),
+        };
+        let Ok(topic) = claimed else { return Retried::Later };
         let queue_id = self.queue(&topic, point, view.queue_id());
         let times = view.reconsume_times().saturating_add(i32::from(!point.suspended));
         let message = NewMessage { born_host: self.parts.identity.store_host, reconsume_times: times, ..copy_of(view) };
