@@ -76,14 +76,15 @@ limits! {
     CREATED_GROUPS = 100_000;
     /// The number of topics from which on sends create no more. Each has an entry in the saved table and files.
     CREATED_TOPICS = 500_000;
-    /// Pairs of a group and a topic in one table of offsets or statistics.
+    /// Pairs of a group and a topic with statistics.
     GROUP_TOPICS = 1_000_000;
-    /// The same for committed offsets with light queues.
-    LIGHT_GROUP_TOPICS = 10_000_000;
     /// Locks of ordered consumers.
     LOCKS = 1_000_000;
 }
 
+/// Has no effect.
+#[deprecated = "the limit for offsets is a share of the memory"]
+pub const LIGHT_GROUP_TOPICS: usize = 10_000_000;
 /// Has no effect.
 #[deprecated = "the limit for subscriptions is a share of the memory"]
 pub const SMALL_SUBSCRIPTIONS: usize = 4 << 10;
