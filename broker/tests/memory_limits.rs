@@ -11,11 +11,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
+use common::client::eventually;
 use common::{LIMIT, Peer, message, number, pull, set};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{Process, eventually};
+use test_support::Process;
 
 const WAIT_MILLIS: i64 = 600_000;
 const MEMBERS: &str = "group members and subscriptions";
