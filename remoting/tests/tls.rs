@@ -44,10 +44,14 @@ impl Drop for Running {
 }
 
 fn start(server: ServerSettings) -> Running {
+    start_with(Settings { server, ..Settings::default() })
+}
+
+fn start_with(settings: Settings) -> Running {
     let (echo, stop) = (Arc::new(Echo::default()), CancellationToken::new());
     let mut router = Router::new();
     router.on(ECHO, Lane::Inline, echo.clone());
-    let tls = Arc::new(Tls::open(Settings { server, ..Settings::default() }).unwrap());
+    let tls = Arc::new(Tls::open(settings).unwrap());
     let budget = Budget::new(Limits::default());
     let listen = ([127, 0, 0, 1], 0).into();
     let options = ServerOptions { listen, tls: Some(tls.clone()), budget: budget.clone(), ..ServerOptions::default() };
@@ -84,6 +88,24 @@ async fn plain_and_encrypted_connections_share_a_port() {
     for client in [client(None), client(Some(ClientSettings::default()))] {
         for body in [&b""[..], b"small", &large, b"after"] {
             assert_eq!(call(&client, &running, body).await.unwrap().body, body);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_self_signed_certificate_fits_rsa_and_ecdsa_cipher_suites() {
+    let only = |kind: &str| Settings {
+        protocols: Some("TLSv1.2".to_owned()),
+        ciphers: Some(format!("TLS_ECDHE_{kind}_WITH_AES_256_GCM_SHA384")),
+        ..Settings::default()
+    };
+    let any = Settings::default;
+    for (server, clients) in [(only("RSA"), [only("RSA"), any()]), (any(), [only("RSA"), only("ECDSA")])] {
+        let running = start_with(server);
+        for settings in clients {
+            let tls = Tls::open(Settings { client: Some(ClientSettings::default()), ..settings }).unwrap();
+            let client = Client::with(ClientOptions { tls: Some(Arc::new(tls)), ..ClientOptions::default() });
+            assert_eq!(call(&client, &running, b"x").await.unwrap().body, &b"x"[..]);
         }
     }
 }
