@@ -9,20 +9,26 @@ use store::record::RecordView;
 
 use crate::message::properties::Known;
 use crate::names;
-use crate::tables::topics::TopicTable;
+use crate::tables::topics::{Ownership, TopicTable};
 use crate::users::Users;
 
 /// Messages this close to the end of the commit log are taken to be in memory.
 const CACHED_BYTES: u64 = 64 << 20;
 
 /// Makes authorization follow the owners of topics. Called before the first request.
-pub(crate) fn resolve_owners(users: &Users, _topics: &Arc<TopicTable>) {
+pub(crate) fn resolve_owners(users: &Users, topics: &Arc<TopicTable>) {
     let Some(directory) = &users.directory else { return };
+    let topics = Arc::downgrade(topics);
     directory.set_topic_owners(move |name| {
         let Some(subscription) = name.strip_prefix(names::RETRY_PREFIX) else {
             return names::is_internal_topic(name).then_some(TopicOwner::Broker);
         };
-        let (group, topic) = subscription.split_once('+').map(|(group, topic)| (group.into(), topic.into()))?;
+        // The record counts even if a group of the same name was created later: the messages are still the owner's.
+        let (group, topic) = match topics.upgrade().and_then(|topics| topics.retry_owners.get(name)) {
+            Some(Ownership::Exclusive(owner)) => (owner.group, owner.topic),
+            // No group or topic has a `+` in its name, so this form is unambiguous.
+            _ => subscription.split_once('+').map(|(group, topic)| (group.into(), topic.into()))?,
+        };
         Some(TopicOwner::Subscription { group, topic })
     });
 }

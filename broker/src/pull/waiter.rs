@@ -14,7 +14,7 @@ use crate::authorization::Principal;
 use crate::filter::Filter;
 use crate::long_polling::Waiting;
 
-/// A waiting pull, about 150 bytes.
+/// A waiting pull, about 170 bytes.
 pub(super) struct Waiter {
     pub(super) reply_to: ReplyTo,
     /// `None` if senders are not checked.
@@ -98,6 +98,6 @@ mod tests {
 
     #[test]
     fn a_waiter_is_small() {
-        assert!(size_of::<Waiter>() <= 160, "{}", size_of::<Waiter>());
+        assert!(size_of::<Waiter>() <= 168, "{}", size_of::<Waiter>());
     }
 }

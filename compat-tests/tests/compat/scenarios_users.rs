@@ -3,7 +3,7 @@
 use auth::{Directory, Password, User, UserType};
 use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, ClientVersion, GoScenarios, Namesrv, Output, Scenarios, ServerKind, Servers,
+    Admin, Broker, BrokerOptions, ClientVersion, GoScenarios, Namesrv, Output, Scenarios, Scratch, ServerKind, Servers,
 };
 
 fn protected() -> BrokerOptions {
@@ -48,6 +48,49 @@ fn signing_clients_work_and_others_do_not() {
     let unsigned = Admin::new(&namesrv).run(&[&["listUser", "-b", &broker]]);
     assert!(unsigned[0].stderr.contains("CODE: 16"), "{unsigned:?}");
     servers.stop();
+}
+
+/// Java's broker needs Get for offsets, and takes a pop retry topic for another group.
+#[test]
+fn clients_need_only_pub_and_sub() {
+    const SCENARIOS: &str = "pop-retry,retry-later,offset-last,push-broadcast,order-consume,lite-assign,\
+                             transaction-commit,send-batch,query-key,query-id,query-time";
+    // Version 4 has no prefixes, so the scenarios' unique names need the defaults.
+    const ACCOUNTS: &str = "accounts:\n- accessKey: old\n  secretKey: secret\n  defaultTopicPerm: PUB|SUB\n  \
+                            defaultGroupPerm: SUB\n  groupPerms: [old=SUB, old_old=DENY]\n";
+    let scratch = Scratch::new();
+    let home = scratch.join("home");
+    std::fs::create_dir_all(home.join("conf")).expect("a directory");
+    std::fs::write(home.join("conf/plain_acl.yml"), ACCOUNTS).expect("a file");
+    let options = protected()
+        .kind(ServerKind::FerroMq)
+        .settings(&[("migrateAuthFromV1Enabled", "true"), ("rocketmqHome", &home.display().to_string())]);
+    let mut namesrv = Namesrv::start();
+    let mut broker = Broker::start(&options, &[&namesrv]);
+    let commands = [
+        "createUser -u app -p secret -t Normal",
+        "createAcl -s User:app -r Topic:app,Group:app,Topic:T-*,Group:G-* -a Pub,Sub -d Allow",
+        "updateTopic -t app -r 1 -w 1",
+        "updateTopic -t old -r 1 -w 1",
+        "updateSubGroup -g app",
+        "updateSubGroup -g old",
+        "setConsumeMode -t app -g app -m POP -q 0",
+        "setConsumeMode -t old -g old -m POP -q 0",
+    ];
+    manage(&namesrv.address(), &broker.address(), &commands);
+    let start = |user| {
+        let signed = Scenarios::new(&namesrv.address()).option("user", user).option("password", "secret");
+        signed.option("topic", user).option("group", user).start(SCENARIOS)
+    };
+    for running in ["app", "old"].map(start) {
+        running.finish();
+    }
+    broker.stop();
+    // Clients hide many errors, such as a rejected acknowledgement. The audit log has them all.
+    let log = broker.log();
+    let rejected: Vec<_> = log.lines().filter(|line| line.contains("a request was refused")).collect();
+    assert!(log.contains("a change was requested") && rejected.is_empty(), "{rejected:#?}");
+    namesrv.stop();
 }
 
 #[test]

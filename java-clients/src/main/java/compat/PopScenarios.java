@@ -1,6 +1,8 @@
 package compat;
 
+import java.lang.reflect.Field;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.Set;
@@ -29,6 +31,7 @@ final class PopScenarios {
     static void register() {
         Scenario.part("pop-push", 200, PopScenarios::push);
         Scenario.part("pop-push-orderly", 120, PopScenarios::orderly);
+        Scenario.part("pop-retry", 60, PopScenarios::retry);
     }
 
     /** Returns a consumer whose queues are assigned by the broker. */
@@ -88,6 +91,28 @@ final class PopScenarios {
         }, () -> seen.size() + " of " + sent.size());
         Check.equal("failures", 1, failures.get());
         return sent.size() + " messages, " + second.received.size() + " at the second member, " + lost + " at one that died";
+    }
+
+    /** A message fails twice, so the invisible time of a retry is changed, and a retry is acknowledged. */
+    private static String retry(Context context) throws Exception {
+        Texts.send(context.producer(), context.option("topic"), "fails", 1);
+        DefaultMQPushConsumer consumer = consumer(context);
+        // The delays in seconds. The client has no setting for them, and begins with 10.
+        Object client = consumer.getDefaultMQPushConsumerImpl();
+        Field delays = client.getClass().getDeclaredField("popDelayLevel");
+        delays.setAccessible(true);
+        Arrays.fill((int[]) delays.get(client), 1);
+        Received received = new Received();
+        consumer.registerMessageListener((MessageListenerConcurrently) (batch, ignored) -> {
+            if (batch.get(0).getReconsumeTimes() < 2) {
+                return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            }
+            received.add(batch);
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
+        context.start(consumer);
+        Check.await(context, "the second retry", 60, () -> received.size() > 0, received::size);
+        return "consumed after two retries";
     }
 
     /** Starts a member that dies while it works on its first messages. Returns how many it had begun. */
