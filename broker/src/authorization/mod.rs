@@ -12,5 +12,5 @@ mod principal;
 
 pub use authorizer::{Authorizer, Rejection};
 pub use operation::{Operation, Resource, Scope, Traffic};
-pub(crate) use ownership::{resolve_owners, topic_of_message};
+pub(crate) use ownership::{is_shared_retry_topic, resolve_owners, topic_of_message};
 pub use principal::Principal;

@@ -23,7 +23,7 @@ pub(crate) fn resolve_owners(users: &Users, topics: &Arc<TopicTable>) {
         let Some(subscription) = name.strip_prefix(names::RETRY_PREFIX) else {
             return names::is_internal_topic(name).then_some(TopicOwner::Broker);
         };
-        // The record counts even if a group of the same name was created later: the messages are still the owner's.
+        // A new group of the same name gets access only once the topic is recorded as shared.
         let (group, topic) = match topics.upgrade().and_then(|topics| topics.retry_owners.get(name)) {
             Some(Ownership::Exclusive(owner)) => (owner.group, owner.topic),
             // No group or topic has a `+` in its name, so this form is unambiguous.
@@ -34,7 +34,7 @@ pub(crate) fn resolve_owners(users: &Users, topics: &Arc<TopicTable>) {
 }
 
 /// The topic to which the message at an offset of the commit log was sent.
-pub(crate) fn topic_of_message(store: &Store, position: u64) -> Option<String> {
+pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64) -> Option<String> {
     let look_up = || {
         let record = store.record_at(position)?;
         let view = RecordView::parse(&record).ok()?;
@@ -45,10 +45,28 @@ pub(crate) fn topic_of_message(store: &Store, position: u64) -> Option<String> {
         if u64::try_from(entry.unit.phys) != Ok(position) {
             return None;
         }
+        if is_shared_retry_topic(topics, view.topic()) {
+            return unshared_retry_topic(&view);
+        }
         // In other topics the producer may have set the property.
         let real_topic = view.properties().get(Known::RealTopic.name());
         Some(real_topic.filter(|_| names::is_internal_topic(view.topic())).unwrap_or(view.topic()).to_owned())
     };
     let is_cached = store.wrote().get().saturating_sub(position) < CACHED_BYTES;
     if is_cached { look_up() } else { off_worker(look_up) }
+}
+
+/// Whether a retry topic holds messages of several owners, because their names collide.
+pub(crate) fn is_shared_retry_topic(topics: &TopicTable, topic: &str) -> bool {
+    topics.retry_owners.get(topic) == Some(Ownership::Shared)
+}
+
+/// A retry topic that names the owner of a message in a shared one. `None` if the message does not tell.
+fn unshared_retry_topic(message: &RecordView<'_>) -> Option<String> {
+    let property = |known: Known| message.properties().get(known.name());
+    let of_pop = property(Known::OriginGroup).and_then(|group| {
+        let topic = message.topic().strip_prefix(&names::pop_retry_topic_v1("", group))?;
+        Some(names::pop_retry_topic_v2(topic, group))
+    });
+    of_pop.or_else(|| property(Known::RetryTopic).map(|_| message.topic().to_owned()))
 }

@@ -15,11 +15,14 @@ use store::Store;
 
 use super::access::{Access, Action, Resource, ResourceKind, Resources, Unreadable, needs};
 use super::router::routes;
-use crate::authorization::{Authorizer, Operation, Principal, Rejection, Scope, Traffic, topic_of_message};
+use crate::authorization::{
+    Authorizer, Operation, Principal, Rejection, Scope, Traffic, is_shared_retry_topic, topic_of_message,
+};
 use crate::clients::Consumers;
 use crate::failover::is_passed_on;
 use crate::parts::Parts;
 use crate::quotas::Quotas;
+use crate::tables::topics::TopicTable;
 use crate::users::Users;
 
 /// The requests that are [`Traffic::Receive`].
@@ -35,12 +38,22 @@ const LOOKUPS: [RequestCode; 5] = [
     RequestCode::VIEW_MESSAGE_BY_ID,
 ];
 
+/// Requests that reach every message of a shared retry topic, and so need the permission on all topics. A pull hides
+/// the messages of other owners.
+const UNFILTERED_READS: [RequestCode; 4] = [
+    RequestCode::QUERY_MESSAGE,
+    RequestCode::PEEK_MESSAGE,
+    RequestCode::POP_MESSAGE,
+    RequestCode::CHANGE_MESSAGE_INVISIBLETIME,
+];
+
 /// See the module documentation.
 pub(super) struct Gate {
     authorizer: Authorizer,
     users: Arc<Users>,
     quotas: Arc<Quotas>,
     store: Arc<Store>,
+    topics: Arc<TopicTable>,
     consumers: Arc<Consumers>,
     brokers: Addresses,
     /// The rights for each code. A code without them is left to super users.
@@ -56,6 +69,7 @@ impl Gate {
             users: parts.users.clone(),
             quotas: parts.quotas.clone(),
             store: parts.store.clone(),
+            topics: parts.topics.clone(),
             consumers: parts.clients.consumers.clone(),
             brokers: parts.protection.ha_addresses.clone(),
             rights: routes()
@@ -103,12 +117,16 @@ impl Gate {
         access: &[Access],
         request: &Request<'a>,
     ) -> Result<Resources<'a>, Unreadable> {
-        let mut resources = needs(access, request, &|position| topic_of_message(&self.store, position))?;
+        let mut resources = needs(access, request, &|position| topic_of_message(&self.store, &self.topics, position))?;
         let code = RequestCode(request.code);
         if code == RequestCode::HEART_BEAT {
             let topics = self.omitted_subscriptions(&fastjson::from_slice(request.body)?).into_iter();
             let (kind, actions) = (ResourceKind::Topic, &[Action::Sub]);
             resources.extend(topics.map(|topic| Resource { kind, name: Some(topic.into()), actions }));
+        } else if UNFILTERED_READS.contains(&code) {
+            for topic in resources.iter_mut().filter(|resource| resource.kind == ResourceKind::Topic) {
+                topic.name.take_if(|name| is_shared_retry_topic(&self.topics, name));
+            }
         } else if LOOKUPS.contains(&code) {
             for resource in &mut resources {
                 let get = Need { kind: resource.kind, name: resource.name.as_deref(), actions: &[Action::Get] };

@@ -12,6 +12,7 @@ use store::{ReadRequest, ReadResult, ReadStatus, RecordSlice};
 use super::check::Checked;
 use super::page::{Page, Status};
 use super::{Puller, Request};
+use crate::forward::SharedRetryFilter;
 use crate::message::properties::Known;
 use crate::names;
 
@@ -85,7 +86,10 @@ impl Puller {
         } else if let Some(queue) = &checked.queue {
             let range = ReadRequest { offset: from, max_messages: request.max_messages, max_bytes: MAX_PULL_BYTES };
             let start = Instant::now();
-            self.parts.store.read(queue, &range, &checked.filter, read);
+            match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, request.topic, &checked.filter) {
+                Some(filter) => self.parts.store.read(queue, &range, &filter, read),
+                None => self.parts.store.read(queue, &range, &checked.filter, read),
+            }
             took = start.elapsed();
             self.parts.stats.get_times.record(took, 1);
             page.status = Status::of(read.status);

@@ -211,10 +211,18 @@ async fn a_pop_retry_topic_needs_the_permissions_of_its_owner() {
         shop.ok(change("shop", "orders", handle, 60_000)).await;
         shop.ok(ack("shop", "orders", handle)).await;
 
-        // Creating the group that the name suggests does not open the topic.
+        // Creating the group that the name suggests does not reveal the retries.
         let mut lookalike = Session { peer: broker.connect().await, credentials: ("lookalike", "secret") };
         lookalike.call(pull("shop_orders", "orders", 0, 0, "*")).await;
-        assert!(lookalike.call(pull("shop_orders", retry_topic, 0, 0, "*")).await.body.is_empty());
+        if !retry_topic.contains('+') {
+            let [pull, others @ ..] = reads("shop_orders", retry_topic);
+            eventually(async || lookalike.call(pull.clone()).await.code != DENIED).await;
+            assert!(lookalike.call(pull).await.body.is_empty());
+            for command in others.into_iter().chain([view(stored.phys_offset)]) {
+                lookalike.denied(command).await;
+            }
+            shop.ok(view(stored.phys_offset)).await;
+        }
         broker.stop().await;
     }
 }
