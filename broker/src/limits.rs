@@ -35,6 +35,14 @@ pub(crate) fn check_new_topic(existing: usize) -> Result<(), LimitExceeded> {
     TOPICS.check((existing + 1) * METADATA_BYTES, Priority::Normal)
 }
 
+/// Puts the limit that caused a rejection, if any, before its remark.
+pub(crate) fn explain(remark: String, check: Result<(), LimitExceeded>) -> String {
+    match check {
+        Ok(()) => remark,
+        Err(limit) => format!("{limit}: {remark}"),
+    }
+}
+
 /// Bytes of one member of a group in [`MEMBERS`].
 pub(crate) fn member_size(group: &str, client_id: &str) -> usize {
     const FIXED: usize = 1280;

@@ -112,7 +112,7 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
     let cold = parts.cold.clone();
     workers.spawn(every(cold_limits::PERIOD, cold_limits::PERIOD, stop.clone(), move || cold.end_period(now_millis())));
     let groups = parts.groups.clone();
-    workers.spawn(every(GROUPS_PERIOD, GROUPS_PERIOD, stop.clone(), move || groups.persist()));
+    workers.spawn(every(GROUPS_PERIOD, GROUPS_PERIOD, stop.clone(), move || groups.persist_if_due()));
     let (deleter, mut seen) = (parts.deleter(), None);
     workers.spawn(every(RETRY_OWNERS_PERIOD, RETRY_OWNERS_PERIOD, stop.clone(), move || {
         let state = (deleter.topics.generation(), deleter.groups.data_version(), deleter.identity.role.is_slave());

@@ -14,6 +14,7 @@ use super::record::CheckPoint;
 use super::{ALL_QUEUES, InvisibleTime, Popper, Subscription};
 use crate::authorization::Principal;
 use crate::filter::Filter;
+use crate::limits;
 use crate::message::refusal::{FAQ, Refusal, no_group};
 use crate::tables::offsets::Expression;
 use crate::tables::topics::{PERM_READ, Topic};
@@ -136,7 +137,11 @@ impl Popper {
         if queue_id >= settings.read_queue_nums {
             return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, settings.illegal_queue(queue_id, client)));
         }
-        check_group(group, self.parts.groups.find_or_create(group).as_deref())?;
+        let Some(found) = self.parts.groups.find_or_create(group) else {
+            let remark = limits::explain(no_group(group), self.parts.groups.check_limit());
+            return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
+        };
+        check_group(group, Some(&found))?;
         Ok(settings)
     }
 

@@ -92,8 +92,10 @@ impl Puller {
             && suspends
             && request.lite_topic.is_none()
             && let Some(queue) = checked.queue
-            && let Some(reply_to) = self.permit(cx)
         {
+            let Some(reply_to) = self.permit(cx) else {
+                return Reply::error(ResponseCode::SYSTEM_BUSY, cx.park_limit_remark()).into();
+            };
             let wait = match config.long_polling_enable {
                 true => header.suspend_timeout_millis.unwrap_or_default(),
                 false => config.short_polling_time_mills,
@@ -117,7 +119,7 @@ impl Puller {
         cx.write(page.code, page.remark(), &page, &[])
     }
 
-    /// Reserves a place for a waiter. Without one the pull is answered at once, and the client pulls again.
+    /// Reserves a place for a waiter. Without one the pull is rejected, and the client retries after a pause.
     fn permit(&self, cx: &Cx<'_>) -> Option<ReplyTo> {
         let permit = cx.park();
         if permit.is_none() {

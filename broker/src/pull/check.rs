@@ -11,7 +11,7 @@ use store::Queue;
 
 use super::{Client, Puller, Request, Subscription};
 use crate::filter::{ConsumerFilter, Filter, SqlFilter, TagFilter, tags};
-use crate::limits::LimitExceeded;
+use crate::limits::{self, LimitExceeded};
 use crate::message::refusal::{FAQ, no_group};
 use crate::names;
 use crate::tables::topics::{GroupPulls, PERM_READ, Topic};
@@ -77,7 +77,8 @@ impl Puller {
             return forbid(BY_BROKER, remark);
         }
         let Some(group) = self.parts.groups.find_or_create(request.group) else {
-            return reject(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, no_group(request.group));
+            let remark = limits::explain(no_group(request.group), self.parts.groups.check_limit());
+            return reject(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark);
         };
         if !group.consume_enable {
             return forbid(BY_GROUP, format!("subscription group no permission, {}", request.group));

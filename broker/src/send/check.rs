@@ -7,6 +7,7 @@ use remoting::ResponseCode;
 
 use super::targets::Targets;
 use super::{Request, Sender};
+use crate::limits;
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
 use crate::stats::now_millis;
@@ -141,6 +142,11 @@ impl Sender {
             Err(error) if retry && !matches!(error, CreateError::TooMany(_)) => {
                 let perm = PERM_READ | PERM_WRITE;
                 Ok(topics.create_for_send_back(name, 1, perm, false, unit_flag))
+            }
+            Err(error @ CreateError::TooMany(count)) => {
+                let remark =
+                    limits::explain(format!("topic[{name}] not exist: {error}"), limits::check_new_topic(count));
+                Err(Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark))
             }
             Err(_) => Err(Refusal::new(
                 ResponseCode::TOPIC_NOT_EXIST,

@@ -1,11 +1,12 @@
 //! The consumer groups of this broker and their settings: `config/subscriptionGroup.json`.
 //!
 //! Readers take a shared lock for one hash lookup and keep the [`Arc`]. Invariant: an administrator's change is
-//! on disk when it returns. Automatically created groups are saved within a second.
+//! on disk when it returns. Automatically created groups are saved within a second per MiB of the file.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
@@ -14,7 +15,7 @@ use remoting::body::topic::DataVersion;
 use store::StoreError;
 use store::lmq::is_lmq;
 
-use crate::limits;
+use crate::limits::{self, LimitExceeded};
 use crate::names;
 use crate::tables::attributes::{self, AttributeError};
 use crate::tables::deletions::{Deletion, Deletions};
@@ -120,7 +121,7 @@ impl Groups {
             if let Some(group) = table.groups.get(name) {
                 return Some(group.clone());
             }
-            if table.groups.len() >= self.most_created {
+            if table.groups.len() >= self.most_created || limits::check_new_group(table.groups.len()).is_err() {
                 tracing::warn!(
                     group = name,
                     groups = table.groups.len(),
@@ -138,6 +139,14 @@ impl Groups {
         // again.
         tracing::info!(group = name, "a consumer group was created");
         Some(created)
+    }
+
+    /// Fails if the memory limit is what keeps [`Groups::find_or_create`] from creating groups.
+    pub(crate) fn check_limit(&self) -> Result<(), LimitExceeded> {
+        if !self.config.load().auto_create_subscription_group {
+            return Ok(());
+        }
+        limits::check_new_group(self.table.read().groups.len())
     }
 
     /// Creates or replaces groups for an administrator. Attributes of a request carry a sign, see
@@ -266,6 +275,13 @@ impl Groups {
     /// As [`Groups::persist`], but returns the error.
     pub(crate) fn save(&self) -> Result<(), StoreError> {
         self.file.save(|| encode(&self.snapshot(), true))
+    }
+
+    /// As [`Groups::persist`], but less often for a large table.
+    pub(crate) fn persist_if_due(&self) {
+        if self.file.is_due(Instant::now()) {
+            self.persist();
+        }
     }
 
     /// Must be called under the table's lock, so that a later save contains the change.

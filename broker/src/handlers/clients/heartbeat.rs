@@ -103,7 +103,7 @@ impl Heartbeat {
         fingerprint: i32,
         without_sub: bool,
     ) -> Result<bool, LimitExceeded> {
-        let Some(group) = self.groups.get(&data.group_name) else { return Ok(false) };
+        let Some(group) = self.groups.get(&data.group_name) else { return self.groups.check_limit().map(|()| false) };
         // After a start the broker has no subscriptions, so none can be unchanged.
         let unknown = without_sub && self.clients.consumers.subscription_count(&data.group_name) == 0;
         let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };

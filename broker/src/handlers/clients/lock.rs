@@ -13,7 +13,7 @@ use crate::clients::QueueLocks;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
 use crate::handlers::route::Route;
-use crate::limits::{CLIENT_ID, decode_body};
+use crate::limits::{self, CLIENT_ID, decode_body};
 use crate::message::refusal::{Refusal, no_group};
 use crate::stats::now_millis;
 use crate::tables::groups::Groups;
@@ -79,7 +79,8 @@ impl Handler for Lock {
         }
         // The first request of a group to a broker may be a lock.
         if self.groups.find_or_create(&group).is_none() {
-            return Reply::error(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, no_group(&group)).into();
+            let remark = limits::explain(no_group(&group), self.groups.check_limit());
+            return Reply::error(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark).into();
         }
         mq_set.retain(|queue| self.exists(queue));
         match self.locks.try_lock(&group, &client, mq_set, now_millis()) {

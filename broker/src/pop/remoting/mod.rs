@@ -84,7 +84,7 @@ impl Popper {
         principal: impl FnOnce(&Cx<'_>) -> Principal,
     ) -> Outcome {
         let done = self.start(&self.parts.config.load(), fetch, timeout, || {
-            let full = || Refusal::new(ResponseCode::POLLING_FULL, "the memory limit for waiting requests is reached");
+            let full = || Refusal::new(ResponseCode::POLLING_FULL, cx.park_limit_remark());
             Ok((Box::new(cx.park().ok_or_else(full)?), principal(cx)))
         });
         match done {

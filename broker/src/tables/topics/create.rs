@@ -6,7 +6,7 @@ use remoting::body::topic::TopicConfig;
 use thiserror::Error;
 
 use super::{PERM_INHERIT, PERM_READ, PERM_WRITE, Topic, TopicTable, Topics, perm_text};
-use crate::names;
+use crate::{limits, names};
 
 /// Why a topic is not created automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -52,7 +52,7 @@ impl TopicTable {
                 drop(topics);
                 return Ok(self.on_disk(topic));
             }
-            if topics.by_name.len() >= self.most_created {
+            if topics.by_name.len() >= self.most_created || limits::check_new_topic(topics.by_name.len()).is_err() {
                 tracing::warn!(topic = name, topics = topics.by_name.len(), %remote, "the topic was not created: there are too many; delete unused ones, or create this one with mqadmin");
                 return Err(CreateError::TooMany(topics.by_name.len()));
             }
