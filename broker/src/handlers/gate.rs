@@ -7,7 +7,6 @@ use std::sync::Arc;
 use auth::{FieldValue, Need, SIGNATURE, Signed};
 use config::Addresses;
 use program::off_worker;
-use remoting::body::fastjson;
 use remoting::body::heartbeat::HeartbeatData;
 use remoting::server::ConnHandle;
 use remoting::{Request, RequestCode, Text};
@@ -20,6 +19,7 @@ use crate::authorization::{
 };
 use crate::clients::Consumers;
 use crate::failover::is_passed_on;
+use crate::limits::decode_body;
 use crate::parts::Parts;
 use crate::quotas::Quotas;
 use crate::tables::topics::TopicTable;
@@ -120,7 +120,7 @@ impl Gate {
         let mut resources = needs(access, request, &|position| topic_of_message(&self.store, &self.topics, position))?;
         let code = RequestCode(request.code);
         if code == RequestCode::HEART_BEAT {
-            let topics = self.omitted_subscriptions(&fastjson::from_slice(request.body)?).into_iter();
+            let topics = self.omitted_subscriptions(&decode_body::<HeartbeatData>(request.body)?.0).into_iter();
             let (kind, actions) = (ResourceKind::Topic, &[Action::Sub]);
             resources.extend(topics.map(|topic| Resource { kind, name: Some(topic.into()), actions }));
         } else if UNFILTERED_READS.contains(&code) {

@@ -416,3 +416,20 @@ async fn lists_and_returned_messages_count_as_new_topics() {
     }
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_creates_retry_topics_within_the_quota() {
+    let broker = TestBroker::with(|setup| setup.quotas.new_topics = NonZeroU64::new(6)).await;
+    let parts = broker.running().parts();
+    let mut client = Session::admin(&broker).await;
+    let groups: Vec<_> = (0..300).map(|at| json!({"groupName": format!("G{at}")})).collect();
+    let heartbeat = request(RequestCode::HEART_BEAT, json!({"clientID": "c", "consumerDataSet": groups}));
+    let created = || (0..300).filter(|at| parts.topics.contains(&format!("%RETRY%G{at}"))).count();
+    client.ok(heartbeat.clone()).await;
+    assert!((6..20).contains(&created()), "{}", created());
+    assert_eq!(parts.clients.consumers.names().len(), 300);
+    client.ok(configure("quotaNewTopics=300")).await;
+    client.ok(heartbeat).await;
+    assert_eq!(created(), 300);
+    broker.stop().await;
+}

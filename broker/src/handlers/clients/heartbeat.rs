@@ -13,6 +13,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 use store::lmq::is_lmq;
 
+use crate::authorization::{Authorizer, Principal};
 use crate::clients::{Client, Clients, Subscriptions};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
@@ -34,6 +35,7 @@ pub(super) const ROUTE: Route = Route {
             config: parts.config.clone(),
             clients: parts.clients.clone(),
             users: parts.users.clone(),
+            authorizer: Authorizer::new(&parts.identity.cluster, parts.quotas.clone(), parts.topics.clone()),
             groups: parts.groups.clone(),
             topics: parts.topics.clone(),
             stats: parts.stats.clone(),
@@ -58,6 +60,7 @@ struct Heartbeat {
     config: Arc<Live<BrokerConfig>>,
     clients: Clients,
     users: Arc<Users>,
+    authorizer: Authorizer,
     groups: Arc<Groups>,
     topics: Arc<TopicTable>,
     stats: Arc<Stats>,
@@ -82,10 +85,12 @@ impl Heartbeat {
     }
 
     /// Makes the groups and their retry topics.
-    fn create<'d>(&self, groups: impl Iterator<Item = &'d ConsumerData>) {
+    fn create<'d>(&self, principal: &Principal, groups: impl Iterator<Item = &'d ConsumerData>) {
         let retry = groups.filter_map(|data| {
             let group = self.groups.find_or_create(&data.group_name)?;
             let name = names::retry_topic(&data.group_name);
+            // A later heartbeat creates the topics beyond the quota.
+            self.authorizer.admit_topic(principal, &name).ok()?;
             Some(TopicConfig {
                 order: data.subscription_data_set.iter().any(|data| self.topics.is_ordered(&data.topic)),
                 topic_sys_flag: if data.unit_mode { FLAG_UNIT_SUB } else { 0 },
@@ -145,12 +150,18 @@ impl Handler for Heartbeat {
         // A group beyond a limit does not end the loops: the other memberships of the client must not expire.
         let (mut changed, mut exceeded) = (false, None);
         let is_taken = |data: &&ConsumerData| !(reject_pull && data.consume_type == Some(ConsumeType::Actively));
-        self.create(heartbeat.consumer_data_set.iter().filter(is_taken));
+        let principal = self.users.principal(cx.conn(), cx.request());
+        self.create(&principal, heartbeat.consumer_data_set.iter().filter(is_taken));
         for data in heartbeat.consumer_data_set.iter().filter(is_taken) {
             let start = Instant::now();
             match self.consumer(&client, data, fingerprint, without_sub) {
                 Ok(resend) => changed |= resend,
                 Err(error) => exceeded = Some(error),
+            }
+            // A revocation since the gate's check has not seen this member.
+            let topics = data.subscription_data_set.iter().map(|data| &*data.topic);
+            if principal.authorize_member(&data.group_name, topics).is_err() {
+                self.clients.consumers.unregister(&data.group_name, cx.conn(), true);
             }
             registered(&self.stats.consumer_registrations, start);
         }
