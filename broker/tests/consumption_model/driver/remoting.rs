@@ -1,0 +1,264 @@
+//! A client of the remoting protocol.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use remoting::body::consume_stats::ConsumeStats;
+use remoting::body::fastjson;
+use remoting::{Command, RequestCode};
+use serde_json::json;
+
+use super::{decode, locate};
+use crate::common::{self, Peer, number};
+use crate::model::{Message, QueueId};
+use crate::operation::{Consumer, Filter, Group, Millis, PopArgs, Settings, Start, Topic};
+use crate::violation::{Checked, Invariant};
+
+const PULL_NOT_FOUND: i32 = 19;
+const PULL_OFFSET_MOVED: i32 = 21;
+const QUERY_NOT_FOUND: i32 = 22;
+const POLLING_TIMEOUT: i32 = 210;
+const READ_WRITE: i32 = 6;
+const LONG_POLL: Millis = 3_600_000;
+
+/// A popped message with its receipt handle.
+#[derive(Clone, Copy)]
+pub struct Delivery {
+    pub by: Consumer,
+    pub queue: QueueId,
+    pub offset: i64,
+    pub message: Message,
+    handle: Handle,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Handle {
+    start: i64,
+    pop_time: Millis,
+    invisible: Millis,
+    revive_queue: i64,
+    retry_flag: i64,
+}
+
+pub enum Commit {
+    Applied,
+    IgnoredAfterReset,
+}
+
+pub struct Client {
+    settings: Settings,
+    peer: Peer,
+    /// The connection for long polling.
+    poller: Peer,
+}
+
+impl Delivery {
+    pub fn visible_at(&self) -> Millis {
+        self.handle.pop_time + self.handle.invisible
+    }
+
+    pub fn is_same_batch(&self, other: &Delivery) -> bool {
+        (self.by, self.queue, self.handle) == (other.by, other.queue, other.handle)
+    }
+}
+
+impl fmt::Debug for Delivery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{} at {:?}:{}", self.message.id, self.queue, self.offset)
+    }
+}
+
+impl Handle {
+    fn new(response: &Command, start: i64, retry_flag: i64) -> Handle {
+        let [pop_time, invisible, revive_queue] =
+            ["popTime", "invisibleTime", "reviveQid"].map(|name| number(response, name));
+        Handle { start, pop_time, invisible, revive_queue, retry_flag }
+    }
+}
+
+impl Client {
+    pub async fn connect(addr: SocketAddr, settings: Settings) -> Client {
+        Client { settings, peer: Peer::connect(addr).await, poller: Peer::connect(addr).await }
+    }
+
+    async fn call(&mut self, request: Command) -> Checked<Command> {
+        success(self.peer.call(request).await)
+    }
+
+    fn request(&self, code: RequestCode, by: Consumer, queue: QueueId) -> Command {
+        let (topic, id) = locate(self.settings, by, queue);
+        Command::request(code).field("consumerGroup", format!("{:?}", by.0)).field("topic", topic).field("queueId", id)
+    }
+
+    pub async fn put_topic(&mut self, topic: Topic, queues: i32) {
+        self.peer.create_topic(&format!("{topic:?}"), queues, READ_WRITE).await;
+    }
+
+    pub async fn delete_topic(&mut self, topic: Topic) -> Checked {
+        let request = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", format!("{topic:?}"));
+        self.call(request).await.map(drop)
+    }
+
+    pub async fn create_group(&mut self, group: Group) {
+        self.peer.create_group(&format!("{group:?}"), "").await;
+    }
+
+    pub async fn delete_group(&mut self, group: Group, clean_offset: bool) -> Checked {
+        let request = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", format!("{group:?}"));
+        self.call(request.field("cleanOffset", clean_offset)).await.map(drop)
+    }
+
+    pub async fn send(&mut self, topic: Topic, queue: i32, Message { id, color }: Message) -> Checked {
+        let properties = format!("TAGS={color:?};color={color:?};");
+        self.call(common::message(&format!("{topic:?}"), queue, &properties, &id.to_string())).await.map(drop)
+    }
+
+    fn pop_request(&self, args: PopArgs, poll_time: Millis) -> Command {
+        let (kind, expression) = match args.filter {
+            Filter::All => ("TAG", "*".to_owned()),
+            Filter::Tag(color) => ("TAG", format!("{color:?}")),
+            Filter::Sql(color) => ("SQL92", format!("color = '{color:?}'")),
+        };
+        self.request(RequestCode::POP_MESSAGE, args.by, QueueId::Normal(args.queue.unwrap_or(-1)))
+            .field("maxMsgNums", args.max)
+            .field("invisibleTime", args.invisible)
+            .field("pollTime", poll_time)
+            .field("bornTime", 0)
+            .field("initMode", i32::from(self.settings.start != Start::First))
+            .field("order", args.by.0 == Group::Fifo)
+            .field("expType", kind)
+            .field("exp", expression)
+    }
+
+    pub async fn pop(&mut self, args: PopArgs) -> Checked<Vec<Delivery>> {
+        deliveries(args.by, self.peer.call(self.pop_request(args, 0)).await)
+    }
+
+    pub async fn start_waiting_pop(&mut self, args: PopArgs) {
+        self.poller.send(self.pop_request(args, LONG_POLL)).await;
+    }
+
+    /// `None`: it still waits.
+    pub async fn finish_waiting_pop(&mut self, by: Consumer, timeout: Duration) -> Checked<Option<Vec<Delivery>>> {
+        self.poller.next(timeout).await.map(|response| deliveries(by, response)).transpose()
+    }
+
+    fn handle_request(&self, code: RequestCode, Delivery { by, queue, offset, handle, .. }: Delivery) -> Command {
+        let Handle { start, pop_time, invisible, revive_queue, retry_flag } = handle;
+        let id = locate(self.settings, by, queue).1;
+        let handle = format!("{start} {pop_time} {invisible} {revive_queue} {retry_flag} bk1 {id} {offset}");
+        self.request(code, by, queue).field("offset", offset).field("extraInfo", handle)
+    }
+
+    pub async fn ack(&mut self, delivery: Delivery) -> Checked {
+        self.call(self.handle_request(RequestCode::ACK_MESSAGE, delivery)).await.map(drop)
+    }
+
+    /// Acknowledges messages of one batch.
+    pub async fn batch_ack(&mut self, deliveries: &[Delivery]) -> Checked {
+        let Delivery { by, queue, handle, .. } = deliveries[0];
+        let mut bits = Vec::<u8>::new();
+        for delivery in deliveries {
+            let bit = (delivery.offset - handle.start) as usize;
+            bits.resize(bits.len().max(bit / 8 + 1), 0);
+            bits[bit / 8] |= 1 << (bit % 8);
+        }
+        let body = json!({"brokerName": "bk1", "acks": [{
+            "c": format!("{:?}", by.0), "t": format!("{:?}", by.1), "q": locate(self.settings, by, queue).1,
+            "r": handle.retry_flag.to_string(), "so": handle.start, "pt": handle.pop_time, "it": handle.invisible,
+            "rq": handle.revive_queue, "b": BASE64_STANDARD.encode(bits),
+        }]});
+        self.call(Command::request(RequestCode::BATCH_ACK_MESSAGE).body(body.to_string())).await.map(drop)
+    }
+
+    pub async fn change_invisible(&mut self, delivery: Delivery, invisible: Millis) -> Checked<Delivery> {
+        let request = self.handle_request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME, delivery);
+        let response = self.call(request.field("invisibleTime", invisible)).await?;
+        Ok(Delivery { handle: Handle::new(&response, delivery.offset, delivery.handle.retry_flag), ..delivery })
+    }
+
+    /// Returns the offset that was read, which a reset overrides, and the messages.
+    pub async fn pull(&mut self, by: Consumer, queue: i32, mut from: i64, max: usize) -> Checked<(i64, Vec<Message>)> {
+        let (group, topic) = (format!("{:?}", by.0), format!("{:?}", by.1));
+        let request = |from| common::set(common::pull(&group, &topic, queue, from, "*"), "maxMsgNums", max);
+        let mut response = self.peer.call(request(from)).await;
+        // The offset of a reset may have expired, which moves it again.
+        for _ in 0..2 {
+            if response.code == PULL_OFFSET_MOVED {
+                from = number(&response, "nextBeginOffset");
+                response = self.peer.call(request(from)).await;
+            }
+        }
+        Ok((from, if response.code == PULL_NOT_FOUND { Vec::new() } else { decode(&success(response)?.body) }))
+    }
+
+    pub async fn offset(&mut self, by: Consumer, queue: QueueId) -> Checked<Option<i64>> {
+        let request = self.request(RequestCode::QUERY_CONSUMER_OFFSET, by, queue).field("setZeroIfNotFound", false);
+        let response = self.peer.call(request).await;
+        Ok(if response.code == QUERY_NOT_FOUND { None } else { Some(number(&success(response)?, "offset")) })
+    }
+
+    pub async fn commit(&mut self, by: Consumer, queue: QueueId, offset: i64) -> Checked<Commit> {
+        let request = self.request(RequestCode::UPDATE_CONSUMER_OFFSET, by, queue).field("commitOffset", offset);
+        Ok(match self.call(request).await?.remark.as_deref() {
+            Some("Offset has been previously reset") => Commit::IgnoredAfterReset,
+            _ => Commit::Applied,
+        })
+    }
+
+    pub async fn reset(&mut self, by: Consumer, queue: QueueId, offset: i64) -> Checked {
+        let request = self
+            .request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET, by, queue)
+            .field("group", format!("{:?}", by.0))
+            .field("offset", offset)
+            .field("timestamp", -1)
+            .field("isForce", true);
+        self.call(request).await.map(drop)
+    }
+
+    /// The lag that `mqadmin consumerProgress` shows.
+    pub async fn lag(&mut self, by: Consumer) -> Checked<BTreeMap<QueueId, i64>> {
+        let request = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", format!("{:?}", by.0));
+        let retry_topic = locate(self.settings, by, QueueId::Retry).0;
+        let response = self.call(request.field("topicList", format!("{:?};{retry_topic}", by.1))).await?;
+        let stats: ConsumeStats = fastjson::from_slice(&response.body).unwrap();
+        let lags = stats.offset_table.into_iter().map(|(key, offsets)| {
+            let queue = if key.0.topic.as_ref() == Some(&retry_topic) {
+                QueueId::Retry
+            } else {
+                QueueId::Normal(key.0.queue_id)
+            };
+            (queue, offsets.broker_offset - offsets.consumer_offset)
+        });
+        Ok(lags.collect())
+    }
+}
+
+fn success(response: Command) -> Checked<Command> {
+    Invariant::Response.require(response.code == 0, || format!("code {}: {:?}", response.code, response.remark))?;
+    Ok(response)
+}
+
+fn deliveries(by: Consumer, response: Command) -> Checked<Vec<Delivery>> {
+    if response.code == POLLING_TIMEOUT {
+        return Ok(Vec::new());
+    }
+    let response = success(response)?;
+    // Each row is the retry flag, the queue id, and offsets.
+    let numbers = |row: &str| row.split([' ', ',']).map(|number| number.parse().unwrap()).collect::<Vec<i64>>();
+    let rows = |name| response.get(name).unwrap().split(';').map(numbers);
+    let mut messages = decode(&response.body).into_iter();
+    let mut deliveries = Vec::new();
+    for (start, offsets) in rows("startOffsetInfo").zip(rows("msgOffsetInfo")) {
+        let queue = if start[0] == 0 { QueueId::Normal(start[1] as i32) } else { QueueId::Retry };
+        let handle = Handle::new(&response, start[2], start[0]);
+        for &offset in &offsets[2..] {
+            deliveries.push(Delivery { by, queue, offset, message: messages.next().unwrap(), handle });
+        }
+    }
+    Invariant::Response.require(messages.next().is_none(), || "a message has no handle".into())?;
+    Ok(deliveries)
+}

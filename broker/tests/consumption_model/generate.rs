@@ -1,0 +1,114 @@
+//! Makes a case from a seed. Each case uses a random subset of the operations, groups and filters (swarm testing), so
+//! that rare combinations meet in one queue.
+
+use crate::operation::Color::{Blue, Red};
+use crate::operation::{Case, Consumer, Filter, GROUPS, Millis, Op, Pick, PopArgs, Settings, Start, TOPICS, Wake};
+
+const OPS_PER_CASE: usize = 60;
+/// The broker buffers pops with an invisible time of 6 s or more.
+const INVISIBLE_TIMES: [Millis; 7] = [1000, 3000, 5999, 6000, 9000, 9000, 30_000];
+const DOWNTIMES: [Millis; 4] = [100, 100, 1500, 12_000];
+
+/// Name, weight and constructor.
+type Kind = (&'static str, usize, fn(&mut Generator) -> Op);
+
+const BASIC: [Kind; 2] = [
+    ("Send", 16, |g| Op::Send {
+        topic: g.consumer().1,
+        queue: g.queue(),
+        count: g.choose(&[1, 2, 3, 6]),
+        color: g.choose(&[Red, Blue]),
+    }),
+    ("Pop", 20, |g| Op::Pop(g.pop())),
+];
+
+const OPTIONAL: [Kind; 20] = [
+    ("WaitingPop", 3, |g| Op::WaitingPop(g.pop(), g.choose(&[Wake::Arrival, Wake::Timeout]))),
+    ("SteadyLoad", 1, |g| Op::SteadyLoad(g.consumer())),
+    ("ChangeInvisible", 12, |g| Op::ChangeInvisible(g.pick(), g.choose(&INVISIBLE_TIMES))),
+    ("Ack", 14, |g| Op::Ack(g.pick())),
+    ("BatchAck", 8, |g| Op::BatchAck(g.pick(), g.choose(&[u32::MAX, u32::MAX, 0b11, 0b101, 0b1110]))),
+    ("Pull", 3, |g| Op::Pull { by: g.consumer(), queue: g.queue(), max: g.choose(&[1, 3, 32]) }),
+    ("Commit", 3, |g| Op::Commit { by: g.consumer(), queue: g.queue(), offset: g.offset() }),
+    ("Reset", 4, |g| Op::Reset { by: g.consumer(), queue: g.queue(), offset: g.offset() }),
+    ("Resize", 3, |g| Op::Resize(g.consumer().1, g.queue() + 1)),
+    ("RecreateTopic", 2, |g| Op::RecreateTopic(g.consumer().1)),
+    ("RecreateGroup", 3, |g| Op::RecreateGroup { group: g.consumer().0, clean_offset: g.below(3) > 0 }),
+    ("RollLog", 1, |_| Op::RollLog),
+    ("ExpireLog", 1, |_| Op::ExpireLog),
+    ("Advance", 10, |g| Op::Advance(g.choose(&[1, 200, 1000, 3000, 5500, 12_000]))),
+    ("Flush", 5, |_| Op::Flush),
+    ("SaveOffsets", 3, |_| Op::SaveOffsets),
+    ("SaveOrder", 2, |_| Op::SaveOrder),
+    ("ScrapeMetrics", 3, |_| Op::ScrapeMetrics),
+    ("Restart", 3, |g| Op::Restart(g.choose(&DOWNTIMES))),
+    ("Crash", 5, |g| Op::Crash(g.choose(&DOWNTIMES))),
+];
+
+/// `skipped` names operations to leave out, and `Lag` for that invariant.
+pub fn case(seed: u64, skipped: &[&str]) -> Case {
+    let mut g = Generator { state: seed, consumers: Vec::new(), filters: Vec::new() };
+    let settings = Settings {
+        sync_flush: g.below(3) == 0,
+        retry_topic_v2: g.below(2) == 0,
+        start: g.choose(&[Start::First, Start::First, Start::LastIfExpired, Start::Last]),
+        queues: g.choose(&[1, 1, 2, 3]),
+        check_lag: !skipped.contains(&"Lag"),
+    };
+    g.consumers = (0..g.choose(&[1, 1, 2, 3])).map(|_| (g.choose(&GROUPS), g.choose(&TOPICS))).collect();
+    let filters = [Filter::All, Filter::All, Filter::All, Filter::Tag(Red), Filter::Tag(Blue), Filter::Sql(Red)];
+    g.filters = (0..g.choose(&[1, 2])).map(|_| g.choose(&filters)).collect();
+    let optional = OPTIONAL.into_iter().filter(|(name, ..)| g.below(3) > 0 && !skipped.contains(name));
+    let weighted: Vec<_> = optional.chain(BASIC).flat_map(|(_, weight, make)| vec![make; weight]).collect();
+    Case { settings, ops: (0..OPS_PER_CASE).map(|_| g.choose(&weighted)(&mut g)).collect() }
+}
+
+struct Generator {
+    state: u64,
+    consumers: Vec<Consumer>,
+    filters: Vec<Filter>,
+}
+
+impl Generator {
+    /// SplitMix64: no update of a dependency changes what a seed means.
+    fn below(&mut self, end: usize) -> usize {
+        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % end as u64) as usize
+    }
+
+    fn choose<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len())]
+    }
+
+    fn consumer(&mut self) -> Consumer {
+        let index = self.below(self.consumers.len());
+        self.consumers[index]
+    }
+
+    fn queue(&mut self) -> i32 {
+        self.choose(&[0, 0, 1, 2])
+    }
+
+    /// 0 is the start of a queue, and -1 its end.
+    fn offset(&mut self) -> i64 {
+        self.choose(&[0, 0, 1, 4, -3, -1, -1])
+    }
+
+    fn pick(&mut self) -> Pick {
+        let index = self.choose(&[0, 0, 0, 1, 2, 3, 5, 11]);
+        if self.below(4) == 0 { Pick::Any(index) } else { Pick::Open(index) }
+    }
+
+    fn pop(&mut self) -> PopArgs {
+        let filter = self.below(self.filters.len());
+        PopArgs {
+            by: self.consumer(),
+            queue: (self.below(3) == 0).then(|| self.queue()),
+            max: self.choose(&[1, 2, 3, 6, 32]),
+            invisible: self.choose(&INVISIBLE_TIMES),
+            filter: self.filters[filter],
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! What one group has consumed of one queue.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use super::lease::{Lease, LeaseId, State};
+use super::ordered::OrderLock;
+use super::position::{Offset, Position};
+use super::queue::Queue;
+use super::{Extent, Stop};
+use crate::operation::{Filter, Group, Millis, PopArgs, Start};
+use crate::violation::{Checked, Invariant};
+
+#[derive(Clone)]
+pub struct Cursor {
+    pub queue: Queue,
+    pub position: Position,
+    /// Where a pop starts without a position. `None`: at the first or at the last message.
+    pub start: Option<Start>,
+    /// The group consumed the topic before this queue had messages.
+    pub is_added: bool,
+    /// Of plain pops.
+    pub leases: Vec<Lease>,
+    /// Of ordered pops.
+    pub lock: OrderLock,
+    /// A commit may be ignored, because no consumer has seen the last reset.
+    pub reset_pending: bool,
+}
+
+impl Cursor {
+    pub fn new(queue: Queue, start: Start) -> Cursor {
+        let (position, leases, lock) = Default::default();
+        Cursor { queue, position, start: Some(start), is_added: false, leases, lock, reset_pending: false }
+    }
+
+    /// The offsets at which a pop may start to read.
+    fn resolve(&self, offset: Offset) -> Vec<i64> {
+        let first = self.queue.min;
+        let last = first.max(self.queue.end() - 1);
+        match (offset, self.start) {
+            (Some(offset), _) => vec![offset.max(first)],
+            _ if self.is_added => vec![first],
+            (_, Some(Start::First)) => vec![first],
+            (_, Some(Start::LastIfExpired)) if first == 0 => vec![first],
+            (_, Some(_)) => vec![last],
+            (_, None) => vec![first, last],
+        }
+    }
+
+    pub fn starts(&self) -> BTreeSet<i64> {
+        self.position.candidates().flat_map(|offset| self.resolve(offset)).collect()
+    }
+
+    /// Whether a pop must find a message.
+    pub fn is_ready(&self, filter: Filter, now: Millis) -> bool {
+        self.lock.is_locked(now) == Some(false)
+            && self.starts().into_iter().all(|from| !self.queue.matching(from, filter).is_empty())
+    }
+
+    pub fn open(&self) -> impl Iterator<Item = &Lease> {
+        let plain = self.leases.iter().filter(|lease| lease.state == State::Open);
+        plain.chain(self.lock.open()).filter(|lease| lease.offset >= self.queue.min)
+    }
+
+    /// Checks what a pop has taken from this queue.
+    pub fn pop(&mut self, args: PopArgs, leases: Vec<Lease>, extent: Extent, now: Millis) -> Checked {
+        let got: Vec<i64> = leases.iter().map(|lease| lease.offset).collect();
+        for lease in &leases {
+            let is_stored = self.queue.get(lease.offset) == Some(lease.message);
+            Invariant::NoDuplicate.require(is_stored, || format!("{lease:?} is not in the queue"))?;
+        }
+        let locked = self.lock.is_locked(now);
+        if locked == Some(true) {
+            return Invariant::Order.require(got.is_empty(), || format!("got {got:?} while a batch is in flight"));
+        }
+        let is_ordered = args.by.0 == Group::Fifo;
+        let may_stop = extent == Extent::Partial || (locked.is_none() && got.is_empty());
+        let (mut starts, mut ends) = (Vec::new(), Vec::new());
+        for from in self.starts() {
+            let ready = self.queue.matching(from, args.filter);
+            if ready != got && !(may_stop && ready.starts_with(&got)) {
+                continue;
+            }
+            starts.push(Some(from));
+            if is_ordered && !got.is_empty() {
+                ends.push(Some(from));
+                continue;
+            }
+            // Messages that the filter drops count as consumed.
+            let next_match = ready.get(got.len()).copied().unwrap_or(self.queue.end());
+            let least = if may_stop { got.last().map_or(from, |last| last + 1) } else { next_match };
+            ends.extend((least..=next_match).map(Some));
+        }
+        if starts.is_empty() {
+            let ready = self.queue.matching(self.starts().pop_first().unwrap(), args.filter);
+            let invariant = match got.iter().all(|offset| ready.contains(offset)) {
+                _ if !got.is_sorted() => Invariant::Order,
+                true => Invariant::NoLoss,
+                false => Invariant::NoDuplicate,
+            };
+            return Err(invariant.violated(format!("got offsets {got:?}, but {ready:?} are ready")));
+        }
+        if may_stop && got.is_empty() {
+            ends.extend(self.position.candidates());
+        } else {
+            self.reset_pending = false;
+        }
+        self.position.set(starts);
+        self.position.set(ends);
+        if !is_ordered {
+            let version = self.position.version();
+            self.leases.extend(leases.into_iter().map(|lease| Lease { version, ..lease }));
+        } else if !leases.is_empty() {
+            self.lock.replace(leases);
+        }
+        Ok(())
+    }
+
+    pub fn ack(&mut self, id: LeaseId, now: Millis) {
+        self.lock.ack(id, &mut self.position);
+        if let Some(lease) = self.leases.iter_mut().find(|lease| lease.id == id && lease.state != State::Acked) {
+            lease.state = if now < lease.visible_at { State::Acked } else { State::InDoubt };
+        }
+    }
+
+    /// Replaces a plain lease. With a stale or used handle the new lease may cause a duplicate.
+    pub fn change(&mut self, old: LeaseId, new: Lease, now: Millis) {
+        let new = match self.leases.iter().find(|lease| lease.id == old && lease.state == State::Open) {
+            Some(old) => {
+                Lease { id: new.id, visible_at: new.visible_at, counted: old.counted.filter(|is| *is), ..*old }
+            }
+            None => Lease { state: State::InDoubt, ..new },
+        };
+        self.ack(old, now);
+        self.leases.push(new);
+    }
+
+    /// Makes the acks durable.
+    pub fn flush(&mut self) {
+        self.lock.flush(&mut self.position);
+        for lease in self.leases.extract_if(.., |lease| lease.state == State::Acked) {
+            self.position.save_passed(lease.offset, lease.version);
+        }
+    }
+
+    pub fn commit(&mut self, offset: i64) {
+        self.position.commit(Some(offset));
+        self.leases.iter_mut().for_each(|lease| lease.repositioned = true);
+        self.lock.doubt();
+    }
+
+    pub fn reset(&mut self, offset: i64) {
+        self.commit(offset);
+        self.position.save();
+        self.leases.iter_mut().for_each(|lease| lease.counted = Some(false));
+        self.lock = OrderLock::default();
+        self.reset_pending = true;
+    }
+
+    /// Checks the consumer offset that a running broker reports.
+    pub fn check_offset(&self, reported: Offset) -> Checked {
+        let is_missing = self.is_added && reported.is_none();
+        Invariant::Position.require(!is_missing, || "an added queue has no offset".into())?;
+        self.check_among(reported, &self.position.reportable())
+    }
+
+    fn check_among(&self, reported: Offset, allowed: &BTreeSet<Offset>) -> Checked {
+        let starts: Vec<i64> = allowed.iter().flat_map(|offset| self.resolve(*offset)).collect();
+        let holds = self.resolve(reported).iter().all(|start| starts.contains(start));
+        Invariant::Position.require(holds, || format!("the offset is {reported:?}, not one of {allowed:?}"))
+    }
+
+    /// Checks the consumer offset after a startup, and continues from it.
+    pub fn recover(&mut self, stop: Stop, reported: Offset) -> Checked {
+        match stop {
+            Stop::Graceful => {
+                self.check_among(reported, &self.position.candidates().collect())?;
+                self.flush();
+            }
+            Stop::Crash => {
+                self.check_among(reported, &self.position.after_crash())?;
+                let start = self.resolve(reported)[0];
+                for lease in &mut self.leases {
+                    let may_be_lost = !lease.durable && (lease.repositioned || lease.offset >= start);
+                    if may_be_lost || lease.state == State::Acked {
+                        lease.state = State::InDoubt;
+                    }
+                }
+                self.lock.doubt();
+            }
+        }
+        self.leases.iter_mut().for_each(|lease| lease.durable = true);
+        self.position.commit(reported);
+        self.position.save();
+        Ok(())
+    }
+
+    /// Ready and in-flight messages. It is a single value unless something is in doubt.
+    pub fn lag(&self, filter: Filter) -> RangeInclusive<usize> {
+        let ready = |from: i64| self.queue.matching(from, filter).len();
+        let starts = self.starts();
+        let (first, last) = match self.position.is_set() || self.is_added {
+            true => (*starts.first().unwrap(), *starts.last().unwrap()),
+            false => (self.queue.min, self.queue.end()),
+        };
+        let leases = || self.leases.iter().filter(|lease| lease.offset >= self.queue.min);
+        let certain = leases().filter(|lease| lease.state == State::Open && lease.counted == Some(true)).count();
+        let possible = leases().filter(|lease| lease.state != State::Acked && lease.counted != Some(false)).count();
+        ready(last).saturating_sub(self.lock.acked_from(last)) + certain..=ready(first) + possible
+    }
+}

@@ -1,0 +1,140 @@
+//! What one group has consumed of one topic and its retry topic.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::cursor::Cursor;
+use super::lease::{Lease, State};
+use super::position::Offset;
+use super::queue::{Message, Queue, QueueId};
+use super::{Extent, Stop};
+use crate::operation::{Filter, Millis, PopArgs, Start};
+use crate::violation::{Checked, Invariant};
+
+pub struct Subscription {
+    /// Includes the queues that shrinking the topic has hidden.
+    pub cursors: BTreeMap<QueueId, Cursor>,
+    /// The number of readable queues.
+    pub queues: i32,
+    /// The group's filter, if the broker must know it.
+    pub filter: Option<Filter>,
+    start: Start,
+}
+
+impl Subscription {
+    pub fn new(queues: i32, start: Start) -> Subscription {
+        let cursors = [(QueueId::Retry, Cursor::new(Queue::default(), Start::First))].into();
+        let mut subscription = Subscription { cursors, queues, filter: None, start };
+        subscription.resize(queues);
+        subscription
+    }
+
+    pub fn cursor(&mut self, queue: QueueId) -> &mut Cursor {
+        self.cursors.get_mut(&queue).unwrap()
+    }
+
+    pub fn resize(&mut self, queues: i32) {
+        for id in 0..queues {
+            self.cursors.entry(QueueId::Normal(id)).or_insert_with(|| Cursor::new(Queue::default(), self.start));
+        }
+        for id in queues..self.queues {
+            self.cursor(QueueId::Normal(id)).lock.doubt();
+        }
+        self.queues = queues;
+    }
+
+    /// Forgets everything but the messages of the topic.
+    pub fn clear(&mut self) {
+        let old = std::mem::replace(self, Subscription::new(self.queues, self.start));
+        for (id, cursor) in old.cursors.into_iter().filter(|(id, _)| *id != QueueId::Retry) {
+            self.cursors.insert(id, Cursor::new(cursor.queue, self.start));
+        }
+    }
+
+    /// The queues that a pop of one queue, or of all, reads.
+    pub fn readable(&self, only: Option<i32>) -> Vec<QueueId> {
+        only.map_or(0..self.queues, |id| id..id + 1).map(QueueId::Normal).chain([QueueId::Retry]).collect()
+    }
+
+    /// The queues in which a pop must find a message.
+    pub fn ready(&self, args: PopArgs, now: Millis) -> Vec<QueueId> {
+        self.readable(args.queue).into_iter().filter(|id| self.cursors[id].is_ready(args.filter, now)).collect()
+    }
+
+    pub fn has_position(&self) -> bool {
+        self.cursors.range(..QueueId::Retry).any(|(_, cursor)| cursor.position.is_set())
+    }
+
+    pub fn append(&mut self, queue: i32, message: Message) {
+        let has_position = self.has_position();
+        let cursor = self.cursor(QueueId::Normal(queue));
+        if has_position && cursor.queue.messages.is_empty() {
+            cursor.is_added = true;
+        } else if has_position {
+            // This one becomes the first message when the earlier ones expire.
+            cursor.start = cursor.start.filter(|start| *start == Start::First);
+        }
+        cursor.queue.messages.push(message);
+    }
+
+    pub fn pop(&mut self, args: PopArgs, got: &[(QueueId, Lease)], extent: Extent, now: Millis) -> Checked {
+        let readable = self.readable(args.queue);
+        let is_requested = got.len() <= args.max && got.iter().all(|(id, _)| readable.contains(id));
+        Invariant::Response.require(is_requested, || format!("{got:?} was not requested"))?;
+        self.filter = Some(args.filter);
+        for id in readable {
+            let leases = got.iter().filter(|(queue, _)| *queue == id).map(|(_, lease)| *lease).collect();
+            self.cursor(id).pop(args, leases, extent, now).map_err(|violation| violation.at(id))?;
+        }
+        Ok(())
+    }
+
+    /// Checks the new messages of the retry topic. Each needs a lease that has timed out, and each open lease that
+    /// timed out before `revived` needs one.
+    pub fn revive(&mut self, retries: &[Message], revived: Millis, now: Millis) -> Checked {
+        for message in retries {
+            let leases = self.cursors.iter().flat_map(|(id, cursor)| {
+                cursor.leases.iter().filter(|lease| lease.offset >= cursor.queue.min).map(|lease| (*id, *lease))
+            });
+            let (id, lease) = leases
+                .filter(|(_, lease)| lease.message == *message && lease.state != State::Acked)
+                .filter(|(_, lease)| lease.visible_at <= now)
+                .min_by_key(|(_, lease)| (lease.visible_at >= revived, lease.state, lease.visible_at))
+                .ok_or_else(|| Invariant::NoDuplicate.violated(format!("{message:?} is retried without a timeout")))?;
+            let cursor = self.cursor(id);
+            cursor.leases.retain(|other| other.id != lease.id);
+            if lease.state == State::Open {
+                cursor.position.save_passed(lease.offset, lease.version);
+            }
+            self.cursor(QueueId::Retry).queue.messages.push(*message);
+        }
+        for (id, cursor) in &mut self.cursors {
+            for lease in cursor.leases.extract_if(.., |lease| lease.visible_at < revived) {
+                let is_lost = lease.state == State::Open && lease.offset >= cursor.queue.min;
+                Invariant::NoLoss.require(!is_lost, || format!("{id:?}: {lease:?} timed out and is not retried"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the consumer offsets after a startup.
+    pub fn recover(&mut self, stop: Stop, offsets: &BTreeMap<QueueId, Offset>) -> Checked {
+        let has_position = offsets.range(..QueueId::Retry).any(|(_, offset)| offset.is_some());
+        self.filter = None;
+        for (id, cursor) in &mut self.cursors {
+            if *id != QueueId::Retry {
+                cursor.is_added = has_position && cursor.queue.end() > cursor.queue.min;
+                cursor.start = Some(if has_position { Start::First } else { self.start });
+            }
+            cursor.recover(stop, offsets[id]).map_err(|violation| violation.at(id))?;
+        }
+        Ok(())
+    }
+
+    /// The lag of some queues with the group's filter.
+    pub fn filtered_lag(&self, queues: &[QueueId]) -> RangeInclusive<usize> {
+        let lags = || queues.iter().map(|id| self.cursors[id].lag(self.filter.unwrap_or(Filter::All)));
+        let least = if self.filter.is_some() { lags().map(|lag| *lag.start()).sum() } else { 0 };
+        least..=lags().map(|lag| *lag.end()).sum()
+    }
+}

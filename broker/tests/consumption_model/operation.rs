@@ -1,0 +1,174 @@
+//! Test cases. Every operation is valid in every state, so any subsequence of a case is a case: queue ids, offsets
+//! and handles are taken modulo what exists.
+
+use std::fmt;
+
+/// A time or a duration on the injected clock.
+pub type Millis = i64;
+
+#[derive(Clone, Debug)]
+pub struct Case {
+    pub settings: Settings,
+    pub ops: Vec<Op>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    pub sync_flush: bool,
+    pub retry_topic_v2: bool,
+    pub start: Start,
+    /// The initial number of queues of each topic.
+    pub queues: i32,
+    pub check_lag: bool,
+}
+
+/// Where a new group starts to pop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// `initMode=0`.
+    First,
+    /// `initMode=1`: at the last message if any has expired, otherwise at the first.
+    LastIfExpired,
+    /// `initMode=1` with `initPopOffsetByCheckMsgInMem=false`.
+    Last,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    Orders,
+    Payroll,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Group {
+    Shop,
+    Audit,
+    /// The group whose pops are ordered.
+    Fifo,
+}
+
+pub const TOPICS: [Topic; 2] = [Topic::Orders, Topic::Payroll];
+pub const GROUPS: [Group; 3] = [Group::Shop, Group::Audit, Group::Fifo];
+
+/// A group on a topic.
+pub type Consumer = (Group, Topic);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Color {
+    Red,
+    Blue,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Filter {
+    All,
+    Tag(Color),
+    Sql(Color),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PopArgs {
+    pub by: Consumer,
+    /// `None`: all queues.
+    pub queue: Option<i32>,
+    pub max: usize,
+    pub invisible: Millis,
+    pub filter: Filter,
+}
+
+/// Selects a receipt handle, counted from the newest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pick {
+    /// One whose message is in flight.
+    Open(usize),
+    /// Also one that is used, has timed out, or belongs to a deleted topic or group.
+    Any(usize),
+}
+
+/// What happens first while a pop waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wake {
+    Arrival,
+    Timeout,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Op {
+    Send {
+        topic: Topic,
+        queue: i32,
+        count: usize,
+        color: Color,
+    },
+    Pop(PopArgs),
+    /// Pops until nothing is left, then with long polling.
+    WaitingPop(PopArgs, Wake),
+    /// Pops, acknowledges and replaces single messages until every queue with ready messages has been served.
+    SteadyLoad(Consumer),
+    ChangeInvisible(Pick, Millis),
+    Ack(Pick),
+    /// Acknowledges those messages of the handle's batch that the bit mask selects.
+    BatchAck(Pick, u32),
+    /// Queries the offset, pulls and commits.
+    Pull {
+        by: Consumer,
+        queue: i32,
+        max: usize,
+    },
+    Commit {
+        by: Consumer,
+        queue: i32,
+        offset: i64,
+    },
+    Reset {
+        by: Consumer,
+        queue: i32,
+        offset: i64,
+    },
+    Resize(Topic, i32),
+    RecreateTopic(Topic),
+    RecreateGroup {
+        group: Group,
+        clean_offset: bool,
+    },
+    /// Starts a new commit log file.
+    RollLog,
+    /// Deletes all commit log files but the last. Rolls first if there is only one.
+    ExpireLog,
+    /// Flushes and moves the clock. It stands still otherwise.
+    Advance(Millis),
+    /// The periodic flush of buffered pops and acks.
+    Flush,
+    SaveOffsets,
+    SaveOrder,
+    ScrapeMetrics,
+    /// A graceful shutdown, with the downtime.
+    Restart(Millis),
+    /// As `kill -9`, with the downtime.
+    Crash(Millis),
+}
+
+impl Filter {
+    pub fn matches(self, color: Color) -> bool {
+        match self {
+            Filter::All => true,
+            Filter::Tag(wanted) | Filter::Sql(wanted) => wanted == color,
+        }
+    }
+}
+
+impl PopArgs {
+    /// An unfiltered pop of all queues.
+    pub fn new(by: Consumer, max: usize, invisible: Millis) -> PopArgs {
+        PopArgs { by, queue: None, max, invisible, filter: Filter::All }
+    }
+}
+
+/// Prints the case as code for `regressions.rs`.
+impl fmt::Display for Case {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "check({:?}, &[", self.settings)?;
+        self.ops.iter().try_for_each(|op| writeln!(f, "    {op:?},"))?;
+        write!(f, "]);")
+    }
+}

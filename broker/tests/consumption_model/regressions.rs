@@ -1,0 +1,97 @@
+//! Sequences that once violated an invariant. Every case ends with all messages timing out and being consumed.
+
+use crate::operation::Color::*;
+use crate::operation::Group::*;
+use crate::operation::Op::*;
+use crate::operation::Pick::*;
+use crate::operation::Start::*;
+use crate::operation::Topic::*;
+use crate::operation::{Case, Consumer, Millis, Op, PopArgs, Settings};
+use crate::runner::run;
+
+const ASYNC: Settings = Settings { sync_flush: false, retry_topic_v2: false, start: First, queues: 1, check_lag: true };
+const SYNC: Settings = Settings { sync_flush: true, ..ASYNC };
+const SHOP: Consumer = (Shop, Orders);
+const FIFO: Consumer = (Fifo, Orders);
+const ACK_BATCH: Op = BatchAck(Any(0), u32::MAX);
+
+#[track_caller]
+fn check(settings: Settings, ops: &[Op]) {
+    if let Err(failure) = run(&Case { settings, ops: ops.to_vec() }) {
+        panic!("{failure}");
+    }
+}
+
+fn send(count: usize) -> Op {
+    Send { topic: Orders, queue: 0, count, color: Red }
+}
+
+fn pop(by: Consumer, max: usize, invisible: Millis) -> Op {
+    Pop(PopArgs::new(by, max, invisible))
+}
+
+fn reset(by: Consumer, offset: i64) -> Op {
+    Reset { by, queue: 0, offset }
+}
+
+fn commit(by: Consumer, offset: i64) -> Op {
+    Commit { by, queue: 0, offset }
+}
+
+#[test]
+fn a_change_in_the_millisecond_of_the_pop_keeps_the_batch() {
+    check(ASYNC, &[send(6), pop(SHOP, 6, 3000), ChangeInvisible(Open(5), 4000)]);
+}
+
+#[test]
+fn two_changes_in_one_millisecond_keep_the_message() {
+    let change = ChangeInvisible(Open(0), 9000);
+    check(ASYNC, &[send(1), pop(SHOP, 1, 9000), Advance(200), change, change]);
+}
+
+#[test]
+fn an_ack_with_the_changed_handle_counts() {
+    check(ASYNC, &[send(1), pop(SHOP, 1, 9000), ChangeInvisible(Open(0), 9000), Ack(Open(0))]);
+}
+
+#[test]
+fn the_start_offset_of_a_new_group_survives_a_crash() {
+    let pop = pop(SHOP, 32, 9000);
+    let ops = [send(1), RollLog, send(1), ExpireLog, pop, send(12), pop, Advance(1000), Crash(100)];
+    check(Settings { start: LastIfExpired, ..ASYNC }, &ops);
+}
+
+#[test]
+fn a_reset_survives_buffered_pops_and_a_restart() {
+    check(ASYNC, &[send(13), pop(SHOP, 12, 9000), ACK_BATCH, pop(SHOP, 1, 9000), reset(SHOP, 0), Restart(100)]);
+}
+
+#[test]
+fn a_commit_survives_buffered_pops() {
+    check(ASYNC, &[send(30), pop(SHOP, 2, 9000), commit(SHOP, 30)]);
+}
+
+#[test]
+fn ordered_acks_survive_a_crash() {
+    check(SYNC, &[send(12), pop(FIFO, 12, 9000), ACK_BATCH, Crash(100)]);
+    check(ASYNC, &[send(12), pop(FIFO, 12, 9000), ACK_BATCH, Flush, Crash(100)]);
+}
+
+#[test]
+fn ordered_handles_of_a_deleted_topic_have_no_effect() {
+    check(ASYNC, &[send(6), pop(FIFO, 6, 9000), RecreateTopic(Orders), send(8), ACK_BATCH]);
+}
+
+#[test]
+fn a_recreated_group_gets_no_retries_of_the_deleted_one() {
+    let pop = pop(SHOP, 6, 9000);
+    for pause in [Advance(200), Flush] {
+        check(ASYNC, &[send(6), pop, pause, RecreateGroup { group: Shop, clean_offset: true }, pop, ACK_BATCH]);
+    }
+}
+
+#[test]
+fn no_queue_of_a_large_topic_starves() {
+    let sends = (0..128).map(|queue| Send { topic: Orders, queue, count: 1, color: Red });
+    check(Settings { queues: 128, ..ASYNC }, &sends.chain([SteadyLoad(SHOP)]).collect::<Vec<_>>());
+}

@@ -1,0 +1,219 @@
+//! Applies each operation to the broker and to the model.
+
+mod acks;
+mod offsets;
+mod pops;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use parking_lot::Mutex;
+
+use self::acks::Receipt;
+use crate::driver::{Client, Server};
+use crate::model::{Model, QueueId, Stop};
+use crate::operation::{Case, Color, Consumer, GROUPS, Millis, Op, Settings, TOPICS, Topic};
+use crate::violation::{Checked, Violation};
+
+/// Longer than every invisible time.
+const ALL_TIMEOUTS: Millis = 40_000;
+
+pub struct Failure {
+    pub violation: Violation,
+    /// The number of operations that ran.
+    pub executed: usize,
+    trace: Vec<String>,
+}
+
+struct Runner {
+    settings: Settings,
+    server: Server,
+    client: Client,
+    model: Model,
+    /// Every handle so far, by lease id.
+    receipts: Vec<Receipt>,
+    executed: usize,
+    trace: Vec<String>,
+}
+
+/// Runs a case on a new broker.
+pub fn run(case: &Case) -> Result<(), Failure> {
+    static CLOCK: Mutex<()> = Mutex::new(());
+    let _clock = CLOCK.lock();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let settings = case.settings;
+        let server = Server::start(settings).await;
+        let client = Client::connect(server.addr(), settings).await;
+        let model = Model::new(settings);
+        let mut runner = Runner { settings, server, client, model, receipts: vec![], executed: 0, trace: vec![] };
+        let result = runner.run(&case.ops).await;
+        drop(runner.client);
+        runner.server.stop().await;
+        result.map_err(|violation| Failure { violation, executed: runner.executed, trace: runner.trace })
+    })
+}
+
+impl Runner {
+    async fn run(&mut self, ops: &[Op]) -> Checked {
+        for topic in TOPICS {
+            self.client.put_topic(topic, self.settings.queues).await;
+        }
+        for group in GROUPS {
+            self.client.create_group(group).await;
+        }
+        for op in ops {
+            self.executed += 1;
+            self.trace.push(format!("{op:?}"));
+            self.apply(*op).await?;
+            self.check_lag().await?;
+        }
+        self.trace.push("Finally everything times out, and is consumed".into());
+        self.advance(ALL_TIMEOUTS).await?;
+        for by in self.consumers() {
+            self.drain(by).await?;
+        }
+        self.advance(ALL_TIMEOUTS).await?;
+        self.check_lag().await
+    }
+
+    async fn apply(&mut self, op: Op) -> Checked {
+        match op {
+            Op::Send { topic, queue, count, color } => {
+                for _ in 0..count {
+                    self.send(topic, queue, color).await?;
+                }
+            }
+            Op::Pop(args) => _ = self.pop(self.wrap_pop(args)).await?,
+            Op::WaitingPop(args, wake) => self.waiting_pop(self.wrap_pop(args), wake).await?,
+            Op::SteadyLoad(by) => self.steady_load(by).await?,
+            Op::ChangeInvisible(pick, invisible) => {
+                if let Some(id) = self.pick(pick) {
+                    self.change_invisible(id, invisible).await?;
+                }
+            }
+            Op::Ack(pick) => {
+                if let Some(id) = self.pick(pick) {
+                    self.ack(id).await?;
+                }
+            }
+            Op::BatchAck(pick, mask) => {
+                if let Some(id) = self.pick(pick) {
+                    self.batch_ack(id, mask).await?;
+                }
+            }
+            Op::Pull { by, queue, max } => self.pull(by, self.model.wrap_queue(by.1, queue), max).await?,
+            Op::Commit { by, queue, offset } => {
+                let (queue, offset) = self.wrap_offset(by, queue, offset);
+                self.commit(by, queue, offset).await?;
+            }
+            Op::Reset { by, queue, offset } => {
+                let (queue, offset) = self.wrap_offset(by, queue, offset);
+                self.client.reset(by, queue, offset).await?;
+                self.model.of(by).cursor(queue).reset(offset);
+            }
+            Op::Resize(topic, queues) => {
+                self.client.put_topic(topic, queues).await;
+                self.model.resize(topic, queues);
+            }
+            Op::RecreateTopic(topic) => {
+                self.client.delete_topic(topic).await?;
+                self.client.put_topic(topic, self.settings.queues).await;
+                self.model.create_topic(topic);
+                self.orphan_receipts(|by| by.1 == topic);
+            }
+            Op::RecreateGroup { group, clean_offset } => {
+                self.client.delete_group(group, clean_offset).await?;
+                self.client.create_group(group).await;
+                TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).filter = None);
+                if clean_offset {
+                    TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).clear());
+                    self.orphan_receipts(|by| by.0 == group);
+                }
+            }
+            Op::RollLog => self.server.roll_log().await,
+            Op::ExpireLog => self.expire_log().await?,
+            Op::Advance(by) => self.advance(by).await?,
+            Op::Flush => self.advance(0).await?,
+            Op::SaveOffsets => self.save_offsets(),
+            Op::SaveOrder => self.server.save_order(),
+            Op::ScrapeMetrics => self.check_metrics().await?,
+            Op::Restart(downtime) => self.restart(Stop::Graceful, downtime).await?,
+            Op::Crash(downtime) => self.restart(Stop::Crash, downtime).await?,
+        }
+        Ok(())
+    }
+
+    /// Those that have consumed something.
+    fn consumers(&self) -> BTreeSet<Consumer> {
+        let positioned = self.model.subscriptions.iter().filter(|(_, subscription)| subscription.has_position());
+        positioned.map(|(by, _)| *by).chain(self.receipts.iter().map(|receipt| receipt.delivery.by)).collect()
+    }
+
+    async fn send(&mut self, topic: Topic, queue: i32, color: Color) -> Checked {
+        let queue = self.model.wrap_queue(topic, queue);
+        self.client.send(topic, queue, self.model.send(topic, queue, color)).await?;
+        self.server.await_dispatch().await;
+        Ok(())
+    }
+
+    async fn advance(&mut self, by: Millis) -> Checked {
+        self.server.advance(by);
+        self.model.flush();
+        self.check_retries().await
+    }
+
+    async fn check_retries(&mut self) -> Checked {
+        let revived = self.server.await_retries().await;
+        for (by, subscription) in &mut self.model.subscriptions {
+            let retries = self.server.retries(*by, subscription.cursor(QueueId::Retry).queue.end());
+            if !retries.is_empty() {
+                let ids: Vec<u64> = retries.iter().map(|message| message.id).collect();
+                self.trace.push(format!("    {by:?} retries messages {ids:?}"));
+            }
+            subscription.revive(&retries, revived, self.server.now()).map_err(|violation| violation.at(by))?;
+        }
+        Ok(())
+    }
+
+    fn save_offsets(&mut self) {
+        self.server.save_offsets();
+        self.model.cursors().for_each(|cursor| cursor.position.save());
+    }
+
+    async fn expire_log(&mut self) -> Checked {
+        // Retention takes hours, so the periodic work has run.
+        self.advance(0).await?;
+        self.save_offsets();
+        self.server.expire_log().await;
+        for (by, subscription) in &mut self.model.subscriptions {
+            for (id, cursor) in &mut subscription.cursors {
+                cursor.queue.min = self.server.min_offset(*by, *id);
+                cursor.lock.doubt();
+            }
+        }
+        Ok(())
+    }
+
+    async fn restart(&mut self, stop: Stop, downtime: Millis) -> Checked {
+        self.server.restart(stop, downtime).await;
+        self.client = Client::connect(self.server.addr(), self.settings).await;
+        for (by, subscription) in &mut self.model.subscriptions {
+            let mut offsets = BTreeMap::new();
+            for id in subscription.cursors.keys() {
+                offsets.insert(*id, self.client.offset(*by, *id).await?);
+            }
+            if offsets.values().any(Option::is_some) {
+                self.trace.push(format!("    {by:?} is at {offsets:?}"));
+            }
+            subscription.recover(stop, &offsets).map_err(|violation| violation.at(by))?;
+        }
+        self.check_retries().await
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Trace:\n{}\n{}", self.trace.join("\n"), self.violation)
+    }
+}

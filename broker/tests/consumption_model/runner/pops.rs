@@ -1,0 +1,115 @@
+//! Pops: single, waiting and under load.
+
+use std::time::{Duration, Instant};
+
+use test_support::LIMIT;
+
+use super::Runner;
+use crate::driver::Delivery;
+use crate::model::{Extent, LeaseId, QueueId};
+use crate::operation::{Color, Consumer, PopArgs, Wake};
+use crate::violation::{Checked, Invariant};
+
+/// A fair random choice misses a queue this often with a probability below 1e-12.
+const MAX_POPS_PER_QUEUE: usize = 40;
+/// The retry topic comes first in one pop of so many (`popFromRetryProbability`).
+const RETRY_PERIOD: usize = 5;
+
+impl Runner {
+    pub(super) fn wrap_pop(&self, args: PopArgs) -> PopArgs {
+        PopArgs { queue: args.queue.map(|queue| self.model.wrap_queue(args.by.1, queue)), ..args }
+    }
+
+    fn ready(&self, args: PopArgs) -> Vec<QueueId> {
+        self.model.subscriptions[&args.by].ready(args, self.server.now())
+    }
+
+    pub(super) async fn pop(&mut self, args: PopArgs) -> Checked<Vec<LeaseId>> {
+        let deliveries = self.client.pop(args).await?;
+        let extent = if deliveries.len() < args.max { Extent::Complete } else { Extent::Partial };
+        self.check_pop(args, &deliveries, extent)
+    }
+
+    fn check_pop(&mut self, args: PopArgs, deliveries: &[Delivery], extent: Extent) -> Checked<Vec<LeaseId>> {
+        self.trace.push(format!("    got {deliveries:?}"));
+        let mut leases = Vec::new();
+        for delivery in deliveries {
+            self.check_invisible_time(delivery, args.invisible)?;
+            leases.push((delivery.queue, self.add_receipt(*delivery)));
+        }
+        self.model.of(args.by).pop(args, &leases, extent, self.server.now())?;
+        Ok(leases.iter().map(|(_, lease)| lease.id).collect())
+    }
+
+    pub(super) async fn drain(&mut self, by: Consumer) -> Checked {
+        loop {
+            let ids = self.pop(PopArgs::new(by, 32, 9000)).await?;
+            if ids.is_empty() {
+                return Ok(());
+            }
+            for id in ids {
+                self.ack(id).await?;
+            }
+        }
+    }
+
+    pub(super) async fn waiting_pop(&mut self, args: PopArgs, wake: Wake) -> Checked {
+        while !self.pop(PopArgs { max: 32, ..args }).await?.is_empty() {}
+        let now = self.server.now();
+        if self.model.of(args.by).cursors.values().any(|cursor| cursor.lock.is_locked(now).is_none()) {
+            // The model could not tell when the pop must wake.
+            return Ok(());
+        }
+        self.client.start_waiting_pop(args).await;
+        let deadline = Instant::now() + LIMIT;
+        while !self.server.is_waiting(args) {
+            let early = self.client.finish_waiting_pop(args.by, Duration::from_millis(1)).await?;
+            let is_pending = early.is_none() && Instant::now() < deadline;
+            Invariant::Response.require(is_pending, || format!("the pop does not wait: {early:?}"))?;
+        }
+        self.make_ready(args, wake).await?;
+        let deliveries = self.client.finish_waiting_pop(args.by, LIMIT).await?.unwrap_or_default();
+        Invariant::NoStarvation.require(!deliveries.is_empty(), || "the waiting pop got nothing".into())?;
+        self.check_pop(args, &deliveries, Extent::Partial).map(drop)
+    }
+
+    /// Stops at the first step that makes a message ready, so that the waiting pop races with nothing.
+    async fn make_ready(&mut self, args: PopArgs, wake: Wake) -> Checked {
+        if wake == Wake::Timeout {
+            self.advance(12_000).await?;
+        }
+        let queue = args.queue.unwrap_or(self.model.of(args.by).queues - 1);
+        for color in [Color::Blue, Color::Red] {
+            if self.ready(args).is_empty() {
+                self.send(args.by.1, queue, color).await?;
+            }
+        }
+        let lock = &self.model.of(args.by).cursor(QueueId::Normal(queue)).lock;
+        let locking: Vec<LeaseId> = lock.open().map(|lease| lease.id).collect();
+        for id in locking {
+            if self.ready(args).is_empty() {
+                self.ack(id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn steady_load(&mut self, by: Consumer) -> Checked {
+        let args = PopArgs::new(by, 1, 9000);
+        let mut unserved = self.ready(args);
+        for _ in 0..MAX_POPS_PER_QUEUE * (self.model.of(by).queues as usize + RETRY_PERIOD) {
+            if unserved.is_empty() {
+                break;
+            }
+            for id in self.pop(args).await? {
+                let Delivery { queue, message, .. } = self.receipts[id.0].delivery;
+                unserved.retain(|other| *other != queue);
+                self.ack(id).await?;
+                if let QueueId::Normal(queue) = queue {
+                    self.send(by.1, queue, message.color).await?;
+                }
+            }
+        }
+        Invariant::NoStarvation.require(unserved.is_empty(), || format!("{unserved:?} are never served"))
+    }
+}
