@@ -118,6 +118,8 @@ impl Server {
             parts.popper.revived() >= due
         })
         .await;
+        // With SYNC_FLUSH they are readable only after the fsync.
+        self.await_dispatch().await;
         due
     }
 

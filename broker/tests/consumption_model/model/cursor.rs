@@ -95,6 +95,7 @@ impl Cursor {
             let ready = self.queue.matching(self.starts().pop_first().unwrap(), args.filter);
             let invariant = match got.iter().all(|offset| ready.contains(offset)) {
                 _ if !got.is_sorted() => Invariant::Order,
+                true if ready.starts_with(&got) => Invariant::NoStarvation,
                 true => Invariant::NoLoss,
                 false => Invariant::NoDuplicate,
             };
