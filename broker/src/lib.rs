@@ -4,6 +4,7 @@
 
 pub mod args;
 pub mod arrivals;
+pub mod authorization;
 pub mod clients;
 pub mod controller_link;
 pub mod failover;
@@ -12,6 +13,7 @@ pub mod forward;
 pub mod group_topics;
 pub mod handlers;
 pub mod identity;
+mod lag;
 pub mod lifecycle;
 pub mod limits;
 pub mod long_polling;

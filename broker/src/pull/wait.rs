@@ -100,6 +100,12 @@ impl Puller {
     /// Checks the request of a waiter again. Returns `None` after an answer: the request is refused now, or the
     /// subscription has changed.
     fn check_again(&self, config: &BrokerConfig, waiter: Waiter) -> Option<(Waiter, Checked)> {
+        if let Some(principal) = &waiter.principal
+            && let Err(refusal) = principal.authorize_consume(waiter.queue.topic(), waiter.group.name())
+        {
+            waiter.reply_to.send(&refusal.into());
+            return None;
+        }
         let checked = match self.check(config, &waiter.request()) {
             Ok(checked) => checked,
             Err(rejection) => {
@@ -141,9 +147,15 @@ impl Puller {
         }
     }
 
-    /// Stores the pull offset of the group.
+    /// Stores the pull offset of the group, and the subscription in its request.
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
-        self.parts.offsets.commit_pull(&checked.group_pulls.pulled, request.queue_id, next);
+        let pulls = &checked.group_pulls.state;
+        self.parts.offsets.record_pull(pulls, request.queue_id, next);
+        if let super::Subscription::Expression { text, kind } = request.subscription {
+            pulls.subscription.touch(store::clock::now_millis());
+            // Beyond the memory limit, consumer lag uses the previous filter.
+            let _ = pulls.subscription.set(kind, text);
+        }
     }
 }
 
