@@ -95,3 +95,11 @@ fn no_queue_of_a_large_topic_starves() {
     let sends = (0..128).map(|queue| Send { topic: Orders, queue, count: 1, color: Red });
     check(Settings { queues: 128, ..ASYNC }, &sends.chain([SteadyLoad(SHOP)]).collect::<Vec<_>>());
 }
+
+/// The timer has the checkpoints in its wheel, and is late to read the ack. That is a race, hence the repetition.
+#[test]
+fn an_ack_does_not_overtake_its_checkpoint_in_a_late_timer() {
+    let pops = [send(2), pop(SHOP, 1, 1000), pop(SHOP, 1, 3000), Advance(200)];
+    let acks = [Ack(Open(1)), Ack(Open(0)), Advance(12_000)];
+    check(Settings { check_lag: false, ..ASYNC }, &[&pops[..], &acks].concat().repeat(20));
+}

@@ -195,8 +195,17 @@ impl Client {
         Ok((from, if response.code == PULL_NOT_FOUND { Vec::new() } else { decode(&success(response)?.body) }))
     }
 
-    pub async fn offset(&mut self, by: Consumer, queue: QueueId) -> Checked<Option<i64>> {
-        let request = self.request(RequestCode::QUERY_CONSUMER_OFFSET, by, queue).field("setZeroIfNotFound", false);
+    /// Where a pull consumer starts.
+    pub async fn start_offset(&mut self, by: Consumer, queue: QueueId) -> Checked<Option<i64>> {
+        self.query_offset(self.request(RequestCode::QUERY_CONSUMER_OFFSET, by, queue)).await
+    }
+
+    pub async fn stored_offset(&mut self, by: Consumer, queue: QueueId) -> Checked<Option<i64>> {
+        let request = self.request(RequestCode::QUERY_CONSUMER_OFFSET, by, queue);
+        self.query_offset(request.field("setZeroIfNotFound", false)).await
+    }
+
+    async fn query_offset(&mut self, request: Command) -> Checked<Option<i64>> {
         let response = self.peer.call(request).await;
         Ok(if response.code == QUERY_NOT_FOUND { None } else { Some(number(&success(response)?, "offset")) })
     }

@@ -46,6 +46,7 @@ impl Server {
             broker.enable_retry_topic_v2 = self.settings.retry_topic_v2;
             broker.init_pop_offset_by_check_msg_in_mem = self.settings.start != Start::Last;
             broker.enable_property_filter = true;
+            broker.subscription_expired_timeout = i64::from(i32::MAX);
             broker.revive_interval = 10;
             broker.metrics_exporter_type = MetricsExporterType::Prometheus;
             broker.metrics_prom_exporter_host = "127.0.0.1".into();
@@ -100,11 +101,6 @@ impl Server {
     }
 
     fn move_clock(&mut self, by: Millis) {
-        // Recovery compares this file's modification time with the clock, which the file system does not follow.
-        let now = UNIX_EPOCH + Duration::from_millis(self.now as u64);
-        if let Ok(file) = File::open(self.dir.path().join("config/consumerOffset.json")) {
-            file.set_modified(file.metadata().unwrap().modified().unwrap().min(now)).unwrap();
-        }
         self.now += by;
         store::clock::manual::set(self.now);
     }
@@ -118,8 +114,6 @@ impl Server {
             parts.popper.revived() >= due
         })
         .await;
-        // With SYNC_FLUSH they are readable only after the fsync.
-        self.await_dispatch().await;
         due
     }
 

@@ -57,6 +57,10 @@ impl Cursor {
             && self.starts().into_iter().all(|from| !self.queue.matching(from, filter).is_empty())
     }
 
+    pub fn may_be_ready(&self, filter: Filter) -> bool {
+        self.starts().into_iter().any(|from| !self.queue.matching(from, filter).is_empty())
+    }
+
     pub fn open(&self) -> impl Iterator<Item = &Lease> {
         let plain = self.leases.iter().filter(|lease| lease.state == State::Open);
         plain.chain(self.lock.open()).filter(|lease| lease.offset >= self.queue.min)
@@ -83,7 +87,7 @@ impl Cursor {
             }
             starts.push(Some(from));
             if is_ordered && !got.is_empty() {
-                ends.push(Some(from));
+                ends.push(Some(got[0]));
                 continue;
             }
             // Messages that the filter drops count as consumed.
@@ -101,16 +105,15 @@ impl Cursor {
             };
             return Err(invariant.violated(format!("got offsets {got:?}, but {ready:?} are ready")));
         }
-        if may_stop && got.is_empty() {
-            ends.extend(self.position.candidates());
-        } else {
-            self.reset_pending = false;
-        }
+        self.reset_pending = false;
         self.position.set(starts);
         self.position.set(ends);
         if !is_ordered {
             let version = self.position.version();
-            self.leases.extend(leases.into_iter().map(|lease| Lease { version, ..lease }));
+            for lease in leases {
+                let repositioned = self.position.has_unsaved_rewind(lease.offset);
+                self.leases.push(Lease { version, repositioned, ..lease });
+            }
         } else if !leases.is_empty() {
             self.lock.replace(leases);
         }
@@ -158,10 +161,13 @@ impl Cursor {
         self.reset_pending = true;
     }
 
-    /// Checks the consumer offset that a running broker reports.
+    /// Checks where the broker tells a pull consumer to start.
     pub fn check_offset(&self, reported: Offset) -> Checked {
-        let is_missing = self.is_added && reported.is_none();
-        Invariant::Position.require(!is_missing, || "an added queue has no offset".into())?;
+        let is_new = !self.position.is_set() && (!self.is_added || self.queue.min == self.queue.end());
+        if is_new && reported.is_none_or(|offset| offset == self.queue.min) {
+            return Ok(());
+        }
+        Invariant::Position.require(reported.is_some(), || "the group has no offset".into())?;
         self.check_among(reported, &self.position.reportable())
     }
 
@@ -196,17 +202,25 @@ impl Cursor {
         Ok(())
     }
 
-    /// Ready and in-flight messages. It is a single value unless something is in doubt.
-    pub fn lag(&self, filter: Filter) -> RangeInclusive<usize> {
-        let ready = |from: i64| self.queue.matching(from, filter).len();
-        let starts = self.starts();
-        let (first, last) = match self.position.is_set() || self.is_added {
-            true => (*starts.first().unwrap(), *starts.last().unwrap()),
-            false => (self.queue.min, self.queue.end()),
-        };
-        let leases = || self.leases.iter().filter(|lease| lease.offset >= self.queue.min);
-        let certain = leases().filter(|lease| lease.state == State::Open && lease.counted == Some(true)).count();
-        let possible = leases().filter(|lease| lease.state != State::Acked && lease.counted != Some(false)).count();
-        ready(last).saturating_sub(self.lock.acked_from(last)) + certain..=ready(first) + possible
+    /// Ready and in-flight messages, each counted once. It is a single value unless something is in doubt.
+    pub fn lag(&self, filter: Filter, now: Millis) -> RangeInclusive<usize> {
+        let mut starts = self.starts();
+        if !self.position.is_set() && !self.is_added {
+            starts.extend([self.queue.min, self.queue.end()]);
+        }
+        let mut lags = BTreeSet::new();
+        for from in starts {
+            let in_flight = |counts: fn(&Lease) -> bool| {
+                let offsets = self.leases.iter().filter(|lease| counts(lease)).map(|lease| lease.offset);
+                offsets.filter(|offset| (self.queue.min..from).contains(offset)).collect::<BTreeSet<_>>().len()
+            };
+            let certain = in_flight(|lease| lease.state == State::Open && lease.counted == Some(true));
+            let possible = in_flight(|lease| lease.state != State::Acked && lease.counted != Some(false));
+            for batch in self.lock.in_flight(from, now) {
+                let ready = self.queue.matching(batch.last().map_or(from, |last| last + 1), filter).len();
+                lags.extend([certain, possible].map(|plain| ready + batch.len() + plain));
+            }
+        }
+        *lags.first().unwrap()..=*lags.last().unwrap()
     }
 }

@@ -29,7 +29,7 @@ pub struct Lease {
     pub version: Version,
     /// Whether the pop is certain to survive a crash.
     pub durable: bool,
-    /// Whether a commit or reset has followed the pop.
+    /// Whether a commit or reset has followed the pop, or the pop depends on an unsaved commit.
     pub repositioned: bool,
     /// Whether it counts as in flight, which a reset ends. `None`: either is right.
     pub counted: Option<bool>,

@@ -7,6 +7,7 @@ use crate::operation::Millis;
 #[derive(Clone, Default)]
 pub struct OrderLock {
     batch: Vec<Lease>,
+    older: Vec<Vec<Lease>>,
     /// The broker may have lost the batch, or have an older one.
     in_doubt: bool,
     /// No batch so far is invisible after this time.
@@ -28,14 +29,21 @@ impl OrderLock {
         Some(self.open().any(|lease| now < lease.visible_at))
     }
 
-    /// The acknowledged messages from an offset on. They come again if an earlier one times out.
-    pub fn acked_from(&self, offset: i64) -> usize {
-        self.batch.iter().filter(|lease| lease.state == State::Acked && lease.offset >= offset).count()
+    /// The alternatives for the offsets in flight. Acknowledged ones after `from` count, because they come again if an
+    /// earlier one times out.
+    pub fn in_flight(&self, from: i64, now: Millis) -> Vec<Vec<i64>> {
+        let offsets = |batch: &Vec<Lease>| batch.iter().map(|lease| lease.offset).filter(|at| *at >= from).collect();
+        match self.is_locked(now) {
+            Some(false) => vec![Vec::new()],
+            Some(true) => vec![offsets(&self.batch)],
+            None => self.older.iter().chain([&self.batch, &Vec::new()]).map(offsets).collect(),
+        }
     }
 
     pub fn replace(&mut self, batch: Vec<Lease>) {
         self.latest_timeout = batch.iter().map(|lease| lease.visible_at).fold(self.latest_timeout, Millis::max);
-        (self.batch, self.in_doubt) = (batch, false);
+        self.older.push(std::mem::replace(&mut self.batch, batch));
+        self.in_doubt = false;
     }
 
     pub fn doubt(&mut self) {
@@ -59,11 +67,13 @@ impl OrderLock {
         let Some(lease) = self.batch.iter_mut().find(|lease| lease.id == id) else { return };
         lease.state = State::Acked;
         let offset = lease.offset;
-        let next = self.open().next().map_or(self.batch[self.batch.len() - 1].offset + 1, |lease| lease.offset);
+        let end = self.batch[self.batch.len() - 1].offset + 1;
+        let first_open = |from| self.open().map(|lease| lease.offset).find(|open| *open >= from).unwrap_or(end);
+        let next = first_open(0);
         let moved = |from: i64| match (offset < from, self.in_doubt) {
             (true, _) => from..=from,
-            (false, false) => next.max(from)..=next.max(from),
-            (false, true) => from..=next.max(from),
+            (false, false) => next..=next,
+            (false, true) => from..=first_open(from),
         };
         let unset = position.candidates().filter(Option::is_none);
         let candidates: Vec<_> = position.candidates().flatten().flat_map(moved).map(Some).chain(unset).collect();

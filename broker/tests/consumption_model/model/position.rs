@@ -59,6 +59,11 @@ impl Position {
         self.history.retain(|(old_version, old)| *old_version >= version || *old > Some(offset));
     }
 
+    /// Whether a crash may undo a commit that moved the position back to `offset` or before.
+    pub fn has_unsaved_rewind(&self, offset: i64) -> bool {
+        self.history.iter().any(|(version, old)| *version < self.committed && old.is_none_or(|old| old > offset))
+    }
+
     /// What the broker may report. Its consumer offset stays before buffered pops.
     pub fn reportable(&self) -> BTreeSet<Offset> {
         let recent = self.history.iter().filter(|(version, offset)| *version >= self.committed && offset.is_some());

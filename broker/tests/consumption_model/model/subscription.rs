@@ -18,13 +18,14 @@ pub struct Subscription {
     pub queues: i32,
     /// The group's filter, if the broker must know it.
     pub filter: Option<Filter>,
+    pulled_at: Option<Millis>,
     start: Start,
 }
 
 impl Subscription {
     pub fn new(queues: i32, start: Start) -> Subscription {
         let cursors = [(QueueId::Retry, Cursor::new(Queue::default(), Start::First))].into();
-        let mut subscription = Subscription { cursors, queues, filter: None, start };
+        let mut subscription = Subscription { cursors, queues, filter: None, pulled_at: None, start };
         subscription.resize(queues);
         subscription
     }
@@ -77,13 +78,23 @@ impl Subscription {
         cursor.queue.messages.push(message);
     }
 
+    /// Notes an unfiltered pull.
+    pub fn pull(&mut self, now: Millis) {
+        self.pulled_at = Some(now);
+        self.filter.take_if(|filter| *filter != Filter::All);
+    }
+
     pub fn pop(&mut self, args: PopArgs, got: &[(QueueId, Lease)], extent: Extent, now: Millis) -> Checked {
         let readable = self.readable(args.queue);
         let is_requested = got.len() <= args.max && got.iter().all(|(id, _)| readable.contains(id));
         Invariant::Response.require(is_requested, || format!("{got:?} was not requested"))?;
-        self.filter = Some(args.filter);
+        // Of a pull and a pop in one millisecond, either may count as the newer one.
+        self.filter = Some(args.filter).filter(|filter| *filter == Filter::All || self.pulled_at != Some(now));
         for id in readable {
-            let leases = got.iter().filter(|(queue, _)| *queue == id).map(|(_, lease)| *lease).collect();
+            let leases: Vec<_> = got.iter().filter(|(queue, _)| *queue == id).map(|(_, lease)| *lease).collect();
+            // A response has one pop time. A queue that has used it is left to the next pop.
+            let is_left = leases.is_empty() && !got.is_empty() && self.cursors[&id].may_be_ready(args.filter);
+            let extent = if is_left { Extent::Partial } else { extent };
             self.cursor(id).pop(args, leases, extent, now).map_err(|violation| violation.at(id))?;
         }
         Ok(())
@@ -132,8 +143,10 @@ impl Subscription {
     }
 
     /// The lag of some queues with the group's filter.
-    pub fn filtered_lag(&self, queues: &[QueueId]) -> RangeInclusive<usize> {
-        let lags = || queues.iter().map(|id| self.cursors[id].lag(self.filter.unwrap_or(Filter::All)));
+    pub fn filtered_lag(&self, queues: &[QueueId], now: Millis) -> RangeInclusive<usize> {
+        // Retries have matched the filter before.
+        let filter = self.filter.filter(|_| queues != [QueueId::Retry]).unwrap_or(Filter::All);
+        let lags = || queues.iter().map(|id| self.cursors[id].lag(filter, now));
         let least = if self.filter.is_some() { lags().map(|lag| *lag.start()).sum() } else { 0 };
         least..=lags().map(|lag| *lag.end()).sum()
     }

@@ -201,7 +201,7 @@ impl Runner {
         for (by, subscription) in &mut self.model.subscriptions {
             let mut offsets = BTreeMap::new();
             for id in subscription.cursors.keys() {
-                offsets.insert(*id, self.client.offset(*by, *id).await?);
+                offsets.insert(*id, self.client.stored_offset(*by, *id).await?);
             }
             if offsets.values().any(Option::is_some) {
                 self.trace.push(format!("    {by:?} is at {offsets:?}"));

@@ -16,9 +16,9 @@ impl Runner {
 
     pub(super) async fn pull(&mut self, by: Consumer, id: i32, max: usize) -> Checked {
         let queue = QueueId::Normal(id);
-        self.model.of(by).filter.take_if(|filter| *filter != Filter::All);
+        self.model.of(by).pull(self.server.now());
         let cursor = self.model.of(by).cursor(queue);
-        cursor.check_offset(self.client.offset(by, queue).await?)?;
+        cursor.check_offset(self.client.start_offset(by, queue).await?)?;
         // Not from the reported offset: that depends on when the broker last flushed.
         let start = cursor.starts().pop_first().unwrap();
         let (from, messages) = self.client.pull(by, id, start, max).await?;
@@ -49,7 +49,8 @@ impl Runner {
             let mut reported = self.client.lag(by).await?;
             let subscription = self.model.of(by);
             for id in subscription.readable(None) {
-                let (lag, expected) = (reported.remove(&id).unwrap_or(0), subscription.cursor(id).lag(Filter::All));
+                let (lag, expected) =
+                    (reported.remove(&id).unwrap_or(0), subscription.cursor(id).lag(Filter::All, self.server.now()));
                 let holds = usize::try_from(lag).is_ok_and(|lag| expected.contains(&lag));
                 Invariant::Lag.require(holds, || format!("{by:?}: {id:?} has lag {lag}, not {expected:?}"))?;
             }
@@ -68,7 +69,7 @@ impl Runner {
             for queues in [normal, vec![QueueId::Retry]] {
                 let [lag, ready, in_flight] =
                     ["lag", "ready", "inflight"].map(|name| metrics.messages(name, *by, queues[0]));
-                let expected = subscription.filtered_lag(&queues);
+                let expected = subscription.filtered_lag(&queues, self.server.now());
                 Invariant::Lag.require(expected.contains(&lag) && lag == ready + in_flight, || {
                     format!("{by:?}: {queues:?}: the metrics have lag {lag} = {ready} + {in_flight}, not {expected:?}")
                 })?;

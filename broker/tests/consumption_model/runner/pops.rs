@@ -70,7 +70,11 @@ impl Runner {
         self.make_ready(args, wake).await?;
         let deliveries = self.client.finish_waiting_pop(args.by, LIMIT).await?.unwrap_or_default();
         Invariant::NoStarvation.require(!deliveries.is_empty(), || "the waiting pop got nothing".into())?;
-        self.check_pop(args, &deliveries, Extent::Partial).map(drop)
+        // The group's filter dates from the arrival of the request.
+        let filter = self.model.of(args.by).filter;
+        self.check_pop(args, &deliveries, Extent::Partial)?;
+        self.model.of(args.by).filter = filter;
+        Ok(())
     }
 
     /// Stops at the first step that makes a message ready, so that the waiting pop races with nothing.
