@@ -109,7 +109,9 @@ impl ReviveService {
                 queue.turn(settled, &mut tools);
             }
             // The copies are readable before their messages stop counting as in flight.
-            store.dispatch();
+            if !self.catches_up() {
+                return;
+            }
             let open = queues.values().filter_map(ReviveQueue::first_timeout);
             self.parts.popper.set_revived(open.fold(settled.saturating_sub(GRACE), i64::min));
             for (topic, group) in tools.revived.drain() {
