@@ -151,6 +151,8 @@ impl Popper {
                 };
                 let advanced = positions.as_ref().and_then(|all| all.update(queue.queue.id(), buffered.epoch, advance));
                 // After a commit by a client the batch still needs its checkpoint, but has no say in the position.
+                // The commit is logged instead, or a crash would return to before the batch and its acknowledgements.
+                state.has_unlogged_position |= advanced.is_none();
                 // A later record covers the earlier ones.
                 durable = advanced.unwrap_or_else(|| write(None))?.or(durable);
             }

@@ -72,6 +72,18 @@ fn a_commit_survives_buffered_pops() {
 }
 
 #[test]
+fn flushed_acks_survive_a_commit_and_a_crash() {
+    for (ack, offset) in [(Ack(Open(0)), 1), (ACK_BATCH, 3), (ACK_BATCH, 5)] {
+        check(ASYNC, &[send(6), pop(SHOP, 3, 9000), ack, commit(SHOP, offset), Flush, Crash(100)]);
+    }
+}
+
+#[test]
+fn an_ordered_handle_from_before_a_reset_has_no_effect() {
+    check(ASYNC, &[send(2), pop(FIFO, 2, 9000), reset(FIFO, 0), ACK_BATCH]);
+}
+
+#[test]
 fn ordered_acks_survive_a_crash() {
     check(SYNC, &[send(12), pop(FIFO, 12, 9000), ACK_BATCH, Crash(100)]);
     check(ASYNC, &[send(12), pop(FIFO, 12, 9000), ACK_BATCH, Flush, Crash(100)]);
