@@ -4,6 +4,7 @@
 //! The group Workers has popped job0 to job3 from Jobs for ten minutes, acknowledged job1 and renewed job2. It has an
 //! ordered batch of Steps, of which job0 is acknowledged. Both topics have six messages.
 
+#[allow(unused_imports)]
 mod common;
 
 use broker::Running;

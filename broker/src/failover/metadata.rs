@@ -339,8 +339,11 @@ impl MetadataSync {
     /// Applies the copied offsets if the own log is far enough.
     fn apply_offsets(&self) -> Result<(), SyncError> {
         let log_end = self.parts.store.wrote().get();
-        let Some((_, of_master)) = self.offsets_ahead.lock().take_if(|(end, _)| *end <= log_end) else { return Ok(()) };
+        let Some((end, of_master)) = self.offsets_ahead.lock().take_if(|(end, _)| *end <= log_end) else {
+            return Ok(());
+        };
         let recreated = self.to_compare.lock().take_offsets();
+        self.parts.offsets.set_copied_at(end);
         Ok(self.parts.offsets.take_over(of_master, &recreated)?)
     }
 

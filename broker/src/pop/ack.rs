@@ -16,6 +16,8 @@ use super::{
 use crate::message::refusal::Refusal;
 use crate::send::Durable;
 
+type SubscribedQueue = (Arc<Subscription>, Arc<GroupQueue>);
+
 /// Why a receipt handle was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AckError {
@@ -264,7 +266,7 @@ impl Popper {
     }
 
     /// The queue that a handle names. `None`: the group is unknown, so the handle is forged or outdated.
-    fn queue_of_handle(&self, place: Place<'_>) -> Result<Option<(Arc<Subscription>, Arc<GroupQueue>)>, AckError> {
+    fn queue_of_handle(&self, place: Place<'_>) -> Result<Option<SubscribedQueue>, AckError> {
         let Place { topic, group, queue_id } = place;
         if let Some(found) = self.topics.find_queue(topic, group, queue_id) {
             return Ok(Some(found));

@@ -37,7 +37,7 @@ enum Record {
 /// deletions and restores what is in flight.
 #[deprecated = "use `Popper::restore_offsets`"]
 pub fn restore_offsets(store: &Store, offsets: &Offsets, log: &ReviveLog) {
-    for (_, record) in unsaved_records(store, offsets, log) {
+    for (_, record) in unsaved_records(store, offsets, log, None) {
         if let Record::Checkpoint(checkpoint) = record {
             restore_position(store, offsets, &checkpoint);
         }
@@ -46,7 +46,7 @@ pub fn restore_offsets(store: &Store, offsets: &Offsets, log: &ReviveLog) {
 
 impl Popper {
     /// Called before the broker serves as the master, when the whole log is readable. The log is replayed only after a
-    /// crash: after a graceful shutdown the file is right, also when an operator has edited it.
+    /// crash or a failover: after a graceful shutdown the file is right, also when an operator has edited it.
     pub fn restore_offsets(&self) {
         let (store, offsets) = (&self.parts.store, &self.parts.offsets);
         *self.serving_since.lock() = Timestamp::now();
@@ -57,10 +57,11 @@ impl Popper {
                 );
             }
         }
-        if !self.was_killed.swap(false, Ordering::Relaxed) {
+        let copied_at = offsets.take_copied_at();
+        if !self.was_killed.swap(false, Ordering::Relaxed) && copied_at.is_none() {
             return;
         }
-        for (phys, record) in unsaved_records(store, offsets, &self.log) {
+        for (phys, record) in unsaved_records(store, offsets, &self.log, copied_at) {
             match record {
                 Record::Checkpoint(point) if self.is_deleted(point.place(), Timestamp(point.pop_time), Some(phys)) => {}
                 Record::Checkpoint(point) => {
@@ -142,9 +143,14 @@ fn restore_position(store: &Store, offsets: &Offsets, point: &CheckPoint<'_>) {
     }
 }
 
-/// The records that the saved offsets may lack, in the order of the commit log, with their offsets there.
-fn unsaved_records(store: &Store, offsets: &Offsets, log: &ReviveLog) -> impl Iterator<Item = (u64, Record)> {
-    let (saved_offset, saved_at) = (offsets.saved_log_offset(), offsets.saved_at());
+/// The records that the saved or copied offsets may lack, in the order of the commit log, with their offsets there.
+fn unsaved_records(
+    store: &Store,
+    offsets: &Offsets,
+    log: &ReviveLog,
+    copied_at: Option<u64>,
+) -> impl Iterator<Item = (u64, Record)> {
+    let (saved_offset, saved_at) = (copied_at.or(offsets.saved_log_offset()), offsets.saved_at());
     let mut unsaved = Vec::new();
     for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(store.queues_of(log.topic())) {
         let newest_first = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);

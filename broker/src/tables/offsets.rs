@@ -59,6 +59,8 @@ pub struct Offsets {
     barrier: OnceLock<Box<Barrier>>,
     source: OnceLock<Box<dyn SnapshotSource>>,
     saved: Mutex<Option<PopSnapshot>>,
+    /// See [`Offsets::set_copied_at`].
+    copied_at: Mutex<Option<u64>>,
 }
 
 /// The format of the file and of the answer to GET_ALL_CONSUMER_OFFSET. Keys are `topic@group`.
@@ -131,6 +133,7 @@ impl Offsets {
             light,
             barrier: OnceLock::new(),
             source: OnceLock::new(),
+            copied_at: Mutex::default(),
             saved: Mutex::new(shape.pop_snapshot),
         }
     }

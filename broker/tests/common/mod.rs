@@ -1,5 +1,5 @@
 //! Starts a broker in this process on free ports with a temporary directory, and talks to it in frames.
-#![allow(dead_code, unused_imports)]
+#![allow(dead_code)]
 
 pub mod client;
 pub mod controller;

@@ -118,7 +118,7 @@ fn reads(group: &str, topic: &str) -> [Command; 4] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revocation_reaches_waiting_pulls_and_members() {
+async fn revocation_reaches_waiting_requests_and_members() {
     let broker = TestBroker::with(protected).await;
     let parts = broker.running().parts();
     let mut admin = Session::admin(&broker).await;
@@ -138,7 +138,10 @@ async fn revocation_reaches_waiting_pulls_and_members() {
         let mut user = Session::user(&broker, name, SHOP).await;
         user.ok(heartbeat(name)).await;
         let waiting = user.peer.send(signed(user.credentials, waiting_pull(offset))).await;
-        until(|| parts.puller.waiting() == 1).await;
+        admin.ok(pop("shop", "orders", 0)).await;
+        let waiting_pop =
+            user.peer.send(signed(user.credentials, set(pop("shop", "orders", 0), "pollTime", 600_000))).await;
+        until(|| parts.puller.waiting() == 1 && parts.popper.waiting("orders", "shop", 0) == 1).await;
         admin.ok(change).await;
         let members = parts.clients.consumers.client_ids("shop").unwrap();
         assert_eq!(members, if consumes { vec!["other", name] } else { vec!["other"] });
@@ -146,8 +149,10 @@ async fn revocation_reaches_waiting_pulls_and_members() {
 
         admin.ok(send("orders")).await;
         let (code, messages) = if consumes { (0, 1) } else { (DENIED, 0) };
-        let response = user.peer.answer(waiting).await;
-        assert_eq!((response.code, records(&response.body).len()), (code, messages), "{name}");
+        for opaque in [waiting, waiting_pop] {
+            let response = user.peer.answer(opaque).await;
+            assert_eq!((response.code, records(&response.body).len()), (code, messages), "{name}");
+        }
         let groups = json!([{"groupName": "shop"}]);
         let short = json!({"clientID": name, "consumerDataSet": groups, "withoutSub": true, "heartbeatFingerprint": 1});
         user.expect(code, request(RequestCode::HEART_BEAT, short)).await;

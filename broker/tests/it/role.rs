@@ -187,6 +187,30 @@ async fn popped_messages_stay_with_their_consumers() {
     pair.stop().await;
 }
 
+/// The replica has copied the offsets before the first pop of the group.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_replica_replays_the_latest_pops() {
+    let Pair { dir: _dir, names, first, second } = Pair::start().await;
+    let mut peer = Peer::connect(first.addr()).await;
+    peer.create_topic("T1", 1, 6).await;
+    super::pop::send(&mut peer, "T1", 0, &["acked", "in flight"]).await;
+    copied(&first, &second).await;
+    assert!(second.parts().slave.sync.copy_all().await);
+    let messages = taken(&peer.call(pop("G", "T1", 0)).await);
+    assert_eq!(peer.call(super::pop::ack("G", "T1", &messages[0].1)).await.code, 0);
+    first.parts().popper.settle(0, true);
+    copied(&first, &second).await;
+    first.stop().await;
+
+    change(&second, 3, NewRole::Master).await;
+    let mut peer = Peer::connect(second.addr()).await;
+    assert_eq!(peer.call(pop("G", "T1", 0)).await.code, 210);
+    assert_eq!(peer.call(super::pop::change("G", "T1", &messages[1].1, 100)).await.code, 0);
+    assert_eq!(super::pop::bodies(&super::pop::pop_all(&mut peer, &pop("G", "T1", 0), 1).await), ["in flight"]);
+    second.stop().await;
+    names.stop().await;
+}
+
 /// The master is dead: its slave takes over, with what it has.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_takes_over_from_a_dead_master() {

@@ -90,6 +90,16 @@ impl Offsets {
         self.saved.lock().as_mut().map(|saved| std::mem::take(&mut saved.in_flight)).unwrap_or_default()
     }
 
+    /// Notes on a replica that the offsets are those that the master had at this offset of the commit log.
+    pub(crate) fn set_copied_at(&self, log_offset: u64) {
+        *self.copied_at.lock() = Some(log_offset);
+    }
+
+    /// Takes the offset of [`Offsets::set_copied_at`], when the replica is promoted.
+    pub(crate) fn take_copied_at(&self) -> Option<u64> {
+        self.copied_at.lock().take()
+    }
+
     /// Later calls have no effect.
     pub(crate) fn set_snapshot_source(&self, source: impl SnapshotSource + 'static) {
         let _ = self.source.set(Box::new(source));
