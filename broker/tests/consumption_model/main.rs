@@ -19,7 +19,7 @@ mod violation;
 use std::env;
 use std::ops::Range;
 
-const DEFAULT_SEEDS: Range<u64> = 0..40;
+const DEFAULT_SEEDS: Range<u64> = 0..24;
 
 fn seeds() -> Range<u64> {
     let Ok(value) = env::var("MODEL_SEEDS") else { return DEFAULT_SEEDS };

@@ -183,6 +183,7 @@ impl Cursor {
             Stop::Graceful => {
                 self.check_among(reported, &self.position.candidates().collect())?;
                 self.flush();
+                self.lock.restart();
             }
             Stop::Crash => {
                 self.check_among(reported, &self.position.after_crash())?;

@@ -50,6 +50,11 @@ impl OrderLock {
         self.in_doubt = true;
     }
 
+    /// After a restart the broker cannot tell a batch that a reset has removed from one that it has lost.
+    pub fn restart(&mut self) {
+        self.in_doubt |= self.batch.is_empty();
+    }
+
     /// Whether the model knows what the broker may do with a handle.
     pub fn can_predict(&self, id: LeaseId) -> bool {
         !self.in_doubt || self.batch.iter().any(|lease| lease.id == id)
