@@ -85,7 +85,8 @@ impl Cursor {
             if ready != got && !(may_stop && ready.starts_with(&got)) {
                 continue;
             }
-            starts.push(Some(from));
+            // A waiting pop skips filtered messages one by one, and a crash may return to any of these steps.
+            starts.extend((from..=ready.first().copied().unwrap_or(self.queue.end())).map(Some));
             if is_ordered && !got.is_empty() {
                 ends.push(Some(got[0]));
                 continue;
