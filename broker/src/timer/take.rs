@@ -70,13 +70,15 @@ impl Worker<'_> {
         timer.counts.taken(topic);
         timer.record_ahead(topic, due.saturating_sub(view.born_timestamp()));
         timer.taken.fetch_add(1, Ordering::Relaxed);
-        if timer.files.wheel.floor(due) < floor {
+        let tick = timer.files.wheel.floor(due);
+        // An overdue message waits in its slot for earlier slots: a pop's ack must not overtake its checkpoint.
+        if tick < floor && tick <= self.progress.read_time {
             // The recall comes too late.
             return deletes || self.put(&view, Way { taken_at: i64::MAX, roll: false, now }) != Forwarded::Later;
         }
         let message = Taken {
             due,
-            write_time: floor,
+            write_time: floor.min(tick),
             phys,
             size: i32::try_from(view.size()).unwrap_or(i32::MAX),
             deletes,
