@@ -141,6 +141,8 @@ The commands of Java's mqadmin 5.5.0, and how they work with FerroMQ.
 | later | It works and is not compared yet, or its feature is not there yet. The remark says which. Without the feature the command ends with `CODE: 3` |
 
 `updateBrokerConfig` refuses some values that Java accepts: see [Configuration](operations.md#configuration).
+`consumerProgress` and `brokerConsumeStats` also count popped messages in flight, and no expired ones: see
+[Consumer lag](consumers.md#consumer-lag).
 
 The test `mqadmin_all` of `compat-tests` runs the commands and compares what they print. It also makes this page
 from `compat-tests/golden/mqadmin/commands.txt`: change that file, then run

@@ -144,7 +144,8 @@ impl ConsumerLag {
     /// The offsets of a queue as admin tools show them. Their differences are the lag without the group's filter.
     pub(crate) fn offsets(&self, group: &str, topic: &str, queue_id: i32) -> OffsetWrapper {
         let queue = self.store.queue(topic, queue_id);
-        let (consumer_offset, pull_offset) = match queue.as_ref().and_then(|queue| self.progress(group, queue)) {
+        let progress = queue.as_ref().and_then(|queue| self.progress(group, queue));
+        let (consumer_offset, pull_offset) = match progress {
             Some(progress) => (progress.consumed, progress.fetched),
             None => {
                 let first = queue.as_ref().map_or(0, |queue| queue.reported_min_offset());
@@ -152,11 +153,14 @@ impl ConsumerLag {
                 (consumed, self.offsets.query_pull(group, topic, queue_id).unwrap_or(0).max(consumed))
             }
         };
-        let last = queue.as_ref().filter(|_| consumer_offset > 0);
+        // As in Java the time is that of the last popped message: `brokerConsumeStats` hides a queue without a time.
+        let delivered =
+            if progress.is_some_and(|it| it.oldest_popped.is_some()) { pull_offset } else { consumer_offset };
+        let last = queue.as_ref().filter(|_| delivered > 0);
         OffsetWrapper {
             broker_offset: queue.as_ref().map_or(0, |queue| queue.max_offset().max(0)),
             consumer_offset,
-            last_timestamp: last.map_or(0, |queue| self.store.store_time(queue, consumer_offset - 1).max(0)),
+            last_timestamp: last.map_or(0, |queue| self.store.store_time(queue, delivered - 1).max(0)),
             pull_offset,
         }
     }

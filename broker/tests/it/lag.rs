@@ -151,6 +151,9 @@ async fn repeated_acknowledgements_and_restarts_keep_the_count() {
     let mut rig = Rig::start(1).await;
     fill(&mut rig.peer, "T", 0, 12).await;
     let messages = taken(&rig.ok(pop_some(12, LONG)).await);
+    let response = rig.ok(Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", "G")).await;
+    let stats: ConsumeStats = fastjson::from_slice(&response.body).unwrap();
+    assert!(stats.offset_table.values().any(|queue| queue.last_timestamp == messages[11].0.store_timestamp));
     rig.broker.running().parts().popper.settle(0, true);
     for (_, handle) in messages[..6].iter().chain(&messages[..6]) {
         rig.ok(ack("G", "T", handle)).await;
