@@ -125,6 +125,10 @@ impl Popper {
             self.parts.offsets.mark_changed();
         }
         state.in_flight.ack(handle.id(), offsets);
+        if is_buffered && self.parts.store.log().disk_full() {
+            // The next flush would fail too, and the client has to know.
+            return self.flush(queue, state, FlushScope::All);
+        }
         Ok(durable)
     }
 
@@ -179,7 +183,7 @@ impl Popper {
             state.has_unlogged_position = true;
             self.mark_dirty(&queue, &mut state);
         }
-        let written = match self.parts.sender.waits_for_safety() {
+        let written = match self.parts.sender.waits_for_safety() || self.parts.store.log().disk_full() {
             true => self.flush(&queue, &mut state, FlushScope::All),
             false => Ok(None),
         };

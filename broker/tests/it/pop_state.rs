@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use config::{BrokerSetup, FlushDiskType};
 use remoting::{Command, RequestCode};
 
-use crate::common::client::until;
+use crate::common::client::{eventually, until};
 use crate::common::{Peer, TestBroker, batch, number};
 use crate::pop::{RW, ack, bodies, change, pop, pop_all, send, set, taken};
 use crate::pop_look::notification;
@@ -219,6 +219,24 @@ async fn buffered_acknowledgements_wait_for_a_writable_store() {
     parts.store.set_copied(false).unwrap();
     until(|| parts.offsets.query("G", "T", 0) == Some(3)).await;
     assert_eq!(parts.popper.taken("G", "T", 0).unwrap().in_flight, 2);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_rejects_acknowledgements_that_would_be_buffered() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    let store = &broker.running().parts().store;
+    fill(&mut peer, "T", 0, 3).await;
+    // No flush succeeds, even when the cleaner has found the real disk empty.
+    store.set_copied(true).unwrap();
+    for (group, ordered) in [("G", false), ("O", true)] {
+        let messages = taken(&peer.call(pop(group, "T", 0).field("order", ordered)).await);
+        eventually(async || {
+            store.log().set_disk_full(true);
+            peer.call(ack(group, "T", &messages[0].1)).await.code == 14
+        })
+        .await;
+    }
     broker.stop().await;
 }
 
