@@ -11,6 +11,8 @@ import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
+import org.apache.rocketmq.client.consumer.store.ReadOffsetType;
+import org.apache.rocketmq.client.consumer.store.RemoteBrokerOffsetStore;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.client.producer.TransactionListener;
@@ -186,6 +188,23 @@ final class Context {
         }
         // This client must not stay a member of the group.
         member.shutdown();
+    }
+
+    /**
+     * Shuts a consumer down once the broker has its offsets at the ends of all queues. The commit at shutdown is
+     * one-way and is not repeated, so a busy Java broker can end up with an older offset.
+     */
+    void shutdownAfterCommit(DefaultMQPushConsumer consumer, String topic) throws Exception {
+        Reader reader = new Reader(this);
+        RemoteBrokerOffsetStore offsets =
+                new RemoteBrokerOffsetStore(consumer.getDefaultMQPushConsumerImpl().getmQClientFactory(), consumer.getConsumerGroup());
+        for (MessageQueue queue : reader.queues(topic)) {
+            long end = reader.consumer().maxOffset(queue);
+            Check.await(this, "the committed offset " + end + " of " + queue, 20,
+                    () -> offsets.readOffset(queue, ReadOffsetType.READ_FROM_STORE) == end,
+                    () -> offsets.readOffset(queue, ReadOffsetType.READ_FROM_STORE));
+        }
+        consumer.shutdown();
     }
 
     /** Returns what signs requests with the options {@code user} and {@code password}; null without them. */

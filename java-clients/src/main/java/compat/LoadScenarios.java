@@ -73,8 +73,7 @@ final class LoadScenarios {
         String details = awaitAcked(context, received);
         if (context.option("exact", "false").equals("true")) {
             Check.that(details.endsWith(" 0 repeated, 0 not confirmed"), details);
-            consumer.shutdown();
-            context.awaitStoredOffsets(context.option("group"), context.option("topic"));
+            context.shutdownAfterCommit(consumer, context.option("topic"));
         }
         return details;
     }

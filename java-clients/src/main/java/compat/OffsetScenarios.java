@@ -75,8 +75,7 @@ final class OffsetScenarios {
             Received received = Received.by(consumer);
             context.start(consumer);
             received.await(context, 20, 45);
-            consumer.shutdown();
-            context.awaitStoredOffsets(group, topic);
+            context.shutdownAfterCommit(consumer, topic);
             Check.equal("bodies of round " + round, sent, received.bodies());
             seen.addAll(received.bodies());
         }
