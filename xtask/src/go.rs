@@ -24,7 +24,7 @@ pub(crate) fn build(_: &[String]) -> Result<(), String> {
     let go = |subcommand: &str| {
         let mut command = program("go".as_ref());
         // Without cgo no C compiler is needed.
-        command.arg(subcommand).current_dir(root().join("go-clients")).env("CGO_ENABLED", "0");
+        command.arg(subcommand).current_dir(root().join("testing/go-clients")).env("CGO_ENABLED", "0");
         command
     };
     run(go("vet").arg("."))?;
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn the_module_asks_for_the_same_version() {
-        let module = std::fs::read_to_string(root().join("go-clients/go.mod")).unwrap();
+        let module = std::fs::read_to_string(root().join("testing/go-clients/go.mod")).unwrap();
         assert!(module.contains(&format!("\ngo 1.{MIN_VERSION}\n")), "{module}");
     }
 }

@@ -56,7 +56,7 @@ impl GoScenarios {
 
 /// Builds `go-clients` if a source is newer than the program, and returns the program's path.
 fn program() -> PathBuf {
-    let sources = workspace().join("go-clients");
+    let sources = workspace().join("testing/go-clients");
     let program = target().join("go-clients").join("scenarios");
     let _lock = lock("go-clients");
     let built = fs::metadata(&program).and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH);

@@ -1,4 +1,4 @@
-//! Recorded inputs: frames between Java's clients and servers, and the files in `fuzz/corpus/`.
+//! Recorded inputs: frames between Java's clients and servers, and the files in `testing/fuzz/corpus/`.
 
 use std::collections::HashSet;
 use std::fs;
@@ -31,7 +31,7 @@ pub(crate) fn recorded() -> &'static [Frame] {
     static FRAMES: OnceLock<Vec<Frame>> = OnceLock::new();
     FRAMES.get_or_init(|| {
         let mut files = Vec::new();
-        list(&root().join("../compat-tests/golden/wire"), &mut files);
+        list(&root().join("../../compat-tests/golden/wire"), &mut files);
         let (mut frames, mut seen) = (Vec::new(), HashSet::new());
         for file in files.iter().filter(|file| file.extension().is_some_and(|ending| ending == "jsonl")) {
             let text = fs::read_to_string(file).expect("a recorded session");

@@ -1,7 +1,7 @@
 //! Frames in both layouts, with every header.
 
 #[macro_use]
-#[path = "../../../remoting/tests/support/all_headers.rs"]
+#[path = "../../../../remoting/tests/support/all_headers.rs"]
 mod all_headers;
 
 use remoting::frame::{DEFAULT_MAX_FRAME, PREFIX, Split, split};

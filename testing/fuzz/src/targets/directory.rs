@@ -164,7 +164,7 @@ pub(super) fn dledger_files() -> Vec<Vec<u8>> {
 /// A recorded member, without the large files that are not read or only copied.
 fn dledger_member() -> Template {
     let root = tempfile::tempdir().expect("a temporary directory");
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/golden/stores/dledger_basic_n0.tar.gz");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/golden/stores/dledger_basic_n0.tar.gz");
     let mut unpack = Command::new("tar");
     unpack.args(["--exclude=store/dledger-n0/index", "--exclude=store/timerwheel", "-xzf"]);
     assert!(unpack.arg(archive).arg("-C").arg(root.path()).status().expect("tar runs").success());
@@ -190,7 +190,7 @@ pub(super) fn users_files() -> Vec<Vec<u8>> {
 }
 
 fn users_of_java() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../rocksdb-files/tests/data/killed")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../rocksdb-files/tests/data/killed")
 }
 
 /// Starts a broker with all files, including those of the timer and the tables in `config/`.
