@@ -243,6 +243,7 @@ fn raw_client(
     use std::io::Write;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate.to_vec().into()).unwrap();
+    #[allow(deprecated, reason = "ring has no post-quantum algorithms, but builds without CMake")]
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

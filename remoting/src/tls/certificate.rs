@@ -145,6 +145,7 @@ mod tests {
 
     fn is_issued(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>, year: u64) -> bool {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs((year - 1970) * 31_557_600));
+        #[allow(deprecated, reason = "ring has no post-quantum algorithms, but builds without CMake")]
         let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
         is_issued_by(certificate, std::slice::from_ref(issuer), now, algorithms.all)
     }

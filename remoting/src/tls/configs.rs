@@ -31,6 +31,7 @@ pub(super) struct Base {
 
 impl Base {
     pub(super) fn new(settings: &Settings) -> Result<Base, TlsError> {
+        #[allow(deprecated, reason = "ring has no post-quantum algorithms, but builds without CMake")]
         let mut provider = rustls::crypto::ring::default_provider();
         let name = |suite: &rustls::SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
         select("tls.ciphers", settings.ciphers.as_deref(), &mut provider.cipher_suites, name)?;
