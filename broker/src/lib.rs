@@ -5,6 +5,7 @@
 pub mod args;
 pub mod arrivals;
 pub mod authorization;
+pub mod cli;
 pub mod clients;
 pub mod controller_link;
 mod deletion;

@@ -14,6 +14,7 @@
 
 pub mod admin;
 pub mod alive;
+pub mod cli;
 pub mod consensus;
 pub mod elect;
 pub mod elections;

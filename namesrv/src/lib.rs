@@ -7,6 +7,7 @@
 //! * [`handlers`] has one file per request;
 //! * [`start`] opens the port and starts the scan for silent brokers, and a controller if there is one.
 
+pub mod cli;
 pub mod handlers;
 pub mod kv;
 mod notify;

@@ -17,6 +17,7 @@ mod threads;
 pub mod tls;
 
 use std::error::Error;
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use remoting::server::{Budget, Limits};
@@ -42,6 +43,15 @@ impl Program {
     /// Reads the flags, sets up logging and calls `body`, which prints to the given [`Lines`]. Returns the exit
     /// code.
     pub fn run<Flags: StructOpt>(self, body: impl FnOnce(Flags, &Lines) -> Result<(), Box<dyn Error>>) -> ExitCode {
+        self.run_with(std::env::args_os().collect(), body)
+    }
+
+    /// Like [`Self::run`], with the given arguments. The first one is the name of the program.
+    pub fn run_with<Flags: StructOpt>(
+        self,
+        arguments: Vec<OsString>,
+        body: impl FnOnce(Flags, &Lines) -> Result<(), Box<dyn Error>>,
+    ) -> ExitCode {
         let output = Lines::new(std::io::stdout(), || None);
         let errors = Lines::new(std::io::stderr(), || None);
         let run = |flags| {
@@ -58,7 +68,7 @@ impl Program {
             log.end(done.as_ref().err().map(|error| &**error));
             done
         };
-        let code = match Flags::from_iter_safe(std::env::args_os()) {
+        let code = match Flags::from_iter_safe(arguments) {
             Ok(flags) => match run(flags) {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(error) => {

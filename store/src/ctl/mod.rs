@@ -5,6 +5,7 @@
 //! change.
 
 mod check;
+pub mod cli;
 mod diff;
 mod dledger;
 mod dump;

@@ -164,7 +164,8 @@ pub(super) fn dledger_files() -> Vec<Vec<u8>> {
 /// A recorded member, without the large files that are not read or only copied.
 fn dledger_member() -> Template {
     let root = tempfile::tempdir().expect("a temporary directory");
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/golden/stores/dledger_basic_n0.tar.gz");
+    let archive =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/golden/stores/dledger_basic_n0.tar.gz");
     let mut unpack = Command::new("tar");
     unpack.args(["--exclude=store/dledger-n0/index", "--exclude=store/timerwheel", "-xzf"]);
     assert!(unpack.arg(archive).arg("-C").arg(root.path()).status().expect("tar runs").success());

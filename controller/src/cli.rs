@@ -1,0 +1,166 @@
+//! `mqcontroller`: the controller as a process, with Java's flags, and commands for running controllers.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use config::ControllerSetup;
+use program::{Lines, Program, Signals};
+use remoting::SerializeType;
+use remoting::client::{Client, ClientOptions};
+use structopt::StructOpt;
+use tokio_util::sync::CancellationToken;
+
+use crate::admin::Admin;
+use crate::groups::Group;
+
+/// The controller: elects the masters of brokers.
+#[derive(StructOpt)]
+#[structopt(name = "mqcontroller")]
+struct Flags {
+    /// Controller config properties file
+    #[structopt(short = "c", long = "configFile")]
+    config_file: Option<PathBuf>,
+    /// Print all config items
+    #[structopt(short = "p", long = "printConfigItem")]
+    print_config_item: bool,
+    #[structopt(subcommand)]
+    command: Option<Task>,
+}
+
+/// What to do instead of starting a controller. The file of `-c` is needed only for its settings of TLS.
+#[derive(StructOpt)]
+enum Task {
+    /// Writes the broker groups of Java's running controllers into a file
+    Export {
+        /// One of Java's controllers
+        #[structopt(short = "a", long, value_name = "HOST:PORT")]
+        controller: String,
+        /// A name server that knows the brokers
+        #[structopt(short = "n", long, value_name = "HOST:PORT")]
+        namesrv: Option<String>,
+        /// A broker name; may be given several times, for brokers that do not run
+        #[structopt(short = "b", long, value_name = "NAME", number_of_values = 1)]
+        broker: Vec<String>,
+        /// The file to write
+        file: PathBuf,
+    },
+    /// Gives the groups of such a file to running controllers
+    Import {
+        /// One of the new controllers
+        #[structopt(short = "a", long, value_name = "HOST:PORT")]
+        controller: String,
+        /// Take over groups, too, of which no broker says whether it has a new master since the export
+        #[structopt(long)]
+        unchecked: bool,
+        /// The file to read
+        file: PathBuf,
+    },
+    /// Lists the controllers of a group, or adds, removes or replaces one
+    Members {
+        /// One of the controllers
+        #[structopt(short = "a", long, value_name = "HOST:PORT")]
+        controller: String,
+        /// Id of the controller to remove
+        #[structopt(long, value_name = "ID")]
+        remove: Option<String>,
+        /// The controller to add; start it first, with the new list of controllers
+        #[structopt(long, value_name = "ID-HOST:PORT")]
+        add: Option<String>,
+    },
+}
+
+/// Runs `mqcontroller`. The first argument is the name of the program.
+pub fn main(arguments: Vec<OsString>) -> ExitCode {
+    // The exit codes are Java's; its -1 is 255 for a shell.
+    Program { log: "warn,openraft=off,audit=info,controller=info", wrong_flags: 1, failed: 255 }
+        .run_with(arguments, run)
+}
+
+fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
+    let (setup, warnings) = ControllerSetup::read(flags.config_file.as_deref())?;
+    if let Some(file) = setup.file.as_ref().filter(|_| flags.command.is_none()) {
+        output.print(format!("load config properties file OK, {}\n", file.display()));
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    if flags.print_config_item {
+        output.print(setup.print());
+        return Ok(());
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    match flags.command {
+        None => runtime.block_on(serve(setup, output)),
+        Some(task) => {
+            let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+            let serialize = SerializeType::from_env()?;
+            runtime.block_on(async {
+                let client = Client::with(ClientOptions { serialize, tls: Some(tls), ..ClientOptions::default() });
+                perform(task, &Admin::new(client), output).await
+            })
+        }
+    }
+}
+
+async fn serve(setup: ControllerSetup, output: &Lines) -> Result<(), Box<dyn Error>> {
+    let mut signals = Signals::listen()?;
+    let running = crate::start(setup).await?;
+    // Scripts wait for this line.
+    output.print(format!("The Controller Server boot success. serializeType={}\n", running.serialize().name()));
+    let failed = tokio::select! {
+        () = signals.next() => None,
+        failed = running.failed() => Some(failed),
+    };
+    tracing::info!("stopping");
+    let hurry = CancellationToken::new();
+    let stop = async {
+        tokio::select! {
+            () = running.stop() => {}
+            () = hurry.cancelled() => {}
+        }
+    };
+    signals.finish(stop, &hurry).await;
+    failed.map_or(Ok(()), |failed| Err(failed.into()))
+}
+
+async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dyn Error>> {
+    match task {
+        Task::Export { controller, namesrv, broker, file } => {
+            let mut names: BTreeSet<String> = broker.iter().cloned().collect();
+            if let Some(namesrv) = namesrv {
+                names.extend(admin.broker_names(&namesrv).await?);
+            }
+            if names.is_empty() {
+                return Err("name a name server (-n) or brokers (-b)".into());
+            }
+            let groups = admin.export(&controller, &names).await?;
+            if let Some(name) = broker.iter().find(|name| !groups.iter().any(|group| group.name == **name)) {
+                return Err(format!("{controller} does not know the broker name {name}").into());
+            }
+            config::replace::replace(&file, &serde_json::to_vec_pretty(&groups)?)?;
+            output.print(format!("{} broker names written to {}\n", groups.len(), file.display()));
+        }
+        Task::Import { controller, unchecked, file } => {
+            let groups = read(&file)?;
+            let count = groups.len();
+            admin.import(&controller, groups, unchecked).await?;
+            output.print(format!("{count} broker names taken over\n"));
+        }
+        Task::Members { controller, remove, add } => {
+            if remove.is_some() || add.is_some() {
+                admin.change_members(&controller, remove.as_deref(), add.as_deref()).await?;
+            }
+            output.print(admin.members(&controller).await?);
+        }
+    }
+    Ok(())
+}
+
+fn read(file: &Path) -> Result<Vec<Group>, Box<dyn Error>> {
+    let name = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
+    let bytes = std::fs::read(file).map_err(|error| name(&error))?;
+    Ok(serde_json::from_slice(&bytes).map_err(|error| name(&error))?)
+}
