@@ -1,7 +1,9 @@
-//! `ferromq`: a name server and a broker in one process, for a trial or for a site with a single server.
+//! `ferromq`: a name server and a broker in one process, for a trial or for a site with a single server. It also
+//! contains every other program; see [`programs`].
 
 mod banner;
 mod options;
+mod programs;
 
 use std::error::Error;
 use std::path::Path;
@@ -15,6 +17,10 @@ use banner::Banner;
 use options::{Options, Setups, reachable};
 
 fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    if let Some((program, arguments)) = programs::select(&arguments) {
+        return (program.main)(arguments);
+    }
     // Only warnings are logged by default, so that the operator sees the banner.
     Program { log: "warn,openraft=off,audit=info", wrong_flags: 2, failed: 1 }.run(run)
 }

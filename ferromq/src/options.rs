@@ -14,7 +14,7 @@ const STORE: &str = "./ferromq-data";
 
 /// A RocketMQ name server and broker in one process.
 #[derive(Debug, StructOpt)]
-#[structopt(name = "ferromq")]
+#[structopt(name = "ferromq", after_help = crate::programs::help())]
 pub(crate) struct Options {
     /// Broker configuration, a Java broker.conf; flags go over it
     #[structopt(short = "c", long = "config", value_name = "FILE", parse(from_os_str))]

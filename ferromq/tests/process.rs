@@ -362,3 +362,26 @@ fn a_controller_in_the_process_elects_the_broker() {
         assert_eq!(ferromq.stop("TERM"), Some(0));
     }
 }
+
+#[test]
+fn it_runs_every_program_by_subcommand_and_by_link() {
+    let dir = tempfile::tempdir().unwrap();
+    let overview = String::from_utf8(output(&["--help"]).stdout).unwrap();
+    let programs = [
+        ("broker", "mqbroker", "--printImportantConfig"),
+        ("namesrv", "mqnamesrv", "--printConfigItem"),
+        ("controller", "mqcontroller", "members"),
+        ("store", "store-ctl", "from-dledger"),
+    ];
+    for (subcommand, name, flag) in programs {
+        assert!(overview.contains(&format!("    {subcommand} ")), "{overview}");
+        let help = String::from_utf8(output(&[subcommand, "--help"]).stdout).unwrap();
+        assert!(help.contains(&format!("ferromq {subcommand} ")) && help.contains(flag), "{help}");
+
+        let link = dir.path().join(name);
+        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_ferromq"), &link).unwrap();
+        let help = String::from_utf8(Command::new(&link).arg("--help").output().unwrap().stdout).unwrap();
+        assert!(help.contains(&format!("    {name} ")) && help.contains(flag), "{help}");
+    }
+    assert_eq!(output(&["broker", "-c", "missing.conf"]).status.code(), Some(255), "the exit code of mqbroker");
+}
