@@ -39,6 +39,7 @@ pub mod record;
 pub mod recovery;
 pub mod replicate;
 mod retention;
+mod rocksdb_queues;
 pub mod segment;
 pub mod store;
 pub mod timer;

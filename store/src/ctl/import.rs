@@ -10,12 +10,14 @@ use std::path::Path;
 use rocksdb_files::{Contents, Database, Records};
 use serde_json::{Map, Value, json};
 
-use super::{CtlError, StoreDir, next_offsets};
+use super::{CtlError, StoreDir};
 use crate::json_file::{JsonFile, Loaded};
 use crate::lock::StoreLock;
+use crate::queue::QueueTable;
+use crate::rocksdb_queues::RocksDbQueues;
 
 /// The most memory for a database.
-pub(super) const LIMIT: u64 = 4 << 30;
+const LIMIT: u64 = 4 << 30;
 /// The database with all tables (`useSingleRocksDBForAllConfigs`).
 const SINGLE: &str = "config/metadata";
 /// The format of `configManagerVersion=v2`.
@@ -86,7 +88,18 @@ pub fn import_rocksdb(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlEr
     if !found {
         writeln!(out, "{}: no topics, groups or offsets are in RocksDB", root.display())?;
     }
-    next_offsets::import(store, out)
+    import_next_offsets(store, out)
+}
+
+/// Writes the next offsets of queues without messages. A broker's first startup does that too, but Java's does not.
+fn import_next_offsets(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlError> {
+    let Some(database) = RocksDbQueues::find(store.root()) else { return Ok(()) };
+    let log_start = store.log_files()?.first().map_or(u64::MAX, |file| file.base);
+    let count = database.import_next_offsets(&QueueTable::load(&store.queues, 0)?, log_start)?;
+    if count > 0 {
+        writeln!(out, "{}: next offsets of {count} queues without messages written", database.directory().display())?;
+    }
+    Ok(())
 }
 
 /// A table with its version.
@@ -148,7 +161,7 @@ impl Table {
     }
 }
 
-pub(super) fn is_database(directory: &Path) -> bool {
+fn is_database(directory: &Path) -> bool {
     directory.join("CURRENT").exists()
 }
 

@@ -12,7 +12,6 @@ mod dump;
 mod import;
 mod index;
 mod log;
-mod next_offsets;
 mod queues;
 
 use std::io;

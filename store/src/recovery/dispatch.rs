@@ -9,6 +9,7 @@ use crate::index::Index;
 use crate::progress::Progress;
 use crate::queue::mark;
 use crate::record::RecordView;
+use crate::rocksdb_queues::RocksDbQueues;
 
 /// Recovery writes the checkpoint after each so many bytes of the log.
 const CHECKPOINT_INTERVAL: u64 = 512 << 20;
@@ -38,7 +39,8 @@ impl Recovery<'_> {
         from: u64,
     ) -> Result<bool, StoreError> {
         let start = self.log.range().start;
-        let mut lost = self.queues_lost(from);
+        let rocksdb_queues = self.rocksdb_queues();
+        let mut lost = rocksdb_queues.is_some() || self.queues_lost(from);
         let missing = (!lost && !self.stop.is_clean()).then(|| self.missing_entries(from));
         lost |= missing.as_ref().is_some_and(|missing| missing.gap);
         self.queues.set_files_missing(lost);
@@ -85,9 +87,23 @@ impl Recovery<'_> {
         self.queues.set_files_missing(false);
         self.queues.reserve_assigned_offsets()?;
         self.queues.correct_min(start)?;
+        if let Some(database) = rocksdb_queues {
+            database.import_next_offsets(self.queues, start)?;
+        }
         let behind = u64::try_from(self.checkpoint.logics_phys_offset.get()).unwrap_or(0).max(from);
         let much = self.log.wrote().get().saturating_sub(behind) >= CHECKPOINT_INTERVAL;
         Ok(lost || index_cut || much || self.queues.unflushed() <= MANY_QUEUES)
+    }
+
+    /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these. Its
+    /// checkpoint has no fingerprint.
+    fn rocksdb_queues(&self) -> Option<RocksDbQueues> {
+        let database = RocksDbQueues::find(self.root).filter(|_| self.checkpoint.queue_files() == 0)?;
+        tracing::warn!(
+            path = %database.directory().display(),
+            "the Java broker kept consume queues in RocksDB: all queues are rebuilt from the commit log"
+        );
+        Some(database)
     }
 
     /// Compares the queues with the records from `from` on, the start of a log file. This takes less time than a

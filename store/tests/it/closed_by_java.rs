@@ -3,6 +3,9 @@
 
 use std::fs;
 
+use store::Store;
+use store::record::RecordView;
+
 use crate::faults_support::{Dir, Message, messages, zero};
 
 /// Creates a store as a Java broker closes it, and returns its messages.
@@ -71,5 +74,92 @@ fn a_slave_does_not_bring_deleted_topics_back() {
     let dir = Dir::golden("basic").with("\nbrokerRole=SLAVE\n");
     let store = dir.open();
     assert!(store.queues_of("TopicGone").is_empty() && !messages(&store).is_empty());
+    store.close();
+}
+
+/// Returns the bodies in a light queue, and its next offset.
+fn light_queue(store: &Store, name: &str) -> (Vec<String>, i64) {
+    let queue = store.queue(&format!("%LMQ%{name}"), 0).unwrap_or_else(|| panic!("{name} is missing"));
+    let body = |offset| {
+        let record = store.record_at(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
+        String::from_utf8(RecordView::parse(&record).unwrap().body().to_vec()).unwrap()
+    };
+    ((queue.min_offset()..queue.max_offset()).map(body).collect(), queue.max_offset())
+}
+
+fn bodies(name: &str, offsets: std::ops::Range<i64>) -> (Vec<String>, i64) {
+    (offsets.clone().map(|offset| format!("{name}-{offset}")).collect(), offsets.end)
+}
+
+/// Returns the store whose light queues are in RocksDB, with the database in the given directory.
+fn with_light_queues_in(directory: &str) -> Dir {
+    let dir = Dir::golden("rocksdb_lmq");
+    fs::create_dir_all(dir.path(directory)).unwrap();
+    let files: Vec<_> = fs::read_dir(dir.path("consumequeue")).unwrap().map(Result::unwrap).collect();
+    for file in files.iter().filter(|file| file.path().is_file()) {
+        fs::rename(file.path(), dir.path(directory).join(file.file_name())).unwrap();
+    }
+    dir
+}
+
+#[test]
+fn light_queues_in_rocksdb_are_rebuilt() {
+    for (directory, crashed) in [("consumequeue", false), ("consumequeue", true), ("consumequeue_rocksdb", false)] {
+        let dir = with_light_queues_in(directory);
+        if crashed {
+            fs::write(dir.path("abort"), "4711").unwrap();
+        }
+        let store = dir.open();
+        let killed = dir.copy();
+        store.close();
+        for dir in [dir, killed] {
+            let store = dir.open();
+            assert_eq!(light_queue(&store, "early"), bodies("early", 0..7));
+            assert_eq!(light_queue(&store, "long"), bodies("long", 0..201));
+            assert_eq!(light_queue(&store, "again"), bodies("again", 0..3));
+            store.close();
+        }
+    }
+}
+
+#[test]
+fn an_expired_light_queue_in_rocksdb_keeps_its_next_offset() {
+    for directory in ["consumequeue", "consumequeue_rocksdb"] {
+        let dir = with_light_queues_in(directory);
+        fs::remove_file(dir.log_file(0)).unwrap();
+        for _ in 0..2 {
+            let store = dir.open();
+            assert_eq!(light_queue(&store, "early"), bodies("early", 7..7));
+            let long = light_queue(&store, "long");
+            assert!((1..201).contains(&long.0.len()));
+            assert_eq!(long, bodies("long", 201 - long.0.len() as i64..201));
+            store.close();
+        }
+    }
+}
+
+#[test]
+fn the_stale_rocksdb_does_not_bring_back_a_deleted_light_queue() {
+    let dir = Dir::golden("rocksdb_lmq");
+    fs::remove_file(dir.log_file(0)).unwrap();
+    let store = dir.open();
+    store.delete_topic("%LMQ%early");
+    store.close();
+    let store = dir.open();
+    assert!(store.queues_of("%LMQ%early").is_empty());
+    store.close();
+}
+
+#[test]
+fn unreadable_offsets_in_rocksdb_stop_startup_until_the_database_is_removed() {
+    let dir = Dir::golden("rocksdb_lmq");
+    fs::remove_file(dir.log_file(0)).unwrap();
+    fs::write(dir.path("consumequeue/000010.sst"), "corrupt").unwrap();
+    fs::write(dir.path("consumequeue/000011.sst"), "corrupt").unwrap();
+    let error = dir.try_open().err().unwrap().to_string();
+    assert!(error.contains("cannot read the queue offsets in RocksDB"), "{error}");
+    fs::rename(dir.path("consumequeue"), dir.path("moved")).unwrap();
+    let store = dir.open();
+    assert_eq!(light_queue(&store, "again"), bodies("again", 0..3));
     store.close();
 }

@@ -7,13 +7,14 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use super::super::queues::QueueDump;
-use super::super::{CtlError, list, next_offsets, read_error};
+use super::super::{CtlError, list, read_error};
 use super::member::Member;
 use crate::dirs::sync_dir;
 use crate::epochs::{Epoch, Epochs, text_of};
 use crate::json_file::{JsonFile, Loaded};
 use crate::lmq::is_lmq;
 use crate::queue::configured_batch_topics;
+use crate::rocksdb_queues::RocksDbQueues;
 use crate::store::Store;
 
 /// Bytes that are copied at a time.
@@ -87,7 +88,7 @@ pub(super) fn settle_queues(member: &Member, store: &Store) -> Result<(), CtlErr
     let (directory, has_messages) = (member.root.join("consumequeue"), |topic: &str, id| {
         store.queue(topic, id).is_some_and(|queue| queue.max_offset() > 0)
     });
-    let mut expired = next_offsets::expired(&directory, start)?;
+    let mut expired = RocksDbQueues::find(&member.root).map_or(Ok(Vec::new()), |database| database.expired(start))?;
     for queue in QueueDump::all(&directory, false)?.into_iter().filter(|queue| !has_messages(&queue.topic, queue.id)) {
         let end = queue.end()?.filter(|(_, phys)| *phys < start as i64);
         expired.extend(end.map(|(next, _)| (queue.topic, queue.id, next)));
