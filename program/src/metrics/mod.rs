@@ -2,16 +2,11 @@
 //!
 //! A server has a [`Metric`] for each row of its table. Their values are read from a state `S` when Prometheus asks.
 
+mod labels;
 mod port;
 mod series;
 
-use std::borrow::Cow;
 use std::fmt;
-
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
 
 pub use port::{BadPort, Exported, Port};
 pub use series::Series;
@@ -19,12 +14,30 @@ pub use series::Series;
 /// A metric.
 pub struct Metric<S> {
     name: &'static str,
-    kind: MetricType,
+    kind: Kind,
     /// Labels besides those of the server.
     labels: &'static [&'static str],
     meaning: &'static str,
     /// Adds the series.
     read: fn(&S, &mut Series<'_>),
+}
+
+/// The type of a metric.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Counter,
+    Gauge,
+    Histogram,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Kind::Counter => "counter",
+            Kind::Gauge => "gauge",
+            Kind::Histogram => "histogram",
+        }
+    }
 }
 
 /// A row for a counter. Its name ends with `_total`.
@@ -34,7 +47,7 @@ pub const fn counter<S>(
     meaning: &'static str,
     read: fn(&S, &mut Series<'_>),
 ) -> Metric<S> {
-    Metric { name, kind: MetricType::Counter, labels, meaning, read }
+    Metric { name, kind: Kind::Counter, labels, meaning, read }
 }
 
 /// A row for a gauge.
@@ -44,7 +57,7 @@ pub const fn gauge<S>(
     meaning: &'static str,
     read: fn(&S, &mut Series<'_>),
 ) -> Metric<S> {
-    Metric { name, kind: MetricType::Gauge, labels, meaning, read }
+    Metric { name, kind: Kind::Gauge, labels, meaning, read }
 }
 
 /// A row for a histogram.
@@ -54,7 +67,7 @@ pub const fn histogram<S>(
     meaning: &'static str,
     read: fn(&S, &mut Series<'_>),
 ) -> Metric<S> {
-    Metric { name, kind: MetricType::Histogram, labels, meaning, read }
+    Metric { name, kind: Kind::Histogram, labels, meaning, read }
 }
 
 impl<S> Metric<S> {
@@ -65,89 +78,154 @@ impl<S> Metric<S> {
 
     /// Whether the name has the ending of its type.
     pub fn is_well_named(&self) -> bool {
-        self.name.ends_with("_total") == (self.kind == MetricType::Counter)
+        self.name.ends_with("_total") == (self.kind == Kind::Counter)
     }
 }
 
-/// The row in `docs/metrics.md`.
+/// The row in `docs/monitoring.md`.
 impl<S> fmt::Display for Metric<S> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Metric { name, kind, labels, meaning, .. } = self;
-        write!(out, "| `{name}` | {} | {} | {meaning} |", kind.as_str(), labels.join(", "))
+        write!(out, "| `{name}` | {} | {} | {meaning} |", kind.name(), labels.join(", "))
     }
 }
 
 /// Writes metrics in Prometheus' text format. Every series has the labels `own` and those of `configured`, the value of
-/// `metricsLabel` (`key:value,key:value`).
+/// `metricsLabel` (`key:value,key:value`). A metric's own label takes precedence over a configured one of the same name.
+///
+/// `out` receives the text in chunks while the metrics are read, so memory does not grow with the number of series.
 ///
 /// # Errors
 /// Those of `out`.
 pub fn write<S: Send + Sync + 'static>(
-    mut out: &mut dyn fmt::Write,
+    out: &mut dyn fmt::Write,
     own: &[(&'static str, &str)],
     configured: &str,
     metrics: impl IntoIterator<Item = &'static Metric<S>>,
     state: S,
 ) -> fmt::Result {
-    let mut registry = Registry::with_labels(labels(own, configured).into_iter());
-    registry.register_collector(Box::new(Page { metrics: metrics.into_iter().collect(), state }));
-    prometheus_text::encode(&mut out, &registry)
-}
-
-type Label = (Cow<'static, str>, Cow<'static, str>);
-
-fn labels(own: &[(&'static str, &str)], configured: &str) -> Vec<Label> {
-    let is_legal = |name: &str| {
-        !own.iter().any(|(own, _)| *own == name)
-            && name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
-    };
-    let label = |(name, value): (&str, &str)| -> Label { (name.to_owned().into(), value.to_owned().into()) };
-    let configured = configured.split(',').filter_map(|pair| pair.split_once(':'));
-    own.iter().copied().chain(configured.filter(|(name, _)| is_legal(name))).map(label).collect()
-}
-
-/// The metrics of one answer, and the state of the server during it.
-struct Page<S: 'static> {
-    metrics: Vec<&'static Metric<S>>,
-    state: S,
-}
-
-impl<S: Send + Sync + 'static> Collector for Page<S> {
-    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        for metric in &self.metrics {
-            // The library adds the ending of a counter.
-            let name = metric.name.strip_suffix("_total").unwrap_or(metric.name);
-            let encoder = encoder.encode_descriptor(name, metric.meaning, None, metric.kind)?;
-            let mut series = Series::new(metric, encoder);
-            (metric.read)(&self.state, &mut series);
-            series.end()?;
-        }
-        Ok(())
+    let common = labels::common(own, configured);
+    let mut buffer = String::new();
+    for metric in metrics {
+        let mut series = Series::begin(metric, &common, &mut buffer, out);
+        (metric.read)(&state, &mut series);
+        series.end()?;
     }
-}
-
-impl<S: 'static> fmt::Debug for Page<S> {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Page").finish_non_exhaustive()
-    }
+    out.write_str(&buffer)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use remoting::histogram::{Buckets, Histogram};
+
     use super::*;
 
-    #[test]
-    fn series_have_the_labels_of_the_server_and_of_the_operator() {
-        static METRICS: [Metric<i64>; 2] = [
-            gauge("depth", &["at"], "Depth", |state, series| series.add_signed(&["a\"b"], *state)),
-            counter("dives_total", &[], "Dives", |state, series| series.add(&[], *state)),
-        ];
+    static METRICS: [Metric<i64>; 3] = [
+        gauge("depth", &["at"], "Depth", |state, series| series.add_signed(&["a\"b"], *state)),
+        counter("dives_total", &[], "Dives", |state, series| series.add(&[], *state)),
+        histogram("size", &[], "Size", |_, series| {
+            static BUCKETS: Buckets = Buckets { bounds: &[5, 10_240, 10_000_000, 10_485_760], unit: 10 };
+            let sizes = Histogram::new(&BUCKETS);
+            [5, 6, 20_000_000].into_iter().for_each(|size| sizes.record(size));
+            series.add_histogram(&[], &sizes);
+        }),
+    ];
+
+    fn page(configured: &str) -> String {
         let mut text = String::new();
-        write(&mut text, &[("id", "n0")], "id:x,zone:a,9:b,a-b:c,alone", &METRICS, -3).unwrap();
-        let lines: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
-        assert_eq!(lines, [r#"depth{id="n0",zone="a",at="a\"b"} -3"#, r#"dives_total{id="n0",zone="a"} 0"#]);
+        write(&mut text, &[("id", "n0")], configured, &METRICS, -3).unwrap();
+        text
+    }
+
+    #[test]
+    fn metrics_are_written_in_the_text_format() {
+        let expected = r#"# HELP depth Depth
+# TYPE depth gauge
+depth{id="n0",at="a\"b"} -3
+# HELP dives_total Dives
+# TYPE dives_total counter
+dives_total{id="n0"} 0
+# HELP size Size
+# TYPE size histogram
+size_bucket{id="n0",le="0.5"} 1
+size_bucket{id="n0",le="1024"} 2
+size_bucket{id="n0",le="1e+06"} 2
+size_bucket{id="n0",le="1.048576e+06"} 2
+size_bucket{id="n0",le="+Inf"} 3
+size_sum{id="n0"} 2000001.1
+size_count{id="n0"} 3
+"#;
+        assert_eq!(page(""), expected);
         assert_eq!(METRICS[0].to_string(), "| `depth` | gauge | at | Depth |");
         assert!(METRICS.iter().all(Metric::is_well_named));
+    }
+
+    #[test]
+    fn configured_labels_are_valid_and_unique() {
+        for (configured, labels) in [
+            ("zone:a,rack:b", r#",rack="b",zone="a""#),
+            ("k8s.zone:east", r#",k8s_zone="east""#),
+            ("9th:a,größe:b", r#",_th="a",gr__e="b""#),
+            ("__name__:a", r#",_name__="a""#),
+            ("zone:a,zone:b", r#",zone="b""#),
+            ("a.b:1,a-b:2", r#",a_b="2;1""#),
+            ("host:db:3306", r#",host="db:3306""#),
+            (r#"v:a\\b\"c\"#, r#",v="a\\\\b\\\"c\\""#),
+            ("v:a\\\nb", r#",v="a\\\nb""#),
+            ("id:x,alone,:a,,", ""),
+        ] {
+            let (text, line) = (page(configured), format!("\ndives_total{{id=\"n0\"{labels}}} 0\n"));
+            assert!(text.contains(&line), "{configured}: {text}");
+        }
+    }
+
+    #[test]
+    fn a_metrics_own_label_replaces_a_configured_one() {
+        let text = page("at:x,le:y");
+        for line in [
+            r#"depth{id="n0",le="y",at="a\"b"} -3"#,
+            r#"dives_total{id="n0",at="x",le="y"} 0"#,
+            r#"size_bucket{id="n0",at="x",le="+Inf"} 3"#,
+            r#"size_count{id="n0",at="x"} 3"#,
+        ] {
+            assert!(text.lines().any(|written| written == line), "{line}: {text}");
+        }
+    }
+
+    /// Accepts a number of chunks, and notes how many series had been read at each.
+    struct Scraper {
+        read: Arc<AtomicUsize>,
+        read_at_chunks: Vec<usize>,
+        max_chunks: usize,
+    }
+
+    impl fmt::Write for Scraper {
+        fn write_str(&mut self, chunk: &str) -> fmt::Result {
+            assert!(chunk.len() < 2 * series::CHUNK_BYTES);
+            self.read_at_chunks.push(self.read.load(Ordering::Relaxed));
+            if self.read_at_chunks.len() > self.max_chunks { Err(fmt::Error) } else { Ok(()) }
+        }
+    }
+
+    #[test]
+    fn series_are_streamed_until_the_scraper_disconnects() {
+        const SERIES: usize = 10_000;
+        static MANY: [Metric<Arc<AtomicUsize>>; 1] = [gauge("depth", &["at"], "Depth", |read, series| {
+            for at in 0..SERIES {
+                series.add(&[&at.to_string()], read.fetch_add(1, Ordering::Relaxed));
+            }
+        })];
+        let scrape = |max_chunks| {
+            let read = Arc::new(AtomicUsize::new(0));
+            let mut scraper = Scraper { read: read.clone(), read_at_chunks: Vec::new(), max_chunks };
+            (write(&mut scraper, &[], "", &MANY, read), scraper.read_at_chunks)
+        };
+        let (result, read) = scrape(usize::MAX);
+        assert!(result.is_ok() && read[0] < SERIES / 10 && read.last() == Some(&SERIES), "{read:?}");
+        let (result, read) = scrape(2);
+        assert_eq!((result, read.len()), (Err(fmt::Error), 3));
     }
 }

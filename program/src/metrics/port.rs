@@ -17,7 +17,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use prometheus_client::encoding::prometheus_text;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -38,6 +37,8 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// Number of chunks that may wait for the network.
 const CHUNKS_AHEAD: usize = 16;
+/// The content type of Prometheus' text format.
+const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// A server whose metrics are exported.
 pub trait Exported: Send + Sync + 'static {
@@ -165,7 +166,7 @@ fn metrics<S: Exported>(server: Arc<S>, permit: OwnedSemaphorePermit) -> Respons
         drop(permit);
     });
     let mut response = Response::new(Either::Right(body));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(prometheus_text::CONTENT_TYPE));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT_FORMAT));
     response
 }
 
