@@ -178,6 +178,10 @@ async fn metrics_are_javas_and_true() {
             (r#"rocketmq_rpc_latency_milliseconds_count is_long_polling="false",protocol_type="remoting",request_code="end_transaction",response_code="success",result="success""#, 1.0),
             (r#"rocketmq_topic_create_execution_time_milliseconds_count invocation_status="success",is_system="false""#, 1.0),
             ("rocketmq_broker_permission ", 6.0),
+            (r#"rocketmq_rpc_requests_total request_code="END_TRANSACTION""#, 1.0),
+            (r#"rocketmq_rpc_latency_count request_code="END_TRANSACTION""#, 1.0),
+            (r#"rocketmq_finish_message_latency_count topic="T1""#, 1.0),
+            (r#"rocketmq_delay_message_latency_count topic="T1""#, 1.0),
             (&lag, 5.0),
             (&in_flight, 2.0),
             (&ready, 3.0),
@@ -189,6 +193,24 @@ async fn metrics_are_javas_and_true() {
     .await;
     let ages = series(&text);
     assert!(ages[&format!("rocketmq_consumer_lag_latency_milliseconds {of_g}")] > 0.0, "{text}");
+
+    // Deprecated names have the values of their replacements.
+    for (deprecated, current) in [
+        (
+            r#"rocketmq_storage_size storage_medium="disk",storage_type="local""#,
+            r#"rocketmq_storage_log_bytes storage_medium="disk",storage_type="local""#,
+        ),
+        ("rocketmq_remoting_bad_frames_total ", r#"rocketmq_remoting_closed_total reason="bad_frame""#),
+        ("rocketmq_remoting_idle_closed_total ", r#"rocketmq_remoting_closed_total reason="idle""#),
+        ("rocketmq_remoting_unread_closed_total ", r#"rocketmq_remoting_closed_total reason="unread""#),
+    ] {
+        // The two are not read at the same instant.
+        eventually(async || {
+            let all = series(&http_get(port, "/metrics").await.1);
+            all[deprecated] == all[current]
+        })
+        .await;
+    }
 
     // All metrics of Java.
     let exported = shapes(&text);
@@ -213,6 +235,20 @@ async fn metrics_are_javas_and_true() {
     config.update(&[("enableStatsMetrics", "false"), ("metricsLabel", "zone:a")]).unwrap();
     let text = http_get(port, "/metrics").await.1;
     assert!(!text.contains("rocketmq_topic_number") && text.contains(r#",zone="a""#), "{text}");
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn configured_labels_are_sanitized_and_never_repeat_a_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = "version:blue,k8s.zone:east,cluster:other";
+    let (running, port) = start_with(dir.path(), |setup| setup.broker.metrics_label = configured.into()).await;
+    let client = Peer::of(&running);
+    let producer = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
+    assert_eq!(client.call(RequestCode::HEART_BEAT, &[], producer).await.code, 0);
+    let connections =
+        r#"rocketmq_producer_connections k8s_zone="east",language="java",protocol_type="remoting",version="v5_5_0""#;
+    wait_for(port, &[(connections, 1.0), (r#"rocketmq_broker_permission k8s_zone="east",version="blue""#, 6.0)]).await;
     running.stop().await;
 }
 

@@ -58,17 +58,17 @@ const COMMAND: &[&str] = &["dledger_operation", "dLedger_operation_status"];
 /// All metrics.
 #[rustfmt::skip]
 const TABLE: &[Metric<Source>] = &[
-    gauge("role", &[], "1 if this controller leads, 0 if it follows a leader, -1 if it knows none", role),
-    gauge("controller_reached", &["member"], "1, or 0 while this controller does not answer the leader; only the leader has these series (not in Java)", reached),
-    gauge("master_alive", GROUP, "1, or 0 while the group has no living master (not in Java)", master_alive),
-    gauge("active_broker_num", GROUP, "Living brokers", living),
-    gauge("in_sync_broker_num", GROUP, "Replicas in sync (not in Java)", in_sync),
-    counter("election_total", &["cluster", "broker_set", "election_result"], "Elections, by `new_master_elected`, `keep_current_master`, `no_master_elected`", elections),
-    counter("request_total", &["request_type", "request_handle_status"], "Requests; `failed` are those answered SYSTEM_ERROR", requests),
-    histogram("request_latency_microseconds", &["request_type"], "Time from a request to its answer", latencies),
-    counter("dledger_op_total", COMMAND, "Changes that this controller has written as the leader", commands),
-    histogram("dledger_op_latency_microseconds", COMMAND, "Time until a majority has a change", command_latencies),
-    gauge("dledger_disk_usage_bytes", &[], "Bytes of the controller's data", disk_usage),
+    gauge("role", &[], "1 on the leader, 0 on a follower, -1 while no leader is known", role),
+    gauge("controller_reached", &["member"], "On the leader: 1 while the member responds, otherwise 0 (not in Java)", reached),
+    gauge("master_alive", GROUP, "1 while the replica group has a live master, otherwise 0 (not in Java)", master_alive),
+    gauge("active_broker_num", GROUP, "Live brokers", living),
+    gauge("in_sync_broker_num", GROUP, "In-sync replicas: the size of the SyncStateSet (not in Java)", in_sync),
+    counter("election_total", &["cluster", "broker_set", "election_result"], "Master elections: `new_master_elected`, `keep_current_master` or `no_master_elected`", elections),
+    counter("request_total", &["request_type", "request_handle_status"], "Requests; `failed` counts the response SYSTEM_ERROR", requests),
+    histogram("request_latency_microseconds", &["request_type"], "Request latency, from receipt to response", latencies),
+    counter("dledger_op_total", COMMAND, "Raft log entries that this controller proposed as the leader", commands),
+    histogram("dledger_op_latency_microseconds", COMMAND, "Time until a quorum has committed an entry", command_latencies),
+    gauge("dledger_disk_usage_bytes", &[], "Size of the controller's data", disk_usage),
 ];
 
 fn role(source: &Source, series: &mut Series<'_>) {
@@ -174,8 +174,8 @@ mod tests {
     fn the_documentation_has_this_table() {
         let rows: String = TABLE.iter().map(|metric| format!("{metric}\n")).collect();
         let wanted = format!("| name | type | further labels | meaning |\n| --- | --- | --- | --- |\n{rows}");
-        let docs = include_str!("../../docs/metrics.md");
-        assert!(docs.contains(&wanted), "docs/metrics.md, Controllers, must contain this table:\n{wanted}");
+        let docs = include_str!("../../docs/monitoring.md");
+        assert!(docs.contains(&wanted), "docs/monitoring.md must contain this table:\n{wanted}");
         assert!(TABLE.iter().all(Metric::is_well_named));
     }
 }

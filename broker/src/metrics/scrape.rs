@@ -8,7 +8,7 @@ use program::metrics::{self, Exported};
 use remoting::RequestCode;
 use remoting::server::Meter;
 
-use super::table::TABLE;
+use super::table::{Section, TABLE};
 use crate::lag::{ConsumerLag, TopicLag};
 use crate::names;
 use crate::parts::Parts;
@@ -45,7 +45,7 @@ impl Exported for Source {
         let scrape = Scrape { source: self.clone(), topics, readings, lags };
         let own = [("cluster", &*parts.identity.cluster), ("node_type", "broker"), ("node_id", &*parts.identity.name)];
         let sections = TABLE.iter().filter(|section| (section.is_on)(&config));
-        metrics::write(out, &own, &config.metrics_label, sections.flat_map(|section| section.metrics), scrape)
+        metrics::write(out, &own, &config.metrics_label, sections.flat_map(Section::all), scrape)
     }
 }
 
