@@ -14,6 +14,7 @@ mod mqadmin_all;
 mod mqadmin_cases;
 mod pop;
 mod proxy;
+mod released;
 mod replay;
 mod replication;
 mod scenarios;

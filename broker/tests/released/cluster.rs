@@ -1,0 +1,165 @@
+//! Servers in this process, started from configuration files as their programs do, and a client that signs requests.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
+use config::{BrokerSetup, ControllerSetup, NamesrvSetup};
+use remoting::{Command, RequestCode};
+use serde_json::Value;
+use test_support::{FreePort, eventually, free_port};
+
+use crate::common::Peer;
+use crate::recording::{ByName, text};
+
+pub const NAMESRV: &str = "mqnamesrv";
+pub const CONTROLLER: &str = "mqcontroller";
+pub const BROKER: &str = "mqbroker";
+
+/// The configuration of each program. Values may contain `{dir}` and `{NAME}` for a port.
+pub type Settings = ByName<ByName<Value>>;
+
+/// Keeps a busy machine and a nearly full disk from changing responses, and shortens a wait.
+const TEST_SETTINGS: &str = "osPageCacheBusyTimeOutMills=30000\ncleanFileForciblyEnable=false\nreviveInterval=10\n";
+
+/// The configuration files of a cluster.
+pub struct Files {
+    dir: PathBuf,
+    settings: Settings,
+    ports: ByName<u16>,
+    _reserved: Vec<FreePort>,
+}
+
+impl Files {
+    /// Writes the files into `dir`. A port that `ports` does not name is a free one.
+    pub fn write(dir: &Path, settings: &Settings, ports: &ByName<u16>) -> Files {
+        let (mut ports, mut reserved) = (ports.clone(), Vec::new());
+        // The broker finds a port itself, because it also needs the one of the VIP channel.
+        ports.entry(BROKER.to_owned()).or_insert(0);
+        for (program, keys) in settings {
+            let mut content: String = keys.iter().map(|(key, value)| format!("{key}={}\n", text(value))).collect();
+            content = content.replace("{dir}", dir.to_str().unwrap());
+            for name in [NAMESRV, CONTROLLER, BROKER, "replication", "broker_metrics", "controller_metrics"] {
+                let port = ports.entry(name.to_owned()).or_insert_with(|| reserved.push_mut(free_port()).number());
+                content = content.replace(&format!("{{{name}}}"), &port.to_string());
+            }
+            let more = if program == BROKER { TEST_SETTINGS } else { "" };
+            std::fs::write(dir.join(format!("{program}.conf")), content + more).unwrap();
+        }
+        Files { dir: dir.to_owned(), settings: settings.clone(), ports, _reserved: reserved }
+    }
+
+    pub fn port(&self, name: &str) -> u16 {
+        self.ports[name]
+    }
+
+    pub fn broker_name(&self) -> String {
+        text(&self.settings[BROKER]["brokerName"])
+    }
+
+    fn path(&self, program: &str) -> Option<PathBuf> {
+        self.settings.contains_key(program).then(|| self.dir.join(format!("{program}.conf")))
+    }
+
+    /// Starts the broker, and waits until it has its role and is registered.
+    pub async fn start_broker(&self) -> broker::Running {
+        let broker = broker::start(BrokerSetup::read(self.path(BROKER).as_deref()).unwrap().0).await.unwrap();
+        eventually(async || broker.parts().link.why_unregistered().is_none()).await;
+        broker
+    }
+}
+
+/// A name server, a broker, and perhaps a controller.
+pub struct Cluster {
+    namesrv: namesrv::Running,
+    controller: Option<controller::Running>,
+    pub broker: broker::Running,
+}
+
+impl Cluster {
+    pub async fn start(files: &Files) -> Cluster {
+        let namesrv = namesrv::start(NamesrvSetup::read(files.path(NAMESRV).as_deref()).unwrap().0).await.unwrap();
+        let controller = match files.path(CONTROLLER) {
+            Some(path) => Some(controller::start(ControllerSetup::read(Some(&path)).unwrap().0).await.unwrap()),
+            None => None,
+        };
+        Cluster { namesrv, controller, broker: files.start_broker().await }
+    }
+
+    pub fn addr(&self, program: &str) -> SocketAddr {
+        match program {
+            NAMESRV => self.namesrv.addr(),
+            CONTROLLER => self.controller.as_ref().expect("a controller").addr(),
+            BROKER => self.broker.addr(),
+            _ => panic!("the tests do not know the program {program}"),
+        }
+    }
+
+    /// Connects to a program as `user`; the empty name sends no signature.
+    pub async fn connect(&self, program: &str, user: &str) -> Client {
+        let signer = (!user.is_empty()).then(|| Signer::new(user, &Password::new(&format!("pw-{user}"))));
+        Client { peer: Peer::connect(self.addr(program)).await, signer }
+    }
+
+    pub async fn stop(self) {
+        self.broker.stop().await;
+        if let Some(controller) = self.controller {
+            controller.stop().await;
+        }
+        self.namesrv.stop().await;
+    }
+}
+
+/// One connection to a server.
+pub struct Client {
+    pub peer: Peer,
+    signer: Option<Signer>,
+}
+
+impl Client {
+    pub async fn call(&mut self, mut request: Command) -> Command {
+        if let Some(signer) = &self.signer {
+            request = request.field(ACCESS_KEY, signer.access_key());
+            let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
+            let signature = signer.sign(fields, Signed { version: request.version, body: &request.body });
+            request = request.field(SIGNATURE, signature);
+        }
+        self.peer.call(request).await
+    }
+
+    /// Sends a request that must succeed.
+    pub async fn ok(&mut self, request: Command) -> Command {
+        let sent = format!("request {} {:?}", request.code, request.fields);
+        let response = self.call(request).await;
+        assert_eq!(response.code, 0, "{sent}: {:?}", response.remark);
+        response
+    }
+}
+
+pub fn request(code: RequestCode, fields: &[(&str, &str)]) -> Command {
+    fields.iter().fold(Command::request(code), |request, (name, value)| request.field(name, value))
+}
+
+pub fn with_json(code: RequestCode, body: &Value) -> Command {
+    Command::request(code).body(body.to_string().into_bytes())
+}
+
+/// Builds a pop of all visible messages, which then stay invisible for an hour.
+pub fn pop(group: &str, topic: &str) -> Command {
+    request(RequestCode::POP_MESSAGE, &[("consumerGroup", group), ("topic", topic)])
+        .field("queueId", -1)
+        .field("maxMsgNums", 32)
+        .field("invisibleTime", 3_600_000)
+        .field("pollTime", 0)
+        .field("bornTime", 0)
+        .field("initMode", 0)
+}
+
+/// Builds the commit of a transaction.
+pub fn commit(group: &str, queue_offset: i64, position: i64) -> Command {
+    request(RequestCode::END_TRANSACTION, &[("producerGroup", group), ("msgId", "id")])
+        .field("tranStateTableOffset", queue_offset)
+        .field("commitLogOffset", position)
+        .field("commitOrRollback", 8)
+        .field("fromTransactionCheck", false)
+}

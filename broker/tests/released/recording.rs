@@ -1,0 +1,151 @@
+//! The recorded files. `compat-tests/golden/released/README.md` describes their fields. Unknown fields are errors, so
+//! that nothing a later release records goes unchecked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+
+use crate::cluster::Settings;
+
+pub type ByName<T> = BTreeMap<String, T>;
+
+/// Returns the directory of each release.
+pub fn releases() -> Vec<PathBuf> {
+    list(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/golden/released"), Path::is_dir)
+}
+
+/// Returns the archives of a release's stores.
+pub fn archives(release: &Path) -> Vec<PathBuf> {
+    list(release, |path| path.extension().is_some_and(|extension| extension == "gz"))
+}
+
+fn list(dir: &Path, wanted: fn(&Path) -> bool) -> Vec<PathBuf> {
+    let mut paths: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.retain(|path| wanted(path));
+    paths.sort();
+    assert!(!paths.is_empty(), "{} has no recordings", dir.display());
+    paths
+}
+
+pub fn read<T: DeserializeOwned>(path: &Path) -> T {
+    let bytes = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+    serde_json::from_slice(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// `NAME.json`: the content of a store. Queues are named `TOPIC/ID`, and messages by their bodies.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Manifest {
+    pub settings: Settings,
+    #[serde(default)]
+    pub ports: ByName<u16>,
+    pub ended: i64,
+    pub topics: ByName<Value>,
+    pub groups: ByName<Value>,
+    pub routes: ByName<Value>,
+    pub offsets: ByName<i64>,
+    pub kv: ByName<Option<String>>,
+    pub queues: ByName<Vec<Message>>,
+    pub keys: ByName<BTreeSet<String>>,
+    pub due: ByName<Vec<String>>,
+    pub compacted: Option<Compacted>,
+    pub open_transactions: Option<OpenTransactions>,
+    pub pop: Option<Pop>,
+    #[serde(default)]
+    pub users: ByName<Permissions>,
+    #[serde(default)]
+    pub acls: ByName<ByName<Value>>,
+    pub controller: Option<ControllerState>,
+}
+
+#[derive(Debug, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct Message {
+    pub body: String,
+    pub offset: i64,
+    pub position: i64,
+    pub stored: i64,
+    pub flag: i32,
+    pub properties: ByName<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Compacted {
+    pub queue: String,
+    /// The latest message of each key.
+    pub last: ByName<String>,
+    pub kept: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OpenTransactions {
+    pub producer_group: String,
+    pub queue: String,
+    pub bodies: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Pop {
+    pub group: String,
+    pub topic: String,
+    pub in_flight: ByName<Receipt>,
+    pub never_popped: Vec<String>,
+    pub ordered_topic: String,
+    pub ordered_when_due: Vec<String>,
+}
+
+/// What a consumer needs to acknowledge a message.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Receipt {
+    pub fields: ByName<Value>,
+    pub handle: Vec<String>,
+}
+
+#[derive(Debug, Deserialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct Permissions {
+    pub send: bool,
+    pub pull: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ControllerState {
+    pub group: ByName<Value>,
+    /// Epochs with their start offsets.
+    pub epochs: Vec<(i64, i64)>,
+}
+
+/// `surface.json`: the interfaces of a release, by program.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Surface {
+    /// Checked in `compat-tests`, which has all programs.
+    #[serde(rename = "commands")]
+    _commands: IgnoredAny,
+    pub keys: ByName<Vec<String>>,
+    pub requests: ByName<Vec<i32>>,
+    pub metrics: ByName<ByName<Metric>>,
+    pub http: ByName<ByName<String>>,
+    pub status: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Metric {
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub labels: BTreeSet<String>,
+}
+
+/// Returns a string without its quotes, or the digits of a number.
+pub fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
