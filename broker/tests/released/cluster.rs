@@ -61,6 +61,11 @@ impl Files {
         self.settings.contains_key(program).then(|| self.dir.join(format!("{program}.conf")))
     }
 
+    /// Starts the controller, if the cluster has one.
+    pub async fn start_controller(&self) -> Option<controller::Running> {
+        Some(controller::start(ControllerSetup::read(Some(&self.path(CONTROLLER)?)).unwrap().0).await.unwrap())
+    }
+
     /// Starts the broker, and waits until it has its role and is registered.
     pub async fn start_broker(&self) -> broker::Running {
         let broker = broker::start(BrokerSetup::read(self.path(BROKER).as_deref()).unwrap().0).await.unwrap();
@@ -79,10 +84,7 @@ pub struct Cluster {
 impl Cluster {
     pub async fn start(files: &Files) -> Cluster {
         let namesrv = namesrv::start(NamesrvSetup::read(files.path(NAMESRV).as_deref()).unwrap().0).await.unwrap();
-        let controller = match files.path(CONTROLLER) {
-            Some(path) => Some(controller::start(ControllerSetup::read(Some(&path)).unwrap().0).await.unwrap()),
-            None => None,
-        };
+        let controller = files.start_controller().await;
         Cluster { namesrv, controller, broker: files.start_broker().await }
     }
 

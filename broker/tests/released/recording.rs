@@ -40,8 +40,9 @@ pub fn read<T: DeserializeOwned>(path: &Path) -> T {
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     pub settings: Settings,
-    #[serde(default)]
-    pub ports: ByName<u16>,
+    /// The servers get free ports instead.
+    #[serde(rename = "ports")]
+    _ports: Option<IgnoredAny>,
     pub ended: i64,
     pub topics: ByName<Value>,
     pub groups: ByName<Value>,

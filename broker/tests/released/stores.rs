@@ -13,12 +13,12 @@ use sha1::{Digest, Sha1};
 use store::clock;
 use store::record::RecordView;
 use tempfile::TempDir;
-use test_support::{LIMIT, until};
+use test_support::{LIMIT, eventually, until};
 use tokio::runtime::Handle;
 
-use crate::cluster::{BROKER, CONTROLLER, Client, Cluster, Files, NAMESRV, commit, pop, request, with_json};
+use crate::cluster::{BROKER, Client, Cluster, Files, NAMESRV, commit, pop, request, with_json};
 use crate::common::client::json;
-use crate::common::{message, number, pull};
+use crate::common::{Peer, message, number, pull};
 use crate::recording::{self, ByName, Manifest, Message, Permissions, text};
 
 const SECOND: i64 = 1_000;
@@ -97,13 +97,14 @@ impl Store {
         let status = std::process::Command::new("tar").arg("xzf").arg(&archive).current_dir(&dir).status().unwrap();
         assert!(status.success(), "{}", archive.display());
         let manifest: Manifest = recording::read(&archive.with_extension("").with_extension("json"));
-        let files = Files::write(dir.path(), &manifest.settings, &manifest.ports);
+        let files = Files::write(dir.path(), &manifest.settings, &ByName::new());
         Store { archive, manifest, files, cluster: None, dir }
     }
 
     async fn check_recorded_state(mut self) -> Store {
-        self.cluster = Some(Cluster::start(&self.files).await);
         self.check_controller().await;
+        self.cluster = Some(Cluster::start(&self.files).await);
+        self.check_epochs().await;
         self.check_metadata().await;
         self.check_messages(&ByName::new()).await;
         self.check_users().await;
@@ -155,21 +156,29 @@ impl Store {
         until(|| self.cluster().broker.parts().popper.revived() > clock::now_millis() - MINUTE).await;
     }
 
+    /// Runs the controller alone, because a broker that registers changes the replica group.
     async fn check_controller(&self) {
         let Some(recorded) = &self.manifest.controller else { return };
-        let mut controller = self.cluster().connect(CONTROLLER, "").await;
+        let controller = self.files.start_controller().await.unwrap();
+        let mut peer = Peer::connect(controller.addr()).await;
+        let has_leader = async || {
+            let metadata = peer.call(request(RequestCode::CONTROLLER_GET_METADATA_INFO, &[])).await;
+            metadata.get("isLeader") == Some("true")
+        };
+        eventually(has_leader).await;
         let name = self.files.broker_name();
-        let group = controller.ok(request(RequestCode::CONTROLLER_GET_REPLICA_INFO, &[("brokerName", &name)])).await;
+        let group = peer.call(request(RequestCode::CONTROLLER_GET_REPLICA_INFO, &[("brokerName", &name)])).await;
+        assert_eq!(group.code, 0, "{:?}", group.remark);
         let sync_state_set = json(&group);
         for (field, value) in &recorded.group {
             let found = group.get(field).map_or_else(|| text(&sync_state_set[field]), str::to_owned);
-            // The controller may have elected the broker again.
-            if field.ends_with("Epoch") {
-                assert!(found.parse::<i64>().unwrap() >= value.as_i64().unwrap(), "{field} is {found}");
-            } else {
-                assert_eq!(found, text(value), "{field}");
-            }
+            assert_eq!(found, text(value), "{field}");
         }
+        controller.stop().await;
+    }
+
+    async fn check_epochs(&self) {
+        let Some(recorded) = &self.manifest.controller else { return };
         let cache = json(&self.admin().await.ok(request(RequestCode::GET_BROKER_EPOCH_CACHE, &[])).await);
         let epoch = |entry: &Value| (entry["epoch"].as_i64().unwrap(), entry["startOffset"].as_i64().unwrap());
         let epochs: Vec<_> = cache["epochList"].as_array().unwrap().iter().map(epoch).collect();
