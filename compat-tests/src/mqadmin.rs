@@ -113,44 +113,68 @@ impl Table {
         table
     }
 
-    /// Generates the page `docs/mqadmin.md`.
-    pub fn page(&self) -> String {
-        let mut page = String::from(HEAD);
+    /// Generates the end of `docs/mqadmin.md`: the commands, grouped by their status.
+    pub fn support_section(&self) -> String {
+        let mut groups = BTreeMap::<Support, Vec<(&str, &str)>>::new();
         for (name, claim) in &self.claims {
-            let runs = self.runs.iter().filter(|run| run.command() == Some(name)).collect::<Vec<_>>();
-            let compared = runs.iter().filter(|run| !run.mode.not).count();
-            let test = match (claim.status.as_str(), compared) {
-                ("later", _) | (_, 0) => "-".to_owned(),
-                (_, runs) => runs.to_string(),
+            let (support, remark) = match (claim.status.as_str(), claim.remark.as_str()) {
+                ("same", remark) if remark.contains("compared by the test") => (Support::Same, ""),
+                ("same", remark) => (Support::Same, remark),
+                ("differs", remark) => (Support::Differs, remark),
+                (_, "works, not compared yet") => (Support::NotCompared, ""),
+                (_, feature) => (Support::Missing, feature),
             };
-            // Writing to a String does not fail.
-            let _ = writeln!(page, "| {name} | {} | {} | {test} |", claim.status, claim.remark);
+            groups.entry(support).or_default().push((name, remark));
         }
-        page
+        let mut section = String::new();
+        for (support, commands) in groups {
+            // Writing to a String does not fail.
+            let _ = writeln!(section, "\n### {} ({})\n\n{}\n", support.heading(), commands.len(), support.meaning());
+            let (plain, with_remark): (Vec<_>, Vec<_>) =
+                commands.into_iter().partition(|(_, remark)| remark.is_empty());
+            let lines =
+                plain.chunks(4).map(|line| line.iter().map(|(name, _)| format!("`{name}`")).collect::<Vec<_>>());
+            let mut parts = vec![lines.map(|names| names.join(", ")).collect::<Vec<_>>().join(",\n")];
+            parts.push(
+                with_remark.iter().map(|(name, text)| format!("- `{name}`: {text}")).collect::<Vec<_>>().join("\n"),
+            );
+            parts.retain(|part| !part.is_empty());
+            let _ = writeln!(section, "{}", parts.join("\n\n"));
+        }
+        section
     }
 }
 
-const HEAD: &str = "# mqadmin
+/// What the manual says about a command, in the order of the page.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Support {
+    Same,
+    Differs,
+    NotCompared,
+    Missing,
+}
 
-The commands of Java's mqadmin 5.5.0, and how they work with FerroMQ.
+impl Support {
+    fn heading(self) -> &'static str {
+        match self {
+            Self::Same => "Same output",
+            Self::Differs => "Different output",
+            Self::NotCompared => "Not compared",
+            Self::Missing => "Not supported",
+        }
+    }
 
-| status | meaning |
-| --- | --- |
-| same | It prints the same lines with the same values as with the Java servers. Times, addresses and rates are those of the run |
-| differs | It works, and prints something else. The remark says what |
-| later | It works and is not compared yet, or its feature is not there yet. The remark says which. Without the feature the command ends with `CODE: 3` |
-
-`updateBrokerConfig` refuses some values that Java accepts: see [Configuration](operations.md#configuration).
-`consumerProgress` and `brokerConsumeStats` also count popped messages in flight, and no expired ones: see
-[Consumer lag](consumers.md#consumer-lag).
-
-The test `mqadmin_all` of `compat-tests` runs the commands and compares what they print. It also makes this page
-from `compat-tests/golden/mqadmin/commands.txt`: change that file, then run
-`MQADMIN_PAGE=write cargo test -p compat-tests mqadmin_all::the_page`.
-
-| command | status | remark | runs compared |
-| --- | --- | --- | ---: |
-";
+    fn meaning(self) -> &'static str {
+        match self {
+            Self::Same => {
+                "These print the same lines and values as with the Java servers, except times, addresses and rates."
+            }
+            Self::Differs => "These work, but print something else than with the Java servers.",
+            Self::NotCompared => "These work, but no test compares their output with that of the Java servers.",
+            Self::Missing => "These need a missing feature, and fail with `CODE: 3`.",
+        }
+    }
+}
 
 /// Splits a text at blanks outside quotes.
 fn words_of(text: &str) -> Vec<String> {

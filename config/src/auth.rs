@@ -10,33 +10,33 @@ pub struct AuthConfig {
     "clusterName" cluster_name: Option<String> = None, inert,
         "Name of the cluster, set at start.";
     "authConfigPath" auth_config_path: Option<String> = None, static,
-        "Directory of users and access lists, set at start.";
+        "Directory of users and ACLs; always set to `config` in the store at startup.";
     "authenticationEnabled" authentication_enabled: bool = false, static,
-        "Check who sends a request.";
+        "Authenticate every request.";
     "authenticationProvider" authentication_provider: Option<String> = None, static,
-        "Java class that checks who sends a request.";
+        "Java class name of the authentication provider; only RocketMQ's own is accepted.";
     "authenticationMetadataProvider" authentication_metadata_provider: Option<String> = None, static,
-        "Java class that keeps the users.";
+        "Java class name of the user store; only RocketMQ's own is accepted.";
     "authenticationStrategy" authentication_strategy: Option<String> = None, static,
-        "Java class that decides how often to check.";
+        "Java class name of the authentication strategy.";
     "authenticationWhitelist" authentication_whitelist: Option<String> = None, static,
-        "Request codes that need no check, separated by commas.";
+        "Request codes that need no authentication, separated by commas.";
     "initAuthenticationUser" init_authentication_user: Option<String> = None, static,
-        "First user, as JSON with name and password.", secret;
+        "Initial super user, as JSON with username and password.", secret;
     "innerClientAuthenticationCredentials" inner_client_authentication_credentials: Option<String> = None, static,
-        "Name and password of the broker itself, as JSON.", secret;
+        "Credentials for requests to other brokers, as JSON with accessKey and secretKey.", secret;
     "authorizationEnabled" authorization_enabled: bool = false, static,
-        "Check what a user may do.";
+        "Check the permissions of every request; needs authenticationEnabled.";
     "authorizationProvider" authorization_provider: Option<String> = None, static,
-        "Java class that checks what a user may do.";
+        "Java class name of the authorization provider; only RocketMQ's own is accepted.";
     "authorizationMetadataProvider" authorization_metadata_provider: Option<String> = None, static,
-        "Java class that keeps the access lists.";
+        "Java class name of the ACL store; only RocketMQ's own is accepted.";
     "authorizationStrategy" authorization_strategy: Option<String> = None, static,
-        "Java class that decides how often to check.";
+        "Java class name of the authorization strategy.";
     "authorizationWhitelist" authorization_whitelist: Option<String> = None, static,
-        "Request codes that every user may send, separated by commas.";
+        "Request codes that need no permission, separated by commas.";
     "migrateAuthFromV1Enabled" migrate_auth_from_v1_enabled: bool = false, static,
-        "Take over the access lists of version 4.";
+        "Import the accounts of ACL 1.0 (RocketMQ 4) at startup.";
     "userCacheMaxNum" user_cache_max_num: i32 = 1000, inert,
         "Users in the cache.";
     "userCacheExpiredSecond" user_cache_expired_second: i32 = 600, inert,

@@ -8,11 +8,11 @@ config_keys! {
 /// Settings of the broker above its store: identity, topics and groups, requests, long polling, registration.
 pub struct BrokerConfig {
     "brokerName" broker_name: String = environment::broker_name(), static,
-        "Name of the group of a master and its slaves; the host name by default.", important, inherited;
+        "Name of the replica group: a master and its slaves share it.", important, inherited;
     "brokerClusterName" broker_cluster_name: String = "DefaultCluster".into(), static,
         "Cluster that the broker belongs to.", important, inherited;
     "brokerId" broker_id: i64 = 0, static,
-        "0 for a master, above 0 for a slave; a master without a controller always has 0.", important, inherited;
+        "0 for a master, above 0 for a slave. Ignored in controller mode.", important, inherited;
     "isBrokerContainer" is_broker_container: bool = false, inert,
         "True in the process that hosts several brokers.", inherited, fixed;
     "isInBrokerContainer" is_in_broker_container: bool = false, inert,
@@ -20,7 +20,7 @@ pub struct BrokerConfig {
     "brokerConfigPath" broker_config_path: Option<String> = None, inert,
         "Path of the configuration file.";
     "rocketmqHome" rocketmq_home: Option<String> = environment::rocketmq_home(), static,
-        "Directory of the installation, from the variable ROCKETMQ_HOME.";
+        "Directory of the RocketMQ installation; ACL 1.0 files are read from its `conf/`.";
     "namesrvAddr" namesrv_addr: Option<String> = environment::namesrv_addr(), dynamic,
         "Name servers as host:port, separated by semicolons; the variable NAMESRV_ADDR by default.", important, trust;
     "listenPort" listen_port: i32 = 6888, inert,
@@ -28,31 +28,31 @@ pub struct BrokerConfig {
     "brokerIP1" broker_ip1: String = environment::local_address(), static,
         "Address at which clients reach the broker.", important, trust;
     "brokerIP2" broker_ip2: String = environment::local_address(), static,
-        "Address at which slaves reach the broker.", trust;
+        "Address that slaves replicate from.", trust;
     "recoverConcurrently" recover_concurrently: bool = false, inert,
-        "Recover the consume queues in several threads at start.", important;
+        "Recover the consume queues in several threads at startup.", important;
     "brokerPermission" broker_permission: i32 = 6, dynamic,
         "Permission of the whole broker: 2 write, 4 read, 6 both.";
     "defaultTopicQueueNums" default_topic_queue_nums: i32 = 8, dynamic,
-        "Maximum queues of an automatically created topic.";
+        "Maximum number of queues of an automatically created topic.";
     "autoCreateTopicEnable" auto_create_topic_enable: bool = true, dynamic,
         "Create an unknown topic when a message is sent to it.", important;
     "clusterTopicEnable" cluster_topic_enable: bool = true, static,
-        "Create a topic with the name of the cluster.";
+        "Make the topic named after the cluster readable and writable.";
     "brokerTopicEnable" broker_topic_enable: bool = true, static,
-        "Create a topic with the name of the broker.";
+        "Make the topic named after the broker readable and writable.";
     "autoCreateSubscriptionGroup" auto_create_subscription_group: bool = true, dynamic,
-        "Create an unknown consumer group when it first appears.", important;
+        "Create an unknown consumer group on first use.", important;
     "messageStorePlugIn" message_store_plug_in: String = String::new(), inert,
         "Java classes wrapped around the store; tiered storage is one.";
     "msgTraceTopicName" msg_trace_topic_name: String = "RMQ_SYS_TRACE_TOPIC".into(), static,
-        "Topic of message traces.", important;
+        "Topic for message traces.", important;
     "traceTopicEnable" trace_topic_enable: bool = false, static,
-        "Create the topic of message traces at start.", important;
+        "Create the message trace topic at startup.", important;
     "sendMessageThreadPoolNums" send_message_thread_pool_nums: i32 = cores().min(4), inert,
         "Threads for sends.";
     "putMessageFutureThreadPoolNums" put_message_future_thread_pool_nums: i32 = cores().min(4), inert,
-        "Threads that answer sends once they are stored.";
+        "Threads that respond to sends once they are stored.";
     "pullMessageThreadPoolNums" pull_message_thread_pool_nums: i32 = 16 + cores() * 2, inert,
         "Threads for pulls.";
     "litePullMessageThreadPoolNums" lite_pull_message_thread_pool_nums: i32 = 16 + cores() * 2, inert,
@@ -76,21 +76,21 @@ pub struct BrokerConfig {
     "recoverThreadPoolNums" recover_thread_pool_nums: i32 = 32, inert,
         "Threads that recover consume queues.";
     "endTransactionThreadPoolNums" end_transaction_thread_pool_nums: i32 = (8 + cores() * 2).max(cores().min(4) * 4), inert,
-        "Threads for ends of transactions.";
+        "Threads for commits and rollbacks.";
     "flushConsumerOffsetInterval" flush_consumer_offset_interval: i32 = 5000, static,
-        "Milliseconds between writes of the consumer offsets.";
+        "Interval for saving consumer offsets, in ms.";
     "flushConsumerOffsetHistoryInterval" flush_consumer_offset_history_interval: i32 = 60000, inert,
         "Milliseconds between writes of the consumer offset history.";
     "rejectTransactionMessage" reject_transaction_message: bool = false, dynamic,
-        "Refuse transactional messages.", important;
+        "Reject transactional messages.", important;
     "fetchNameSrvAddrByDnsLookup" fetch_name_srv_addr_by_dns_lookup: bool = false, dynamic,
-        "Register at all addresses that the host names of namesrvAddr have in DNS.", important, trust;
+        "Register with every address that the host names in namesrvAddr resolve to.", important, trust;
     "fetchNamesrvAddrByAddressServer" fetch_namesrv_addr_by_address_server: bool = false, dynamic,
-        "Without namesrvAddr, ask an HTTP address server for the name servers.", important, trust;
+        "Without namesrvAddr, fetch the name servers from an HTTP address server.", important, trust;
     "sendThreadPoolQueueCapacity" send_thread_pool_queue_capacity: i32 = 10000, inert,
         "Sends that may wait for a thread.";
     "putThreadPoolQueueCapacity" put_thread_pool_queue_capacity: i32 = 10000, inert,
-        "Stored sends that may wait to be answered.";
+        "Stored sends that may wait for their response.";
     "pullThreadPoolQueueCapacity" pull_thread_pool_queue_capacity: i32 = 100_000, inert,
         "Pulls that may wait for a thread.";
     "litePullThreadPoolQueueCapacity" lite_pull_thread_pool_queue_capacity: i32 = 100_000, inert,
@@ -108,17 +108,17 @@ pub struct BrokerConfig {
     "heartbeatThreadPoolQueueCapacity" heartbeat_thread_pool_queue_capacity: i32 = 50000, inert,
         "Heartbeats that may wait for a thread.";
     "endTransactionPoolQueueCapacity" end_transaction_pool_queue_capacity: i32 = 100_000, inert,
-        "Ends of transactions that may wait for a thread.";
+        "Commits and rollbacks that may wait for a thread.";
     "adminBrokerThreadPoolQueueCapacity" admin_broker_thread_pool_queue_capacity: i32 = 10000, inert,
         "Administrative requests that may wait for a thread.";
     "loadBalanceThreadPoolQueueCapacity" load_balance_thread_pool_queue_capacity: i32 = 100_000, inert,
         "Queue assignments that may wait for a thread.";
     "longPollingEnable" long_polling_enable: bool = true, dynamic,
-        "Hold a pull that finds nothing for as long as the client asks.";
+        "Long polling: hold a pull that finds no message until the client's timeout.";
     "shortPollingTimeMills" short_polling_time_mills: i64 = 1000, dynamic,
-        "Milliseconds that such a pull is held when long polling is off.";
+        "Time for which such a pull is held when long polling is off, in ms.";
     "notifyConsumerIdsChangedEnable" notify_consumer_ids_changed_enable: bool = true, dynamic,
-        "Tell the consumers of a group when one joins or leaves.";
+        "Notify a consumer group when a member joins or leaves, so that it rebalances.";
     "highSpeedMode" high_speed_mode: bool = false, inert,
         "Unused in Java as well.";
     "commercialBaseCount" commercial_base_count: i32 = 1, inert,
@@ -134,21 +134,21 @@ pub struct BrokerConfig {
     "transferMsgByHeap" transfer_msg_by_heap: bool = true, inert,
         "Copy pulled messages through the heap rather than send file regions.";
     "regionId" region_id: String = "DefaultRegion".into(), static,
-        "Region that is written into messages and answers for traces.";
+        "Region that messages and send responses carry for tracing.";
     "registerBrokerTimeoutMills" register_broker_timeout_mills: i32 = 24000, dynamic,
-        "Milliseconds to wait for a name server's answer to a registration.";
+        "Timeout of a registration with a name server, in ms.";
     "sendHeartbeatTimeoutMillis" send_heartbeat_timeout_millis: i32 = 1000, dynamic,
-        "Milliseconds to wait for a name server's answer to a heartbeat.";
+        "Timeout of a heartbeat to a name server, in ms.";
     "slaveReadEnable" slave_read_enable: bool = false, dynamic,
-        "Send consumers that lag far behind to a slave.";
+        "Let consumers read from slaves, and redirect those with a large lag there.";
     "disableConsumeIfConsumerReadSlowly" disable_consume_if_consumer_read_slowly: bool = false, inert,
         "Forbid a group to consume once it is too far behind.";
     "consumerFallbehindThreshold" consumer_fallbehind_threshold: i64 = 17_179_869_184, inert,
         "Bytes behind the end of the log that count as too far.";
     "brokerFastFailureEnable" broker_fast_failure_enable: bool = true, inert,
-        "Answer SYSTEM_BUSY instead of queueing when the store is overloaded.";
+        "Respond with SYSTEM_BUSY instead of queueing when the store is overloaded.";
     "waitTimeMillsInSendQueue" wait_time_mills_in_send_queue: i64 = 200, inert,
-        "Milliseconds that a send may wait before it is answered SYSTEM_BUSY.";
+        "Milliseconds that a send may wait before it gets SYSTEM_BUSY.";
     "waitTimeMillsInPullQueue" wait_time_mills_in_pull_queue: i64 = 5000, inert,
         "Milliseconds that a pull may wait for a thread.";
     "waitTimeMillsInLitePullQueue" wait_time_mills_in_lite_pull_queue: i64 = 5000, inert,
@@ -156,41 +156,41 @@ pub struct BrokerConfig {
     "waitTimeMillsInHeartbeatQueue" wait_time_mills_in_heartbeat_queue: i64 = 31000, inert,
         "Milliseconds that a heartbeat may wait for a thread.";
     "waitTimeMillsInTransactionQueue" wait_time_mills_in_transaction_queue: i64 = 3000, inert,
-        "Milliseconds that an end of a transaction may wait for a thread.";
+        "Milliseconds that a commit or rollback may wait for a thread.";
     "waitTimeMillsInAckQueue" wait_time_mills_in_ack_queue: i64 = 3000, inert,
         "Milliseconds that an acknowledgement may wait for a thread.";
     "waitTimeMillsInAdminBrokerQueue" wait_time_mills_in_admin_broker_queue: i64 = 5000, inert,
         "Milliseconds that an administrative request may wait for a thread.";
     "startAcceptSendRequestTimeStamp" start_accept_send_request_time_stamp: i64 = 0, dynamic,
-        "Milliseconds since 1970 before which sends are refused.";
+        "Reject sends before this time since 1970, in ms.";
     "traceOn" trace_on: bool = true, dynamic,
-        "Tell clients in answers to sends that tracing is on.";
+        "Tell producers in send responses that message tracing is on.";
     "enableCalcFilterBitMap" enable_calc_filter_bit_map: bool = false, dynamic,
-        "Compute a Bloom filter of the matching groups for each message.";
+        "Compute a Bloom filter of the matching consumer groups for each message.";
     "rejectPullConsumerEnable" reject_pull_consumer_enable: bool = false, dynamic,
-        "Refuse pulls by consumers that have not sent a heartbeat.";
+        "Reject pull consumers, and pulls of consumers that have sent no heartbeat.";
     "expectConsumerNumUseFilter" expect_consumer_num_use_filter: i32 = 32, static,
-        "Groups with a filter that the Bloom filter is sized for.";
+        "Number of consumer groups with a filter that the Bloom filter is sized for.";
     "maxErrorRateOfBloomFilter" max_error_rate_of_bloom_filter: i32 = 20, static,
-        "Percent of false positives of the Bloom filter.";
+        "False positive rate of the Bloom filter, in %.";
     "filterDataCleanTimeSpan" filter_data_clean_time_span: i64 = 86_400_000, dynamic,
-        "Milliseconds after which filters of absent groups are dropped.";
+        "Expiry of the filter of an offline consumer group, in ms.";
     "filterSupportRetry" filter_support_retry: bool = false, dynamic,
         "Apply filters to retried messages as well.";
     "enablePropertyFilter" enable_property_filter: bool = false, dynamic,
         "Allow SQL92 filters.";
     "compressedRegister" compressed_register: bool = false, dynamic,
-        "Compress registrations at the name servers.";
+        "Compress registrations with the name servers.";
     "forceRegister" force_register: bool = true, dynamic,
-        "Register at the name servers each period even without changes.";
+        "Register with the name servers in each period, even without changes.";
     "registerNameServerPeriod" register_name_server_period: i32 = 30000, static,
-        "Milliseconds between registrations at the name servers, within 10000 and 60000.";
+        "Interval of registrations with the name servers, in ms. From 10000 to 60000.";
     "updateNameServerAddrPeriod" update_name_server_addr_period: i32 = 120_000, dynamic,
-        "Milliseconds between updates of the name servers' addresses.";
+        "Refresh interval of the name server addresses, in ms.";
     "brokerHeartbeatInterval" broker_heartbeat_interval: i32 = 1000, static,
-        "Milliseconds between heartbeats to name servers and controller.";
+        "Interval of heartbeats to name servers and controllers, in ms.";
     "brokerNotActiveTimeoutMillis" broker_not_active_timeout_millis: i64 = 10000, dynamic,
-        "Milliseconds without heartbeat after which name servers remove the broker.";
+        "Heartbeat timeout at the name servers with enableSlaveActingMaster, in ms.";
     "enableNetWorkFlowControl" enable_net_work_flow_control: bool = false, inert,
         "Unused in Java as well.";
     "enableBroadcastOffsetStore" enable_broadcast_offset_store: bool = true, inert,
@@ -200,17 +200,17 @@ pub struct BrokerConfig {
     "broadcastOffsetExpireMaxSecond" broadcast_offset_expire_max_second: i64 = 300, inert,
         "Seconds after which any broadcast offset is dropped.";
     "popPollingSize" pop_polling_size: i32 = 1024, dynamic,
-        "Pops that may wait per topic, group and queue.";
+        "Maximum long-polling pops per topic, consumer group and queue.";
     "popPollingMapSize" pop_polling_map_size: i32 = 100_000, inert,
         "Topics, groups and queues with waiting pops.";
     "popPollingMapExpireTimeSeconds" pop_polling_map_expire_time_seconds: i32 = 600, dynamic,
-        "Seconds after which an idle list of waiting pops is dropped.";
+        "Expiry of an idle list of long-polling pops, in s.";
     "maxPopPollingSize" max_pop_polling_size: i64 = 100_000, dynamic,
-        "Pops that may wait in all.";
+        "Maximum long-polling pops in total.";
     "reviveQueueNum" revive_queue_num: i32 = 8, static,
-        "Queues of the topic of pop checkpoints; fixed by the first start.";
+        "Number of queues of the revive topic, which holds pop checkpoints.";
     "reviveInterval" revive_interval: i64 = 1000, dynamic,
-        "Milliseconds between rounds of the revival of unacknowledged messages.";
+        "Interval of scans for unacknowledged popped messages, in ms.";
     "reviveMaxSlow" revive_max_slow: i64 = 3, inert,
         "Empty rounds after which revival pauses for longer; revival here costs nothing when idle.";
     "reviveScanTime" revive_scan_time: i64 = 10000, inert,
@@ -228,7 +228,7 @@ pub struct BrokerConfig {
     "popCkStayBufferTimeOut" pop_ck_stay_buffer_time_out: i32 = 3000, inert,
         "Milliseconds before revival at which a checkpoint leaves memory; always 3000 here.";
     "popCkMaxBufferSize" pop_ck_max_buffer_size: i32 = 200_000, dynamic,
-        "Checkpoints in memory.";
+        "Maximum pop checkpoints buffered in memory.";
     "popCkOffsetMaxQueueSize" pop_ck_offset_max_queue_size: i32 = 20000, inert,
         "Checkpoints in memory per topic, group and queue; here only popCkMaxBufferSize counts.";
     "enablePopBatchAck" enable_pop_batch_ack: bool = false, inert,
@@ -236,29 +236,29 @@ pub struct BrokerConfig {
     "popLongPollingForceNotifyInterval" pop_long_polling_force_notify_interval: i64 = 800, inert,
         "Messages after which a waiting pop is woken even without a match.";
     "enableNotifyBeforePopCalculateLag" enable_notify_before_pop_calculate_lag: bool = true, inert,
-        "Wake the next waiting pop before the lag is computed; no lag is computed here.";
+        "Wake the next waiting pop before the lag is computed.";
     "enableNotifyAfterPopOrderLockRelease" enable_notify_after_pop_order_lock_release: bool = true, dynamic,
-        "Wake waiting pops when an ordered queue is unlocked.";
+        "Wake long-polling pops when an ordered queue is unblocked.";
     "initPopOffsetByCheckMsgInMem" init_pop_offset_by_check_msg_in_mem: bool = true, dynamic,
-        "Start a new group at the oldest message if that is still in memory.";
+        "Start a new popping group at the oldest message if that is still in memory.";
     "retrieveMessageFromPopRetryTopicV1" retrieve_message_from_pop_retry_topic_v1: bool = true, dynamic,
-        "Also read retry topics in the older naming.";
+        "With enableRetryTopicV2, also read pop retries from `%RETRY%GROUP_TOPIC`.";
     "enableRetryTopicV2" enable_retry_topic_v2: bool = false, dynamic,
-        "Use the newer names for retry topics of pop.";
+        "Name pop retry topics `%RETRY%GROUP+TOPIC`.";
     "popFromRetryProbability" pop_from_retry_probability: i32 = 20, dynamic,
-        "Percent of pops that take retried messages first.";
+        "Share of pops that read retries first, in %.";
     "popFromRetryProbabilityForPriority" pop_from_retry_probability_for_priority: i32 = 0, dynamic,
-        "The same for topics with priorities.";
+        "Share of pops from a priority topic that read retries first, in %.";
     "priorityOrderAsc" priority_order_asc: bool = true, dynamic,
-        "Priority 0 is the lowest.";
+        "In priority topics, 0 is the lowest priority.";
     "popConsumerFSServiceInit" pop_consumer_fs_service_init: bool = true, inert,
         "Start the pop service that keeps its state in messages; this broker always does.";
     "popConsumerKVServiceLog" pop_consumer_kv_service_log: bool = false, inert,
         "Log the details of the pop service that keeps its state in RocksDB, which is not used.";
     "popConsumerKVServiceInit" pop_consumer_kv_service_init: bool = false, static,
-        "Take over popped messages that a Java broker keeps in RocksDB.";
+        "Import the in-flight pop state that a Java broker kept in RocksDB.";
     "popConsumerKVServiceEnable" pop_consumer_kv_service_enable: bool = false, static,
-        "As popConsumerKVServiceInit; new pops are kept in the log.";
+        "As popConsumerKVServiceInit. New pop state is kept in the commit log.";
     "popReviveMaxReturnSizePerRead" pop_revive_max_return_size_per_read: i32 = 16384, inert,
         "Records that one revival reads from RocksDB, which is not used.";
     "popReviveConcurrency" pop_revive_concurrency: i32 = 32, inert,
@@ -268,35 +268,35 @@ pub struct BrokerConfig {
     "popReviveSkipIfGroupAbsent" pop_revive_skip_if_group_absent: bool = true, inert,
         "Do not revive messages of a group that no longer exists; this broker never does.";
     "useSeparateRetryQueue" use_separate_retry_queue: bool = false, dynamic,
-        "Give each queue a separate retry queue.";
+        "Give each queue a separate pop retry queue.";
     "realTimeNotifyConsumerChange" real_time_notify_consumer_change: bool = true, dynamic,
-        "Tell consumers of changes at once rather than with the next heartbeat.";
+        "Notify consumers of membership changes at once rather than periodically.";
     "useMessageFilterForNotification" use_message_filter_for_notification: bool = true, dynamic,
-        "Apply filters when answering whether messages are there.";
+        "Apply the filter when a notification request asks whether messages are ready.";
     "maxMessageFilterNumForNotification" max_message_filter_num_for_notification: i32 = 64, dynamic,
-        "Maximum messages that such an answer reads.";
+        "Maximum messages that such a notification request scans.";
     "litePullMessageEnable" lite_pull_message_enable: bool = true, dynamic,
-        "Allow pulls of assigned queues (LITE_PULL_MESSAGE).";
+        "Accept requests of lite pull consumers (LITE_PULL_MESSAGE).";
     "syncBrokerMemberGroupPeriod" sync_broker_member_group_period: i32 = 1000, dynamic,
-        "Milliseconds between queries for the other brokers of the same name.";
+        "Refresh interval of the members of the replica group, in ms.";
     "loadBalancePollNameServerInterval" load_balance_poll_name_server_interval: i64 = 30000, dynamic,
-        "Milliseconds between topic queries for queue assignment.";
+        "Refresh interval of the routes for server-side rebalancing, in ms.";
     "cleanOfflineBrokerInterval" clean_offline_broker_interval: i32 = 30000, inert,
         "Milliseconds between removals of brokers that are gone.";
     "serverLoadBalancerEnable" server_load_balancer_enable: bool = true, dynamic,
-        "Assign queues to consumers in the broker.";
+        "Server-side rebalancing: assign queues to consumers that ask for it.";
     "defaultMessageRequestMode" default_message_request_mode: MessageRequestMode = MessageRequestMode::Pull, dynamic,
-        "Default way in which groups receive messages.";
+        "Default consumption mode of a consumer group.";
     "defaultPopShareQueueNum" default_pop_share_queue_num: i32 = -1, dynamic,
-        "Consumers that share a queue when popping; -1 shares all.";
+        "Number of pop consumers that share a queue; -1 for all.";
     "transactionTimeOut" transaction_time_out: i64 = 6000, dynamic,
-        "Milliseconds after which an open transaction is checked.", important;
+        "Age at which an open transaction is first checked, in ms.", important;
     "transactionCheckMax" transaction_check_max: i32 = 15, dynamic,
-        "Checks after which an open transaction is dropped.", important;
+        "Maximum transaction checks; then the message moves to TRANS_CHECK_MAX_TIME_TOPIC.", important;
     "transactionCheckInterval" transaction_check_interval: i64 = 30000, dynamic,
-        "Milliseconds between searches for open transactions.", important;
+        "Interval of transaction checks, in ms.", important;
     "transactionMetricFlushInterval" transaction_metric_flush_interval: i64 = 10000, dynamic,
-        "Milliseconds between writes of the transaction counters.";
+        "Interval for saving the transaction counters, in ms.";
     "transactionCheckRocksdbCoreThreads" transaction_check_rocksdb_core_threads: i32 = 2, inert,
         "Minimum threads that check transactions kept in RocksDB.";
     "transactionCheckRocksdbMaxThreads" transaction_check_rocksdb_max_threads: i32 = 5, inert,
@@ -304,61 +304,61 @@ pub struct BrokerConfig {
     "transactionCheckRocksdbQueueCapacity" transaction_check_rocksdb_queue_capacity: i32 = 2000, inert,
         "Checks of transactions kept in RocksDB that may wait.";
     "transactionOpMsgMaxSize" transaction_op_msg_max_size: i32 = 4096, dynamic,
-        "Maximum bytes of a record of finished transactions.";
+        "Maximum size of a record of commits and rollbacks, in bytes.";
     "transactionOpBatchInterval" transaction_op_batch_interval: i32 = 3000, dynamic,
-        "Milliseconds for which finished transactions are collected into one record.";
+        "Time for which commits and rollbacks are batched into one record, in ms.";
     "aclEnable" acl_enable: bool = false, static,
-        "Check access with the access lists of version 4.", important;
+        "Enable authentication and authorization with the accounts of ACL 1.0 (RocketMQ 4).", important;
     "storeReplyMessageEnable" store_reply_message_enable: bool = true, dynamic,
         "Store replies of request-reply messaging.";
     "enableDetailStat" enable_detail_stat: bool = true, static,
         "Keep detailed statistics.";
     "autoDeleteUnusedStats" auto_delete_unused_stats: bool = true, dynamic,
-        "Drop the statistics of deleted topics and groups.";
+        "Drop the statistics of deleted topics and consumer groups.";
     "isolateLogEnable" isolate_log_enable: bool = false, inert,
         "Log into a separate directory for the broker.";
     "forwardTimeout" forward_timeout: i64 = 3000, dynamic,
-        "Milliseconds to wait for a broker to which a request is forwarded.";
+        "Timeout of a request that is forwarded to another broker, in ms.";
     "enableSlaveActingMaster" enable_slave_acting_master: bool = false, static,
-        "Let a slave act as master while the master is missing.";
+        "Let a slave be the acting master while the master is down.";
     "enableRemoteEscape" enable_remote_escape: bool = false, dynamic,
-        "Let an acting master write to other masters.";
+        "Let an acting master deliver due messages to the masters of other replica groups.";
     "skipPreOnline" skip_pre_online: bool = false, static,
-        "Go online without first comparing offsets with the other brokers.";
+        "With an acting master, go online without first catching up with the replica group.";
     "asyncSendEnable" async_send_enable: bool = true, inert,
-        "Answer sends when they are stored, without holding a thread.";
+        "Respond to sends when they are stored, without holding a thread.";
     "useServerSideResetOffset" use_server_side_reset_offset: bool = true, dynamic,
-        "Reset offsets in the broker, without the consumer's help.";
+        "Reset offsets on the broker rather than through the consumers.";
     "consumerOffsetUpdateVersionStep" consumer_offset_update_version_step: i64 = 500, dynamic,
-        "Offset commits after which the data version rises.";
+        "Number of offset commits after which the data version is incremented.";
     "delayOffsetUpdateVersionStep" delay_offset_update_version_step: i64 = 200, inert,
         "Writes of delayed delivery after which the data version rises.";
     "lockInStrictMode" lock_in_strict_mode: bool = false, inert,
         "Lock queues on a majority of the replicas.";
     "compatibleWithOldNameSrv" compatible_with_old_name_srv: bool = true, dynamic,
-        "Register as older name servers understand it.";
+        "Send heartbeats and replica group lookups as requests that old name servers support.";
     "enableControllerMode" enable_controller_mode: bool = false, static,
-        "Let a controller choose the master.";
+        "Automatic failover: a controller elects the master.";
     "controllerAddr" controller_addr: String = String::new(), dynamic,
         "Controllers as host:port, separated by semicolons.", trust;
     "fetchControllerAddrByDnsLookup" fetch_controller_addr_by_dns_lookup: bool = false, dynamic,
-        "Look the controllers' host names up in DNS.";
+        "Use every address that the host names in controllerAddr resolve to.";
     "syncBrokerMetadataPeriod" sync_broker_metadata_period: i64 = 5000, dynamic,
-        "Milliseconds between questions for the master of the group.";
+        "Interval for asking the controller who the master is, in ms.";
     "checkSyncStateSetPeriod" check_sync_state_set_period: i64 = 5000, inert,
         "Milliseconds between checks of which slaves keep up.";
     "syncControllerMetadataPeriod" sync_controller_metadata_period: i64 = 10000, dynamic,
-        "Milliseconds between questions for the leading controller.";
+        "Interval for asking the controllers who their leader is, in ms.";
     "controllerHeartBeatTimeoutMills" controller_heart_beat_timeout_mills: i64 = 10000, dynamic,
-        "Milliseconds without heartbeat after which the controller considers the broker dead.";
+        "Failover timeout: silence after which the controller considers this broker dead, in ms.";
     "validateSystemTopicWhenUpdateTopic" validate_system_topic_when_update_topic: bool = true, dynamic,
-        "Refuse changes to system topics.";
+        "Reject changes to system topics.";
     "brokerElectionPriority" broker_election_priority: i32 = i32::MAX, dynamic,
-        "Rank in elections; the lowest becomes master.";
+        "Tie-break in elections between equally long commit logs; the lowest value wins.";
     "useStaticSubscription" use_static_subscription: bool = false, inert,
         "Take subscriptions from the group's configuration instead of heartbeats.";
     "metricsExporterType" metrics_exporter_type: MetricsExporterType = MetricsExporterType::Disable, static,
-        "Where metrics go.";
+        "Metrics exporter; only PROM exports anything.";
     "metricsOtelCardinalityLimit" metrics_otel_cardinality_limit: i32 = 50000, inert,
         "Label combinations per metric.";
     "metricsGrpcExporterTarget" metrics_grpc_exporter_target: String = String::new(), inert,
@@ -372,61 +372,61 @@ pub struct BrokerConfig {
     "metricLoggingExporterIntervalInMills" metric_logging_exporter_interval_in_mills: i64 = 10000, inert,
         "Milliseconds between exports to the log.";
     "metricsPromExporterPort" metrics_prom_exporter_port: i32 = 5557, static,
-        "Port for Prometheus.";
+        "Port of the Prometheus endpoint and the health probes.";
     "metricsPromExporterHost" metrics_prom_exporter_host: String = String::new(), static,
-        "Address on which to listen for Prometheus; all addresses when empty.";
+        "Bind address of the Prometheus endpoint; all addresses when empty.";
     "metricsLabel" metrics_label: String = String::new(), dynamic,
-        "Labels of all metrics, as key:value pairs separated by commas.";
+        "Additional labels of all metrics, as key:value pairs separated by commas.";
     "metricsExportBatchMaxDataPoints" metrics_export_batch_max_data_points: i32 = 1000, inert,
         "Data points in one export.";
     "metricsInDelta" metrics_in_delta: bool = false, inert,
         "Export differences rather than totals.";
     "enableRemotingMetrics" enable_remoting_metrics: bool = true, dynamic,
-        "Export metrics of the network.";
+        "Export RPC metrics.";
     "enableMessageStoreMetrics" enable_message_store_metrics: bool = true, dynamic,
-        "Export metrics of the store.";
+        "Export metrics of the store, replication and the timer.";
     "enablePopMetrics" enable_pop_metrics: bool = true, dynamic,
-        "Export metrics of pops.";
+        "Export pop metrics.";
     "enableConnectionMetrics" enable_connection_metrics: bool = true, dynamic,
-        "Export metrics of connections.";
+        "Export connection metrics.";
     "enableTransactionMetrics" enable_transaction_metrics: bool = true, dynamic,
-        "Export metrics of transactions.";
+        "Export transaction metrics.";
     "enableStatsMetrics" enable_stats_metrics: bool = true, dynamic,
-        "Export the broker's statistics as metrics.";
+        "Export the numbers of topics and consumer groups, and other broker gauges.";
     "enableRequestMetrics" enable_request_metrics: bool = true, dynamic,
-        "Export metrics of requests.";
+        "Export throughput and message size metrics.";
     "enableLagAndDlqMetrics" enable_lag_and_dlq_metrics: bool = true, dynamic,
-        "Export metrics of lag and of dead letters.";
+        "Export consumer lag and dead-letter metrics.";
     "channelExpiredTimeout" channel_expired_timeout: i64 = 120_000, dynamic,
-        "Milliseconds without heartbeat after which a client is dropped.";
+        "Heartbeat timeout after which a client is removed, in ms.";
     "subscriptionExpiredTimeout" subscription_expired_timeout: i64 = 600_000, dynamic,
-        "Milliseconds for which consumer lag uses the subscription of a pull or pop.";
+        "Time for which consumer lag uses the subscription of a pull or pop, in ms.";
     "estimateAccumulation" estimate_accumulation: bool = true, dynamic,
-        "Estimate the lag of a group with a filter by sampling.";
+        "Estimate the consumer lag of a group with a filter by sampling.";
     "coldCtrStrategyEnable" cold_ctr_strategy_enable: bool = false, inert,
         "Adapt the limits for groups that read cold data.";
     "usePIDColdCtrStrategy" use_pid_cold_ctr_strategy: bool = true, inert,
         "Adapt them with a PID controller.";
     "cgColdReadThreshold" cg_cold_read_threshold: i64 = 3_145_728, dynamic,
-        "Bytes of cold data a second for one group.";
+        "Cold read limit of one consumer group per 5 s, in bytes.";
     "globalColdReadThreshold" global_cold_read_threshold: i64 = 104_857_600, dynamic,
-        "Bytes of cold data a second for all groups.";
+        "Cold read limit of all consumer groups per 5 s, in bytes.";
     "fetchNamesrvAddrInterval" fetch_namesrv_addr_interval: i64 = 10000, dynamic,
-        "Milliseconds between updates of the name servers' addresses from an address server.";
+        "Interval for fetching the name servers from an address server, in ms.";
     "popResponseReturnActualRetryTopic" pop_response_return_actual_retry_topic: bool = false, dynamic,
         "Return the retry topic's real name with a popped message.";
     "enableSingleTopicRegister" enable_single_topic_register: bool = false, dynamic,
-        "Register a changed topic by a request of its own.";
+        "Register a changed topic with a request of its own.";
     "enableMixedMessageType" enable_mixed_message_type: bool = false, dynamic,
-        "Take messages of any type into a topic of type MIXED.";
+        "Allow topics with `message.type=MIXED`.";
     "enableSplitRegistration" enable_split_registration: bool = false, dynamic,
         "Split large registrations over several requests.";
     "enableSplitMetadata" enable_split_metadata: bool = true, dynamic,
-        "Split the topic and group lists that slaves and tools fetch.";
+        "Paginate the lists of topics and consumer groups that slaves and tools fetch.";
     "splitMetadataSize" split_metadata_size: i32 = 2000, dynamic,
-        "Topics or groups in one part of such a list.";
+        "Topics or consumer groups per page of such a list.";
     "popInflightMessageThreshold" pop_inflight_message_threshold: i64 = 10000, dynamic,
-        "Unacknowledged messages of a group in one queue above which its pops skip the queue.";
+        "In-flight messages of a consumer group in one queue above which its pops skip the queue.";
     "enablePopMessageThreshold" enable_pop_message_threshold: bool = false, dynamic,
         "Apply popInflightMessageThreshold.";
     "enableFastChannelEventProcess" enable_fast_channel_event_process: bool = false, inert,
@@ -436,31 +436,31 @@ pub struct BrokerConfig {
     "printChannelGroupsMinNum" print_channel_groups_min_num: i32 = 5, inert,
         "Groups from which on they are logged.";
     "splitRegistrationSize" split_registration_size: i32 = 800, dynamic,
-        "Topics in one part of a registration.";
+        "Topics per part of a split registration.";
     "configBlackList" config_black_list: String = "configBlackList;brokerConfigPath".into(), dynamic,
-        "Keys that requests may not change, separated by semicolons.";
+        "Keys that cannot be changed at runtime, separated by semicolons.";
     "skipWhenCKRePutReachMaxTimes" skip_when_ck_re_put_reach_max_times: bool = false, dynamic,
-        "Drop a checkpoint that was written again too often.";
+        "Drop a pop checkpoint whose redelivery has failed too often.";
     "appendAckAsync" append_ack_async: bool = false, inert,
         "Write acknowledgements without waiting.";
     "appendCkAsync" append_ck_async: bool = false, inert,
         "Write checkpoints without waiting.";
     "clearRetryTopicWhenDeleteTopic" clear_retry_topic_when_delete_topic: bool = true, dynamic,
-        "Delete the retry topics of pop together with their topic.";
+        "Delete pop retry topics together with their topic.";
     "enableLmqStats" enable_lmq_stats: bool = false, dynamic,
-        "Keep statistics of light message queues.";
+        "Keep statistics of LMQs (light message queues).";
     "configManagerVersion" config_manager_version: String = "v1".into(), inert,
         "Form of the configuration files: v1 is JSON, v2 is RocksDB.";
     "useSingleRocksDBForAllConfigs" use_single_rocks_db_for_all_configs: bool = false, inert,
         "Keep all configuration in one RocksDB instance.";
     "allowRecallWhenBrokerNotWriteable" allow_recall_when_broker_not_writeable: bool = true, dynamic,
-        "Allow recalling messages while the broker takes no new ones.";
+        "Allow recalls while the broker has no write permission.";
     "recallMessageEnable" recall_message_enable: bool = false, dynamic,
-        "Allow recalling delayed messages.";
+        "Allow recalling scheduled messages.";
     "enableRegisterProducer" enable_register_producer: bool = true, dynamic,
-        "Register producers from heartbeats.";
+        "With false and rejectTransactionMessage, heartbeats register no new producers.";
     "enableCreateSysGroup" enable_create_sys_group: bool = true, dynamic,
-        "Create the groups of Java's tools and tests at start.";
+        "Create system consumer groups on first use, even without autoCreateSubscriptionGroup.";
     "enableLiteEventMode" enable_lite_event_mode: bool = true, inert,
         "Tell consumers of lite topics about new messages by events.";
     "liteEventCheckInterval" lite_event_check_interval: i64 = 10000, inert,

@@ -11,17 +11,17 @@ pub struct ControllerConfig {
     "rocketmqHome" rocketmq_home: Option<String> = environment::rocketmq_home(), inert,
         "Directory of the installation, from the variable ROCKETMQ_HOME.";
     "configStorePath" config_store_path: String = environment::below_home("controller/controller.properties"), static,
-        "File that changed values are written to.";
+        "File that runtime changes are saved to; the configuration file if there is one.";
     "controllerType" controller_type: String = "DLedger".into(), static,
-        "The keys that name the controllers: DLedger for controllerDLeger..., jRaft for jRaft....";
+        "Which keys define the quorum: DLedger for controllerDLeger..., jRaft for jRaft....";
     "scanNotActiveBrokerInterval" scan_not_active_broker_interval: i64 = 5000, dynamic,
-        "Milliseconds between searches for brokers without heartbeats.";
+        "Interval of checks for broker heartbeat timeouts, in ms.";
     "controllerThreadPoolNums" controller_thread_pool_nums: i32 = 16, inert,
         "Threads for requests.";
     "controllerRequestThreadPoolQueueCapacity" controller_request_thread_pool_queue_capacity: i32 = 50000, inert,
         "Requests that may wait for a thread.";
     "controllerDLegerGroup" controller_d_leger_group: Option<String> = None, static,
-        "Name of the group of controllers.";
+        "Name of the controller quorum.";
     "controllerDLegerPeers" controller_d_leger_peers: Option<String> = None, static,
         "All controllers as id-host:port, separated by semicolons.";
     "controllerDLegerSelfId" controller_d_leger_self_id: Option<String> = None, static,
@@ -29,19 +29,19 @@ pub struct ControllerConfig {
     "mappedFileSize" mapped_file_size: i32 = 1_073_741_824, inert,
         "Bytes of a file of the controller's log.";
     "controllerStorePath" controller_store_path: String = String::new(), static,
-        "Directory of the controller's data; DLedgerController in the home directory by default.";
+        "Directory of the controller's data; `DLedgerController` in the home directory by default.";
     "electMasterMaxRetryCount" elect_master_max_retry_count: i32 = 3, dynamic,
-        "Attempts to elect a master.";
+        "Maximum attempts to elect a master.";
     "enableElectUncleanMaster" enable_elect_unclean_master: bool = false, dynamic,
-        "Elect a replica that is not in sync when no other is left. Messages can be lost.";
+        "Unclean election: elect an out-of-sync replica when no other is left. Messages can be lost.";
     "isProcessReadEvent" is_process_read_event: bool = false, inert,
         "Put reads into the log as well. Reads are confirmed by a majority in any case.", set_by("processReadEvent");
     "notifyBrokerRoleChanged" notify_broker_role_changed: bool = true, dynamic,
-        "Tell brokers about a new master.";
+        "Notify brokers of a new master.";
     "scanInactiveMasterInterval" scan_inactive_master_interval: i64 = 5000, dynamic,
-        "Milliseconds between searches for masters without heartbeats.";
+        "Interval of checks for master heartbeat timeouts, in ms.";
     "metricsExporterType" metrics_exporter_type: MetricsExporterType = MetricsExporterType::Disable, static,
-        "Where metrics go.";
+        "Metrics exporter; only PROM exports anything.";
     "metricsGrpcExporterTarget" metrics_grpc_exporter_target: String = String::new(), inert,
         "Address of the OpenTelemetry collector.";
     "metricsGrpcExporterHeader" metrics_grpc_exporter_header: String = String::new(), inert,
@@ -53,13 +53,13 @@ pub struct ControllerConfig {
     "metricLoggingExporterIntervalInMills" metric_logging_exporter_interval_in_mills: i64 = 10000, inert,
         "Milliseconds between exports to the log.";
     "metricsPromExporterPort" metrics_prom_exporter_port: i32 = 5557, static,
-        "Port for Prometheus.";
+        "Port of the Prometheus endpoint and the health probes.";
     "metricsPromExporterHost" metrics_prom_exporter_host: String = String::new(), static,
-        "Address on which to listen for Prometheus.";
+        "Bind address of the Prometheus endpoint; all addresses when empty.";
     "metricsLabel" metrics_label: String = String::new(), dynamic,
-        "Labels of all metrics, as key:value pairs separated by commas.";
+        "Additional labels of all metrics, as key:value pairs separated by commas.";
     "metricsInDelta" metrics_in_delta: bool = false, inert,
         "Export differences rather than totals.";
     "configBlackList" config_black_list: String = "configBlackList;configStorePath".into(), dynamic,
-        "Keys that requests may not change, separated by semicolons.";
+        "Keys that cannot be changed at runtime, separated by semicolons.";
 }}

@@ -12,11 +12,11 @@ pub struct JraftConfig {
     "jRaftSnapshotIntervalSecs" j_raft_snapshot_interval_secs: i32 = 3600, inert,
         "Seconds between snapshots.";
     "jRaftGroupId" j_raft_group_id: String = "jRaft-Controller".into(), static,
-        "Name of the group.";
+        "Name of the controller quorum.";
     "jRaftServerId" j_raft_server_id: String = "localhost:9880".into(), static,
-        "Own address in the group.";
+        "This controller's entry in jRaftInitConf.";
     "jRaftInitConf" j_raft_init_conf: String = "localhost:9880,localhost:9881,localhost:9882".into(), static,
-        "Addresses of all members, separated by commas.";
+        "All controllers as host:port, separated by commas. These ports stay closed.";
     "jRaftControllerRPCAddr" j_raft_controller_rpc_addr: String = "localhost:9770,localhost:9771,localhost:9772".into(), static,
-        "Addresses at which brokers and the other members reach them, separated by commas.";
+        "Addresses at which brokers and the other controllers reach them, separated by commas.";
 }}

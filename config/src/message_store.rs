@@ -8,39 +8,39 @@ config_keys! {
 /// The message store: paths, files, flushing, cleaning, limits of reads.
 pub struct MessageStoreConfig {
     "storePathRootDir" store_path_root_dir: String = environment::below_home("store"), static,
-        "Directory of the store; `store` in the home directory by default.", important;
+        "Directory of the store.", important;
     "storePathCommitLog" store_path_commit_log: Option<String> = None, static,
-        "Directory of the commit log, or several with commas between; `commitlog` in the store by default.", important;
+        "Directory of the commit log, or several separated by commas; `commitlog` in the store by default.", important;
     "storePathDLedgerCommitLog" store_path_d_ledger_commit_log: Option<String> = None, inert,
         "Directory of the DLedger commit log.", important;
     "storePathEpochFile" store_path_epoch_file: Option<String> = None, static,
         "File of the replication epochs; `epochFileCheckpoint` in the store by default.", important;
     "storePathBrokerIdentity" store_path_broker_identity: Option<String> = None, static,
-        "File of the identity from the controller; `brokerIdentity` in the store by default.", important;
+        "File of the broker id that the controller assigned; `brokerIdentity` in the store by default.", important;
     "readOnlyCommitLogStorePaths" read_only_commit_log_store_paths: Option<String> = None, static,
-        "Directories in which no commit log file is made any more; counts when storePathCommitLog lists several.";
+        "Directories that get no new commit log files; applies when storePathCommitLog lists several.";
     "mappedFileSizeCommitLog" mapped_file_size_commit_log: i32 = 1_073_741_824, static,
-        "Bytes of a commit log file.";
+        "Size of a commit log file, in bytes.";
     "compactionMappedFileSize" compaction_mapped_file_size: i32 = 104_857_600, static,
-        "Bytes of a compacted log file.";
+        "Size of a compacted log file, in bytes.";
     "compactionCqMappedFileSize" compaction_cq_mapped_file_size: i32 = 10_485_760, static,
-        "Bytes of a consume queue file of a compacted log.";
+        "Size of a consume queue file of a compacted log, in bytes.";
     "compactionScheduleInternal" compaction_schedule_internal: i32 = 900_000, dynamic,
-        "Milliseconds between compactions.";
+        "Compaction interval, in ms.";
     "maxOffsetMapSize" max_offset_map_size: i32 = 104_857_600, dynamic,
-        "Bytes of the map of keys that a compaction uses.";
+        "Memory for the key maps of all compaction threads, in bytes.";
     "compactionThreadNum" compaction_thread_num: i32 = 6, dynamic,
-        "Threads that compact.";
+        "Number of compaction threads.";
     "enableCompaction" enable_compaction: bool = true, static,
-        "Compact topics with the clean-up policy COMPACTION.";
+        "Compact topics with `cleanup.policy=COMPACTION`.";
     "mappedFileSizeTimerLog" mapped_file_size_timer_log: i32 = 104_857_600, static,
-        "Bytes of a timer log file.";
+        "Size of a timer log file, in bytes.";
     "timerPrecisionMs" timer_precision_ms: i32 = 1000 => timer_precision, static,
-        "Milliseconds of one slot of the timer wheel: 100, 200, 500 or 1000.";
+        "Tick of the timer wheel, in ms. Rounded down to 100, 200, 500 or 1000.";
     "timerRollWindowSlot" timer_roll_window_slot: i32 = 172_800, static,
-        "Slots that the timer wheel looks ahead; later messages pass the wheel again.";
+        "Number of ticks that the timer wheel looks ahead; later messages are enqueued again.";
     "timerFlushIntervalMs" timer_flush_interval_ms: i32 = 1000, dynamic,
-        "Milliseconds between flushes of the timer's files.";
+        "Flush interval of the timer's files, in ms.";
     "timerGetMessageThreadNum" timer_get_message_thread_num: i32 = 3, inert,
         "Threads that read due messages.";
     "timerPutMessageThreadNum" timer_put_message_thread_num: i32 = 3, inert,
@@ -52,15 +52,15 @@ pub struct MessageStoreConfig {
     "timerInterceptDelayLevel" timer_intercept_delay_level: bool = false, inert,
         "Deliver messages with a delay level through the timer.";
     "timerMaxDelaySec" timer_max_delay_sec: i32 = 259_200, dynamic,
-        "Longest delay in seconds.";
+        "Maximum delay of a scheduled message, in s.";
     "timerWheelSnapshotFlush" timer_wheel_snapshot_flush: bool = false, static,
         "Write the timer wheel as snapshots.";
     "timerWheelEnable" timer_wheel_enable: bool = true, dynamic,
-        "Deliver messages at any chosen time.";
+        "Enable scheduled (timer) messages.";
     "disappearTimeAfterStart" disappear_time_after_start: i32 = -1, inert,
         "Seconds after start during which the broker does not register; -1 registers at once.", important;
     "timerStopEnqueue" timer_stop_enqueue: bool = false, dynamic,
-        "Stop taking messages into the timer.";
+        "Pause enqueuing scheduled messages into the timer wheel.";
     "timerCheckMetricsWhen" timer_check_metrics_when: String = "05".into(), inert,
         "Hour of the day at which the timer's counters are corrected.", fixed;
     "timerSkipUnknownError" timer_skip_unknown_error: bool = false, inert,
@@ -72,21 +72,21 @@ pub struct MessageStoreConfig {
     "timerEnableRetryUntilSuccess" timer_enable_retry_until_success: bool = false, inert,
         "Retry a failed delivery until it succeeds; it always is here.";
     "timerCongestNumEachSlot" timer_congest_num_each_slot: i32 = i32::MAX, dynamic,
-        "Messages in one slot above which delayed sends are refused.";
+        "Scheduled messages per tick above which sends are throttled.";
     "timerMetricSmallThreshold" timer_metric_small_threshold: i32 = 1_000_000, inert,
         "Distances below which the timer's counters are printed together.";
     "timerProgressLogIntervalMs" timer_progress_log_interval_ms: i32 = 10000, inert,
         "Milliseconds between log lines about the timer's progress.";
     "timerWheelSnapshotIntervalMs" timer_wheel_snapshot_interval_ms: i32 = 10000, dynamic,
-        "Milliseconds between snapshots of the timer wheel.";
+        "Snapshot interval of the timer wheel, in ms.";
     "commitLogRecoverMaxNum" commit_log_recover_max_num: i32 = 10, inert,
         "Newest commit log files that recovery with RocksDB looks at.";
     "timerRocksDBEnable" timer_rocks_db_enable: bool = false, inert,
-        "Keep timed messages in RocksDB.";
+        "Keep scheduled messages in RocksDB.";
     "timerRocksDBStopScan" timer_rocks_db_stop_scan: bool = false, inert,
-        "Stop delivering timed messages from RocksDB.";
+        "Stop delivering scheduled messages from RocksDB.";
     "timerRocksDBPrecisionMs" timer_rocks_db_precision_ms: i64 = 1000, inert,
-        "Milliseconds of precision of timed messages in RocksDB.";
+        "Milliseconds of precision of scheduled messages in RocksDB.";
     "timerRocksDBRollMaxTps" timer_rocks_db_roll_max_tps: f64 = 8000.0, inert,
         "Far messages moved on a second.";
     "timerRocksDBTimeExpiredMaxTps" timer_rocks_db_time_expired_max_tps: f64 = 200000.0, inert,
@@ -100,11 +100,11 @@ pub struct MessageStoreConfig {
     "timerRecallToTimelineEnable" timer_recall_to_timeline_enable: bool = true, inert,
         "Take recalled messages out of RocksDB.";
     "timerReputServiceCorePoolSize" timer_reput_service_core_pool_size: i32 = 6, inert,
-        "Least threads that deliver timed messages from RocksDB.";
+        "Least threads that deliver scheduled messages from RocksDB.";
     "timerReputServiceMaxPoolSize" timer_reput_service_max_pool_size: i32 = 6, inert,
-        "Most threads that deliver timed messages from RocksDB.";
+        "Most threads that deliver scheduled messages from RocksDB.";
     "timerReputServiceQueueCapacity" timer_reput_service_queue_capacity: i32 = 10000, inert,
-        "Deliveries of timed messages from RocksDB that may wait.";
+        "Deliveries of scheduled messages from RocksDB that may wait.";
     "transRocksDBEnable" trans_rocks_db_enable: bool = false, inert,
         "Keep open transactions in RocksDB.";
     "transWriteOriginTransHalfEnable" trans_write_origin_trans_half_enable: bool = true, inert,
@@ -116,43 +116,43 @@ pub struct MessageStoreConfig {
     "indexFileWriteEnable" index_file_write_enable: bool = true, inert,
         "Write the index files.";
     "indexFileReadEnable" index_file_read_enable: bool = true, inert,
-        "Answer queries from the index files.";
+        "Serve queries from the index files.";
     "storeType" store_type: String = "default".into(), inert,
         "Form of the consume queues: `default` is files, `defaultRocksDB` is RocksDB.", important;
     "iteratorWhenUseRocksdbConsumeQueue" iterator_when_use_rocksdb_consume_queue: bool = true, inert,
         "Read consume queues in RocksDB with an iterator.";
     "mappedFileSizeConsumeQueue" mapped_file_size_consume_queue: i32 = 6_000_000, static,
-        "Bytes of a consume queue file; rounded up to whole entries of 20 bytes.";
+        "Size of a consume queue file, in bytes. Rounded up to whole entries of 20 bytes.";
     "enableConsumeQueueExt" enable_consume_queue_ext: bool = false, static,
-        "Keep tags and filter bits of each message in an extra file.";
+        "Keep the tags and filter bits of each message in an extension file.";
     "mappedFileSizeConsumeQueueExt" mapped_file_size_consume_queue_ext: i32 = 50_331_648, static,
-        "Bytes of such an extra file.";
+        "Size of a consume queue extension file, in bytes.";
     "mapperFileSizeBatchConsumeQueue" mapper_file_size_batch_consume_queue: i32 = 13_800_000, static,
-        "Bytes of a batch consume queue file.";
+        "Size of a batch consume queue file, in bytes.";
     "bitMapLengthConsumeQueueExt" bit_map_length_consume_queue_ext: i32 = 64, inert,
         "Bits of the filter bit map of a message.";
     "flushIntervalCommitLog" flush_interval_commit_log: i32 = 500, dynamic,
-        "Milliseconds between flushes of the commit log with ASYNC_FLUSH.", important;
+        "Flush (fsync) interval of the commit log with ASYNC_FLUSH, in ms.", important;
     "commitIntervalCommitLog" commit_interval_commit_log: i32 = 200, dynamic,
-        "Milliseconds between writes of the off-heap buffer.", important;
+        "Interval for writing the transient store pool to the commit log, in ms.", important;
     "maxRecoveryCommitlogFiles" max_recovery_commitlog_files: i32 = 30, inert,
         "Files that accelerated recovery looks at.";
     "diskSpaceWarningLevelRatio" disk_space_warning_level_ratio: i32 = 90, dynamic,
-        "Percent of the disk above which sends are refused.";
+        "Disk usage above which sends are rejected, in %. From 35 to 90.";
     "diskSpaceCleanForciblyRatio" disk_space_clean_forcibly_ratio: i32 = 85, dynamic,
-        "Percent of the disk above which files are deleted before their time.";
+        "Disk usage above which files are deleted before they expire, in %. From 30 to 85.";
     "useReentrantLockWhenPutMessage" use_reentrant_lock_when_put_message: bool = true, inert,
         "Use a lock rather than spin for the append.";
     "flushCommitLogTimed" flush_commit_log_timed: bool = true, inert,
         "Flush the commit log by time only, not when messages arrive.", important;
     "flushIntervalConsumeQueue" flush_interval_consume_queue: i32 = 1000, dynamic,
-        "Milliseconds between flushes of the consume queues.";
+        "Flush interval of the consume queues, in ms.";
     "cleanResourceInterval" clean_resource_interval: i32 = 10000, static,
-        "Milliseconds between searches for files to delete.";
+        "Interval of retention and disk usage checks, in ms.";
     "deleteCommitLogFilesInterval" delete_commit_log_files_interval: i32 = 100, dynamic,
-        "Milliseconds between deletions of two commit log files.";
+        "Pause between the deletions of two commit log files, in ms.";
     "deleteConsumeQueueFilesInterval" delete_consume_queue_files_interval: i32 = 100, dynamic,
-        "Milliseconds between deletions of two consume queue files.";
+        "Pause between the deletions of two consume queue files, in ms.";
     "destroyMapedFileIntervalForcibly" destroy_maped_file_interval_forcibly: i32 = 120_000, inert,
         "Milliseconds after which a file in use is deleted anyway.";
     "redeleteHangedFileInterval" redelete_hanged_file_interval: i32 = 120_000, inert,
@@ -160,87 +160,87 @@ pub struct MessageStoreConfig {
     "deleteWhen" delete_when: String = "04".into(), dynamic,
         "Hours of the day at which expired files are deleted, such as 04, separated by semicolons.", important;
     "diskMaxUsedSpaceRatio" disk_max_used_space_ratio: i32 = 75, dynamic,
-        "Percent of the disk above which expired files are deleted at any hour, within 10 and 95.";
+        "Disk usage above which expired files are deleted at any hour, in %. From 10 to 95.";
     "fileReservedTime" file_reserved_time: i32 = 72, dynamic,
-        "Hours that a commit log file is kept after its last message.", important;
+        "Retention: time for which a commit log file is kept after its last write, in hours.", important;
     "deleteFileBatchMax" delete_file_batch_max: i32 = 10, dynamic,
-        "Files deleted in one go.", important;
+        "Maximum commit log files deleted per retention check.", important;
     "putMsgIndexHightWater" put_msg_index_hight_water: i32 = 600_000, inert,
         "Dispatched messages that may wait for a consume queue.";
     "maxMessageSize" max_message_size: i32 = 4_194_304, dynamic,
-        "Bytes of a message body.";
+        "Maximum size of a message body, in bytes.";
     "maxFilterMessageSize" max_filter_message_size: i32 = 16000, dynamic,
-        "Bytes of consume queue entries that a filtered pull looks at.";
+        "Maximum consume queue data that a filtered pull scans, in bytes.";
     "checkCRCOnRecover" check_crc_on_recover: bool = true, static,
-        "Check the checksum of each record while recovering.";
+        "Verify the checksum of each record during recovery.";
     "checkCommitLogOffsetOnRecover" check_commit_log_offset_on_recover: bool = false, inert,
         "Check that each record carries its own offset while recovering.";
     "flushCommitLogLeastPages" flush_commit_log_least_pages: i32 = 4, dynamic,
-        "Pages of 4 KiB that a flush of the commit log waits for.";
+        "Minimum dirty data for a periodic flush of the commit log, in 4 KiB pages.";
     "commitCommitLogLeastPages" commit_commit_log_least_pages: i32 = 4, dynamic,
-        "Pages of 4 KiB that a write of the off-heap buffer waits for.";
+        "Minimum data for a write of the transient store pool, in 4 KiB pages.";
     "flushLeastPagesWhenWarmMapedFile" flush_least_pages_when_warm_maped_file: i32 = 4096, inert,
         "Pages of 4 KiB after which warming a file flushes.";
     "flushConsumeQueueLeastPages" flush_consume_queue_least_pages: i32 = 2, dynamic,
-        "Pages of 4 KiB that a flush of a consume queue waits for.";
+        "Minimum dirty data for a periodic flush of a consume queue, in 4 KiB pages.";
     "flushCommitLogThoroughInterval" flush_commit_log_thorough_interval: i32 = 10000, dynamic,
-        "Milliseconds after which the commit log is flushed however little there is.";
+        "Interval at which the commit log is flushed regardless of that minimum, in ms.";
     "commitCommitLogThoroughInterval" commit_commit_log_thorough_interval: i32 = 200, dynamic,
-        "Milliseconds after which the off-heap buffer is written however little there is.";
+        "Interval at which the transient store pool is written regardless of that minimum, in ms.";
     "flushConsumeQueueThoroughInterval" flush_consume_queue_thorough_interval: i32 = 60000, dynamic,
-        "Milliseconds after which consume queues are flushed whatever the number of dirty pages.";
+        "Interval at which all consume queues and the checkpoint are flushed, in ms.";
     "maxTransferBytesOnMessageInMemory" max_transfer_bytes_on_message_in_memory: Limit = Limit::Unset(262_144), dynamic,
-        "Maximum bytes of a pull's answer for messages in memory; 1 MiB for large pulls unless set.", important;
+        "Maximum size of a pull response for recent messages, in bytes. 1 MiB for large pulls unless set.", important;
     "maxTransferCountOnMessageInMemory" max_transfer_count_on_message_in_memory: Limit = Limit::Unset(32), dynamic,
-        "Maximum messages of a pull's answer for messages in memory; 1,024 unless set.", important;
+        "Maximum messages in a pull response for recent messages. 1,024 unless set.", important;
     "maxTransferBytesOnMessageInDisk" max_transfer_bytes_on_message_in_disk: Limit = Limit::Unset(65536), dynamic,
-        "Maximum bytes of a pull's answer for messages on disk; as for messages in memory unless set.", important;
+        "Maximum size of a pull response for old messages, in bytes. As for recent ones unless set.", important;
     "maxTransferCountOnMessageInDisk" max_transfer_count_on_message_in_disk: Limit = Limit::Unset(8), dynamic,
-        "Maximum messages of a pull's answer for messages on disk; as for messages in memory unless set.", important;
+        "Maximum messages in a pull response for old messages. As for recent ones unless set.", important;
     "accessMessageInMemoryMaxRatio" access_message_in_memory_max_ratio: i32 = 40, dynamic,
-        "Percent of the memory that the newest messages are assumed to be in.", important;
+        "Share of the memory that is assumed to cache the end of the commit log, in %.", important;
     "messageIndexEnable" message_index_enable: bool = true, static,
         "Index messages by key.", important;
     "maxHashSlotNum" max_hash_slot_num: i32 = 5_000_000, static,
-        "Slots of an index file.";
+        "Hash slots per index file.";
     "maxIndexNum" max_index_num: i32 = 20_000_000, static,
-        "Entries of an index file.";
+        "Entries per index file.";
     "maxMsgsNumBatch" max_msgs_num_batch: i32 = 64, dynamic,
-        "Messages that a query by key returns.";
+        "Maximum messages that a query by key returns.";
     "messageIndexSafe" message_index_safe: bool = false, static,
-        "Check the index files after an unclean stop.", important;
+        "Start recovery no later than the checkpoint of the index.", important;
     "haListenPort" ha_listen_port: i32 = 10912 => not_negative, static,
-        "Port for slaves; the listening port plus 1 when not set.";
+        "Replication port; 0 means listenPort + 1.";
     "haSendHeartbeatInterval" ha_send_heartbeat_interval: i32 = 5000, dynamic,
-        "Milliseconds between heartbeats to slaves.";
+        "Heartbeat interval of replication connections, in ms.";
     "haHousekeepingInterval" ha_housekeeping_interval: i32 = 20000, dynamic,
-        "Milliseconds of silence after which a replication connection is closed.";
+        "Idle timeout of replication connections, in ms.";
     "haTransferBatchSize" ha_transfer_batch_size: i32 = 32768, dynamic,
-        "Maximum bytes per transfer to a slave.";
+        "Maximum size of one transfer to a slave, in bytes.";
     "haMasterAddress" ha_master_address: Option<String> = None, static,
-        "Address of the master's replication port, for a slave.", important, trust;
+        "On a slave: the master's replication address; found through the name servers by default.", important, trust;
     "haMaxGapNotInSync" ha_max_gap_not_in_sync: i32 = 268_435_456, dynamic,
-        "Bytes behind the master that still count as in sync.";
+        "Replication lag up to which a slave is in sync, in bytes.";
     "brokerRole" broker_role: BrokerRole = BrokerRole::AsyncMaster, dynamic,
-        "Part in replication; a change between master and slave needs a restart.", important;
+        "Replication role. A change between master and slave needs a restart.", important;
     "flushDiskType" flush_disk_type: FlushDiskType = FlushDiskType::Async, static,
-        "When a message counts as stored.", important;
+        "SYNC_FLUSH acknowledges a send after the fsync, ASYNC_FLUSH before it.", important;
     "syncFlushTimeout" sync_flush_timeout: i32 = 5000, dynamic,
-        "Milliseconds that a send waits for its flush with SYNC_FLUSH.";
+        "Timeout for the fsync of a send with SYNC_FLUSH, in ms.";
     "putMessageTimeout" put_message_timeout: i32 = 8000, inert,
         "Milliseconds that a send waits for flush and replicas together.";
     "slaveTimeout" slave_timeout: i32 = 3000, dynamic,
-        "Milliseconds that a send waits for replicas.";
+        "Timeout for the replication of a send, in ms.";
     "messageDelayLevel" message_delay_level: String = "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h".into(), static,
         "Delays of the levels 1, 2, 3 and so on, as numbers with s, m, h or d.";
     "flushDelayOffsetInterval" flush_delay_offset_interval: i64 = 10000, static,
-        "Milliseconds between writes of the progress of delayed delivery.";
+        "Interval for saving the delivery progress of the delay levels, in ms.";
     "cleanFileForciblyEnable" clean_file_forcibly_enable: bool = true, dynamic,
-        "Delete files before their time when the disk is nearly full.", important;
+        "Delete files before they expire when disk usage is above diskSpaceCleanForciblyRatio.", important;
     "warmMapedFileEnable" warm_maped_file_enable: bool = false, inert,
         "Write and lock the pages of a new file in advance.";
     "offsetCheckInSlave" offset_check_in_slave: bool = false, dynamic,
-        "Correct offsets that are out of range on a slave as well.";
+        "Correct out-of-range offsets on a slave as well.";
     "debugLockEnable" debug_lock_enable: bool = false, inert,
         "Log waits for the append lock.";
     "duplicationEnable" duplication_enable: bool = false, inert,
@@ -248,15 +248,15 @@ pub struct MessageStoreConfig {
     "diskFallRecorded" disk_fall_recorded: bool = true, inert,
         "Measure how far consumers are behind, in bytes.";
     "osPageCacheBusyTimeOutMills" os_page_cache_busy_time_out_mills: i64 = 1000, dynamic,
-        "Milliseconds in the append lock after which sends are answered SYSTEM_BUSY.";
+        "Append timeout after which sends get SYSTEM_BUSY, in ms.";
     "defaultQueryMaxNum" default_query_max_num: i32 = 32, dynamic,
-        "Messages that a query by key returns unless it asks for fewer.";
+        "Maximum messages that a query by unique key returns.";
     "transientStorePoolEnable" transient_store_pool_enable: bool = false, static,
-        "Collect messages in an off-heap buffer before they reach the page cache.", important;
+        "Buffer messages before they reach the page cache. A crash loses the buffered ones.", important;
     "transientStorePoolSize" transient_store_pool_size: i32 = 5, static,
-        "Off-heap buffers of at most 16 MiB each; in Java they are as long as files.";
+        "Buffers of the transient store pool, of at most 16 MiB each.";
     "fastFailIfNoBufferInStorePool" fast_fail_if_no_buffer_in_store_pool: bool = false, dynamic,
-        "Refuse messages while all off-heap buffers are in use, rather than write them at once.";
+        "Reject messages while the transient store pool is exhausted, rather than write them directly.";
     "writeWithoutMmap" write_without_mmap: bool = false, inert,
         "Write files by system calls rather than through a map.", important;
     "enableDLegerCommitLog" enable_d_leger_commit_log: bool = false, inert,
@@ -274,11 +274,11 @@ pub struct MessageStoreConfig {
     "enableScheduleMessageStats" enable_schedule_message_stats: bool = true, dynamic,
         "Keep statistics of delayed messages.";
     "enableLmq" enable_lmq: bool = false, static,
-        "Keep light message queues.";
+        "Enable LMQs (light message queues).";
     "enableMultiDispatch" enable_multi_dispatch: bool = false, static,
-        "Let one message appear in several queues.";
+        "Dispatch a message to the LMQs that it names.";
     "maxLmqConsumeQueueNum" max_lmq_consume_queue_num: i32 = 20000, dynamic,
-        "Light message queues in all.";
+        "Maximum number of LMQs.";
     "enableLmqQuota" enable_lmq_quota: bool = false, dynamic,
         "Apply maxLmqConsumeQueueNum.";
     "enableScheduleAsyncDeliver" enable_schedule_async_deliver: bool = false, inert,
@@ -296,17 +296,17 @@ pub struct MessageStoreConfig {
     "enableAsyncReput" enable_async_reput: bool = true, inert,
         "Dispatch the log in a separate thread.";
     "recheckReputOffsetFromCq" recheck_reput_offset_from_cq: bool = false, inert,
-        "Compute the dispatch offset again from the consume queues at start.";
+        "Compute the dispatch offset again from the consume queues at startup.";
     "maxTopicLength" max_topic_length: i32 = 127, inert,
         "Longest topic name; Java no longer uses it.";
     "autoMessageVersionOnTopicLen" auto_message_version_on_topic_len: bool = true, static,
         "Write records of version 2 for topic names of more than 127 bytes.";
     "enableRunningFlagsInFlush" enable_running_flags_in_flush: bool = false, inert,
-        "Refuse messages after a failed flush.", important;
+        "Reject messages after a failed flush.", important;
     "enabledAppendPropCRC" enabled_append_prop_crc: bool = false, static,
         "Add a checksum over the whole record to its properties.";
     "forceVerifyPropCRC" force_verify_prop_crc: bool = false, static,
-        "Refuse records without that checksum while recovering.";
+        "During recovery, treat a record without that checksum as corrupt.";
     "travelCqFileNumWhenGetMessage" travel_cq_file_num_when_get_message: i32 = 1, dynamic,
         "Maximum consume queue files that one filtered pull reads.";
     "correctLogicMinOffsetSleepInterval" correct_logic_min_offset_sleep_interval: i32 = 1, inert,
@@ -340,55 +340,55 @@ pub struct MessageStoreConfig {
     "enableCleanExpiredOffset" enable_clean_expired_offset: bool = false, inert,
         "Correct group offsets below the oldest message.", important;
     "maxAsyncPutMessageRequests" max_async_put_message_requests: i32 = 5000, inert,
-        "Sends in flight above which more are answered SYSTEM_BUSY.";
+        "Sends in flight above which more get SYSTEM_BUSY.";
     "pullBatchMaxMessageCount" pull_batch_max_message_count: i32 = 160, inert,
         "Messages that one pull of a batch consume queue returns.";
     "totalReplicas" total_replicas: i32 = 1, static,
-        "Replicas including the master.", important;
+        "Size of the replica group, including the master.", important;
     "inSyncReplicas" in_sync_replicas: i32 = 1, dynamic,
-        "Replicas including the master that must have a message with SYNC_MASTER.", important;
+        "Required acknowledgements with SYNC_MASTER, including the master.", important;
     "minInSyncReplicas" min_in_sync_replicas: i32 = 1, dynamic,
-        "Replicas including the master below which sends are refused.", important;
+        "Minimum in-sync replicas, including the master; with fewer, sends are rejected.", important;
     "allAckInSyncStateSet" all_ack_in_sync_state_set: bool = false, dynamic,
-        "Wait for every replica that keeps up.", important;
+        "In controller mode, require acknowledgements from all in-sync replicas (SyncStateSet).", important;
     "enableAutoInSyncReplicas" enable_auto_in_sync_replicas: bool = false, dynamic,
-        "Require fewer replicas while some are unavailable.", important;
+        "Require fewer acknowledgements while replicas are unavailable, down to minInSyncReplicas.", important;
     "haFlowControlEnable" ha_flow_control_enable: bool = false, dynamic,
-        "Limit the replication rate.", important;
+        "Throttle replication to maxHaTransferByteInSecond.", important;
     "maxHaTransferByteInSecond" max_ha_transfer_byte_in_second: i64 = 104_857_600, dynamic,
-        "Bytes a second to one slave.";
+        "Maximum replication throughput to one slave, in bytes/s.";
     "haMaxTimeSlaveNotCatchup" ha_max_time_slave_not_catchup: i64 = 15000, dynamic,
-        "Milliseconds behind the master after which a slave no longer keeps up.";
+        "Time without catching up after which a slave leaves the SyncStateSet, in ms.";
     "syncMasterFlushOffsetWhenStartup" sync_master_flush_offset_when_startup: bool = false, dynamic,
-        "Take the master's flushed offset when a slave starts.";
+        "Adopt the master's flushed offset at the startup of a slave.";
     "maxChecksumRange" max_checksum_range: i64 = 1_073_741_824, inert,
         "Bytes that are compared when a slave joins; unused.";
     "replicasPerDiskPartition" replicas_per_disk_partition: i32 = 1, dynamic,
-        "Brokers that share a disk.";
+        "Number of brokers that share a disk.";
     "logicalDiskSpaceCleanForciblyThreshold" logical_disk_space_clean_forcibly_threshold: f64 = 0.8, dynamic,
-        "Part of the disk, from 0 to 1, that they may fill together.";
+        "With a shared disk: usage of this broker's share, from 0 to 1, above which files are deleted early.";
     "maxSlaveResendLength" max_slave_resend_length: i64 = 268_435_456, inert,
         "Maximum bytes that a slave may be behind to be synchronized; unused.";
     "syncFromLastFile" sync_from_last_file: bool = false, dynamic,
-        "Let a new slave start with the master's last file.";
+        "In controller mode, start an empty slave at the master's newest commit log file.";
     "asyncLearner" async_learner: bool = false, dynamic,
-        "Copy the master without counting as a replica.";
+        "In controller mode, replicate without joining the SyncStateSet.";
     "maxConsumeQueueScan" max_consume_queue_scan: i32 = 20000, dynamic,
-        "Entries after which a count of matching messages is estimated.";
+        "Maximum entries sampled per queue for the consumer lag of a group with a filter.";
     "sampleCountThreshold" sample_count_threshold: i32 = 5000, dynamic,
-        "Matches after which a count of matching messages is estimated.";
+        "Number of matches at which that sample ends.";
     "coldDataFlowControlEnable" cold_data_flow_control_enable: bool = false, dynamic,
-        "Limit reads of cold data.";
+        "Throttle cold reads.";
     "coldDataScanEnable" cold_data_scan_enable: bool = false, inert,
         "Check which pages of the log are in memory.";
     "dataReadAheadEnable" data_read_ahead_enable: bool = true, dynamic,
-        "Let the system read ahead.";
+        "Let the kernel read ahead in the commit log.";
     "timerColdDataCheckIntervalMs" timer_cold_data_check_interval_ms: i32 = 60000, inert,
         "Milliseconds between checks which pages are in memory.";
     "sampleSteps" sample_steps: i32 = 32, inert,
         "Pages that such a check skips.";
     "accessMessageInMemoryHotRatio" access_message_in_memory_hot_ratio: i32 = 26, dynamic,
-        "Percent of the memory within which data counts as hot.";
+        "Distance from the end of the commit log beyond which a read is cold, as a share of the memory, in %.";
     "enableBuildConsumeQueueConcurrently" enable_build_consume_queue_concurrently: bool = false, inert,
         "Build consume queues in several threads.";
     "batchDispatchRequestThreadPoolNums" batch_dispatch_request_thread_pool_nums: i32 = 16, inert,
@@ -406,7 +406,7 @@ pub struct MessageStoreConfig {
     "topicQueueLockNum" topic_queue_lock_num: i32 = 32, inert,
         "Number of locks that the queues share.";
     "readUnCommitted" read_un_committed: bool = false, dynamic,
-        "Dispatch messages before they are confirmed.";
+        "With allAckInSyncStateSet, let consumers read messages before they are replicated.";
     "putConsumeQueueDataByFileChannel" put_consume_queue_data_by_file_channel: bool = true, inert,
         "Write consume queues by system calls.";
     "rocksdbCQDoubleWriteEnable" rocksdb_cq_double_write_enable: bool = false, inert,
@@ -418,7 +418,7 @@ pub struct MessageStoreConfig {
     "combineAssignOffsetCQType" combine_assign_offset_cq_type: String = "default".into(), inert,
         "Type of consume queue that assigns offsets.";
     "combineCQEnableCheckSelf" combine_cq_enable_check_self: bool = false, inert,
-        "Compare the types of consume queues at start.";
+        "Compare the types of consume queues at startup.";
     "combineCQMaxExtraSearchCommitLogFiles" combine_cq_max_extra_search_commit_log_files: i32 = 3, inert,
         "Additional commit log files that this comparison reads.";
     "combineCQUseRocksdbForLmq" combine_cq_use_rocksdb_for_lmq: bool = false, inert,
@@ -444,7 +444,7 @@ pub struct MessageStoreConfig {
     "enableLogConsumeQueueRepeatedlyBuildWhenRecover" enable_log_consume_queue_repeatedly_build_when_recover: bool = false, inert,
         "Log consume queue entries that recovery meets again.", fixed;
     "appendTopicForTimerDeleteKey" append_topic_for_timer_delete_key: bool = false, dynamic,
-        "Include the topic when a recall selects a timed message.";
+        "Include the topic in the key by which a recall finds a scheduled message.";
 }}
 
 /// The HA port: anything below 0 counts as 0, which stands for the port next to `listenPort`.

@@ -7,9 +7,9 @@ config_keys! {
 /// The connecting side: broker to name server and to other brokers. The name is Java's, after its network library.
 pub struct NettyClientConfig {
     "clientWorkerThreads" client_worker_threads: i32 = 4, inert,
-        "Threads that decode answers.";
+        "Threads that decode responses.";
     "clientCallbackExecutorThreads" client_callback_executor_threads: i32 = environment::cores(), inert,
-        "Threads that handle answers.";
+        "Threads that handle responses.";
     "clientOnewaySemaphoreValue" client_oneway_semaphore_value: i32 = 65535, inert,
         "One-way requests in flight.";
     "clientAsyncSemaphoreValue" client_async_semaphore_value: i32 = 65535, inert,
@@ -31,7 +31,7 @@ pub struct NettyClientConfig {
     "clientCloseSocketIfTimeout" client_close_socket_if_timeout: bool = true, inert,
         "Close a connection when a request on it times out.";
     "useTLS" use_tls: bool = false, static,
-        "Connect with TLS.";
+        "Connect to other servers with TLS; overrides tls.enable.";
     "socksProxyConfig" socks_proxy_config: String = "{}".into(), inert,
         "SOCKS proxies by address range, as JSON.", secret;
     "writeBufferHighWaterMark" write_buffer_high_water_mark: i32 = 0, inert,
@@ -39,11 +39,11 @@ pub struct NettyClientConfig {
     "writeBufferLowWaterMark" write_buffer_low_water_mark: i32 = 0, inert,
         "Unsent bytes below which it counts as writable again; 0 is the default.";
     "disableCallbackExecutor" disable_callback_executor: bool = false, inert,
-        "Handle answers in the thread that read them.";
+        "Handle responses in the thread that read them.";
     "disableNettyWorkerGroup" disable_netty_worker_group: bool = false, inert,
-        "Decode answers in the thread that read them.";
+        "Decode responses in the thread that read them.";
     "maxReconnectIntervalTimeSeconds" max_reconnect_interval_time_seconds: i64 = 60, inert,
         "Longest time in seconds between attempts to connect again.";
     "enableReconnectForGoAway" enable_reconnect_for_go_away: bool = true, inert,
-        "Connect again after the answer GO_AWAY.";
+        "Connect again after the response GO_AWAY.";
 }}

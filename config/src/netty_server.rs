@@ -20,23 +20,23 @@ pub struct NettyServerConfig {
     "serverAsyncSemaphoreValue" server_async_semaphore_value: i32 = 64, inert,
         "Requests to clients in flight.";
     "serverChannelMaxIdleTimeSeconds" server_channel_max_idle_time_seconds: i32 = 120, static,
-        "Seconds after which an idle connection is closed.";
+        "Idle timeout of a connection, in s.";
     "serverSocketSndBufSize" server_socket_snd_buf_size: i32 = 0, static,
-        "Bytes of a connection's send buffer; 0 leaves it to the system.";
+        "Socket send buffer, in bytes. 0 leaves it to the kernel.";
     "serverSocketRcvBufSize" server_socket_rcv_buf_size: i32 = 0, static,
-        "Bytes of a connection's receive buffer; 0 leaves it to the system.";
+        "Socket receive buffer, in bytes. 0 leaves it to the kernel.";
     "writeBufferHighWaterMark" write_buffer_high_water_mark: i32 = 0, static,
-        "Unsent bytes above which a connection counts as not writable; 0 is the default.";
+        "Unsent data above which a connection is not writable, in bytes. 0 selects the built-in limit.";
     "writeBufferLowWaterMark" write_buffer_low_water_mark: i32 = 0, inert,
         "Unsent bytes below which it counts as writable again; 0 is the default.";
     "serverSocketBacklog" server_socket_backlog: i32 = 1024, static,
-        "Connections that may wait to be accepted.";
+        "Listen backlog: connections that may wait to be accepted.";
     "serverNettyWorkerGroupEnable" server_netty_worker_group_enable: bool = true, inert,
         "Decode requests in threads apart from those that read.";
     "serverPooledByteBufAllocatorEnable" server_pooled_byte_buf_allocator_enable: bool = true, inert,
         "Take buffers from a pool.";
     "enableShutdownGracefully" enable_shutdown_gracefully: bool = false, inert,
-        "Answer new requests with GO_AWAY while shutting down.";
+        "Respond to new requests with GO_AWAY while shutting down.";
     "shutdownWaitTimeSeconds" shutdown_wait_time_seconds: i32 = 30, inert,
         "Seconds that a graceful shutdown waits.";
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, inert,

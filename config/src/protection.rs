@@ -10,9 +10,9 @@ config_keys! {
 /// The addresses that may send requests of administrators and brokers.
 pub struct ProtectionConfig {
     "adminAddresses" admin_addresses: Addresses = Addresses::default(), static,
-        "Addresses and networks of administrators; all addresses by default.";
+        "IP allowlist for admin requests: addresses and networks, separated by commas. All by default.";
     "haAddresses" ha_addresses: Addresses = Addresses::default(), static,
-        "Addresses and networks of the cluster's brokers; all addresses by default.";
+        "IP allowlist for replication, broker registration and controllers. All by default.";
 }}
 
 impl ProtectionConfig {
@@ -24,22 +24,22 @@ impl ProtectionConfig {
 }
 
 config_keys! {
-/// How much clients may take. An empty value or 0 means no limit. Requests are sends and pulls.
+/// Quotas for clients. An empty value or 0 means no limit. Requests are sends and pulls.
 pub struct QuotaConfig {
     "quotaUserRequests" user_requests: Option<NonZeroU64> = None, dynamic,
-        "Requests a second of one user.";
+        "Sends and pulls of one user, in requests/s.";
     "quotaUserBytes" user_bytes: Option<NonZeroU64> = None, dynamic,
-        "Bytes a second that one user may send.";
+        "Send throughput of one user, in bytes/s.";
     "quotaAddressRequests" address_requests: Option<NonZeroU64> = None, dynamic,
-        "Requests a second from one client address.";
+        "Sends and pulls from one client address, in requests/s.";
     "quotaAddressBytes" address_bytes: Option<NonZeroU64> = None, dynamic,
-        "Bytes a second that one client address may send.";
+        "Send throughput of one client address, in bytes/s.";
     "quotaTopicRequests" topic_requests: Option<NonZeroU64> = None, dynamic,
-        "Requests a second for one topic.";
+        "Sends and pulls for one topic, in requests/s.";
     "quotaTopicBytes" topic_bytes: Option<NonZeroU64> = None, dynamic,
-        "Bytes a second that one topic takes.";
+        "Send throughput to one topic, in bytes/s.";
     "quotaNewTopics" new_topics: Option<NonZeroU64> = None, dynamic,
-        "New topics a minute of one user, or of one client address if there are no users.";
+        "Topic creation by one user, or by one client address without authentication, in topics/min.";
     "quotaAddressConnections" address_connections: Option<NonZeroU64> = None, dynamic,
         "Open connections from one client address.";
 }}

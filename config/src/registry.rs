@@ -7,6 +7,9 @@
 //! "javaKey" rust_field: Type = default, effect, "documentation" [, attribute]*;
 //! ```
 //!
+//! The documentation is the key's row in `docs/configuration.md`. If its first sentence ends in `, in UNIT`, such as
+//! `, in ms` or `, in bytes`, the unit gets a column of its own there.
+//!
 //! The effect is `dynamic`, `static` or `inert` (see [`Effect`]). The attributes are:
 //!
 //! - `important`: `mqbroker -m` lists the key;
@@ -27,7 +30,7 @@ use thiserror::Error;
 pub enum Effect {
     /// At once, even while the server runs.
     Dynamic,
-    /// At the next start.
+    /// At the next startup.
     Static,
     /// Never: the key is accepted and listed because Java has it, but nothing reads it yet.
     Inert,
@@ -169,8 +172,8 @@ pub trait Config: Clone + Default + Send + Sync + 'static {
         }
     }
 
-    /// Returns `key=value` lines sorted by key, as Java answers GET_BROKER_CONFIG and GET_NAMESRV_CONFIG. For
-    /// an answer from several structs use [`merge_into`](Self::merge_into) and [`dump`].
+    /// Returns `key=value` lines sorted by key, as in the response to GET_BROKER_CONFIG and GET_NAMESRV_CONFIG.
+    /// For a response from several structs use [`merge_into`](Self::merge_into) and [`dump`].
     fn dump(&self) -> String {
         let mut all = BTreeMap::new();
         self.merge_into(&mut all);

@@ -130,7 +130,7 @@ impl Group {
         until("the group as before", || self.replicas() == before);
     }
 
-    /// Our controller takes the place of Java's, while the brokers go on. The steps are those of docs/operations.md.
+    /// Our controller takes the place of Java's, while the brokers go on. The steps are those of docs/migration.md.
     fn take_over(&mut self) {
         let (before, master) = (self.replicas(), self.master().expect("a master"));
         let (controller, namesrv, scratch) = (self.controller.address(), self.namesrv.address(), Scratch::new());

@@ -97,7 +97,7 @@ fn write_unread(manifest: &Value, master: &Broker, file: &Path) -> usize {
     unread.len()
 }
 
-/// The steps of docs/operations.md: the converted store gets two empty replicas. Then its broker dies.
+/// The steps of docs/migration.md: the converted store gets two empty replicas. Then its broker dies.
 #[test]
 fn a_converted_member_becomes_a_group_that_elects_its_master() {
     let (scratch, store, manifest) = converted();

@@ -181,13 +181,13 @@ fn every_command_is_in_the_table(table: &Table, help: &Output) {
 #[test]
 fn the_page_is_that_of_the_table() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/mqadmin.md");
-    let page = Table::load().page();
-    if std::env::var_os("MQADMIN_PAGE").is_some() {
-        std::fs::write(&path, &page).expect("the page");
+    let marker = "<!-- The rest is generated from compat-tests/golden/mqadmin/commands.txt -->\n";
+    let page = std::fs::read_to_string(&path).expect("the page");
+    let (usage, section) = page.split_once(marker).expect("the marker");
+    let generated = Table::load().support_section();
+    if std::env::var_os("UPDATE_DOCS").is_some() {
+        std::fs::write(&path, [usage, marker, &generated].concat()).expect("the page");
+    } else {
+        assert_eq!(section, generated, "docs/mqadmin.md is outdated: run this test with UPDATE_DOCS=1");
     }
-    assert_eq!(
-        std::fs::read_to_string(&path).unwrap_or_default(),
-        page,
-        "docs/mqadmin.md is outdated: its first lines say how to generate it"
-    );
 }

@@ -1,0 +1,10 @@
+//! Compares the manual with the programs, and checks its links.
+//!
+//! `UPDATE_DOCS=1 cargo test -p ferromq --test documented` rewrites the generated parts.
+#![allow(missing_docs)]
+
+mod cli;
+mod configuration;
+mod links;
+mod page;
+mod requests;

@@ -1,0 +1,44 @@
+//! Reads the pages of the manual, and checks or updates their generated parts.
+
+use std::path::{Path, PathBuf};
+
+const END_MARKER: &str = "<!-- end generated -->";
+
+/// Returns the root of the repository.
+pub(crate) fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// Reads a page by its path below `docs/`.
+pub(crate) fn read(name: &str) -> String {
+    std::fs::read_to_string(root().join("docs").join(name)).unwrap_or_else(|error| panic!("docs/{name}: {error}"))
+}
+
+/// Asserts that each part of a page has the given text, or writes it there if `UPDATE_DOCS` is set. A part stands
+/// between `<!-- generated: NAME -->` and [`END_MARKER`]. Only one test may call this for a page.
+pub(crate) fn assert_current(name: &str, parts: &[(&str, String)]) {
+    let current = read(name);
+    let mut wanted = current.clone();
+    for (part, text) in parts {
+        let marker = format!("<!-- generated: {part} -->\n");
+        let (before, rest) = wanted.split_once(&marker).unwrap_or_else(|| panic!("docs/{name} lacks {marker}"));
+        let (_, after) = rest.split_once(END_MARKER).unwrap_or_else(|| panic!("docs/{name}: {part} has no end"));
+        wanted = format!("{before}{marker}\n{}\n\n{END_MARKER}{after}", text.trim());
+    }
+    if wanted == current {
+        return;
+    }
+    if std::env::var_os("UPDATE_DOCS").is_none() {
+        let difference = current.lines().zip(wanted.lines()).find(|(found, expected)| found != expected);
+        let (found, expected) = difference.unwrap_or_default();
+        panic!(
+            "docs/{name} is outdated. Run `UPDATE_DOCS=1 cargo test -p ferromq --test documented`.\n\
+             found:    {found}\nexpected: {expected}"
+        );
+    }
+    // Other tests read the page meanwhile, so it is replaced in one step.
+    let path = root().join("docs").join(name);
+    let temporary = path.with_extension("tmp");
+    std::fs::write(&temporary, wanted).unwrap();
+    std::fs::rename(temporary, path).unwrap();
+}
