@@ -23,6 +23,8 @@ const CROWD_PERIOD: Duration = Duration::from_secs(1);
 const TELL_PERIOD: Duration = Duration::from_secs(15);
 /// How often automatically created groups are saved.
 const GROUPS_PERIOD: Duration = Duration::from_secs(1);
+/// How often a failed save of topics is retried.
+const SAVE_RETRY_PERIOD: Duration = Duration::from_secs(1);
 /// How often retry topics are checked for missing or several owners, if topics, groups or the role have changed.
 const RETRY_OWNERS_PERIOD: Duration = Duration::from_secs(1);
 /// How often they are checked without a change, and a failed deletion is retried.
@@ -113,6 +115,11 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
     workers.spawn(every(cold_limits::PERIOD, cold_limits::PERIOD, stop.clone(), move || cold.end_period(now_millis())));
     let groups = parts.groups.clone();
     workers.spawn(every(GROUPS_PERIOD, GROUPS_PERIOD, stop.clone(), move || groups.persist_if_due()));
+    let (topics, static_topics) = (parts.topics.clone(), parts.static_topics.clone());
+    workers.spawn(every(SAVE_RETRY_PERIOD, SAVE_RETRY_PERIOD, stop.clone(), move || {
+        topics.retry_save();
+        static_topics.retry_save();
+    }));
     let (deleter, mut seen) = (parts.deleter(), None);
     workers.spawn(every(RETRY_OWNERS_PERIOD, RETRY_OWNERS_PERIOD, stop.clone(), move || {
         let state = (deleter.topics.generation(), deleter.groups.data_version(), deleter.identity.role.is_slave());

@@ -1,5 +1,7 @@
 //! The number of files that the process may have open.
 
+use std::ops::Range;
+
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// With fewer files a server refuses clients, or cannot open a large store.
@@ -12,4 +14,14 @@ pub fn raise_limit() -> Option<u64> {
     // When the system refuses, the old limit stays, as in Java.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
     getrlimit(Resource::Nofile).current.filter(|files| *files < ENOUGH)
+}
+
+/// The file descriptors that are reserved for the store and for outgoing connections: the highest eighth of the current
+/// limit, at least 16 and at most 1,024.
+///
+/// The system always assigns the lowest free number. So whatever gets a number in this range has found all others in
+/// use, and can give way without counting open files.
+pub fn reserved() -> Range<u64> {
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    limit.saturating_sub((limit / 8).clamp(16, 1024))..limit
 }

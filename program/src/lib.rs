@@ -63,6 +63,7 @@ impl Program {
                      hard limit (LimitNOFILE of systemd, ulimit -Hn)"
                 );
             }
+            remoting::server::reserve_descriptors(config::open_files::reserved);
             Budget::init_process(Limits::of_memory(config::memory::heap_limit()));
             let done = body(flags, &output);
             log.end(done.as_ref().err().map(|error| &**error));

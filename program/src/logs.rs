@@ -1,5 +1,5 @@
 //! Logging to the standard error or a file, one line per event, with at most [`LINES_PER_SECOND`] lines a second from
-//! one place in the code.
+//! one place in the code. A warning or error that keeps recurring is logged once a second after that first burst.
 //!
 //! The limit keeps a client that causes an event with each request from filling a disk. Suppressed lines are
 //! counted, and the count is logged within a second.
@@ -29,8 +29,9 @@ const LINES_PER_SECOND: u32 = 20;
 
 /// The lines that one place in the code has logged.
 struct Place {
-    /// Start of the second that `lines` counts.
+    /// When the place last got new tokens.
     since: Instant,
+    /// The tokens that are used up, one for each line.
     lines: u32,
     suppressed: u64,
     metadata: &'static Metadata<'static>,
@@ -51,11 +52,14 @@ impl Limit {
         let mut places = self.places.lock();
         let place =
             places.entry(metadata.callsite()).or_insert(Place { since: now, lines: 0, suppressed: 0, metadata });
-        if now.saturating_duration_since(place.since) >= Duration::from_secs(1) {
-            (place.since, place.lines) = (now, 0);
+        let seconds = u32::try_from(now.saturating_duration_since(place.since).as_secs()).unwrap_or(u32::MAX);
+        if seconds > 0 {
+            let is_problem = *metadata.level() <= Level::WARN && metadata.target() != "audit";
+            let refill = if is_problem { seconds } else { LINES_PER_SECOND };
+            (place.since, place.lines) = (now, place.lines.saturating_sub(refill));
         }
-        place.lines = place.lines.saturating_add(1);
-        let admitted = place.lines <= LINES_PER_SECOND;
+        let admitted = place.lines < LINES_PER_SECOND;
+        place.lines += u32::from(admitted);
         place.suppressed += u64::from(!admitted);
         admitted
     }
@@ -179,5 +183,22 @@ mod tests {
             "{note}"
         );
         assert_eq!(limit.suppressed(), None);
+    }
+
+    #[test]
+    fn a_recurring_error_is_logged_once_a_second_after_a_burst() {
+        let seen = Arc::new(Limit::default());
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(Limited(Arc::clone(&seen))), || {
+            tracing::error!("error");
+            tracing::info!(target: "audit", "event");
+        });
+        let places = seen.places.lock();
+        assert_eq!(places.len(), 2);
+        for metadata in places.values().map(|place| place.metadata) {
+            let (limit, start) = (Limit::default(), Instant::now());
+            let admitted = [0, 1, 2, 60]
+                .map(|second| (0..100).filter(|_| limit.admits(metadata, start + Duration::from_secs(second))).count());
+            assert_eq!(admitted, if metadata.target() == "audit" { [20; 4] } else { [20, 1, 1, 20] });
+        }
     }
 }

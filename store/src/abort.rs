@@ -16,9 +16,12 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::dirs::sync_parent;
-use crate::error::StoreError;
+use crate::error::{StoreError, is_open_deferred, of_open};
 use crate::failpoint::{self, Event, Point};
 
 /// The file with the id of the current boot.
@@ -28,6 +31,8 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 #[derive(Clone, Debug)]
 pub struct AbortFile {
     path: PathBuf,
+    /// Stays open from [`AbortFile::create`] on, so that a failed sync can be noted without a free file descriptor.
+    created: Arc<Mutex<Option<File>>>,
 }
 
 /// The content of the file that a broker left without a clean stop. All fields are empty after a Java broker.
@@ -45,7 +50,7 @@ pub struct UncleanStop {
 impl AbortFile {
     /// `root` is the root directory of the store.
     pub fn new(root: &Path) -> AbortFile {
-        AbortFile { path: root.join("abort") }
+        AbortFile { path: root.join("abort"), created: Arc::default() }
     }
 
     /// Reads the file; `None` after a clean stop.
@@ -81,6 +86,7 @@ impl AbortFile {
             failpoint::tell(Event::Syncing(&file, 0, text.len() as u64));
             file.sync_all()?;
             failpoint::tell(Event::Synced(&file));
+            *self.created.lock() = Some(file);
             failpoint::hit(Point::AbortDir)?;
             sync_parent(&self.path)
         };
@@ -93,8 +99,13 @@ impl AbortFile {
     /// # Errors
     /// The system refuses.
     pub fn note_failed_sync(&self) -> Result<(), StoreError> {
-        let file = OpenOptions::new().append(true).open(&self.path);
-        file.and_then(|mut file| file.write_all(b"\nsync-failed")).map_err(|source| self.io(source))
+        const NOTE: &[u8] = b"\nsync-failed";
+        let noted = match (OpenOptions::new().append(true).open(&self.path).map_err(of_open), &mut *self.created.lock())
+        {
+            (Err(error), Some(created)) if is_open_deferred(&error) => created.write_all(NOTE),
+            (opened, _) => opened.and_then(|mut file| file.write_all(NOTE)),
+        };
+        noted.map_err(|source| self.io(source))
     }
 
     /// Removes the file. Log, queues and index must be flushed.
@@ -102,6 +113,7 @@ impl AbortFile {
     /// # Errors
     /// The system refuses.
     pub fn remove(&self) -> Result<(), StoreError> {
+        *self.created.lock() = None;
         let remove = || match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other.map(|()| failpoint::tell(Event::Removed(&self.path))),

@@ -58,6 +58,14 @@ impl Health {
     }
 }
 
+/// The state of the line in `abort` that reports a failed sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FailureNote {
+    Unneeded,
+    Pending,
+    Written,
+}
+
 /// The parts of an open store. [`crate::Store`] and the threads share them.
 pub(crate) struct Core {
     pub(crate) options: StoreOptions,
@@ -80,6 +88,7 @@ pub(crate) struct Core {
     checkpoint_pending: bool,
     pub(crate) checkpoint: Arc<Checkpoint>,
     abort: AbortFile,
+    failure_note: Mutex<FailureNote>,
     lock: Mutex<Option<StoreLock>>,
     sync_flush: bool,
     /// A sync of queues or index has failed. Later syncs do not repair that, so the checkpoint stays unchanged
@@ -136,6 +145,7 @@ impl Core {
             checkpoint_pending: false,
             checkpoint,
             abort,
+            failure_note: Mutex::new(FailureNote::Unneeded),
             lock: Mutex::new(Some(lock)),
             sync_flush,
             derived_failed: AtomicBool::new(false),
@@ -216,15 +226,40 @@ impl Core {
         let Some(mut syncer) = self.syncer.lock().take() else { return };
         syncer.run(|| self.flushed());
         *self.syncer.lock() = Some(syncer);
-        if !self.flusher.failed() {
-            return;
+        if self.flusher.failed() {
+            self.note_failed_sync();
         }
-        match self.abort.note_failed_sync() {
-            Ok(()) => self.may_reopen.store(true, Ordering::Release),
-            Err(error) => {
-                tracing::error!(%error, "the failed sync could not be noted in the file abort: restart the machine before you start the broker again")
+    }
+
+    /// Notes a failed sync in `abort`. After an error the `reput` thread calls it again.
+    fn note_failed_sync(&self) {
+        let mut note = self.failure_note.lock();
+        if *note != FailureNote::Written {
+            if let Err(error) = self.abort.note_failed_sync() {
+                if std::mem::replace(&mut *note, FailureNote::Pending) == FailureNote::Unneeded {
+                    tracing::error!(%error, "cannot note the failed fsync in the file abort, retrying. If the broker exits before that succeeds, reboot the machine before you start it again");
+                    self.reput.wake();
+                }
+                return;
+            }
+            if std::mem::replace(&mut *note, FailureNote::Written) == FailureNote::Pending {
+                tracing::info!("the failed fsync is now noted in the file abort");
             }
         }
+        if self.flusher.failed() {
+            self.may_reopen.store(true, Ordering::Release);
+        }
+    }
+
+    /// Retries a note that could not be written.
+    fn retry_failure_note(&self) {
+        if self.is_failure_note_pending() {
+            self.note_failed_sync();
+        }
+    }
+
+    fn is_failure_note_pending(&self) -> bool {
+        *self.failure_note.lock() == FailureNote::Pending
     }
 
     fn run_commit(&self) {

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::error::of_open;
 use crate::failpoint::{self, Event};
 
 /// Makes the directory entry of a file durable.
@@ -20,7 +21,7 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
 
 /// Makes the entries of a directory durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
-    std::fs::File::open(dir)?.sync_all()?;
+    std::fs::File::open(dir).map_err(of_open)?.sync_all()?;
     failpoint::tell(Event::SyncedDir(dir));
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use rustix::io::Errno;
 use thiserror::Error;
 
 /// The store cannot be opened, read or written: the disk, the files, or the operator.
@@ -48,6 +49,16 @@ impl StoreError {
             if matches!(source.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded))
     }
 
+    /// Whether a sync did not start, because its file could not be opened for now. See [`of_open`].
+    pub(crate) fn is_open_deferred(&self) -> bool {
+        matches!(self, StoreError::Io { source, .. } if is_open_deferred(source))
+    }
+
+    /// Whether a flush of queues or index may be retried: no sync has failed, see [`of_sync`].
+    pub(crate) fn is_retryable(&self) -> bool {
+        self.is_no_space() || self.is_open_deferred()
+    }
+
     /// Whether the name is invalid, by our rules or by those of the file system. No later try succeeds.
     pub(crate) fn is_of_name(&self) -> bool {
         match self {
@@ -71,6 +82,25 @@ pub(crate) fn of_sync(source: std::io::Error) -> std::io::Error {
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => std::io::Error::other(source),
         _ => source,
     }
+}
+
+/// An `open` failed for lack of file descriptors or kernel memory.
+#[derive(Debug, Error)]
+#[error(transparent)]
+struct OpenDeferred(std::io::Error);
+
+/// Converts an error of an `open`. A lack of resources is temporary and says nothing about written pages, so a sync that
+/// needs the file can be retried. The error is marked here, because the same number from the sync call itself is final.
+pub(crate) fn of_open(source: std::io::Error) -> std::io::Error {
+    match Errno::from_io_error(&source) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => std::io::Error::other(OpenDeferred(source)),
+        _ => source,
+    }
+}
+
+/// Whether [`of_open`] has marked the error as temporary.
+pub(crate) fn is_open_deferred(error: &std::io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<OpenDeferred>())
 }
 
 /// A message was not stored.

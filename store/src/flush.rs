@@ -17,6 +17,8 @@
 //! A failed sync is final: the kernel may have marked pages clean that it could not write, so a later success would
 //! prove nothing. The position never moves again, all waits for a higher one fail, and the log refuses appends.
 //! Reads continue. Only a restart with its recovery ends this state.
+//!
+//! A lack of file descriptors is no failed sync: the position stands still until the log's directory can be opened.
 
 mod pace;
 mod syncer;

@@ -20,7 +20,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
-use remoting::server::unmapped;
+use remoting::server::{Priority, accept, unmapped};
 use store::replicate::Source;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -98,25 +98,17 @@ impl Slaves {
     pub async fn serve(self: Arc<Self>, listener: TcpListener, stop: CancellationToken) {
         let tasks = TaskTracker::new();
         loop {
-            let accepted = tokio::select! {
+            let (stream, addr) = tokio::select! {
                 () = stop.cancelled() => break,
-                accepted = listener.accept() => accepted,
+                accepted = accept(&listener, Priority::High) => accepted,
             };
-            match accepted {
-                Ok((stream, addr)) => {
-                    let addr = unmapped(addr);
-                    if let Err(error) = self.identity.check_broker(addr.ip()) {
-                        tracing::info!(target: "audit", slave = %addr, %error, "a connection for replication was refused");
-                        continue;
-                    }
-                    let (slaves, stop) = (self.clone(), stop.clone());
-                    tasks.spawn(async move { slaves.feed(stream, addr, stop).await });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a slave");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
+            let addr = unmapped(addr);
+            if let Err(error) = self.identity.check_broker(addr.ip()) {
+                tracing::info!(target: "audit", slave = %addr, %error, "a connection for replication was refused");
+                continue;
             }
+            let (slaves, stop) = (self.clone(), stop.clone());
+            tasks.spawn(async move { slaves.feed(stream, addr, stop).await });
         }
         tasks.close();
         tasks.wait().await;

@@ -6,7 +6,7 @@
 //! same save share it. [`store::json_file`] describes how a file and its backup survive a crash.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -30,6 +30,8 @@ pub struct SavedTable {
     wanted: AtomicU64,
     /// The last save that succeeded.
     saved: AtomicU64,
+    /// Whether the last save failed.
+    failed: AtomicBool,
     /// Held during a save.
     saving: Mutex<()>,
     /// See [`SavedTable::is_due`].
@@ -48,6 +50,7 @@ impl SavedTable {
             next: AtomicU64::new(1),
             wanted: AtomicU64::new(0),
             saved: AtomicU64::new(0),
+            failed: AtomicBool::new(false),
             saving: Mutex::new(()),
             next_periodic_save: Mutex::new(Instant::now()),
         }
@@ -115,6 +118,11 @@ impl SavedTable {
         now >= *self.next_periodic_save.lock()
     }
 
+    /// Whether the last save failed and it is time for another attempt.
+    pub(crate) fn needs_retry(&self) -> bool {
+        self.failed.load(Ordering::Relaxed) && self.is_due(Instant::now())
+    }
+
     /// As [`SavedTable::save`], for changes that stay in memory after an error: the error is logged.
     pub fn save_or_log(&self, encode: impl FnOnce() -> Vec<u8>) {
         if let Err(error) = self.save(encode) {
@@ -149,7 +157,9 @@ impl SavedTable {
                 *self.next_periodic_save.lock() = Instant::now() + pause;
                 self.file.save(&String::from_utf8_lossy(&text))
             };
-            match encode().and_then(write) {
+            let result = encode().and_then(write);
+            self.failed.store(result.is_err(), Ordering::Relaxed);
+            match result {
                 Ok(()) => self.saved.store(save, Ordering::Release),
                 Err(error) => {
                     self.wanted.fetch_max(save + 1, Ordering::SeqCst);

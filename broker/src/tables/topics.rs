@@ -405,9 +405,16 @@ impl TopicTable {
         true
     }
 
-    /// Saves the table if it has changed. An error is logged; the next change or the stop tries again.
+    /// Saves the table if it has changed. An error is logged, and the save is retried.
     pub fn persist(&self) {
         self.file.save_or_log(|| self.encode(true));
+    }
+
+    /// Repeats a save that has failed.
+    pub(crate) fn retry_save(&self) {
+        if self.file.needs_retry() {
+            self.persist();
+        }
     }
 
     /// The table as JSON, on one line or indented by tabs as in `topics.json`.

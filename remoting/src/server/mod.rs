@@ -1,5 +1,6 @@
 //! The server: listener, connections, and the table of handlers.
 
+mod accept;
 mod backlog;
 pub mod budget;
 pub(crate) mod buffers;
@@ -26,6 +27,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use accept::{Priority, accept, reserve_descriptors};
 pub use budget::{Budget, Held, Limits, Refused};
 pub use handle::{CallError, ConnHandle};
 pub use listener::listen;
@@ -131,15 +133,7 @@ impl Server {
             tokio::select! {
                 () = stop.cancelled() => break,
                 _ = housekeeping.tick() => self.close_stale(),
-                accepted = self.listener.accept() => match accepted {
-                    Ok((socket, peer)) => self.serve(socket, unmapped(peer), &tasks),
-                    Err(error) => {
-                        // The usual cause is a lack of file descriptors. Wait before the next attempt, so that
-                        // the loop does not spin.
-                        tracing::warn!("cannot accept a connection: {error}");
-                        tokio::time::sleep(Duration::from_millis(50)).await;
-                    }
-                },
+                (socket, peer) = accept(&self.listener, Priority::Normal) => self.serve(socket, unmapped(peer), &tasks),
             }
         }
         let local = self.local;

@@ -30,6 +30,7 @@ impl Core {
         threads.others.drain(..).for_each(|thread| _ = thread.join());
         self.flusher.stop();
         threads.flush.take().into_iter().for_each(|thread| _ = thread.join());
+        self.retry_failure_note();
         let syncer = self.syncer.lock().take();
         let clean = prepared.and_then(|()| self.finish(syncer));
         match clean {

@@ -49,15 +49,12 @@ impl Core {
             .flush(least)
             .and_then(|()| self.flush_compacted(least))
             .and_then(|()| self.index.as_ref().map_or(Ok(0), |index| index.flush_full()));
-        // On a full disk no write was started. A sync never reports a full disk, see `of_sync`.
         if let Err(error) = &done
-            && !error.is_no_space()
+            && !error.is_retryable()
             && !self.derived_failed.swap(true, Ordering::Relaxed)
         {
             tracing::error!(%error, "a sync of queues or index failed: the next start rebuilds them from the last checkpoint");
-            if let Err(error) = self.abort.note_failed_sync() {
-                tracing::error!(%error, "the failed sync could not be noted in the file abort: restart the machine before you start the broker again");
-            }
+            self.note_failed_sync();
         }
         self.note_indexed(done?)
     }

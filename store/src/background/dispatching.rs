@@ -70,6 +70,9 @@ impl Core {
                     Drained::Done | Drained::Elsewhere => self.dispatched(),
                     Drained::More => self.reput.wake(),
                 }
+                if self.dispatcher.index_behind() {
+                    self.reput.wake();
+                }
                 Some(drained)
             }
             Err(error) => {
@@ -116,7 +119,9 @@ impl Core {
     pub(super) fn run_reput(&self) {
         let mut failure = Failure::default();
         while !self.stopped() {
-            self.reput.wait(u64::MAX, failure.since.map(|_| RETRY), || 0);
+            let retries = failure.since.is_some() || self.dispatcher.index_behind() || self.is_failure_note_pending();
+            self.reput.wait(u64::MAX, retries.then_some(RETRY), || 0);
+            self.retry_failure_note();
             match self.drain_all() {
                 Ok(is_done) => {
                     if self.cleaner.set_no_space(false) {

@@ -37,6 +37,10 @@ pub(crate) struct Loaded {
 /// well.
 pub(crate) fn load(dirs: &Dirs, sizes: Sizes, clean: bool) -> Result<Loaded, StoreError> {
     failpoint::hit(Point::CompactLoad).map_err(|source| io_error(&dirs.log, source))?;
+    // A new queue needs no file descriptor here, because nothing would retry its load.
+    if [&dirs.log, &dirs.cq].iter().all(|dir| matches!(dir.try_exists(), Ok(false))) {
+        return Ok(Loaded { parts: Vec::new(), position: None });
+    }
     // The lengths are checked before any file is changed.
     check_sizes(&dirs.log, sizes.log)?;
     check_sizes(&dirs.cq, sizes.cq)?;

@@ -1,9 +1,10 @@
 //! The only owner of the log's syncs.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
 
@@ -12,11 +13,16 @@ use super::{FLUSH_BYTES, Flusher, PAGE, unflushed_limit};
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::dirs::sync_parent;
+use crate::error::is_open_deferred;
 use crate::failpoint::{self, Point};
 use crate::watermark::Watermark;
 
 /// The largest range of one sync, so that the first waiting threads need not wait for the whole range.
 const CHUNK: u64 = 32 << 20;
+/// The delay between attempts to open a directory while file descriptors are lacking.
+const OPEN_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// How long recovery and shutdown wait for a file descriptor.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Syncs the log. Only one exists: recovery has it first, then the `flush` thread, then the close of the store.
 ///
@@ -29,6 +35,8 @@ pub struct Syncer {
     files_durable: u64,
     /// A log offset, and the store timestamp of a record before it: for the checkpoint, once this much is flushed.
     stamped: (u64, i64),
+    /// Recovery is over.
+    started: bool,
 }
 
 impl Drop for Syncer {
@@ -55,7 +63,7 @@ impl Syncer {
             failed: AtomicBool::new(false),
         };
         // The last file may have been created just before the crash.
-        Syncer { flusher: Arc::new(flusher), checkpoint, files_durable: 0, stamped: (0, 0) }
+        Syncer { flusher: Arc::new(flusher), checkpoint, files_durable: 0, stamped: (0, 0), started: false }
     }
 
     /// The part that other threads use.
@@ -67,6 +75,7 @@ impl Syncer {
     /// time and returns.
     pub fn run(&mut self, flushed: impl Fn()) {
         let flusher = Arc::clone(&self.flusher);
+        self.started = true;
         let mut since = Instant::now();
         while !flusher.stopped.load(Ordering::SeqCst) && !flusher.failed() {
             if flusher.behind() == 0 {
@@ -162,7 +171,7 @@ impl Syncer {
             }
             if segment.base() >= self.files_durable {
                 failpoint::hit(Point::FlushFile).and_then(|()| segment.sync_all())?;
-                failpoint::hit(Point::FlushDir).and_then(|()| sync_parent(segment.path()))?;
+                failpoint::hit(Point::FlushDir).and_then(|()| self.sync_name(segment.path()))?;
                 self.files_durable = segment.base() + 1;
             }
             failpoint::hit(Point::FlushPages)?;
@@ -170,5 +179,25 @@ impl Syncer {
             segment.flush(start..(to.min(segment.end()) - segment.base()) as usize)?;
         }
         Ok(())
+    }
+
+    /// Makes the name of a file durable. Waits for a file descriptor as long as the log accepts appends.
+    fn sync_name(&self, path: &Path) -> io::Result<()> {
+        let mut waiting_since = None;
+        loop {
+            let error = match sync_parent(path) {
+                Err(error) if is_open_deferred(&error) => error,
+                result => return result,
+            };
+            let since = waiting_since.get_or_insert_with(|| {
+                tracing::warn!(%error, "cannot open the commit log's directory: the flush is delayed and retried");
+                Instant::now()
+            });
+            let is_serving = self.started && self.flusher.log.refusal().is_none();
+            if !is_serving && since.elapsed() >= OPEN_TIMEOUT {
+                return Err(error);
+            }
+            std::thread::sleep(OPEN_RETRY_DELAY);
+        }
     }
 }

@@ -5,6 +5,9 @@ use std::io;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use config::open_files;
+
+use crate::error::{is_open_deferred, of_open};
 use crate::segment::Cells;
 
 /// How many queue files this process has mapped, and may have.
@@ -35,17 +38,18 @@ pub(super) fn is_short_of_mappings() -> bool {
 pub(super) struct Mapped(Cells);
 
 impl Mapped {
-    /// Maps a file unless the limit is reached.
+    /// Maps a file unless the limit is reached or file descriptors are short. A mapping holds its descriptor, and a
+    /// queue works without one, so it leaves the reserved ones to the commit log and to syncs.
     pub(super) fn open(open: impl FnOnce() -> io::Result<Cells>) -> io::Result<Option<Mapped>> {
         if MAPPED.fetch_add(1, Ordering::Relaxed) >= LIMIT.load(Ordering::Relaxed) {
             MAPPED.fetch_sub(1, Ordering::Relaxed);
             return Ok(None);
         }
-        match open() {
-            Ok(cells) => Ok(Some(Mapped(cells))),
+        match open().map_err(of_open) {
+            Ok(cells) => Ok(Some(Mapped(cells)).filter(|mapped| mapped.0.descriptor() < open_files::reserved().start)),
             Err(error) => {
                 MAPPED.fetch_sub(1, Ordering::Relaxed);
-                Err(error)
+                if is_open_deferred(&error) { Ok(None) } else { Err(error) }
             }
         }
     }

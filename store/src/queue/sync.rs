@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::error::{StoreError, of_sync};
+use crate::error::{StoreError, of_open, of_sync};
 use crate::failpoint::{self, Event, Point};
 
 /// Whether the system reports failed writes: Linux does since 5.8.
@@ -34,7 +34,7 @@ pub(super) fn all(dirs: &[&PathBuf]) -> Result<(), StoreError> {
 
 /// Syncs the file system of a directory; `done` are the devices that are synced already.
 fn sync_once(dir: &Path, done: &mut BTreeSet<u64>) -> io::Result<()> {
-    let file = File::open(dir)?;
+    let file = File::open(dir).map_err(of_open)?;
     if !done.insert(file.metadata()?.dev()) {
         return Ok(());
     }

@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use super::files::Shape;
 use super::mapped::Mapped;
 use super::write_buffer::WriteBuffer;
-use crate::error::{StoreError, of_sync};
+use crate::error::{StoreError, of_open, of_sync};
 use crate::failpoint::{self, Event, Point};
 use crate::segment::{Cells, remove};
 use crate::topic_dir;
@@ -143,7 +143,7 @@ impl UnitFile {
 
     /// The file for one access by system calls.
     fn open(&self) -> io::Result<File> {
-        File::options().read(true).write(true).open(&self.path)
+        File::options().read(true).write(true).open(&self.path).map_err(of_open)
     }
 
     fn at(&self, index: i64) -> usize {

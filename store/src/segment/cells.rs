@@ -168,6 +168,11 @@ impl Cells {
         self.map.sync_all()
     }
 
+    /// The number of the file descriptor that the mapping holds.
+    pub(crate) fn descriptor(&self) -> u64 {
+        self.map.descriptor()
+    }
+
     /// Sets whether the system reads ahead, for a scan from front to back.
     pub fn advise_read_ahead(&self, on: bool) {
         self.map.advise_read_ahead(on);

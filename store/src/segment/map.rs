@@ -6,6 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -82,6 +83,10 @@ impl FileMap {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    pub(super) fn descriptor(&self) -> u64 {
+        self.file.as_raw_fd().unsigned_abs().into()
     }
 
     pub(super) fn len(&self) -> usize {

@@ -145,6 +145,16 @@ impl StaticTopics {
         });
     }
 
+    /// Repeats a save that has failed.
+    pub(crate) fn retry_save(&self) {
+        if self.file.needs_retry() {
+            off_worker(|| {
+                let _writing = self.writing.lock();
+                self.file.save_or_log(|| encode_table(&self.table.load(), true));
+            });
+        }
+    }
+
     /// Changes the table and saves it if `edit` returns true. Requests see the change after the save, so that
     /// no message is acknowledged with an offset that a crash would change. After a failed save they see it as
     /// well.

@@ -56,7 +56,7 @@ impl QueueTable {
                 Err(_) if queue.is_deleted() => {}
                 Err(error) => {
                     self.note_dirty(&queue);
-                    result = Err(error);
+                    result = worse(result, Err(error));
                 }
             }
         }
@@ -73,7 +73,7 @@ impl QueueTable {
                 Err(_) if queue.is_deleted() => {}
                 Err(error) => {
                     self.note_dirty(&queue);
-                    result = Err(error);
+                    result = worse(result, Err(error));
                 }
             }
         }
@@ -84,7 +84,7 @@ impl QueueTable {
                 self.note_dirty(&queue);
             }
         }
-        result.and(synced)
+        worse(result, synced)
     }
 
     /// Unmaps the files of up to `UNMAP_QUEUES` queues that were not used since the last check. The next call
@@ -97,5 +97,38 @@ impl QueueTable {
         };
         *position = if queues.len() < UNMAP_QUEUES { 0 } else { *position + UNMAP_QUEUES };
         queues.iter().map(|queue| queue.unmap_idle()).sum()
+    }
+}
+
+/// The result of two flushes. An error that can be retried must not hide a failed sync.
+fn worse(first: Result<(), StoreError>, second: Result<(), StoreError>) -> Result<(), StoreError> {
+    match &first {
+        Err(error) if error.is_retryable() => second.and(first),
+        _ => first.and(second),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use rustix::io::Errno;
+
+    use super::*;
+    use crate::error::{io_error, of_open, of_sync};
+
+    #[test]
+    fn a_failed_sync_is_reported_whatever_else_fails() {
+        let failed = |source| Err(io_error(Path::new("queue"), source));
+        let results: [&dyn Fn() -> Result<(), StoreError>; 3] =
+            [&|| Ok(()), &|| failed(of_open(Errno::MFILE.into())), &|| failed(Errno::NOSPC.into())];
+        for other in results {
+            assert!(worse(other(), other()).err().is_none_or(|error| error.is_retryable()));
+            for errno in [Errno::IO, Errno::NOSPC, Errno::MFILE] {
+                let sync = || failed(of_sync(errno.into()));
+                assert!(!worse(other(), sync()).unwrap_err().is_retryable(), "{errno}");
+                assert!(!worse(sync(), other()).unwrap_err().is_retryable(), "{errno}");
+            }
+        }
     }
 }
