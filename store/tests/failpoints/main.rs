@@ -15,6 +15,7 @@ mod faults_support;
 mod flush;
 #[path = "../load_support/mod.rs"]
 mod load_support;
+mod open_files;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
