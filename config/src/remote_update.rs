@@ -1,5 +1,7 @@
 //! Changes of the configuration by a request: which keys may be changed, and with which characters.
 
+use std::collections::HashSet;
+
 use thiserror::Error;
 
 use crate::load::ADDRESS_SERVER;
@@ -41,21 +43,54 @@ pub enum Refusal {
 /// # Errors
 /// See [`Refusal`]; then no key may be changed.
 pub fn read(body: &[u8], black_list: &str) -> Result<Vec<(String, String)>, Refusal> {
-    let properties = Properties::parse(body)?;
-    for entry in properties.entries() {
-        if is_locked(&entry.key) || black_list.split(';').any(|listed| listed == entry.key) {
-            return Err(Refusal::Locked);
+    read_against(body, black_list, "")
+}
+
+/// As [`read`], for a server whose configuration is `listed`, as [`LiveFile::dump`](crate::LiveFile::dump) returns it.
+/// Tools send that whole list back, so an entry that must not be changed is left out if it has its listed value. Secrets
+/// are listed masked, so the result never confirms a guess.
+///
+/// # Errors
+/// See [`Refusal`]; then no key may be changed.
+pub fn read_against(body: &[u8], black_list: &str, listed: &str) -> Result<Vec<(String, String)>, Refusal> {
+    let listed = entries_of_list(listed);
+    let mut pairs = Vec::new();
+    for entry in Properties::parse(body)?.entries() {
+        let (key, value) = (&entry.key, &entry.value);
+        match check(key, value, black_list) {
+            Ok(()) if secret::is_unchanged(key, value) => {}
+            Ok(()) => pairs.push((key.clone(), value.clone())),
+            Err(_) if listed.contains(&(key.clone(), value.trim().to_owned())) => {}
+            Err(refusal) => return Err(refusal),
         }
-        if entry.key.contains(is_control) || entry.value.contains(is_control) {
-            return Err(Refusal::ControlCharacter { key: entry.key.clone() });
-        }
-        if is_protection(&entry.key) && !secret::is_unchanged(&entry.key, &entry.value) {
-            return Err(Refusal::Protection { key: entry.key.clone() });
-        }
-        unsupported::check_change(&entry.key, &entry.value)?;
     }
-    let changed = properties.entries().filter(|entry| !secret::is_unchanged(&entry.key, &entry.value));
-    Ok(changed.map(|entry| (entry.key.clone(), entry.value.clone())).collect())
+    Ok(pairs)
+}
+
+/// Whether a request may set a key to a value.
+fn check(key: &str, value: &str, black_list: &str) -> Result<(), Refusal> {
+    if is_locked(key) || black_list.split(';').any(|listed| listed == key) {
+        return Err(Refusal::Locked);
+    }
+    if key.contains(is_control) || value.contains(is_control) {
+        return Err(Refusal::ControlCharacter { key: key.to_owned() });
+    }
+    if is_protection(key) && !secret::is_unchanged(key, value) {
+        return Err(Refusal::Protection { key: key.to_owned() });
+    }
+    Ok(unsupported::check_change(key, value)?)
+}
+
+/// The keys and values of a list. It is not escaped, so each line counts both as it is and as a request would read it.
+fn entries_of_list(listed: &str) -> HashSet<(String, String)> {
+    let mut entries = HashSet::new();
+    for line in listed.lines() {
+        entries.extend(line.split_once('=').map(|(key, value)| (key.to_owned(), value.trim().to_owned())));
+        if let Ok(parsed) = Properties::parse(line.as_bytes()) {
+            entries.extend(parsed.entries().map(|entry| (entry.key.clone(), entry.value.trim().to_owned())));
+        }
+    }
+    entries
 }
 
 /// Checks ASCII only: the format has one byte per character, so bytes of other letters look like control
@@ -78,7 +113,8 @@ fn is_protection(key: &str) -> bool {
 pub fn changes_trust(body: &[u8]) -> bool {
     let decides = |key: &str| {
         let known = [BrokerConfig::key(key), MessageStoreConfig::key(key)];
-        ADDRESS_SERVER.contains(&key) || known.into_iter().flatten().any(|key| key.trust)
+        // With `brokerIP1`, the port is the address that other brokers are sent to.
+        ADDRESS_SERVER.contains(&key) || key == "listenPort" || known.into_iter().flatten().any(|key| key.trust)
     };
     Properties::parse(body).is_ok_and(|properties| properties.entries().any(|entry| decides(&entry.key)))
 }
@@ -161,7 +197,9 @@ mod tests {
 
     #[test]
     fn some_keys_decide_which_servers_are_trusted() {
-        for key in ["namesrvAddr", "n\\u0061mesrvAddr", "rmqAddressServerDomain", "haMasterAddress", "brokerIP1"] {
+        for key in
+            ["namesrvAddr", "n\\u0061mesrvAddr", "rmqAddressServerDomain", "haMasterAddress", "brokerIP1", "listenPort"]
+        {
             assert!(changes_trust(format!("brokerPermission=4\n {key} : x").as_bytes()), "{key}");
         }
         assert!(!changes_trust(b"brokerPermission=4\nbrokerName=namesrvAddr"));
@@ -172,6 +210,27 @@ mod tests {
         let changed = read(b"secretKey=******\nbrokerPermission=4\ninitAuthenticationUser=****** \naccessKey=new", "");
         let changed: Vec<_> = changed.unwrap().into_iter().map(|(key, _)| key).collect();
         assert_eq!(changed, ["brokerPermission", "accessKey"]);
+    }
+
+    #[test]
+    fn a_key_that_cannot_be_changed_may_keep_its_listed_value() {
+        let fixed = [
+            "storePathRootDir=/srv/store",
+            "storePathCommitLog=/srv/消息\\log",
+            "configBlackList=brokerName",
+            "brokerName=a",
+            "authenticationEnabled=true",
+            "tls.server.keyPassword=******",
+            "tls.server.keyPath=/etc/key.pem",
+        ];
+        let listed = fixed.join("\n");
+        let read = |body: &str| read_against(body.as_bytes(), "brokerName", &listed);
+        assert_eq!(read(&format!("{listed}\nbrokerPermission=4")).unwrap(), [("brokerPermission".into(), "4".into())]);
+        assert_eq!(read(r"storePathCommitLog = /srv/\u6d88\u606f\\log "), Ok(Vec::new()));
+        for line in fixed {
+            assert!(read(&format!("{listed}\n{line}x")).is_err(), "{line}");
+        }
+        assert_eq!(read("kvConfigPath="), Err(Refusal::Locked));
     }
 
     #[test]

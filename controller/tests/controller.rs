@@ -313,7 +313,9 @@ async fn a_changed_setting_outlives_a_restart() {
         let listed = client.call(&address, Command::request(RequestCode::GET_CONTROLLER_CONFIG), LIMIT).await.unwrap();
         let listed = String::from_utf8(listed.body.to_vec()).unwrap();
         assert!(listed.contains(&format!("\nenableElectUncleanMaster={is_changed}\n")), "{listed}");
-        let change = Command::request(RequestCode::UPDATE_CONTROLLER_CONFIG).body("enableElectUncleanMaster=true\n");
+        // Tools send the whole list back, with its locked keys.
+        let whole = format!("{listed}enableElectUncleanMaster=true\n");
+        let change = Command::request(RequestCode::UPDATE_CONTROLLER_CONFIG).body(whole);
         assert_eq!(client.call(&address, change, LIMIT).await.unwrap().code, 0);
         let wrong = Command::request(RequestCode::UPDATE_CONTROLLER_CONFIG).body("scanInactiveMasterInterval=soon\n");
         assert_eq!(client.call(&address, wrong, LIMIT).await.unwrap().code, 1);

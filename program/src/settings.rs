@@ -6,8 +6,8 @@ use remoting::server::Cx;
 use remoting::{Reply, ResponseCode};
 
 /// Changes the keys in the body of a request, which is in `.properties` format. Unknown keys are ignored, as in Java.
-/// Invalid values are refused, where Java keeps the old ones without an error. `check` may refuse the new values.
-/// Returns the names of the changed keys.
+/// So are locked keys with their current value. Invalid values are refused, where Java keeps the old ones without an
+/// error. `check` may refuse the new values. Returns the names of the changed keys.
 ///
 /// # Errors
 /// The answer that refuses the request; nothing was changed.
@@ -17,7 +17,8 @@ pub fn change(
     black_list: &str,
     check: impl FnOnce(&[(String, String)]) -> Result<(), Reply>,
 ) -> Result<Vec<&'static str>, Reply> {
-    let pairs = remote_update::read(cx.body(), black_list).map_err(|refusal| refused(&refusal))?;
+    let pairs =
+        remote_update::read_against(cx.body(), black_list, &settings.dump()).map_err(|refusal| refused(&refusal))?;
     if pairs.is_empty() {
         return Ok(Vec::new());
     }

@@ -174,6 +174,31 @@ async fn the_configuration_is_read_and_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_whole_listed_configuration_can_be_sent_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut setup = setup(dir.path());
+    setup.properties.set("authenticationEnabled", "false");
+    setup.properties.set("secretKey", "hidden");
+    let running = broker::start(setup).await.unwrap();
+    let peer = Peer::of(&running);
+    let list =
+        async || String::from_utf8(peer.call(RequestCode::GET_BROKER_CONFIG, &[], "").await.body.to_vec()).unwrap();
+    let listed = list().await;
+    for entry in ["\nsecretKey=******\n", "\nstorePathRootDir=", "\nconfigBlackList=", "\nauthenticationEnabled="] {
+        assert!(listed.contains(entry), "{entry}");
+    }
+    let changed = listed.replace("\nmaxMessageSize=4194304\n", "\nmaxMessageSize=65536\n");
+    let response = peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], changed.clone()).await;
+    assert_eq!(response.code, 0, "{:?}", response.remark);
+    assert!(changed != listed && list().await == changed);
+    assert_eq!(running.parts().settings.content().get("secretKey"), Some("hidden"));
+    let moved = listed.replace("\nstorePathRootDir=", "\nstorePathRootDir=/other");
+    assert_eq!(peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], moved).await.code, 16);
+    assert!(list().await == changed);
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn progress_of_a_group_and_deletion() {
     let dir = tempfile::tempdir().unwrap();
     let running = start(dir.path()).await;
