@@ -3,6 +3,8 @@
 //! The consume queues do not wait for the index. After a write error the index gets no new records, because it
 //! needs them in log order. Once writing works again, the missing records are read from the log.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::commitlog::CommitLog;
@@ -18,6 +20,8 @@ const BUDGET: u64 = 4 << 20;
 pub(super) struct IndexFeed {
     writer: Option<IndexWriter>,
     behind: Option<Behind>,
+    /// `indexFileWriteEnable`. Records that are dispatched while it is false are skipped.
+    pub(super) enabled: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
@@ -30,7 +34,12 @@ struct Behind {
 impl IndexFeed {
     /// Without a writer nothing is fed.
     pub(super) fn new(writer: Option<IndexWriter>) -> IndexFeed {
-        IndexFeed { writer, behind: None }
+        IndexFeed { writer, behind: None, enabled: Arc::new(AtomicBool::new(true)) }
+    }
+
+    /// Whether records are added.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.enabled.load(Ordering::Relaxed)
     }
 
     /// Whether records are missing.
@@ -41,7 +50,8 @@ impl IndexFeed {
     /// Adds a record. `hashes` is called only if the index takes records now.
     #[inline]
     pub(super) fn put<'r>(&mut self, phys: u64, record: &RecordView<'r>, hashes: impl FnOnce() -> Hashes<'r>) {
-        let Some(writer) = self.writer.as_mut().filter(|_| self.behind.is_none()) else { return };
+        let takes_records = self.behind.is_none() && self.is_enabled();
+        let Some(writer) = self.writer.as_mut().filter(|_| takes_records) else { return };
         if let Err(error) = writer.put(record, phys as i64, &hashes()) {
             tracing::error!(phys, %error, "the index could not be written; it will be tried again, and queries by key miss messages until then");
             self.behind = Some(Behind { from: phys, failed: Some(Instant::now()) });
@@ -52,6 +62,9 @@ impl IndexFeed {
     /// missing.
     #[cold]
     pub(super) fn catch_up(&mut self, log: &CommitLog, end: u64) -> bool {
+        if !self.is_enabled() {
+            self.behind = None;
+        }
         let (Some(writer), Some(behind)) = (&mut self.writer, &mut self.behind) else { return false };
         if behind.failed.is_some_and(|failed| failed.elapsed() < PAUSE) {
             return false;

@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
 
+use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
 
 pub use delay::DelayLevels;
@@ -166,6 +167,19 @@ impl Dispatcher {
     pub fn with_light_queues(mut self, light: bool) -> Dispatcher {
         self.state.get_mut().light = light;
         self
+    }
+
+    /// Follows `indexFileWriteEnable`: while it is false no keys are added, and the existing index stays searchable.
+    pub fn with_index_switch(mut self, config: &Live<MessageStoreConfig>) -> Dispatcher {
+        let enabled = Arc::clone(&self.state.get_mut().index.enabled);
+        enabled.store(config.load().index_file_write_enable, Ordering::Relaxed);
+        config.on_change(move |_, new| enabled.store(new.index_file_write_enable, Ordering::Relaxed));
+        self
+    }
+
+    /// Whether keys are added to the index, see [`Dispatcher::with_index_switch`].
+    pub fn writes_index(&self) -> bool {
+        self.state.lock().index.is_enabled()
     }
 
     /// Everything in the log before this offset is readable.

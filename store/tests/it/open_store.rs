@@ -264,3 +264,32 @@ fn unused_queue_files_are_unmapped() {
     store.read(&queue, &ReadRequest { offset: 0, max_messages: 10, max_bytes: 1 << 20 }, &All, &mut result);
     assert_eq!((result.status, result.records.len()), (ReadStatus::Found, 2));
 }
+
+#[test]
+fn without_index_file_writes_no_keys_are_added_and_the_old_ones_are_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let disabled = MessageStoreConfig { index_file_write_enable: false, ..config(dir.path()) };
+    let live = Arc::new(Live::new(disabled.clone()));
+    let store_host = SocketAddr::from(([127, 0, 0, 1], 10911));
+    let store =
+        Store::open(StoreOptions { config: live.clone(), store_host, arrived: None, filter_bits: None }).unwrap();
+    let found = |store: &Store| ["a", "b", "c"].map(|key| store.query("T", key, 32, 0..i64::MAX).records.len());
+    faults_support::send(&store, "T", 0, "a", b"body");
+    store.dispatch();
+    assert_eq!(std::fs::read_dir(dir.path().join("index")).unwrap().count(), 0);
+    for (enabled, key) in [("true", "b"), ("false", "c")] {
+        live.update(&[("indexFileWriteEnable", enabled)]).unwrap();
+        faults_support::send(&store, "T", 0, key, b"body");
+        store.dispatch();
+    }
+    assert_eq!(found(&store), [0, 1, 0]);
+    store.close();
+    for crashed in [false, true] {
+        if crashed {
+            std::fs::write(dir.path().join("abort"), "").unwrap();
+        }
+        let store = open(disabled.clone());
+        assert_eq!((found(&store), store.queue("T", 0).unwrap().max_offset()), ([0, 1, 0], 3), "crashed: {crashed}");
+        store.close();
+    }
+}
