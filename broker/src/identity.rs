@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use auth::{ACCESS_KEY, SIGNATURE, Signed, Signer};
 use config::{Addresses, BrokerConfig};
@@ -17,6 +18,12 @@ use crate::role::Role;
 /// behind pulls.
 pub const VIP_DISTANCE: u16 = 2;
 
+/// The store host while the name in `brokerIP1` does not resolve.
+const PROVISIONAL_HOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+/// The backoff between attempts to resolve it.
+const FIRST_RESOLVE_DELAY: Duration = Duration::from_millis(100);
+const MAX_RESOLVE_DELAY: Duration = Duration::from_secs(5);
+
 /// Names, addresses and role of a broker.
 #[derive(Debug)]
 pub struct Identity {
@@ -28,11 +35,11 @@ pub struct Identity {
     pub role: Role,
     /// The region that messages carry (`MSG_REGION`).
     pub region: String,
-    /// The address that clients connect to: `brokerIP1:listenPort`.
+    /// `brokerIP1:listenPort` at startup. A request can change the address that name servers get.
     pub addr: String,
     /// The address that replicas connect to: `brokerIP2:haListenPort`.
     pub ha_addr: String,
-    /// [`Identity::addr`] as the records' store host; an unresolvable name becomes 127.0.0.1.
+    /// [`Identity::addr`] as resolved at startup, or 127.0.0.1. [`store::Store::store_host`] has the current value.
     pub store_host: SocketAddr,
     /// The port that clients connect to.
     pub port: u16,
@@ -58,7 +65,14 @@ impl Identity {
             region: config.region_id.clone(),
             addr: format!("{}:{port}", config.broker_ip1),
             ha_addr: format!("{}:{ha_port}", config.broker_ip2),
-            store_host: resolve(&config.broker_ip1, port),
+            store_host: resolve(&config.broker_ip1, port).unwrap_or_else(|| {
+                let host = &config.broker_ip1;
+                tracing::warn!(
+                    host,
+                    "cannot resolve brokerIP1, retrying: until then messages and their ids have 127.0.0.1"
+                );
+                SocketAddr::new(PROVISIONAL_HOST, port)
+            }),
             port,
             ha_port,
             serialize,
@@ -66,6 +80,14 @@ impl Identity {
             brokers: Addresses::default(),
             tls: None,
         }
+    }
+
+    /// Waits until `brokerIP1` resolves, as the name of a new pod does only after a while. Returns the store host if it
+    /// differs from the one of the startup.
+    pub(crate) async fn corrected_store_host(&self) -> Option<SocketAddr> {
+        let (host, _) = self.addr.rsplit_once(':').filter(|_| self.store_host.ip() == PROVISIONAL_HOST)?;
+        let (host, port) = (host.to_owned(), self.port);
+        Some(retry(move || resolve(&host, port)).await).filter(|resolved| *resolved != self.store_host)
     }
 
     /// Creates a client for requests to the name servers.
@@ -138,14 +160,47 @@ impl Members {
     }
 }
 
-fn resolve(host: &str, port: u16) -> SocketAddr {
+/// Resolves a host as a JVM does, IPv4 first. Blocks while DNS is asked.
+fn resolve(host: &str, port: u16) -> Option<SocketAddr> {
     if let Ok(ip) = host.trim_matches(['[', ']']).parse::<IpAddr>() {
-        return SocketAddr::new(ip, port);
+        return Some(SocketAddr::new(ip, port));
     }
-    // IPv4 first, as in a JVM.
-    let resolved = (host, port).to_socket_addrs().ok().and_then(|found| found.min_by_key(SocketAddr::is_ipv6));
-    resolved.unwrap_or_else(|| {
-        tracing::warn!(host, "cannot resolve brokerIP1, messages are stored with 127.0.0.1");
-        SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port)
-    })
+    (host, port).to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6)
+}
+
+/// Calls `resolve` on a blocking thread until it succeeds, with exponential backoff.
+async fn retry(resolve: impl Fn() -> Option<SocketAddr> + Clone + Send + 'static) -> SocketAddr {
+    let mut delay = FIRST_RESOLVE_DELAY;
+    loop {
+        if let Ok(Some(resolved)) = tokio::task::spawn_blocking(resolve.clone()).await {
+            return resolved;
+        }
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(MAX_RESOLVE_DELAY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicUsize;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_name_is_resolved_until_it_works() {
+        let (address, attempts) = (SocketAddr::from(([10, 0, 0, 7], 10911)), Arc::new(AtomicUsize::new(0)));
+        let counted = attempts.clone();
+        assert_eq!(retry(move || (counted.fetch_add(1, Ordering::SeqCst) == 2).then_some(address)).await, address);
+        assert_eq!(attempts.load(Ordering::SeqCst), 3);
+    }
+
+    #[tokio::test]
+    async fn only_a_provisional_store_host_is_corrected() {
+        let config = BrokerConfig { broker_ip1: "10.0.0.7".into(), ..BrokerConfig::default() };
+        let resolved = Identity::new(&config, 10911, 10912, SerializeType::Json);
+        assert_eq!(resolved.corrected_store_host().await, None);
+        let expected = resolved.store_host;
+        let provisional = Identity { store_host: SocketAddr::new(PROVISIONAL_HOST, 10911), ..resolved };
+        assert_eq!(provisional.corrected_store_host().await, Some(expected));
+    }
 }

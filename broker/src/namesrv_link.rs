@@ -3,11 +3,14 @@
 //! All topics are registered at the start and every `registerNameServerPeriod`, and changed topics after each
 //! change. Registrations run one after another, so a name server never gets an older table after a newer one.
 //! Every few seconds each name server is asked whether it has the current table: one that was restarted or
-//! unreachable gets the whole table at once; from a slave only after the master's, see `master_first.rs`.
+//! unreachable gets the whole table at once; from a slave only after the master's, see `master_first.rs`. One that
+//! has just become unreachable is retried sooner, see `reconnect.rs`.
 
+mod advertised;
 mod lookup;
 mod master_first;
 pub mod other_masters;
+mod reconnect;
 pub(crate) mod requests;
 pub mod routes;
 mod servers;
@@ -31,6 +34,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
+use self::advertised::Advertised;
 use self::master_first::MasterFirst;
 use self::servers::{NameServers, SHORT_TIMEOUT};
 use crate::identity::Identity;
@@ -61,6 +65,7 @@ pub struct NamesrvLink {
     /// The name servers.
     pub servers: NameServers,
     who: Arc<Identity>,
+    advertised: Advertised,
     config: Arc<Live<BrokerConfig>>,
     topics: Arc<TopicTable>,
     static_topics: Arc<StaticTopics>,
@@ -96,6 +101,7 @@ impl NamesrvLink {
     ) -> NamesrvLink {
         NamesrvLink {
             servers: NameServers::new(who.client(), config.clone(), address_server),
+            advertised: Advertised::new(&who),
             who,
             config,
             topics,
@@ -208,7 +214,7 @@ impl NamesrvLink {
             mappings,
             version: *sent,
         };
-        let command = requests::register(&self.who, &self.config.load(), changed);
+        let command = requests::register(&self.who, &self.address(), &self.config.load(), changed);
         self.register(&addresses, &command).await;
     }
 
@@ -253,7 +259,8 @@ impl NamesrvLink {
         // A registration may wait for a silent name server much longer than a stop may take.
         let _turn = tokio::time::timeout(SHORT_TIMEOUT, self.turn.lock()).await;
         let addresses = self.servers.addresses();
-        for (addr, answer) in self.servers.send(&addresses, &requests::unregister(&self.who), SHORT_TIMEOUT).await {
+        let command = requests::unregister(&self.who, &self.address(), self.who.role.id());
+        for (addr, answer) in self.servers.send(&addresses, &command, SHORT_TIMEOUT).await {
             match answer {
                 Ok(_) => tracing::info!(namesrv = addr, "unregistered"),
                 Err(error) => {
@@ -285,7 +292,7 @@ impl NamesrvLink {
                     }
                     _ = full.tick() => self.register_all(self.config.load().force_register).await,
                     // Also registers with name servers that a lookup has added.
-                    _ = probe.tick() => self.probe().await,
+                    _ = probe.tick() => self.probe(self.servers.addresses()).await,
                     _ = heartbeat.tick(), if acting => self.heartbeat().await,
                 }
             }
@@ -293,6 +300,7 @@ impl NamesrvLink {
         tokio::select! {
             () = stop.cancelled() => {}
             () = self.servers.keep_looking_up() => {}
+            () = self.reconnect() => {}
             () = registrations => {}
         }
     }
@@ -310,12 +318,12 @@ impl NamesrvLink {
         self.register_with(&self.servers.reachable()).await;
     }
 
-    /// Registers with the name servers that do not have the current table.
-    async fn probe(&self) {
+    /// Registers with those of the name servers that do not have the current table.
+    async fn probe(&self, addresses: Vec<String>) {
         if self.is_isolated() {
             return;
         }
-        let outdated = self.outdated(self.servers.addresses()).await;
+        let outdated = self.outdated(addresses).await;
         if !outdated.is_empty() {
             self.register_with(&outdated).await;
         }
@@ -326,9 +334,9 @@ impl NamesrvLink {
             return;
         }
         let command = if self.config.load().compatible_with_old_name_srv {
-            requests::query_data_version(&self.who, &self.topics.data_version())
+            requests::query_data_version(&self.who, &self.address(), &self.topics.data_version())
         } else {
-            requests::heartbeat(&self.who)
+            requests::heartbeat(&self.who, &self.address())
         };
         let timeout =
             Duration::from_millis(u64::try_from(self.config.load().send_heartbeat_timeout_millis).unwrap_or(0));
@@ -338,12 +346,13 @@ impl NamesrvLink {
     /// The name servers that answer and do not have the current table.
     async fn outdated(&self, addresses: Vec<String>) -> Vec<String> {
         let version = self.topics.data_version();
-        let command = requests::query_data_version(&self.who, &version);
+        let command = requests::query_data_version(&self.who, &self.address(), &version);
         let answers = self.servers.send(&addresses, &command, SHORT_TIMEOUT).await;
         let mut outdated = Vec::new();
         for (addr, answer) in answers {
             match answer {
                 Ok(answer) => {
+                    self.servers.has_responded(&addr);
                     let known: Option<DataVersion> = fastjson::from_slice(&answer.body).unwrap_or(None);
                     let changed = answer.get("changed") != Some("false") || known.is_some_and(|known| known != version);
                     if changed || self.servers.is_behind(&addr) {
@@ -376,12 +385,13 @@ impl NamesrvLink {
         };
         // A name server accepts mappings only together with a new version, that is in the first request.
         let mut mappings = self.static_topics.infos();
+        let own = self.address();
         for part in topics.chunks(part) {
             let mappings = std::mem::take(&mut mappings);
             // With very many topics this takes up to a second.
             let command = program::off_worker(|| {
                 let configs = part.iter().map(|topic| topic.config().clone()).collect();
-                requests::register(&self.who, &config, requests::Topics { configs, mappings, version })
+                requests::register(&self.who, &own, &config, requests::Topics { configs, mappings, version })
             });
             self.register(addresses, &command).await;
         }
@@ -396,6 +406,7 @@ impl NamesrvLink {
             Duration::from_millis(u64::try_from(self.config.load().register_broker_timeout_mills).unwrap_or(0));
         let mut ordered = None;
         let mut master: Option<MasterInfo> = None;
+        let mut accepted = Vec::new();
         let addresses = self.after_master(addresses).await;
         for (addr, answer) in self.servers.send(&addresses, command, timeout).await {
             match answer {
@@ -408,11 +419,13 @@ impl NamesrvLink {
                     if ordered.is_none() {
                         ordered = fastjson::from_slice::<Option<KvTable>>(&answer.body).unwrap_or(None);
                     }
+                    accepted.push(addr);
                 }
                 Ok(answer) => self.servers.has_refused(addr, &answer),
                 Err(error) => self.servers.is_lost(&addr, &error),
             }
         }
+        self.withdraw_previous_address(accepted, command).await;
         if let (Some(master), Some(listener)) = (master, self.registered.get()) {
             listener(&master);
         }

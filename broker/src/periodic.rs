@@ -50,6 +50,13 @@ const FIRST_SAVE: Duration = Duration::from_secs(10);
 pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken) {
     let (link, token) = (parts.link.clone(), stop.clone());
     workers.spawn(async move { link.run(token).await });
+    let (identity, store, token) = (parts.identity.clone(), parts.store.clone(), stop.clone());
+    workers.spawn(async move {
+        if let Some(host) = token.run_until_cancelled(identity.corrected_store_host()).await.flatten() {
+            tracing::info!(%host, "brokerIP1 is resolved: new messages and their ids have this address");
+            store.correct_store_host(host);
+        }
+    });
     let (puller, token) = (parts.puller.clone(), stop.clone());
     workers.spawn(async move { puller.serve_waiting(token).await });
     let (popper, token) = (parts.popper.clone(), stop.clone());

@@ -129,6 +129,42 @@ async fn a_failed_sync_is_final_and_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restart_inside_the_process_keeps_port_and_advertised_address() {
+    let _turn = TURN.lock().await;
+    let dir = tempfile::tempdir().unwrap();
+    let namesrv = common::name_server(dir.path()).await;
+    let setup = common::setup(&dir.path().join("store"), |setup| {
+        setup.store.flush_disk_type = FlushDiskType::Sync;
+        setup.broker.namesrv_addr = Some(namesrv.addr().to_string());
+    });
+    let running = broker::start(setup).await.unwrap();
+    let (addr, stop) = (running.addr(), CancellationToken::new());
+    let broker = tokio::spawn(running.run_until(stop.clone().cancelled_owned()));
+    let mut peer = common::Peer::connect(addr).await;
+    let (_reserved, mapped) = common::reserve_port();
+    let body = format!("brokerIP1=localhost\nlistenPort={mapped}");
+    assert_eq!(peer.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body)).await.code, 0);
+    failpoint::arm(Some(Plan { point: Point::FlushPages, action: Action::Fail(EIO), after: 0, times: 1 }));
+    assert_eq!(peer.call(message("T", 0, "", "during")).await.code, FLUSH_DISK_TIMEOUT);
+    failpoint::arm(None);
+
+    let client = Client::new(None);
+    eventually(async || {
+        let again = client.call(&addr.to_string(), message("T", 0, "", "again"), LIMIT).await;
+        again.is_ok_and(|response| response.code == 0)
+    })
+    .await;
+    stop.cancel();
+    let (running, ()) = broker.await.unwrap().unwrap();
+    let route = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "T");
+    let route = client.call(&namesrv.addr().to_string(), route, LIMIT).await.unwrap();
+    assert!(String::from_utf8_lossy(&route.body).contains(&format!("\"localhost:{mapped}\"")), "{route:?}");
+    assert_eq!(running.addr(), addr);
+    running.stop().await;
+    namesrv.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fails_for_a_moment_needs_no_operator() {
     let _turn = TURN.lock().await;
     let dir = tempfile::tempdir().unwrap();

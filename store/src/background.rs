@@ -11,6 +11,7 @@ mod derived;
 mod dispatching;
 mod topics;
 
+use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -69,6 +70,8 @@ enum FailureNote {
 /// The parts of an open store. [`crate::Store`] and the threads share them.
 pub(crate) struct Core {
     pub(crate) options: StoreOptions,
+    /// Replaces [`StoreOptions::store_host`], see [`crate::Store::correct_store_host`].
+    pub(crate) store_host: OnceLock<SocketAddr>,
     pub(crate) log: Arc<CommitLog>,
     pub(crate) queues: Arc<QueueTable>,
     pub(crate) index: Option<Arc<Index>>,
@@ -131,6 +134,7 @@ impl Core {
         let sync_flush = options.config.load().flush_disk_type == FlushDiskType::Sync;
         Core {
             options,
+            store_host: OnceLock::new(),
             log,
             queues,
             index,

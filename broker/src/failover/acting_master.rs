@@ -223,13 +223,13 @@ impl ActingMaster {
                     return false;
                 }
             }
-            self.serve(0, Some(&who.addr)).await;
+            self.serve(0, Some(&self.parts.link.address())).await;
             return true;
         }
         match others.first_key_value() {
             Some((0, addr)) if !self.meet_master(addr).await => return false,
             Some((id, addr)) => self.serve(*id, Some(addr)).await,
-            None => self.serve(who.role.id(), Some(&who.addr)).await,
+            None => self.serve(who.role.id(), Some(&self.parts.link.address())).await,
         }
         true
     }
@@ -240,7 +240,7 @@ impl ActingMaster {
         let ours = HaInfo {
             ha_addr: Some(who.ha_addr.clone()),
             flush_offset: i64::try_from(self.parts.store.log_range().end).ok(),
-            addr: Some(who.addr.clone()),
+            addr: Some(self.parts.link.address()),
         };
         if let Err(error) = self.client.exchange_ha_info(addr, &ours).await {
             tracing::warn!(slave = addr, %error, "cannot send our address to a slave, trying again");

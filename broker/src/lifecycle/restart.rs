@@ -1,4 +1,4 @@
-//! Restarts the broker inside its process. Process, ports and identity stay.
+//! Restarts the broker inside its process. Process, ports, identity and advertised address stay.
 //!
 //! Parts of a running broker only ever add to the log. So when a slave has messages that its master does not have, the
 //! broker is stopped as usual, these messages are removed from the log, and the recovery of the next start removes the
@@ -10,7 +10,7 @@
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use config::{BrokerSetup, MessageStoreConfig};
+use config::{BrokerSetup, LiveFile, MessageStoreConfig};
 use store::StoreError;
 use tokio::sync::watch;
 
@@ -49,7 +49,7 @@ impl Running {
             let (setup, settings) = (self.setup.clone(), self.parts.settings.clone());
             self.stop().await;
             // Requests change the settings until the ports are closed.
-            let setup = setup.with_changes(&settings);
+            let (setup, advertised) = with_startup_address(setup, &settings);
             // If the broker became the master before it stopped, its log counts.
             let removal = removal.and_then(|removal| *removal.borrow());
             self = loop {
@@ -63,8 +63,36 @@ impl Running {
                     () = tokio::time::sleep(pause) => pause = double(pause),
                 }
             };
+            self.advertise(&advertised).await;
         }
     }
+
+    /// Applies the changed keys of the advertised address again.
+    async fn advertise(&self, changes: &[(&str, String)]) {
+        if changes.is_empty() {
+            return;
+        }
+        if let Err(error) = program::off_worker(|| self.parts.settings.update(changes)) {
+            tracing::error!(%error, "cannot restore the advertised address after the restart");
+        }
+        self.parts.link.update_address(&self.parts.settings);
+        self.parts.link.register_all(true).await;
+    }
+}
+
+/// Returns the setup with the changed settings, except those of the advertised address, which are returned separately:
+/// a mapped port is not the one to listen on.
+fn with_startup_address(startup: BrokerSetup, settings: &LiveFile) -> (BrokerSetup, Vec<(&'static str, String)>) {
+    let (host, port) = (startup.broker.broker_ip1.clone(), startup.netty_server.listen_port);
+    let mut setup = startup.with_changes(settings);
+    let mut changes = Vec::new();
+    if setup.broker.broker_ip1 != host {
+        changes.push(("brokerIP1", std::mem::replace(&mut setup.broker.broker_ip1, host)));
+    }
+    if setup.netty_server.listen_port != port {
+        changes.push(("listenPort", std::mem::replace(&mut setup.netty_server.listen_port, port).to_string()));
+    }
+    (setup, changes)
 }
 
 /// Removes messages from the log of the stopped broker if necessary, and starts it with its last settings.

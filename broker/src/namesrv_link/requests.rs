@@ -1,4 +1,4 @@
-//! The requests that a broker sends to name servers.
+//! The requests that a broker sends to name servers. `addr` is its advertised address.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -34,7 +34,7 @@ pub struct Topics {
 }
 
 /// REGISTER_BROKER (103) with these topics.
-pub fn register(who: &Identity, config: &BrokerConfig, topics: Topics) -> Command {
+pub fn register(who: &Identity, addr: &str, config: &BrokerConfig, topics: Topics) -> Command {
     let allowed = config.broker_permission;
     let restricted = allowed & PERM_READ == 0 || allowed & PERM_WRITE == 0;
     let Topics { configs, mappings, version: data_version } = topics;
@@ -64,7 +64,7 @@ pub fn register(who: &Identity, config: &BrokerConfig, topics: Topics) -> Comman
     let acting = config.enable_slave_acting_master;
     let header = RegisterBroker {
         broker_name: Cow::Borrowed(&who.name),
-        broker_addr: Cow::Borrowed(&who.addr),
+        broker_addr: Cow::Borrowed(addr),
         cluster_name: Cow::Borrowed(&who.cluster),
         ha_server_addr: Some(Cow::Borrowed(&who.ha_addr)),
         broker_id: who.role.id(),
@@ -102,10 +102,10 @@ pub fn delete_topic(who: &Identity, topic: &str) -> Command {
 }
 
 /// QUERY_DATA_VERSION (322): asks whether the name server has the current table; also a heartbeat.
-pub fn query_data_version(who: &Identity, version: &DataVersion) -> Command {
+pub fn query_data_version(who: &Identity, addr: &str, version: &DataVersion) -> Command {
     let header = QueryDataVersion {
         broker_name: Some(Cow::Borrowed(&who.name)),
-        broker_addr: Cow::Borrowed(&who.addr),
+        broker_addr: Cow::Borrowed(addr),
         cluster_name: Cow::Borrowed(&who.cluster),
         broker_id: Some(who.role.id()),
     };
@@ -130,10 +130,10 @@ pub fn members(answer: &Command) -> Option<BTreeMap<i64, String>> {
 }
 
 /// BROKER_HEARTBEAT (904), for name servers of version 5.
-pub fn heartbeat(who: &Identity) -> Command {
+pub fn heartbeat(who: &Identity, addr: &str) -> Command {
     let header = BrokerHeartbeat {
         cluster_name: Cow::Borrowed(&who.cluster),
-        broker_addr: Cow::Borrowed(&who.addr),
+        broker_addr: Cow::Borrowed(addr),
         broker_name: Some(Cow::Borrowed(&who.name)),
         ..BrokerHeartbeat::default()
     };
@@ -141,12 +141,12 @@ pub fn heartbeat(who: &Identity) -> Command {
 }
 
 /// UNREGISTER_BROKER (104).
-pub fn unregister(who: &Identity) -> Command {
+pub fn unregister(who: &Identity, addr: &str, broker_id: i64) -> Command {
     let header = UnRegisterBroker {
         broker_name: Cow::Borrowed(&who.name),
-        broker_addr: Cow::Borrowed(&who.addr),
+        broker_addr: Cow::Borrowed(addr),
         cluster_name: Cow::Borrowed(&who.cluster),
-        broker_id: who.role.id(),
+        broker_id,
     };
     Command::request(RequestCode::UNREGISTER_BROKER).header(&header)
 }
@@ -176,7 +176,7 @@ mod tests {
     fn one_changed_topic() {
         let version = DataVersion { counter: 1, state_version: 0, timestamp: 1_795_971_514_396 };
         let topic = TopicConfig::new("WireTopic", 4, 6);
-        let command = register(&who(), &BrokerConfig::default(), one(topic, version));
+        let command = register(&who(), &who().addr, &BrokerConfig::default(), one(topic, version));
         let text = String::from_utf8(command.body.to_vec()).unwrap();
         let head = r#"{"filterServerList":[],"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":0,"timestamp":1795971514396},"mappingDataVersion":{"counter":0,"stateVersion":0,"timestamp":"#;
         let tail = r#"},"topicConfigTable":{"WireTopic":{"attributes":{},"order":false,"perm":6,"readQueueNums":4,"topicFilterType":"SINGLE_TAG","topicName":"WireTopic","topicSysFlag":0,"writeQueueNums":4}},"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}}}"#;
@@ -201,7 +201,7 @@ mod tests {
     fn a_broker_that_takes_no_writes_says_so_of_every_topic() {
         let config = BrokerConfig { broker_permission: PERM_READ, ..BrokerConfig::default() };
         let topic = TopicConfig::new("T", 4, 6);
-        let command = register(&who(), &config, one(topic, DataVersion::new()));
+        let command = register(&who(), &who().addr, &config, one(topic, DataVersion::new()));
         assert!(String::from_utf8_lossy(&command.body).contains(r#""perm":4,"#));
     }
 

@@ -1,6 +1,6 @@
 //! The name servers: their addresses, requests to them, and which of them do not answer.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
 use remoting::Command;
 use remoting::client::{Client, ClientError};
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,12 +23,22 @@ pub struct NameServers {
     client: Client,
     lookup: Lookup,
     /// Those that did not answer the last time, or lack the last registration.
-    behind: Mutex<BTreeSet<String>>,
+    behind: Mutex<BTreeMap<String, Behind>>,
+    /// Notified when an outage begins.
+    outage: Notify,
+}
+
+/// Why a name server is not up to date.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Behind {
+    Unreachable,
+    /// It responds, but lacks the last registration.
+    Outdated,
 }
 
 impl NameServers {
     pub(super) fn new(client: Client, config: Arc<Live<BrokerConfig>>, server: AddressServer) -> NameServers {
-        NameServers { client, lookup: Lookup::new(config, server), behind: Mutex::default() }
+        NameServers { client, lookup: Lookup::new(config, server), behind: Mutex::default(), outage: Notify::new() }
     }
 
     /// Sends a request to the name servers in turn until one answers.
@@ -38,7 +49,7 @@ impl NameServers {
         let mut failed = None;
         let (mut addresses, behind) = (self.addresses(), self.behind.lock().clone());
         // One that does not answer must not hold up each request.
-        addresses.sort_by_key(|addr| behind.contains(addr));
+        addresses.sort_by_key(|addr| behind.contains_key(addr));
         for addr in addresses {
             match self.client.call(&addr, command.clone(), SHORT_TIMEOUT).await {
                 Ok(answer) => return Ok(answer),
@@ -82,17 +93,35 @@ impl NameServers {
     /// The name servers that answered the last time. A change does not wait for the others.
     pub(super) fn reachable(&self) -> Vec<String> {
         let behind = self.behind.lock();
-        self.addresses().into_iter().filter(|addr| !behind.contains(addr)).collect()
+        self.addresses().into_iter().filter(|addr| !behind.contains_key(addr)).collect()
+    }
+
+    /// The name servers that did not respond the last time.
+    pub(super) fn unreachable(&self) -> Vec<String> {
+        let behind = self.behind.lock();
+        self.addresses().into_iter().filter(|addr| behind.get(addr) == Some(&Behind::Unreachable)).collect()
+    }
+
+    /// Waits until a name server that was up to date becomes unreachable.
+    pub(super) async fn next_outage(&self) {
+        self.outage.notified().await;
+    }
+
+    /// A name server has responded, so it is not unreachable.
+    pub(super) fn has_responded(&self, addr: &str) {
+        if let Some(behind) = self.behind.lock().get_mut(addr) {
+            *behind = Behind::Outdated;
+        }
     }
 
     /// Whether a name server lacks the last registration.
     pub(super) fn is_behind(&self, addr: &str) -> bool {
-        self.behind.lock().contains(addr)
+        self.behind.lock().contains_key(addr)
     }
 
     /// A name server has the last registration.
     pub(super) fn is_current(&self, addr: &str) {
-        if self.behind.lock().remove(addr) {
+        if self.behind.lock().remove(addr).is_some() {
             tracing::info!(namesrv = addr, "the name server is up to date again");
         }
     }
@@ -101,12 +130,13 @@ impl NameServers {
     pub(super) fn has_refused(&self, addr: String, answer: &Command) {
         let remark = answer.remark.as_deref().unwrap_or_default();
         tracing::warn!(namesrv = addr, code = answer.code, remark, "the name server refused to register us");
-        self.behind.lock().insert(addr);
+        self.behind.lock().insert(addr, Behind::Outdated);
     }
 
     /// Logs an unreachable name server, once until it answers again.
     pub(super) fn is_lost(&self, addr: &str, error: &ClientError) {
-        if self.behind.lock().insert(addr.to_owned()) {
+        if self.behind.lock().insert(addr.to_owned(), Behind::Unreachable).is_none() {
+            self.outage.notify_one();
             tracing::warn!(namesrv = addr, %error, "cannot reach the name server, trying again");
         }
     }

@@ -207,6 +207,6 @@ impl Sender {
     }
 
     fn message_id(&self, phys_offset: u64) -> MessageId {
-        MessageId { host: self.parts.identity.store_host, phys_offset }
+        MessageId { host: self.parts.store.store_host(), phys_offset }
     }
 }

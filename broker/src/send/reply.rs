@@ -171,7 +171,7 @@ impl Sender {
             reconsume_times: Some(fields.reconsume_times),
             unit_mode: fields.unit_mode,
             born_host: Cow::Owned(host_text(request.born_host)),
-            store_host: Cow::Owned(host_text(self.parts.identity.store_host)),
+            store_host: Cow::Owned(host_text(self.parts.store.store_host())),
             store_timestamp: now,
             ..ReplyMessage::default()
         };

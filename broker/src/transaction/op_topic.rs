@@ -111,7 +111,7 @@ impl OpLog {
             flag: 0,
             sys_flag: 0,
             born_timestamp: now_millis(),
-            born_host: parts.identity.store_host,
+            born_host: parts.store.store_host(),
             reconsume_times: 0,
             prepared_transaction_offset: 0,
             properties: PROPERTIES,

@@ -6,6 +6,7 @@
 mod common;
 
 mod admin;
+mod advertised;
 mod assignment;
 mod authorization;
 mod changes;
@@ -24,6 +25,7 @@ mod lag;
 mod lists;
 mod load_order;
 mod namesrv_link;
+mod open_files;
 mod optional_fields;
 mod pop;
 mod pop_complaints;

@@ -204,6 +204,22 @@ async fn a_broker_starts_without_any_name_server() {
     running.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_server_that_starts_after_the_broker_gets_its_routes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_reserved, port) = reserve_port();
+    let addr = SocketAddr::from(([127, 0, 0, 1], port));
+    let mut config = setup(dir.path());
+    config.broker.namesrv_addr = Some(addr.to_string());
+    let running = broker::start(config).await.unwrap();
+    assert!(running.parts().link.why_unregistered().is_some());
+    let server = NameServer::start(Some(addr)).await;
+    until(|| running.parts().link.why_unregistered().is_none()).await;
+    assert!(server.registrations()[0].topics.contains(&"TBW102".to_owned()));
+    running.stop().await;
+    server.stop().await;
+}
+
 /// A machine that is cut off does not refuse connections.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_name_server_holds_up_no_registration() {

@@ -1,6 +1,7 @@
 //! Appends of messages: limits, batches, and light queues.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::MessageStoreConfig;
@@ -147,6 +148,18 @@ impl Store {
         append(&inner, each)
     }
 
+    /// The store host of new records.
+    #[inline]
+    pub fn store_host(&self) -> SocketAddr {
+        *self.core.store_host.get().unwrap_or(&self.core.options.store_host)
+    }
+
+    /// Replaces a provisional [`StoreOptions::store_host`](crate::StoreOptions::store_host). Only the first call has an
+    /// effect.
+    pub fn correct_store_host(&self, host: SocketAddr) {
+        self.core.store_host.get_or_init(|| host);
+    }
+
     /// Checks that the store accepts appends, and returns their limits. Blocks for a moment when the device is too
     /// slow.
     fn limits(
@@ -166,7 +179,7 @@ impl Store {
             max_body: usize::try_from(config.max_message_size).unwrap_or(0),
             long_topics: config.auto_message_version_on_topic_len,
             crc_property: config.enabled_append_prop_crc,
-            store_host: self.core.options.store_host,
+            store_host: self.store_host(),
         })
     }
 }

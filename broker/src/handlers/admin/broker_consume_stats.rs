@@ -14,6 +14,7 @@ use crate::handlers::answers::json;
 use crate::handlers::route::Route;
 use crate::identity::Identity;
 use crate::lag::ConsumerLag;
+use crate::namesrv_link::NamesrvLink;
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
@@ -26,6 +27,7 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| {
         Arc::new(BrokerConsumeStats {
             identity: parts.identity.clone(),
+            link: parts.link.clone(),
             groups: parts.groups.clone(),
             lag: ConsumerLag::new(parts),
             stats: parts.stats.clone(),
@@ -36,6 +38,7 @@ pub(super) const ROUTE: Route = Route {
 /// Answers with broker and consumer offsets of all queues for which a group has offsets.
 struct BrokerConsumeStats {
     identity: Arc<Identity>,
+    link: Arc<NamesrvLink>,
     groups: Arc<Groups>,
     lag: ConsumerLag,
     stats: Arc<Stats>,
@@ -45,7 +48,7 @@ impl Handler for BrokerConsumeStats {
     type Request<'a> = GetConsumeStatsInBroker;
 
     fn handle(&self, cx: &mut Cx<'_>, request: GetConsumeStatsInBroker) -> Outcome {
-        let mut list = ConsumeStatsList { broker_addr: self.identity.addr.clone(), ..Default::default() };
+        let mut list = ConsumeStatsList { broker_addr: self.link.address(), ..Default::default() };
         let groups: Vec<_> =
             self.groups.names().into_iter().map(|group| (self.topics_of(&group, &request), group)).collect();
         let topics = groups.iter().flat_map(|(topics, _)| topics);

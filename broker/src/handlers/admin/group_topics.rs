@@ -10,19 +10,19 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
 use crate::handlers::route::Route;
-use crate::identity::Identity;
+use crate::namesrv_link::NamesrvLink;
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_TOPICS_BY_CONSUMER,
     lane: Lane::Inline,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
-    create: |parts| Arc::new(GroupTopics { identity: parts.identity.clone(), offsets: parts.offsets.clone() }),
+    create: |parts| Arc::new(GroupTopics { link: parts.link.clone(), offsets: parts.offsets.clone() }),
 };
 
 /// Answers with the topics that a group has committed offsets of.
 struct GroupTopics {
-    identity: Arc<Identity>,
+    link: Arc<NamesrvLink>,
     offsets: Arc<Offsets>,
 }
 
@@ -30,7 +30,7 @@ impl Handler for GroupTopics {
     type Request<'a> = QueryTopicsByConsumer<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let broker_addr = Some(self.identity.addr.clone());
+        let broker_addr = Some(self.link.address());
         json(&TopicList { broker_addr, topic_list: self.offsets.topics_of(&request.group) }).into()
     }
 }

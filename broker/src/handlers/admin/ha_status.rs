@@ -15,6 +15,7 @@ use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
 use crate::handlers::route::Route;
 use crate::identity::Identity;
+use crate::namesrv_link::NamesrvLink;
 use crate::parts::Parts;
 use crate::replication::Ha;
 
@@ -52,6 +53,7 @@ pub(super) const EPOCHS: Route = Route {
 /// Returns the addresses of the master, or receives them on a slave.
 struct HaInfo {
     identity: Arc<Identity>,
+    link: Arc<NamesrvLink>,
     store_config: Arc<Live<MessageStoreConfig>>,
     store: Arc<Store>,
     ha: Arc<Ha>,
@@ -64,6 +66,7 @@ impl HaInfo {
     fn new(parts: &Parts) -> HaInfo {
         HaInfo {
             identity: parts.identity.clone(),
+            link: parts.link.clone(),
             store_config: parts.store_config.clone(),
             store: parts.store.clone(),
             ha: parts.ha.clone(),
@@ -94,7 +97,7 @@ impl Handler for HaInfo {
         let answer = ExchangeHAInfoResponse {
             master_ha_address: Some(self.identity.ha_addr.as_str().into()),
             master_flush_offset: Some(self.began_at),
-            master_address: Some(self.identity.addr.as_str().into()),
+            master_address: Some(self.link.address().into()),
         };
         Reply::ok().header(&answer).into()
     }

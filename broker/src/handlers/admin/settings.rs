@@ -60,6 +60,9 @@ impl Handler for GetSettings {
 const OTHER_ROLE: &str = "brokerRole cannot change between master and slave while the broker runs: set brokerRole and \
                           brokerId in the configuration file and restart the broker";
 
+/// The longest name in DNS, less the room for a port: name servers accept addresses of up to 255 bytes.
+const MAX_HOST_LEN: usize = 249;
+
 /// Changes the keys in the request. Java also changes a master to a slave, which then takes no messages and copies
 /// none.
 struct UpdateSettings {
@@ -70,22 +73,38 @@ struct UpdateSettings {
     link: Arc<NamesrvLink>,
 }
 
+impl UpdateSettings {
+    /// Rejects a value that the running broker cannot take.
+    fn check(&self, key: &str, value: &str) -> Result<(), Reply> {
+        let is_in_host = |char: char| char.is_ascii_alphanumeric() || ".-_:[]%".contains(char);
+        let is_host = || (1..=MAX_HOST_LEN).contains(&value.len()) && value.chars().all(is_in_host);
+        let remark = match key {
+            "brokerRole" if (value == "SLAVE") != self.identity.role.is_slave() => OTHER_ROLE.to_owned(),
+            "brokerIP1" if !is_host() => format!("brokerIP1={value}: expected a host name or an IP address"),
+            "listenPort" if value.parse::<u16>().is_err() => {
+                format!("listenPort={value}: expected a port from 0 to 65535")
+            }
+            _ => return Ok(()),
+        };
+        Err(Reply::error(ResponseCode::SYSTEM_ERROR, remark))
+    }
+}
+
 impl Handler for UpdateSettings {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        let is_slave = self.identity.role.is_slave();
-        let changes_role = |(key, role): &(String, String)| key == "brokerRole" && (role.trim() == "SLAVE") != is_slave;
-        let check = |pairs: &[_]| match pairs.iter().any(changes_role) {
-            true => Err(Reply::error(ResponseCode::SYSTEM_ERROR, OTHER_ROLE)),
-            false => Ok(()),
-        };
+        let check =
+            |pairs: &[(String, String)]| pairs.iter().try_for_each(|(key, value)| self.check(key, value.trim()));
         match settings::change(cx, &self.settings, &self.config.load().config_black_list, check) {
+            Ok(keys) if keys.contains(&"brokerIP1") || keys.contains(&"listenPort") => {
+                self.link.update_address(&self.settings);
+            }
             Ok(keys) if keys.contains(&"brokerPermission") => {}
             Ok(_) => return Reply::ok().into(),
             Err(refusal) => return refusal.into(),
         }
-        // Routes contain the permission of every topic.
+        // Routes contain the address, and the permission of every topic.
         self.topics.touch();
         let link = self.link.clone();
         Outcome::Later(Box::pin(async move {

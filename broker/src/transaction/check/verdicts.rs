@@ -190,7 +190,7 @@ impl Checker {
         };
         let mut body = vec![0; record.encoded_len()];
         record.encode(&mut body);
-        let id = MessageId { host: self.parts.identity.store_host, phys_offset: appended.phys_offset };
+        let id = MessageId { host: self.parts.store.store_host(), phys_offset: appended.phys_offset };
         let header = CheckTransactionState {
             bname: Some(self.parts.identity.name.as_str().into()),
             topic: Some(names::HALF_TOPIC.into()),

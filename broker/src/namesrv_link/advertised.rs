@@ -1,0 +1,74 @@
+//! The advertised address, `brokerIP1:listenPort`. A request can change both keys, for a broker behind a mapped port.
+//!
+//! As in Java, name servers and admin responses get the new address. The listeners, the store host in messages and the
+//! registration with the controllers keep the address of the startup, [`Identity::addr`].
+
+use std::collections::BTreeMap;
+
+use config::{LiveFile, NettyServerConfig};
+use parking_lot::Mutex;
+use remoting::Command;
+
+use super::servers::SHORT_TIMEOUT;
+use super::{NamesrvLink, requests};
+use crate::identity::Identity;
+
+/// An id that no registered broker has. With its own id the broker would also lose its new address at a name server of
+/// version 4, and later versions would tell its replicas that it has gone.
+const NO_BROKER_ID: i64 = -1;
+
+/// The current address, and the one that each name server knows.
+pub(super) struct Advertised {
+    current: Mutex<String>,
+    /// By name server.
+    registered: Mutex<BTreeMap<String, String>>,
+}
+
+impl Advertised {
+    pub(super) fn new(who: &Identity) -> Advertised {
+        Advertised { current: Mutex::new(who.addr.clone()), registered: Mutex::default() }
+    }
+}
+
+impl NamesrvLink {
+    /// The advertised address.
+    pub(crate) fn address(&self) -> String {
+        self.advertised.current.lock().clone()
+    }
+
+    /// Takes the advertised address from the settings, for all later registrations. `listenPort=0` stands for the port
+    /// that the broker listens on.
+    pub(crate) fn update_address(&self, settings: &LiveFile) {
+        // The settings are read under the lock, so that the last of several changes wins.
+        let mut current = self.advertised.current.lock();
+        let port = settings.current::<NettyServerConfig>().and_then(|netty| u16::try_from(netty.listen_port).ok());
+        let port = port.filter(|port| *port != 0).unwrap_or(self.who.port);
+        let address = format!("{}:{port}", self.config.load().broker_ip1);
+        if *current != address {
+            tracing::info!(
+                from = *current,
+                to = address,
+                listening = self.who.port,
+                "the advertised address has changed"
+            );
+            *current = address;
+        }
+    }
+
+    /// Unregisters the previous address from name servers that have accepted a `registration` with another one. They
+    /// would keep it until it expires, and then close the connection that the new address is registered on.
+    pub(super) async fn withdraw_previous_address(&self, accepted: Vec<String>, registration: &Command) {
+        let Some(address) = registration.get("brokerAddr") else { return };
+        for namesrv in accepted {
+            let previous = self.advertised.registered.lock().insert(namesrv.clone(), address.to_owned());
+            let Some(previous) = previous.filter(|previous| previous != address) else { continue };
+            let command = requests::unregister(&self.who, &previous, NO_BROKER_ID);
+            for (namesrv, response) in self.servers.send(&[namesrv], &command, SHORT_TIMEOUT).await {
+                // The connection is closed then, which removes the address as well.
+                if let Err(error) = response {
+                    self.servers.is_lost(&namesrv, &error);
+                }
+            }
+        }
+    }
+}
