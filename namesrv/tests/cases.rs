@@ -372,10 +372,10 @@ async fn configuration_is_listed_changed_and_written() {
     assert_eq!(peer.call(update("enableAllTopicList=false\nenableTopicList=false\n")).await.code, 0);
     let list = peer.call(Command::request(RequestCode::GET_NAMESRV_CONFIG)).await.body;
     assert!(std::str::from_utf8(&list).unwrap().contains("\nenableAllTopicList=false\n"));
-    let whole = peer.call(Command::request(RequestCode::UPDATE_NAMESRV_CONFIG).body(list.clone())).await;
-    assert_eq!(whole.code, 0, "{:?}", whole.remark);
     let written = std::fs::read_to_string(world.folder.path().join("namesrv.properties")).unwrap();
     assert_eq!(written, "enableAllTopicList=false\nenableTopicList=false\n");
+    let whole = peer.call(Command::request(RequestCode::UPDATE_NAMESRV_CONFIG).body(list)).await;
+    assert_eq!(whole.code, 0, "{:?}", whole.remark);
     assert_eq!(peer.call(update("enableTopicList=true\nwaitSecondsForService=soon\n")).await.code, 1, "all or nothing");
     for code in [206, 224, 311, 312, 313] {
         let answer = peer.call(Command::request(RequestCode(code)).field("cluster", "c")).await;
