@@ -47,8 +47,8 @@ pub fn read(body: &[u8], black_list: &str) -> Result<Vec<(String, String)>, Refu
 }
 
 /// As [`read`], for a server whose configuration is `listed`, as [`LiveFile::dump`](crate::LiveFile::dump) returns it.
-/// Tools send that whole list back, so an entry that must not be changed is left out if it has its listed value. Secrets
-/// are listed masked, so the result never confirms a guess.
+/// Tools send that whole list back, so an entry that must not be changed is left out if it has its listed value.
+/// Secrets are listed masked, so the result never confirms a guess.
 ///
 /// # Errors
 /// See [`Refusal`]; then no key may be changed.

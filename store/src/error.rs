@@ -89,8 +89,8 @@ pub(crate) fn of_sync(source: std::io::Error) -> std::io::Error {
 #[error(transparent)]
 struct OpenDeferred(std::io::Error);
 
-/// Converts an error of an `open`. A lack of resources is temporary and says nothing about written pages, so a sync that
-/// needs the file can be retried. The error is marked here, because the same number from the sync call itself is final.
+/// Converts an error of an `open`. A lack of resources is temporary and says nothing about written pages, so a sync
+/// that needs the file can be retried. The error is marked here, because the same number from a sync call is final.
 pub(crate) fn of_open(source: std::io::Error) -> std::io::Error {
     match Errno::from_io_error(&source) {
         Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => std::io::Error::other(OpenDeferred(source)),
