@@ -24,9 +24,9 @@ pub struct BrokerConfig {
     "namesrvAddr" namesrv_addr: Option<String> = environment::namesrv_addr(), dynamic,
         "Name servers as host:port, separated by semicolons; the variable NAMESRV_ADDR by default.", important, trust;
     "listenPort" listen_port: i32 = 6888, inert,
-        "Port of a broker in a container; any other broker uses listenPort of NettyServerConfig.", important;
-    "brokerIP1" broker_ip1: String = environment::local_address(), static,
-        "Address at which clients reach the broker.", important, trust;
+        "Port of a broker in a container; any other broker uses listenPort of NettyServerConfig.", important, trust;
+    "brokerIP1" broker_ip1: String = environment::local_address(), dynamic,
+        "Host name or IP address advertised to clients. Message ids and controllers keep the old one until a restart.", important, trust;
     "brokerIP2" broker_ip2: String = environment::local_address(), static,
         "Address that slaves replicate from.", trust;
     "recoverConcurrently" recover_concurrently: bool = false, inert,

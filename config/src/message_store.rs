@@ -113,8 +113,8 @@ pub struct MessageStoreConfig {
         "Keep the index of keys in RocksDB.";
     "maxRocksDBIndexQueryDays" max_rocks_db_index_query_days: i32 = 7, inert,
         "Days that a query of that index may cover.";
-    "indexFileWriteEnable" index_file_write_enable: bool = true, inert,
-        "Write the index files.";
+    "indexFileWriteEnable" index_file_write_enable: bool = true, dynamic,
+        "Add the keys of new messages to the index. With false, existing index files stay searchable.";
     "indexFileReadEnable" index_file_read_enable: bool = true, inert,
         "Serve queries from the index files.";
     "storeType" store_type: String = "default".into(), inert,

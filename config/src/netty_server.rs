@@ -8,7 +8,7 @@ pub struct NettyServerConfig {
     "bindAddress" bind_address: String = "0.0.0.0".into(), static,
         "Address to listen on.";
     "listenPort" listen_port: i32 = 0, static,
-        "Port to listen on: 10911 for a broker, 9876 for a name server.";
+        "Port to listen on: 10911 for a broker, 9876 for a name server. A broker advertises a changed port at once.";
     "serverWorkerThreads" server_worker_threads: i32 = 8, inert,
         "Threads that decode requests.";
     "serverCallbackExecutorThreads" server_callback_executor_threads: i32 = 0, inert,

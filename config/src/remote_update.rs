@@ -113,8 +113,7 @@ fn is_protection(key: &str) -> bool {
 pub fn changes_trust(body: &[u8]) -> bool {
     let decides = |key: &str| {
         let known = [BrokerConfig::key(key), MessageStoreConfig::key(key)];
-        // With `brokerIP1`, the port is the address that other brokers are sent to.
-        ADDRESS_SERVER.contains(&key) || key == "listenPort" || known.into_iter().flatten().any(|key| key.trust)
+        ADDRESS_SERVER.contains(&key) || known.into_iter().flatten().any(|key| key.trust)
     };
     Properties::parse(body).is_ok_and(|properties| properties.entries().any(|entry| decides(&entry.key)))
 }

@@ -91,6 +91,7 @@ impl Core {
         )
         .with_filter_bits(options.filter_bits.clone())
         .with_deletions(Arc::clone(&deletions))
+        .with_index_switch(&options.config)
         .with_light_queues(light);
         dispatcher.set_copied_log(copied);
         let index_cut = index_cut || index.as_ref().is_some_and(|index| index.is_damaged());

@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use remoting::server::{Priority, accept};
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -106,16 +107,10 @@ async fn serve<S: Exported>(listener: TcpListener, exported: Arc<OnceLock<Arc<S>
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, _)) => {
-                    let answer = answer(stream, exported.get().cloned(), Arc::clone(&scrapes));
-                    connections.spawn(tokio::time::timeout(TIME_LIMIT, answer));
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection to the metrics port was not accepted");
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                }
-            },
+            (stream, _) = accept(&listener, Priority::High), if connections.len() < MAX_CONNECTIONS => {
+                let answer = answer(stream, exported.get().cloned(), Arc::clone(&scrapes));
+                connections.spawn(tokio::time::timeout(TIME_LIMIT, answer));
+            }
         }
     }
 }

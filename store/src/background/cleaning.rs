@@ -34,7 +34,7 @@ impl Core {
                 tracing::error!(
                     path = %path.display(),
                     "a part of this file could not be read or written: it was cut short, or the disk failed or is full. The \
-                     rest is served; see docs/operations.md"
+                     rest is served; see docs/troubleshooting.md"
                 );
             }
             self.retention.apply(&self.queues, &self.log, now_millis());

@@ -235,7 +235,7 @@ impl CommitLog {
         if self.refusal().is_none() {
             tracing::error!(
                 path = %damaged.path().display(), %error,
-                "{REASON}: no more appends. Repair the disk or the file and start again; see docs/operations.md"
+                "{REASON}: no more appends. Repair the disk or the file and start again; see docs/troubleshooting.md"
             );
         }
         self.refuse(REASON);

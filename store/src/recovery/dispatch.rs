@@ -51,6 +51,7 @@ impl Recovery<'_> {
         };
         if let Some(index) = self.index
             && (!self.stop.is_clean() || index_cut)
+            && dispatcher.writes_index()
         {
             self.each_record(self.index_end(index), |phys, record| {
                 if phys >= from {
