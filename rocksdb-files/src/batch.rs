@@ -1,8 +1,8 @@
 //! The content of a log's record: a batch of changes, of which all or none take effect.
 //!
 //! A sequence number (8 bytes), the number of changes (4 bytes), and the changes. A change is a kind, the number of
-//! its column family unless that is the default one, the key, and for a put the value. Each change has the next
-//! sequence number.
+//! its column family unless that is the default one, the key, and for a put the value, for a range deletion the end
+//! of the range. Each change has the next sequence number.
 
 use crate::bytes::{Bytes, TOO_HIGH, put_string};
 use crate::database::Change;
@@ -16,6 +16,17 @@ const FAMILY_PUT: u8 = 0x5;
 const SINGLE_DELETE: u8 = 0x7;
 const FAMILY_SINGLE_DELETE: u8 = 0x8;
 const NOTHING: u8 = 0xd;
+const FAMILY_DELETE_RANGE: u8 = 0xe;
+const DELETE_RANGE: u8 = 0xf;
+
+/// What a record of a log or a table does to its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation<'a> {
+    Put(&'a [u8]),
+    Delete,
+    /// Deletes all keys from the record's key up to, but not including, this one.
+    DeleteUntil(&'a [u8]),
+}
 
 /// One change as a log has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,8 +34,7 @@ pub(crate) struct Logged<'a> {
     pub(crate) family: u32,
     pub(crate) sequence: u64,
     pub(crate) key: &'a [u8],
-    /// `None` is a deletion.
-    pub(crate) value: Option<&'a [u8]>,
+    pub(crate) operation: Operation<'a>,
 }
 
 /// Calls `each` for the changes of a batch, in their order.
@@ -46,13 +56,17 @@ pub(crate) fn read(batch: &[u8], mut each: impl FnMut(Logged<'_>) -> Result<(), 
             continue;
         }
         let family = match kind {
-            FAMILY_DELETE | FAMILY_PUT | FAMILY_SINGLE_DELETE => bytes.varint32()?,
-            DELETE | PUT | SINGLE_DELETE => 0,
-            _ => return Err(Fault::Unsupported("it has merges, range deletions or transactions")),
+            FAMILY_DELETE | FAMILY_PUT | FAMILY_SINGLE_DELETE | FAMILY_DELETE_RANGE => bytes.varint32()?,
+            DELETE | PUT | SINGLE_DELETE | DELETE_RANGE => 0,
+            _ => return Err(Fault::Unsupported("it has merges or transactions")),
         };
         let key = bytes.string()?;
-        let value = if matches!(kind, PUT | FAMILY_PUT) { Some(bytes.string()?) } else { None };
-        each(Logged { family, sequence, key, value })?;
+        let operation = match kind {
+            PUT | FAMILY_PUT => Operation::Put(bytes.string()?),
+            DELETE_RANGE | FAMILY_DELETE_RANGE => Operation::DeleteUntil(bytes.string()?),
+            _ => Operation::Delete,
+        };
+        each(Logged { family, sequence, key, operation })?;
         sequence += 1;
         changes += 1;
     }
@@ -94,13 +108,15 @@ mod tests {
     #[test]
     fn a_batch_comes_back() {
         let batch = write(7, &[Change::Put(b"a", b"1"), Change::Delete(b"b")]);
-        let mut found = Vec::new();
+        let expected = [(7, b"a", Operation::Put(b"1")), (8, b"b", Operation::Delete)];
+        let mut expected =
+            expected.map(|(sequence, key, operation)| Logged { family: 0, sequence, key, operation }).into_iter();
         read(&batch, |change| {
-            found.push((change.family, change.sequence, change.key.to_vec(), change.value.map(<[u8]>::to_vec)));
+            assert_eq!(Some(change), expected.next());
             Ok(())
         })
         .unwrap();
-        assert_eq!(found, [(0, 7, b"a".to_vec(), Some(b"1".to_vec())), (0, 8, b"b".to_vec(), None)]);
+        assert_eq!(expected.next(), None);
         assert!(read(&batch[..batch.len() - 1], |_| Ok(())).is_err());
     }
 }

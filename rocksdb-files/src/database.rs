@@ -89,8 +89,17 @@ impl Database {
     /// See [`Error`].
     pub fn read_family(directory: &Path, limit: u64, name: &str) -> Result<Records, Error> {
         let _lock = Lock::take(directory)?;
-        let loaded = load(directory, limit, Some(name))?;
-        Ok(loaded.families.into_iter().flat_map(|(_, newest)| load::records(newest)).collect())
+        Ok(Database::peek(directory, limit, Some(name))?.into_values().next().unwrap_or_default())
+    }
+
+    /// Reads all column families, or the one that `only` names, without locking or changing anything. If another
+    /// process has the database open, its latest changes may be missing, and a compaction may cause an error.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn peek(directory: &Path, limit: u64, only: Option<&str>) -> Result<Contents, Error> {
+        let families = load(directory, limit, only)?.families.into_iter();
+        Ok(families.map(|(name, newest)| (name, load::records(newest))).collect())
     }
 
     /// Makes all changes or none. They are on the disk when this returns.

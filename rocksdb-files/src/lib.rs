@@ -15,8 +15,9 @@
 //! records that count, a new log with these replaces them (`compact.rs`). After a crash a log may end in a part of a
 //! change, which is ignored.
 //!
-//! The reader takes what the databases of Java's `config/` and `kvStore` have: tables of format 2 to 5 with CRC32C,
-//! without compression, and no merges. Everything else is an error that says so.
+//! The reader supports what the databases in Java's `config/`, `kvStore` and `rocksdbstore` use: tables of format 2 to
+//! 5 with CRC32C, uncompressed or with Zstandard, range deletions, and no merges. Everything else is an error that says
+//! so.
 
 mod batch;
 mod bytes;

@@ -1,11 +1,13 @@
 //! Reads all records of a database.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
+use crate::batch::Operation;
 use crate::bytes::TOO_HIGH;
 use crate::database::{Records, io_error};
 use crate::error::{Error, Fault};
@@ -14,7 +16,7 @@ use crate::manifest::Manifest;
 use crate::{batch, table};
 
 /// Sequence number and value of the newest record of each key.
-pub(crate) type Newest = HashMap<Vec<u8>, (u64, Option<Vec<u8>>)>;
+pub(crate) type Newest = BTreeMap<Vec<u8>, (u64, Option<Vec<u8>>)>;
 
 /// All records of a database.
 pub(crate) struct Loaded {
@@ -35,7 +37,8 @@ pub(crate) fn records(newest: Newest) -> Records {
 
 /// Reads all files that count; with `only` those of one column family.
 pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<Loaded, Error> {
-    let mut loader = Loader { limit, left: limit, bytes: 0, families: HashMap::new(), last_sequence: 0 };
+    let mut loader =
+        Loader { limit, left: limit, bytes: 0, families: HashMap::new(), deleted_ranges: Vec::new(), last_sequence: 0 };
     let current = directory.join("CURRENT");
     let name = loader.file(&current)?;
     let name = std::str::from_utf8(&name).ok().and_then(|name| name.strip_suffix('\n'));
@@ -48,7 +51,7 @@ pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<L
 
     loader.last_sequence = manifest.last_sequence;
     for (&id, family) in &manifest.families {
-        loader.families.insert(id, HashMap::new());
+        loader.families.insert(id, Newest::new());
         for (_, number) in &family.tables {
             loader.table(id, &directory.join(format!("{number:06}.sst")))?;
         }
@@ -60,6 +63,7 @@ pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<L
         let counts = |id| manifest.families.get(&id).is_some_and(|family| file.number >= family.first_log);
         loader.log(&file.path, counts)?;
     }
+    loader.delete_ranges();
     let highest = files.last().map_or(1, |file| file.number);
     let families = manifest.families.into_iter();
     Ok(Loaded {
@@ -76,6 +80,8 @@ struct Loader {
     left: u64,
     bytes: u64,
     families: HashMap<u32, Newest>,
+    /// Column family, sequence number and keys of each range deletion.
+    deleted_ranges: Vec<(u32, u64, Range<Vec<u8>>)>,
     last_sequence: u64,
 }
 
@@ -98,7 +104,7 @@ impl Loader {
 
     fn table(&mut self, family: u32, path: &Path) -> Result<(), Error> {
         let file = self.file(path)?;
-        let read = table::read(&file, |key, sequence, value| self.record(family, key, sequence, value));
+        let read = table::read(&file, |key, sequence, operation| self.record(family, key, sequence, operation));
         read.map_err(|fault| fault.in_file(path))?;
         self.done(&file);
         Ok(())
@@ -121,7 +127,7 @@ impl Loader {
                 batch::read(&record, |change| {
                     self.last_sequence = self.last_sequence.max(change.sequence);
                     if counts(change.family) {
-                        self.record(change.family, change.key, change.sequence, change.value)?;
+                        self.record(change.family, change.key, change.sequence, change.operation)?;
                     }
                     Ok(())
                 })
@@ -136,9 +142,17 @@ impl Loader {
         Ok(())
     }
 
-    fn record(&mut self, family: u32, key: &[u8], sequence: u64, value: Option<&[u8]>) -> Result<(), Fault> {
+    fn record(&mut self, family: u32, key: &[u8], sequence: u64, operation: Operation<'_>) -> Result<(), Fault> {
         self.last_sequence = self.last_sequence.max(sequence);
         let Some(records) = self.families.get_mut(&family) else { return Ok(()) };
+        let value = match operation {
+            Operation::Put(value) => Some(value),
+            Operation::Delete => None,
+            Operation::DeleteUntil(end) => {
+                self.deleted_ranges.push((family, sequence, key.to_vec()..end.to_vec()));
+                return self.pay(memory(key, Some(end)));
+            }
+        };
         let old = records.get(key);
         if old.is_some_and(|(newest, _)| *newest > sequence) {
             return Ok(());
@@ -147,6 +161,15 @@ impl Loader {
         records.insert(key.to_vec(), (sequence, value.map(<[u8]>::to_vec)));
         self.left += freed;
         self.pay(memory(key, value))
+    }
+
+    /// Applies the range deletions. Files are not read in the order of their sequence numbers, so this comes last.
+    fn delete_ranges(&mut self) {
+        for (family, sequence, keys) in self.deleted_ranges.drain(..).filter(|(_, _, keys)| !keys.is_empty()) {
+            if let Some(records) = self.families.get_mut(&family) {
+                records.extract_if(keys, |_, (written, _)| *written < sequence).for_each(drop);
+            }
+        }
     }
 }
 
@@ -185,4 +208,26 @@ pub(crate) fn numbered(directory: &Path) -> Result<Vec<Numbered>, Error> {
 
 fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_deletion_removes_older_records_before_its_end() {
+        let families = HashMap::from([(0, Newest::new()), (1, Newest::new())]);
+        let mut loader =
+            Loader { limit: 4096, left: 4096, bytes: 0, families, deleted_ranges: Vec::new(), last_sequence: 0 };
+        loader.record(0, b"b", 5, Operation::DeleteUntil(b"e")).unwrap();
+        loader.record(0, b"z", 9, Operation::DeleteUntil(b"a")).unwrap();
+        for (family, key, sequence) in
+            [(0, b"a", 1), (0, b"b", 2), (0, b"c", 6), (0, b"d", 3), (0, b"e", 4), (1, b"b", 1)]
+        {
+            loader.record(family, key, sequence, Operation::Put(b"")).unwrap();
+        }
+        loader.delete_ranges();
+        let keys = |family| loader.families[&family].keys().flatten().copied().collect::<Vec<_>>();
+        assert_eq!((keys(0), keys(1)), (b"ace".to_vec(), b"b".to_vec()));
+    }
 }

@@ -3,7 +3,13 @@
 //! The last 53 bytes name the index and the list of other blocks. A block is followed by its compression (1 byte) and
 //! a checksum of both (4 bytes). In a block, each entry has the length that its key shares with the key before it,
 //! the lengths of the rest and of the value, then these two. At its end are positions of entries with whole keys.
+//! A compressed block begins with its uncompressed length. Range deletions are in a separate block.
 
+use std::borrow::Cow;
+
+use ruzstd::decoding::FrameDecoder;
+
+use crate::batch::Operation;
 use crate::bytes::{Bytes, masked_crc};
 use crate::error::Fault;
 
@@ -14,11 +20,16 @@ const CRC32C: u8 = 1;
 const DELETE: u8 = 0x0;
 const PUT: u8 = 0x1;
 const SINGLE_DELETE: u8 = 0x7;
+const DELETE_RANGE: u8 = 0xf;
+const UNCOMPRESSED: u8 = 0;
+const ZSTD: u8 = 7;
+/// The limit for a decompressed block. Java's have 128 KiB.
+const MAX_BLOCK_SIZE: u32 = 4 << 20;
 
-/// Calls `each` with key, sequence number and value of all records; a deletion has no value.
+/// Calls `each` with key, sequence number and operation of all records.
 pub(crate) fn read(
     file: &[u8],
-    mut each: impl FnMut(&[u8], u64, Option<&[u8]>) -> Result<(), Fault>,
+    mut each: impl FnMut(&[u8], u64, Operation<'_>) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let footer_at = file.len().checked_sub(FOOTER).ok_or(Fault::damaged(0, "a table is too short"))?;
     let mut footer = Bytes::new(&file[footer_at..]);
@@ -33,7 +44,31 @@ pub(crate) fn read(
     if !(2..=5).contains(&version) || checksum != CRC32C {
         return Err(Fault::Unsupported("its tables have another format"));
     }
-    let are_differences = properties(file, others)?;
+    let (mut properties_at, mut range_deletions) = (None, None);
+    entries(file, others, false, |name, _, value| {
+        match name {
+            b"rocksdb.properties" => properties_at = Some(Place::read(value)?),
+            b"rocksdb.range_del" => range_deletions = Some(Place::read(value)?),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    let are_differences =
+        properties(file, properties_at.ok_or(Fault::damaged(others.at, "a table has no properties"))?)?;
+    let mut records = |block: Place| {
+        entries(file, block, false, |key, _, value| {
+            let (key, trailer) = key.split_last_chunk::<8>().ok_or(Fault::damaged(block.at, "a key is too short"))?;
+            let trailer = u64::from_le_bytes(*trailer);
+            let operation = match trailer as u8 {
+                PUT => Operation::Put(value.rest()),
+                DELETE | SINGLE_DELETE => Operation::Delete,
+                DELETE_RANGE => Operation::DeleteUntil(value.rest()),
+                _ => return Err(Fault::Unsupported("a table has merges or other special records")),
+            };
+            each(key, trailer >> 8, operation)
+        })
+    };
+    range_deletions.map_or(Ok(()), &mut records)?;
 
     let mut previous = Place { at: 0, size: 0 };
     let mut data_end = 0;
@@ -49,17 +84,7 @@ pub(crate) fn read(
             return Err(Fault::damaged(previous.at, "blocks of a table overlap"));
         }
         data_end = previous.at.saturating_add(previous.size);
-        entries(file, previous, false, |key, _, value| {
-            let (key, trailer) =
-                key.split_last_chunk::<8>().ok_or(Fault::damaged(previous.at, "a key is too short"))?;
-            let trailer = u64::from_le_bytes(*trailer);
-            let value = value.rest();
-            match trailer as u8 {
-                PUT => each(key, trailer >> 8, Some(value)),
-                DELETE | SINGLE_DELETE => each(key, trailer >> 8, None),
-                _ => Err(Fault::Unsupported("a table has merges or other special records")),
-            }
-        })
+        records(previous)
     })
 }
 
@@ -77,7 +102,7 @@ impl Place {
         Ok(Place { at: at.try_into().map_err(too_large)?, size: size.try_into().map_err(too_large)? })
     }
 
-    fn content(self, file: &[u8]) -> Result<&[u8], Fault> {
+    fn content(self, file: &[u8]) -> Result<Cow<'_, [u8]>, Fault> {
         let end = self.at.checked_add(self.size).and_then(|end| Some((end, end.checked_add(BLOCK_END)?)));
         let block = end.and_then(|(end, all)| Some((file.get(self.at..end)?, file.get(end..all)?)));
         let Some((content, [compression, sum @ ..])) = block else {
@@ -87,26 +112,26 @@ impl Place {
         if sum != masked_crc(crc).to_le_bytes() {
             return Err(Fault::damaged(self.at, "the checksum of a block is wrong"));
         }
-        if *compression != 0 {
-            return Err(Fault::Unsupported("its tables are compressed"));
+        match *compression {
+            UNCOMPRESSED => Ok(content.into()),
+            ZSTD => Ok(decompress(content).ok_or(Fault::damaged(self.at, "a block cannot be decompressed"))?.into()),
+            _ => Err(Fault::Unsupported("its tables use a compression other than Zstandard")),
         }
-        Ok(content)
     }
 }
 
+fn decompress(block: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = Bytes::new(block);
+    let size = bytes.varint32().ok().filter(|size| *size <= MAX_BLOCK_SIZE)?;
+    let mut content = vec![0; size as usize];
+    let mut decoder = FrameDecoder::new();
+    decoder.set_max_window_size(MAX_BLOCK_SIZE.into());
+    (decoder.decode_all(bytes.rest(), &mut content).ok()? == content.len()).then_some(content)
+}
+
 /// Checks the properties. Returns whether the index stores each place as a difference from the one before.
-fn properties(file: &[u8], others: Place) -> Result<bool, Fault> {
-    let mut place = None;
-    entries(file, others, false, |name, _, value| {
-        match name {
-            b"rocksdb.properties" => place = Some(Place::read(value)?),
-            b"rocksdb.range_del" => return Err(Fault::Unsupported("a table has range deletions")),
-            _ => {}
-        }
-        Ok(())
-    })?;
+fn properties(file: &[u8], place: Place) -> Result<bool, Fault> {
     let mut are_differences = false;
-    let place = place.ok_or(Fault::damaged(others.at, "a table has no properties"))?;
     entries(file, place, false, |name, _, value| {
         match name {
             b"rocksdb.index.value.is.delta.encoded" => are_differences = value.varint()? != 0,
@@ -129,7 +154,7 @@ fn entries(
     mut each: impl FnMut(&[u8], u32, &mut Bytes<'_>) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
     let block = place.content(file)?;
-    let mut bytes = Bytes::new(entries_only(block).ok_or(Fault::damaged(place.at, "the end of a block is wrong"))?);
+    let mut bytes = Bytes::new(entries_only(&block).ok_or(Fault::damaged(place.at, "the end of a block is wrong"))?);
     let mut key = Vec::new();
     while !bytes.is_empty() {
         let at = place.at + bytes.at();
@@ -203,8 +228,11 @@ mod tests {
             let sum = masked_crc(crc32c::crc32c(&file[place.at..=end]));
             file[end + 1..end + BLOCK_END].copy_from_slice(&sum.to_le_bytes());
             let mut bytes = 0;
-            let _ = read(&file, |key, _, value| {
-                bytes += key.len() + value.map_or(0, <[u8]>::len);
+            let _ = read(&file, |key, _, operation| {
+                bytes += key.len();
+                if let Operation::Put(value) | Operation::DeleteUntil(value) = operation {
+                    bytes += value.len();
+                }
                 Ok(())
             });
             prop_assert!(bytes < 100 * FILE.len());
