@@ -13,7 +13,7 @@
 
 use std::path::{Path, PathBuf};
 
-use rocksdb_files::Database;
+use rocksdb_files::{Database, Records};
 
 use crate::error::StoreError;
 use crate::queue::QueueTable;
@@ -23,8 +23,24 @@ use crate::topic_dir;
 const DIRECTORIES: [&str; 2] = ["consumequeue", "consumequeue_rocksdb"];
 /// The pseudo topic whose last message is the end of the log.
 const CHECKPOINT: &str = "CHECKPOINT_TOPIC";
-/// The memory limit for the offsets.
+/// The memory limit for a column family.
 const MAX_BYTES: u64 = 4 << 30;
+/// The database for scheduled messages, transactions and the index. Java creates it even if it uses none of them.
+pub(crate) const MESSAGE_DATABASE: &str = "rocksdbstore";
+
+/// Reads a column family of [`MESSAGE_DATABASE`], without locking it; empty if either is missing.
+pub(crate) fn read_message_family(root: &Path, family: &str) -> Result<Records, StoreError> {
+    let path = root.join(MESSAGE_DATABASE);
+    if !path.join("CURRENT").is_file() {
+        return Ok(Records::new());
+    }
+    let contents = Database::peek(&path, MAX_BYTES, Some(family)).map_err(|error| {
+        let hint = "If the Java broker used neither timerRocksDBEnable nor transRocksDBEnable, move the directory away";
+        let source = std::io::Error::other(format!("cannot read the column family {family}: {error}. {hint}"));
+        StoreError::Io { path, source }
+    })?;
+    Ok(contents.into_values().next().unwrap_or_default())
+}
 
 /// The RocksDB database with a store's consume queues.
 pub(crate) struct RocksDbQueues {

@@ -16,6 +16,7 @@ mod copy;
 mod deliver;
 mod follow;
 mod handle;
+mod import;
 mod redelivery;
 mod service;
 mod take;

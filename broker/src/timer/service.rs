@@ -117,10 +117,14 @@ impl Timer {
         if found.marks.read_time == 0 {
             found.marks.read_time = files.wheel.floor(now_millis());
         }
+        let window = roll_window(config.timer_roll_window_slot);
+        if found.marks.ours.is_none() {
+            super::import::from_rocksdb(&root, &parts.store, &files, window, &mut found)?;
+        }
         found.resume = found.resume.max(queue.min_offset()).min(queue.max_offset());
         found.handled = found.handled.min(queue.max_offset());
         let timer = Timer {
-            window: roll_window(config.timer_roll_window_slot),
+            window,
             progress: Mutex::new(Progress::of(&found, &parts.store)),
             lead: Mutex::new(Lead::Ours),
             taken: AtomicU64::new(0),

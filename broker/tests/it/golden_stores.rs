@@ -57,6 +57,10 @@ impl Recorded {
     }
 
     async fn start(&self) -> Running {
+        self.try_start().await.expect("the broker starts")
+    }
+
+    async fn try_start(&self) -> Result<Running, broker::StartError> {
         let setup = crate::common::setup(&self.path(""), |setup| {
             let default = MessageStoreConfig::default();
             setup.store.mapped_file_size_commit_log = default.mapped_file_size_commit_log;
@@ -67,7 +71,7 @@ impl Recorded {
                 self.manifest["broker_conf"].as_str().unwrap().lines().filter_map(|line| line.split_once('='))
             {
                 let known = key.starts_with("mapped") || key.starts_with("max") || key == "brokerName";
-                if known || key == "brokerClusterName" {
+                if known || ["brokerClusterName", "enableLmq", "enableMultiDispatch"].contains(&key) {
                     let (in_store, in_broker) =
                         (setup.store.set(key, value).unwrap(), setup.broker.set(key, value).unwrap());
                     assert!(in_store || in_broker, "{key}");
@@ -79,7 +83,14 @@ impl Recorded {
             setup.store.file_reserved_time = 2_000_000;
             setup.broker.filter_data_clean_time_span = i64::MAX;
         });
-        broker::start(setup).await.expect("the broker starts")
+        broker::start(setup).await
+    }
+
+    /// Runs `store-ctl import-rocksdb`, and returns its output.
+    fn import(&self) -> Result<String, store::ctl::CtlError> {
+        let mut output = Vec::new();
+        store::ctl::import_rocksdb(&store::ctl::StoreDir::open(&self.path(""), None)?, &mut output)?;
+        Ok(String::from_utf8(output).unwrap())
     }
 
     /// Returns the content of a file in `config/` from the manifest.
@@ -302,11 +313,7 @@ async fn recorded_stores_open_complete() {
 async fn tables_in_rocksdb_are_imported() {
     for name in ["rocksdb_config", "rocksdb_config_single"] {
         let recorded = Recorded::unpack(name);
-        let import = || {
-            let mut said = Vec::new();
-            let store = store::ctl::StoreDir::open(&recorded.path(""), None).unwrap();
-            store::ctl::import_rocksdb(&store, &mut said).map(|()| String::from_utf8(said).unwrap())
-        };
+        let import = || recorded.import();
         let said = import().unwrap();
         assert!(said.contains("47 topics written") && said.contains("18 groups written"), "{said}");
 
@@ -345,10 +352,7 @@ async fn next_offsets_in_rocksdb_are_imported() {
     fs::write(log(length), vec![0; length]).unwrap();
     let used = recorded.manifest["queues"].as_array().unwrap().iter().filter(|queue| queue["max"] != 0).count();
     for is_new in [true, false] {
-        let mut said = Vec::new();
-        let store = store::ctl::StoreDir::open(&recorded.path(""), None).unwrap();
-        store::ctl::import_rocksdb(&store, &mut said).unwrap();
-        let said = String::from_utf8(said).unwrap();
+        let said = recorded.import().unwrap();
         assert_eq!(said.contains(&format!("next offsets of {used} queues")), is_new, "{said}");
         let running = recorded.start().await;
         for queue in recorded.manifest["queues"].as_array().unwrap() {
@@ -381,5 +385,106 @@ async fn popped_messages_in_rocksdb_are_taken_over() {
         assert!(!recorded.path("kvStore").exists());
     }
     drop(store);
+    running.stop().await;
+}
+
+/// Returns the bodies in a topic's first queue.
+fn bodies(running: &Running, topic: &str) -> Vec<String> {
+    let store = &running.parts().store;
+    let Some(queue) = store.queue(topic, 0) else { return Vec::new() };
+    let body = |offset| {
+        let record = store.record_at(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
+        String::from_utf8(RecordView::parse(&record).unwrap().body().to_vec()).unwrap()
+    };
+    (queue.min_offset()..queue.max_offset()).map(body).collect()
+}
+
+/// Compares a broker with what the Java broker served, and waits for each scheduled message to arrive once.
+async fn assert_migrated(recorded: &Recorded) {
+    let (name, manifest) = (recorded.name, &recorded.manifest);
+    let strings = |list: &Value| -> Vec<String> { serde_json::from_value(list.clone()).unwrap() };
+    let running = recorded.start().await;
+    for (topic, expected) in manifest["bodies"].as_object().unwrap() {
+        assert_eq!(bodies(&running, topic), strings(expected), "{name}: {topic}");
+    }
+    let offsets = json(&Peer::of(&running).call(RequestCode::GET_ALL_CONSUMER_OFFSET, &[], "").await);
+    for (key, expected) in manifest["offsets"].as_object().unwrap() {
+        let found = offsets["lmqOffsetTable"].get(key).unwrap_or(&offsets["offsetTable"][key]["0"]);
+        assert_eq!(found, expected, "{name}: {key}");
+    }
+    assert!(running.parts().topics.contains("Onlyb") && running.parts().groups.contains("G"), "{name}");
+    assert!(!offsets.to_string().contains("Gone"), "{name}: the offsets of a deleted group are back");
+    for (topic, expected) in manifest["scheduled"].as_object().unwrap() {
+        let expected = strings(expected);
+        until(|| bodies(&running, topic).len() >= expected.len()).await;
+        let mut found = bodies(&running, topic);
+        found.sort();
+        assert_eq!(found, expected, "{name}: {topic}");
+    }
+    running.stop().await;
+}
+
+/// JSON files from the time before the switch to RocksDB must not hide the tables there.
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_in_rocksdb_replace_stale_files() {
+    for name in ["rocksdb_after_files", "config_v2_after_files", "config_v2_rocksdb"] {
+        let recorded = Recorded::unpack(name);
+        let error = recorded.try_start().await.err().unwrap().to_string();
+        assert!(error.contains("store-ctl import-rocksdb"), "{name}: {error}");
+        recorded.import().unwrap();
+        assert_migrated(&recorded).await;
+        let output = recorded.import().unwrap();
+        assert!(output.contains("not changed") && !output.contains("written"), "{name}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_messages_in_rocksdb_are_delivered_once() {
+    for name in ["rocksdb_timer", "rocksdb_timer_switched"] {
+        let recorded = Recorded::unpack(name);
+        assert_migrated(&recorded).await;
+        assert_migrated(&recorded).await;
+        // A Java broker would deliver them again.
+        assert!(!recorded.path("rocksdbstore").exists(), "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_import_of_scheduled_messages_is_repeated() {
+    let recorded = Recorded::unpack("rocksdb_timer_switched");
+    // The import fails at its last step.
+    fs::write(recorded.path("rocksdbstore.taken-over"), "").unwrap();
+    let error = recorded.try_start().await.err().unwrap().to_string();
+    assert!(error.contains("rocksdbstore"), "{error}");
+    fs::remove_file(recorded.path("rocksdbstore.taken-over")).unwrap();
+    assert_migrated(&recorded).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transactions_in_rocksdb_stop_the_first_startup() {
+    let recorded = Recorded::unpack("rocksdb_transaction");
+    for _ in 0..2 {
+        let error = recorded.try_start().await.err().unwrap().to_string();
+        assert!(error.contains("open transactions in RocksDB") && error.contains("(1 found)"), "{error}");
+    }
+    // A store that an earlier release has opened keeps opening.
+    fs::rename(recorded.path("rocksdbstore"), recorded.path("moved")).unwrap();
+    recorded.start().await.stop().await;
+    fs::rename(recorded.path("moved"), recorded.path("rocksdbstore")).unwrap();
+    recorded.start().await.stop().await;
+}
+
+/// With `indexFileWriteEnable=false` the index files lack the newer keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_in_rocksdb_are_found_after_the_index_is_rebuilt() {
+    let recorded = Recorded::unpack("rocksdb_timer_switched");
+    fs::remove_dir_all(recorded.path("index")).unwrap();
+    let running = recorded.start().await;
+    let (peer, end) = (Peer::of(&running), i64::MAX.to_string());
+    for key in recorded.manifest["bodies"]["T"].as_array().unwrap() {
+        let key = key.as_str().unwrap();
+        let fields = [("topic", "T"), ("key", key), ("maxNum", "8"), ("beginTimestamp", "0"), ("endTimestamp", &end)];
+        assert_eq!(peer.call(RequestCode::QUERY_MESSAGE, &fields, "").await.code, 0, "{key}");
+    }
     running.stop().await;
 }

@@ -11,7 +11,9 @@ mod dledger;
 mod dump;
 mod import;
 mod index;
+mod java_tables;
 mod log;
+mod migration;
 mod queues;
 
 use std::io;
@@ -25,6 +27,7 @@ pub use diff::diff;
 pub use dledger::{EntryId, FromDledger, from_dledger, last_entry};
 pub use dump::{DumpFilter, What, dump};
 pub use import::import_rocksdb;
+pub(crate) use migration::check_migration;
 
 use crate::error::StoreError;
 use crate::index::Geometry;

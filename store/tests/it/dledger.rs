@@ -189,3 +189,19 @@ fn damaged_logs() {
     }
     assert!(refused >= 4 && cut >= 4, "{refused} refused, {cut} cut");
 }
+
+/// The entries in RocksDB have offsets of the commit log, which the conversion changes.
+#[test]
+fn scheduled_messages_and_transactions_in_rocksdb_are_rejected() {
+    for (name, expected) in
+        [("rocksdb_timer_switched", "scheduled messages"), ("rocksdb_transaction", "open transactions")]
+    {
+        let (member, other) = (Member::unpack("dledger_basic_n0"), Golden::unpack(name));
+        let database = member.golden.root().join("rocksdbstore");
+        std::fs::remove_dir_all(&database).unwrap();
+        std::fs::rename(other.root().join("rocksdbstore"), database).unwrap();
+        let error = member.convert(member.to.path()).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(std::fs::read_dir(member.to.path()).unwrap().count(), 0);
+    }
+}

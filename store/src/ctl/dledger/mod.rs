@@ -60,8 +60,10 @@ pub fn from_dledger(
     let config = configuration(run.from, run.conf)?;
     let (is_running, _lock) = lock(run.from)?;
     let member = Member::open(run.from, &config)?;
+    super::migration::check_timer_wheel(run.from)?;
     if !is_running {
         compare(&member, run.others)?;
+        super::migration::check_transactions(run.from)?;
     }
     let mut marked = Marked::open(run.to, &member)?;
     let store = open(run.to, config, &member)?;
