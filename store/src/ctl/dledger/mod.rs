@@ -60,11 +60,11 @@ pub fn from_dledger(
     let config = configuration(run.from, run.conf)?;
     let (is_running, _lock) = lock(run.from)?;
     let member = Member::open(run.from, &config)?;
-    super::migration::check_timer_wheel(run.from)?;
     if !is_running {
         compare(&member, run.others)?;
         super::migration::check_transactions(run.from)?;
     }
+    super::migration::check_timer_wheel(run.from)?;
     let mut marked = Marked::open(run.to, &member)?;
     let store = open(run.to, config, &member)?;
     let until = if is_running { member.committed } else { i64::MAX };
