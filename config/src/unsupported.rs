@@ -39,15 +39,14 @@ pub const KEYS: &[Row] = &[
     row(
         "messageStorePlugIn",
         "",
-        "messages in the plug-in's storage would not be seen",
-        "remove the key when no consumer needs them any more, or stay with the Java broker",
+        "messages that only the plug-in's storage has would be unavailable",
+        "remove the key once no consumer needs messages older than the local commit log, or stay with the Java broker",
     ),
-    // Before storeType, as in Java: its tables cannot be exported.
     row(
         "configManagerVersion",
         "v2",
         "topics, groups and offsets in RocksDB would not be seen",
-        "remove the key and create topics and groups again, or stay with the Java broker",
+        "stop the Java broker, run `store-ctl import-rocksdb STORE`, then remove the key",
     ),
     row(
         "storeType",
@@ -59,25 +58,25 @@ pub const KEYS: &[Row] = &[
         "rocksdbCQDoubleWriteEnable",
         "true",
         "consume queues in RocksDB would fall behind those in files",
-        "remove the key; the queues in files are complete",
+        "remove the key; the first startup rebuilds the consume queues from the commit log",
     ),
     row(
         "timerRocksDBEnable",
         "true",
-        "timed messages in RocksDB would not be delivered",
-        "move them with `mqadmin switchTimerEngine` of the Java broker, then remove the key",
+        "the RocksDB timer engine is not available",
+        "remove this key and timerStopEnqueue; the first startup moves pending scheduled messages to the timer wheel",
     ),
     row(
         "transRocksDBEnable",
         "true",
-        "transactions in RocksDB would neither be asked about nor ended",
-        "let the Java broker end them, then remove the key",
+        "open transactions in RocksDB would never be committed or rolled back",
+        "run the Java broker with transWriteOriginTransHalfEnable=true until they have ended, then remove both keys",
     ),
     row(
         "indexRocksDBEnable",
         "true",
         "queries by key would not find what only RocksDB has",
-        "remove the key; queries then find what the index files have",
+        "remove the key; if indexFileWriteEnable was ever false, also delete STORE/index, which startup then rebuilds",
     ),
 ];
 
@@ -109,8 +108,7 @@ pub enum Unsupported {
     /// A row of [`TABLES`].
     #[error(
         "{directory} holds topics, groups or offsets in RocksDB, which this version does not read, and there is no {file}. \
-         What to do: run `store-ctl import-rocksdb STORE` (it cannot read config/rdb of configManagerVersion=v2), or \
-         remove the directory to begin without them."
+         What to do: run `store-ctl import-rocksdb STORE`, or move the directory away to start without them."
     )]
     Table {
         /// The directory of RocksDB.

@@ -44,7 +44,8 @@ enum Command {
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
-    /// Writes the topics, groups and offsets that a Java broker has in RocksDB (storeType=defaultRocksDB) as JSON files,
+    /// Writes the topics, groups and offsets that a Java broker has in RocksDB (storeType=defaultRocksDB or
+    /// configManagerVersion=v2) as JSON files,
     /// which Java reads, too. The broker must not run. Files that are newer stay as they are
     ImportRocksdb {
         /// The store's directory

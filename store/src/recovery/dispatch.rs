@@ -62,8 +62,10 @@ impl Recovery<'_> {
             })?;
         }
         // Queues of deleted topics are not rebuilt. After a kill, or on a slave, the list of topics may be outdated, so
-        // all are rebuilt.
-        let topics = if lost && self.stop.is_clean() && !self.copied { self.listed_topics() } else { None };
+        // all are rebuilt. With `configManagerVersion=v2` Java lists neither system topics nor auto-created ones.
+        let is_from_v2 = self.root.join("config/rdb").is_dir();
+        let is_list_complete = self.stop.is_clean() && !self.copied && !is_from_v2;
+        let topics = if lost && is_list_complete { self.listed_topics() } else { None };
         let mut checkpoint_at = from + CHECKPOINT_INTERVAL;
         let mut hidden_from = None;
         self.each_record(from, |phys, record| {
