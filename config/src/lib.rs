@@ -11,6 +11,7 @@
 //! - [`remote_update`] decides which keys a request may change;
 //! - [`unsupported`] lists the values that stop the start, [`secret`] masks secret values;
 //! - [`properties`] reads and rewrites Java's `.properties` format;
+//! - [`text`] decodes every file that people edit, [`spelling`] finds the key that a misspelt one stands for;
 //! - [`replace`](mod@replace) replaces a file atomically and durably;
 //! - [`memory`] is how much the process may use;
 //! - [`open_files`] raises the limit of open files, as a JVM does.
@@ -38,6 +39,8 @@ pub mod remote_update;
 pub mod replace;
 pub mod secret;
 pub mod setup;
+pub mod spelling;
+pub mod text;
 mod tls;
 mod tls_sources;
 pub mod unsupported;
@@ -61,3 +64,21 @@ pub use setup::{BrokerSetup, ControllerSetup, NamesrvSetup, SetupError};
 pub use tls::TlsConfig;
 pub use unsupported::Unsupported;
 pub use value::{BrokerRole, ClientAuth, FlushDiskType, Limit, MessageRequestMode, MetricsExporterType, TlsMode};
+
+/// The keys of all servers. A key that several structs have appears once for each.
+pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
+    let tables = [
+        BrokerConfig::keys(),
+        MessageStoreConfig::keys(),
+        AuthConfig::keys(),
+        NamesrvConfig::keys(),
+        ControllerConfig::keys(),
+        JraftConfig::keys(),
+        NettyServerConfig::keys(),
+        NettyClientConfig::keys(),
+        ProtectionConfig::keys(),
+        QuotaConfig::keys(),
+        TlsConfig::keys(),
+    ];
+    tables.into_iter().flatten()
+}

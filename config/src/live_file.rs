@@ -9,11 +9,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::live::Live;
+use crate::load::check_value;
 use crate::properties::Properties;
 use crate::registry::{BadValue, Config, Key, dump};
 use crate::replace::replace;
-use crate::secret;
 use crate::setup::listed;
+use crate::{secret, value};
 
 /// Several [`Live`] structs with their file.
 ///
@@ -61,6 +62,7 @@ impl LiveFile {
         // The lock serializes updates, so that the file ends up with the values of the last one.
         let mut content = self.file.content.lock();
         let pairs: Vec<(&str, &str)> = pairs.iter().map(|(key, value)| (key.as_ref(), value.as_ref())).collect();
+        pairs.iter().try_for_each(|(key, value)| check_value(key, value))?;
         for live in &self.structs {
             live.check(&pairs)?;
         }
@@ -72,7 +74,7 @@ impl LiveFile {
         self.version.fetch_add(1, Ordering::SeqCst);
         for (key, value) in pairs {
             if taken.iter().any(|known| known.setter == Some(key)) {
-                content.set(key, value.trim());
+                content.set(key, value::trim(value));
             }
         }
         if let Some(path) = &self.file.path

@@ -2,18 +2,30 @@
 //!
 //! A key goes into every struct that has it (two structs have `listenPort`). Java silently ignores what it does
 //! not understand. This module reports an unknown key or one without effect as a [`Warning`] and a malformed
-//! value as an error, so that a typing error does not silently become a default.
+//! value as an error, so that a typing error does not silently become a default. A misspelt key for security,
+//! durability or retention is an error too.
+//!
+//! Loading writes and logs nothing. It looks at the store only if Java reads a path or a name differently.
 
-use std::collections::BTreeMap;
+mod critical;
+mod earlier_run;
+mod reading;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+pub(crate) use self::critical::check_value;
 use crate::properties::{Entry, Properties, SyntaxError};
 use crate::registry::{BadValue, Config, Effect, Key};
+use crate::text::{self, LineError};
+use crate::tls_sources::MODE_OF_THE_GUIDE;
 use crate::value::{MetricsExporterType, Value};
-use crate::{secret, unsupported};
+use crate::{secret, spelling, unsupported};
 
 /// Keys that a broker reads from its file although none of its structs has them: domain and group of the
 /// address server.
@@ -22,12 +34,12 @@ pub(crate) const ADDRESS_SERVER: [&str; 2] = ["rmqAddressServerDomain", "rmqAddr
 /// Why a file could not be used.
 #[derive(Debug, Error)]
 pub enum LoadError {
-    /// The file cannot be read.
-    #[error("{}: {source}", file.display())]
+    /// The file cannot be read, or a line of it cannot be used.
+    #[error("{}", text::describe(file, source))]
     Read {
         /// The file.
         file: PathBuf,
-        /// The error of the system.
+        /// The error of the system, or one that wraps a [`LineError`].
         source: std::io::Error,
     },
     /// The file is not in Java's format.
@@ -71,7 +83,7 @@ pub struct Warning {
 pub enum Reason {
     /// No struct has the key.
     Unknown {
-        /// A key that differs only in upper and lower case, if there is one.
+        /// The key that it is a misspelling of, if there is one.
         similar: Option<&'static str>,
     },
     /// A file cannot set the key.
@@ -89,9 +101,9 @@ pub enum Reason {
         /// The value in the file.
         value: String,
     },
-    /// A blank follows a boolean or a whole number. Java does not trim these.
+    /// Java reads the line differently than it looks: because of white space, its encoding, a comment or quotes.
     Blank {
-        /// The value that is used instead.
+        /// The cause, which reading counts, and the remedy.
         counts: &'static str,
     },
 }
@@ -111,9 +123,7 @@ impl fmt::Display for Warning {
             Reason::NoMetrics { value } => {
                 write!(f, "{key}={value} exports no metrics: set PROM, and let Prometheus read them")
             }
-            Reason::Blank { counts } => {
-                write!(f, "the value of {key} ends in a blank: {counts} is used instead, as in Java; remove the blank")
-            }
+            Reason::Blank { counts } => write!(f, "{key}: {counts}"),
         }
     }
 }
@@ -164,66 +174,82 @@ pub fn parse(
     bytes: &[u8],
     targets: &mut [&mut dyn Target],
 ) -> Result<(Properties, Vec<Warning>), LoadError> {
-    let properties = Properties::parse(bytes).map_err(|source| LoadError::Syntax { file: path.to_owned(), source })?;
-    let mut warnings = Vec::new();
-    for entry in properties.entries() {
-        let replaced = properties.entry(&entry.key).is_some_and(|last| last.line != entry.line);
-        if replaced {
-            continue;
-        }
-        let mut warn =
-            |reason| warnings.push(Warning { file: path.to_owned(), line: entry.line, key: entry.key.clone(), reason });
-        let value = match ignored_for_blank(entry, targets) {
-            Some("boolean") => {
-                warn(Reason::Blank { counts: "false" });
-                "false"
-            }
-            Some(_) => {
-                warn(Reason::Blank { counts: "the default" });
-                continue;
-            }
-            None => &entry.value,
-        };
+    let bad_line = |error: LineError| LoadError::Read { file: path.to_owned(), source: error.into() };
+    let mut properties = Properties::decode(bytes)
+        .map_err(bad_line)?
+        .map_err(|source| LoadError::Syntax { file: path.to_owned(), source })?;
+    let mut warnings = reading::resolve(path, bytes, &mut properties).map_err(bad_line)?;
+    let last_lines: HashMap<&str, usize> = properties.entries().map(|entry| (&*entry.key, entry.line)).collect();
+    let entries = || properties.entries().filter(|entry| last_lines.get(&*entry.key) == Some(&entry.line));
+    for entry in entries() {
         let key = switched_on(entry).unwrap_or(&entry.key);
-        for target in targets.iter_mut() {
-            target.set(key, value).map_err(|source| LoadError::Value {
-                file: path.to_owned(),
-                line: entry.line,
-                source,
-            })?;
-        }
-        if let Some(reason) = check_entry(entry, targets) {
-            warn(reason);
-        }
+        check_value(key, &entry.value)
+            .and_then(|()| targets.iter_mut().try_for_each(|target| target.set(key, &entry.value).map(drop)))
+            .map_err(|source| LoadError::Value { file: path.to_owned(), line: entry.line, source })?;
     }
+    for entry in entries() {
+        let Some(reason) = check_entry(entry, targets) else { continue };
+        let key = printable_key(entry).to_owned();
+        if let Reason::Unknown { similar: Some(meant) } = reason
+            && let Some(protected) = critical::protects(meant)
+            && !is_harmless(entry, meant, targets)
+        {
+            let cause =
+                format!("unknown key {key}, did you mean {meant}? A misspelt {protected} setting is not ignored");
+            return Err(bad_line(LineError::new(entry.line, cause)));
+        }
+        warnings.push(Warning { file: path.to_owned(), line: entry.line, key, reason });
+    }
+    warnings.sort_by_key(|warning| warning.line);
     Ok((properties, warnings))
 }
 
-/// Keys that protect the broker. They also take effect with a blank behind the value. Java then ignores them and serves
-/// everybody.
-const PROTECTION: [&str; 4] = ["authenticationEnabled", "authorizationEnabled", "aclEnable", "useTLS"];
-
-/// Returns the key of [`PROTECTION`] that an entry switches on. The key may be in upper or lower case. Java ignores a
-/// key in the wrong case and serves everybody.
+/// Returns the security switch that an entry turns on, in any letter case. Java ignores a key in the wrong case and
+/// accepts every client.
 fn switched_on(entry: &Entry) -> Option<&'static str> {
     let is_asked = !entry.value.trim().eq_ignore_ascii_case("false");
-    PROTECTION.into_iter().find(|key| is_asked && key.eq_ignore_ascii_case(&entry.key))
+    critical::CASE_INSENSITIVE.into_iter().find(|key| is_asked && key.eq_ignore_ascii_case(&entry.key))
 }
 
-/// Returns the Java type of a key whose value Java ignores because a blank follows it.
-fn ignored_for_blank(entry: &Entry, targets: &[&mut dyn Target]) -> Option<&'static str> {
-    let value = entry.value.trim_end();
-    // A value that stops the start does so with a trailing blank as well.
-    if value == entry.value
-        || value == "false"
-        || PROTECTION.contains(&entry.key.as_str())
-        || entry.key.starts_with("tls.")
-        || unsupported::check_change(&entry.key, value).is_err()
-    {
-        return None;
+/// Whether ignoring a misspelling of `meant` weakens nothing, because the setting already has the entry's value.
+fn is_harmless(entry: &Entry, meant: &str, targets: &[&mut dyn Target]) -> bool {
+    let mut values = BTreeMap::new();
+    targets.iter().for_each(|target| target.merge_into(&mut values));
+    let is_switch = critical::CASE_INSENSITIVE.iter().any(|key| key.eq_ignore_ascii_case(&entry.key));
+    is_switch || !entry.value.is_empty() && values.get(meant).is_some_and(|value| value == entry.value.trim())
+}
+
+/// Returns the key of an entry without a value that has become part of it, as after a full-width `＝`. That value may
+/// be a password.
+fn printable_key(entry: &Entry) -> &str {
+    let name = entry.key.split(['＝', '：', '{', '=']).next().unwrap_or_default();
+    let separator = entry.key[name.len()..].chars().next().map_or(0, char::len_utf8);
+    &entry.key[..name.len() + separator]
+}
+
+/// Returns the key of `targets` that an unknown entry was meant to set.
+fn meant_key(entry: &Entry, targets: &[&mut dyn Target]) -> Option<&'static str> {
+    let setters = || crate::all_keys().filter_map(|key| key.setter);
+    let word = match printable_key(entry) {
+        // A comment in the syntax of another format.
+        key if key.starts_with([';', '＃']) || key.starts_with("//") => return None,
+        "export" | "set" | "-" => entry.value.split(['=', ':']).next().unwrap_or_default(),
+        MODE_OF_THE_GUIDE => "tls.server.mode",
+        key => key,
+    };
+    let meant = spelling::closest(word, setters())?;
+    targets.iter().flat_map(|target| target.keys()).any(|key| key.setter == Some(meant)).then_some(meant)
+}
+
+/// Rejects a system property that is a misspelling of one of `keys`, which are all critical.
+pub(crate) fn check_property(name: &str, value: &str, keys: &'static [Key]) -> Result<(), LoadError> {
+    match spelling::closest(name, keys.iter().map(|key| key.name)) {
+        Some(expected) if expected != name => {
+            let value = secret::masked(expected, value).to_owned();
+            Err(LoadError::Property(BadValue { key: name.to_owned(), value, expected }))
+        }
+        _ => Ok(()),
     }
-    let key = targets.iter().flat_map(|target| target.keys()).find(|key| key.setter == Some(&entry.key))?;
-    matches!(key.java_type, "boolean" | "int" | "long").then_some(key.java_type)
 }
 
 fn check_entry(entry: &Entry, targets: &[&mut dyn Target]) -> Option<Reason> {
@@ -235,9 +261,7 @@ fn check_entry(entry: &Entry, targets: &[&mut dyn Target]) -> Option<Reason> {
         }
         return Some(match known().find(|(_, key)| key.name == entry.key) {
             Some((_, key)) => Reason::Fixed { instead: key.setter },
-            None => Reason::Unknown {
-                similar: known().filter_map(|(_, key)| key.setter).find(|name| name.eq_ignore_ascii_case(&entry.key)),
-            },
+            None => Reason::Unknown { similar: meant_key(entry, targets) },
         });
     }
     // The start is refused with a more detailed message.
@@ -254,92 +278,4 @@ fn check_entry(entry: &Entry, targets: &[&mut dyn Target]) -> Option<Reason> {
     }
     let ignored = setters.all(|(target, key)| key.effect == Effect::Inert && !target.is_default(key, &entry.value));
     ignored.then(|| Reason::NoEffect { value: entry.value.clone() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{BrokerConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig};
-
-    fn load(text: &str) -> Result<(BrokerConfig, NettyServerConfig, MessageStoreConfig, Vec<String>), String> {
-        let mut broker = BrokerConfig::default();
-        let mut server = NettyServerConfig::default();
-        let mut client = NettyClientConfig::default();
-        let mut store = MessageStoreConfig::default();
-        let mut targets: [&mut dyn Target; 4] = [&mut broker, &mut server, &mut client, &mut store];
-        let (_, warnings) =
-            parse(Path::new("conf/broker.conf"), text.as_bytes(), &mut targets).map_err(|error| error.to_string())?;
-        Ok((broker, server, store, warnings.iter().map(ToString::to_string).collect()))
-    }
-
-    #[test]
-    fn one_file_fills_every_struct_that_has_the_key() {
-        let (broker, server, store, warnings) = load(
-            "brokerName = broker-a\nlistenPort=10911\nflushDiskType=SYNC_FLUSH\n# x\nbrokerName: broker-b \nbrokerId=oops\nbrokerId=0",
-        )
-        .unwrap();
-        assert_eq!(broker.broker_name, "broker-b");
-        assert_eq!((broker.listen_port, server.listen_port), (10911, 10911));
-        assert_eq!(store.flush_disk_type, crate::FlushDiskType::Sync);
-        assert_eq!(warnings, [""; 0]);
-    }
-
-    #[test]
-    fn a_malformed_value_names_file_line_key_and_expected_form() {
-        assert_eq!(
-            load("\nflushDiskType=sync").unwrap_err(),
-            "conf/broker.conf:2: flushDiskType=sync: expected SYNC_FLUSH or ASYNC_FLUSH"
-        );
-        assert_eq!(
-            load("autoCreateTopicEnable=yes").unwrap_err(),
-            "conf/broker.conf:1: autoCreateTopicEnable=yes: expected true or false"
-        );
-        assert_eq!(load("a=\\u00").unwrap_err(), "conf/broker.conf:1: malformed \\uXXXX escape");
-        let mut broker = BrokerConfig::default();
-        let error = read(Path::new("/no/such/file"), &mut [&mut broker]).unwrap_err();
-        assert!(error.to_string().starts_with("/no/such/file: "), "{error}");
-    }
-
-    #[test]
-    fn a_blank_behind_a_value_counts_as_in_java() {
-        let (broker, server, store, warnings) = load(
-            "autoCreateTopicEnable=true \ntraceTopicEnable=true\t\nclusterTopicEnable=false \nlistenPort=5 \n\
-             maxMessageSize=7 \nflushDiskType=SYNC_FLUSH \ndiskMaxUsedSpaceRatio= 60\nmessageDelayLevel=1s \n",
-        )
-        .unwrap();
-        assert!(!broker.auto_create_topic_enable && !broker.trace_topic_enable && !broker.cluster_topic_enable);
-        assert_eq!((server.listen_port, store.max_message_size), (0, MessageStoreConfig::default().max_message_size));
-        assert_eq!((store.flush_disk_type, store.disk_max_used_space_ratio), (crate::FlushDiskType::Sync, 60));
-        assert_eq!(store.message_delay_level, "1s");
-        assert_eq!(warnings.len(), 4, "{warnings:?}");
-        assert_eq!(
-            warnings[0],
-            "conf/broker.conf:1: the value of autoCreateTopicEnable ends in a blank: false is used instead, as in Java; remove the blank"
-        );
-        assert!(warnings[3].contains("maxMessageSize ends in a blank: the default is used instead, as in Java"));
-        for text in ["aclEnable=true \n", "AclEnable=true\nACLEnable=false"] {
-            let (broker, ..) = load(text).unwrap();
-            assert!(broker.acl_enable, "{text} asks for protection");
-        }
-    }
-
-    #[test]
-    fn unknown_and_ignored_keys_are_named() {
-        let (_, _, _, warnings) = load(
-            "rocketmq.namesrv.domain=x\nBrokerName=b\nisScanAvailableNameSrv=true\nisBrokerContainer=true\nwarmMapedFileEnable=true\nuseABSLock=FALSE\n\
-             metricsExporterType=OTLP_GRPC\n",
-        )
-        .unwrap();
-        assert_eq!(
-            warnings,
-            [
-                "conf/broker.conf:1: unknown key rocketmq.namesrv.domain",
-                "conf/broker.conf:2: unknown key BrokerName, did you mean brokerName?",
-                "conf/broker.conf:3: key isScanAvailableNameSrv has no effect, set scanAvailableNameSrv instead",
-                "conf/broker.conf:4: key isBrokerContainer cannot be set",
-                "conf/broker.conf:5: key warmMapedFileEnable has no effect yet; true is ignored",
-                "conf/broker.conf:7: metricsExporterType=OTLP_GRPC exports no metrics: set PROM, and let Prometheus read them",
-            ]
-        );
-    }
 }

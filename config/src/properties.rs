@@ -12,8 +12,15 @@
 //! - the last of several lines with the same key counts.
 //!
 //! Blank means space, tab or form feed.
+//!
+//! [`Properties::parse`] follows these rules exactly, for request bodies. [`load`](crate::load) reads a file that people
+//! edit by the same rules, but decodes it with [`text`] and takes every invisible character as a blank.
+
+use std::borrow::Cow;
 
 use thiserror::Error;
+
+use crate::text::{self, Encoding, LineError};
 
 /// A file that is not in the format. The only cause is a malformed `\uXXXX`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -38,6 +45,7 @@ pub struct Entry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
     parts: Vec<Part>,
+    encoding: Encoding,
 }
 
 /// A comment, a blank line or an entry: its text in the file, including line ends.
@@ -47,29 +55,128 @@ struct Part {
     entry: Option<Entry>,
 }
 
-impl Properties {
-    /// Reads the content of a file.
-    pub fn parse(bytes: &[u8]) -> Result<Self, SyntaxError> {
-        let mut parts = Vec::new();
-        let mut lines = Lines { rest: bytes, number: 0 };
-        while let Some((first, number)) = lines.next() {
-            let mut raw = first.to_vec();
-            let mut logical = trim_start(content(first)).to_vec();
-            if logical.is_empty() || matches!(logical.first(), Some(b'#' | b'!')) {
-                parts.push(Part { raw, entry: None });
-                continue;
-            }
-            while ends_with_escape(&logical) {
-                logical.pop();
-                let Some((next, _)) = lines.next() else { break };
-                raw.extend_from_slice(next);
-                logical.extend_from_slice(trim_start(content(next)));
-            }
+/// An entry as it is written in a file.
+pub(crate) struct Source {
+    pub(crate) entry: Entry,
+    /// The value before escapes are resolved.
+    pub(crate) escaped_value: String,
+    pub(crate) is_utf_8: bool,
+    pub(crate) is_utf_16: bool,
+    pub(crate) has_bom: bool,
+}
+
+/// How bytes become characters, and which of these are blanks.
+#[derive(Clone, Copy)]
+enum Dialect {
+    Java,
+    Edited,
+}
+
+impl Dialect {
+    fn is_blank(self, char: char) -> bool {
+        match self {
+            Dialect::Java => matches!(char, ' ' | '\t' | '\u{c}'),
+            Dialect::Edited => text::is_invisible(char),
+        }
+    }
+
+    /// Returns the text of a line without leading blanks and line ending.
+    fn decode(self, line: &[u8]) -> String {
+        let text = match self {
+            Dialect::Java => Cow::Owned(text::latin1(content(line))),
+            Dialect::Edited => text::decode_line(content(line)),
+        };
+        self.trim_start(&text).to_owned()
+    }
+
+    fn trim_start(self, text: &str) -> &str {
+        text.trim_start_matches(|char| self.is_blank(char))
+    }
+
+    /// Joins `first` with the lines that continue it. Returns their bytes, and their text unless it is a comment.
+    fn join<'a>(self, first: &[u8], rest: &mut impl Iterator<Item = &'a [u8]>) -> (Vec<u8>, String) {
+        let (mut raw, mut logical) = (first.to_vec(), self.decode(first));
+        if logical.starts_with(['#', '!']) {
+            logical.clear();
+        }
+        while ends_with_escape(logical.as_bytes()) {
+            logical.pop();
+            let Some(next) = rest.next() else { break };
+            raw.extend_from_slice(next);
+            logical.push_str(&self.decode(next));
+        }
+        (raw, logical)
+    }
+
+    /// Splits a logical line into its key and its value, both with their escapes.
+    fn split(self, logical: &str) -> (String, &str) {
+        let is_dropped = |char| self.is_blank(char) && text::is_zero_width(char);
+        let mut escaped = false;
+        let key_end = logical.find(|char| {
+            let ends = !escaped && (matches!(char, '=' | ':') || self.is_blank(char) && !is_dropped(char));
+            escaped = !escaped && char == '\\';
+            ends
+        });
+        let (key, rest) = logical.split_at(key_end.unwrap_or(logical.len()));
+        let rest = self.trim_start(rest);
+        (key.replace(is_dropped, ""), rest.strip_prefix(['=', ':']).map_or(rest, |value| self.trim_start(value)))
+    }
+
+    fn parse(self, bytes: &[u8]) -> Result<Vec<Part>, SyntaxError> {
+        let (mut parts, mut line) = (Vec::new(), 1);
+        let mut lines = text::lines(bytes);
+        while let Some(first) = lines.next() {
+            let (raw, logical) = self.join(first, &mut lines);
+            let (key, value) = self.split(&logical);
             // A line with a backslash alone has no entry: Java skips it like a blank line.
-            let entry = if logical.is_empty() { None } else { Some(split(&logical, number)?) };
+            let entry = match logical.is_empty() {
+                true => None,
+                false => Some(Entry { key: unescape(&key, line)?, value: unescape(value, line)?, line }),
+            };
+            line += text::lines(&raw).count();
             parts.push(Part { raw, entry });
         }
-        Ok(Self { parts })
+        Ok(parts)
+    }
+}
+
+impl Properties {
+    /// Reads content exactly as Java does.
+    pub fn parse(bytes: &[u8]) -> Result<Self, SyntaxError> {
+        Ok(Self { parts: Dialect::Java.parse(bytes)?, encoding: Encoding::Ascii })
+    }
+
+    /// Reads the content of a file as an editor shows it. The inner error is one of the format.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Result<Self, SyntaxError>, LineError> {
+        let (encoding, narrow) = text::transcode(bytes)?;
+        Ok(Dialect::Edited.parse(&narrow).map(|parts| Self { parts, encoding }))
+    }
+
+    /// Returns how the entry that counts for `key` is written in a decoded file.
+    pub(crate) fn source(&self, key: &str) -> Option<Source> {
+        let Part { raw, entry } = &self.parts[self.position(key)?];
+        let mut lines = text::lines(raw);
+        let (_, logical) = Dialect::Edited.join(lines.next()?, &mut lines);
+        Some(Source {
+            entry: entry.clone()?,
+            escaped_value: Dialect::Edited.split(&logical).1.to_owned(),
+            is_utf_8: str::from_utf8(raw).is_ok(),
+            is_utf_16: self.encoding != Encoding::Ascii,
+            has_bom: text::decode_line(raw).starts_with(text::BOM),
+        })
+    }
+
+    /// Changes what the lines of `key` mean, but not their text. With `None` they count as comments.
+    pub(crate) fn reinterpret(&mut self, key: &str, value: Option<String>) {
+        for part in &mut self.parts {
+            if let Some(entry) = part.entry.take_if(|entry| entry.key == key) {
+                part.entry = value.clone().map(|value| Entry { value, ..entry });
+            }
+        }
+    }
+
+    fn position(&self, key: &str) -> Option<usize> {
+        self.parts.iter().rposition(|part| part.entry.as_ref().is_some_and(|entry| entry.key == key))
     }
 
     /// Returns all entries in the order of the file, including those that a later line replaces.
@@ -89,9 +196,12 @@ impl Properties {
 
     /// Changes the value of `key` in place, or adds the key at the end. All other lines keep their text.
     pub fn set(&mut self, key: &str, value: &str) {
-        let at = self.parts.iter().rposition(|part| part.entry.as_ref().is_some_and(|entry| entry.key == key));
-        if let Some(part) = at.and_then(|at| self.parts.get_mut(at)) {
-            if part.entry.as_ref().is_some_and(|entry| entry.value == value) {
+        if let Some(part) = self.position(key).map(|at| &mut self.parts[at]) {
+            // A line that Java reads differently is rewritten even if its value stays.
+            let is_same = |entry: &Entry| entry.key == key && entry.value == value;
+            if Properties::parse(&part.raw).is_ok_and(|java| java.entries().any(is_same))
+                && part.entry.as_ref().is_some_and(is_same)
+            {
                 return;
             }
             let line = part.entry.as_ref().map_or(0, |entry| entry.line);
@@ -102,7 +212,7 @@ impl Properties {
             return;
         }
         self.close_last_line();
-        let line = 1 + self.parts.iter().map(|part| line_ends(&part.raw)).sum::<usize>();
+        let line = 1 + self.parts.iter().map(|part| text::lines(&part.raw).count()).sum::<usize>();
         let mut raw = written(key, value);
         raw.push(b'\n');
         self.parts.push(Part { raw, entry: Some(Entry { key: key.to_owned(), value: value.to_owned(), line }) });
@@ -110,13 +220,13 @@ impl Properties {
 
     /// The content of the file.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.parts.iter().flat_map(|part| part.raw.iter().copied()).collect()
+        self.encoding.encode(self.parts.iter().flat_map(|part| part.raw.iter().copied()).collect())
     }
 
     /// Ends the last line, so that another line can follow it.
     fn close_last_line(&mut self) {
         let Some(last) = self.parts.last_mut() else { return };
-        let comment = matches!(trim_start(&last.raw).first(), Some(b'#' | b'!'));
+        let comment = last.entry.is_none() && Dialect::Edited.decode(&last.raw).starts_with(['#', '!']);
         let text = content(&last.raw);
         let open = !comment && ends_with_escape(text);
         if open {
@@ -139,29 +249,7 @@ impl FromIterator<(String, String)> for Properties {
             raw.push(b'\n');
             Part { raw, entry: Some(Entry { key, value, line }) }
         });
-        Self { parts: parts.collect() }
-    }
-}
-
-/// Iterates over the natural lines with their line ends, numbered from 1.
-struct Lines<'a> {
-    rest: &'a [u8],
-    number: usize,
-}
-
-impl<'a> Lines<'a> {
-    fn next(&mut self) -> Option<(&'a [u8], usize)> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let end = self.rest.iter().position(|byte| matches!(byte, b'\n' | b'\r')).map_or(self.rest.len(), |at| {
-            let pair = self.rest[at] == b'\r' && self.rest.get(at + 1) == Some(&b'\n');
-            at + if pair { 2 } else { 1 }
-        });
-        let (line, rest) = self.rest.split_at(end);
-        self.rest = rest;
-        self.number += 1;
-        Some((line, self.number))
+        Self { parts: parts.collect(), encoding: Encoding::Ascii }
     }
 }
 
@@ -173,86 +261,52 @@ fn content(line: &[u8]) -> &[u8] {
     }
 }
 
-fn line_ends(raw: &[u8]) -> usize {
-    let mut lines = Lines { rest: raw, number: 0 };
-    while lines.next().is_some() {}
-    lines.number
-}
-
-fn is_blank(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | 0x0c)
-}
-
-fn trim_start(mut text: &[u8]) -> &[u8] {
-    while let [first, rest @ ..] = text
-        && is_blank(*first)
-    {
-        text = rest;
-    }
-    text
-}
-
 fn ends_with_escape(text: &[u8]) -> bool {
     text.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1
 }
 
-fn split(logical: &[u8], line: usize) -> Result<Entry, SyntaxError> {
-    let mut escaped = false;
-    let key_end = logical
-        .iter()
-        .position(|byte| {
-            let ends = !escaped && (matches!(byte, b'=' | b':') || is_blank(*byte));
-            escaped = !escaped && *byte == b'\\';
-            ends
-        })
-        .unwrap_or(logical.len());
-    let (key, rest) = logical.split_at(key_end);
-    let rest = trim_start(rest);
-    let value = match rest {
-        [b'=' | b':', value @ ..] => trim_start(value),
-        value => value,
-    };
-    Ok(Entry { key: unescape(key, line)?, value: unescape(value, line)?, line })
-}
-
-fn unescape(text: &[u8], line: usize) -> Result<String, SyntaxError> {
+/// Resolves the escapes of a key or a value that begins on `line`.
+pub(crate) fn unescape(text: &str, line: usize) -> Result<String, SyntaxError> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
-    let mut bytes = text.iter().copied();
-    while let Some(byte) = bytes.next() {
-        if byte != b'\\' {
-            units.push(u16::from(byte));
-            continue;
-        }
-        let unit = match bytes.next() {
-            Some(b'u') => {
+    let mut chars = text.chars();
+    while let Some(first) = chars.next() {
+        let char = match (first == '\\').then(|| chars.next()) {
+            None => first,
+            Some(Some('u')) => {
                 let mut unit = 0;
                 for _ in 0..4 {
-                    let digit = bytes.next().and_then(|byte| char::from(byte).to_digit(16));
-                    unit = unit << 4 | digit.ok_or(SyntaxError { line })?;
+                    unit = unit << 4 | chars.next().and_then(|char| char.to_digit(16)).ok_or(SyntaxError { line })?;
                 }
-                u16::try_from(unit).map_err(|_| SyntaxError { line })?
+                units.push(u16::try_from(unit).map_err(|_| SyntaxError { line })?);
+                continue;
             }
-            Some(b't') => 0x09,
-            Some(b'n') => 0x0a,
-            Some(b'r') => 0x0d,
-            Some(b'f') => 0x0c,
-            Some(other) => u16::from(other),
-            None => break,
+            Some(Some('t')) => '\t',
+            Some(Some('n')) => '\n',
+            Some(Some('r')) => '\r',
+            Some(Some('f')) => '\u{c}',
+            Some(Some(other)) => other,
+            Some(None) => break,
         };
-        units.push(unit);
+        units.extend_from_slice(char.encode_utf16(&mut [0; 2]));
     }
     Ok(String::from_utf16_lossy(&units))
 }
 
+/// Writes an entry in ASCII. What would look like a comment, quotes or a variable is escaped, so that the next load
+/// reads the same value as Java does.
 fn written(key: &str, value: &str) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + value.len() + 1);
     escape(key, &mut out, |_, char| matches!(char, ' ' | '=' | ':' | '#' | '!'));
     out.push(b'=');
-    escape(value, &mut out, |first, char| first && char == ' ');
+    escape(value, &mut out, |before, char| match char {
+        ' ' | '"' | '\'' | '~' => before.is_empty(),
+        '#' | '/' => before.ends_with(' '),
+        _ => char == '$',
+    });
     out
 }
 
-fn escape(text: &str, out: &mut Vec<u8>, protect: impl Fn(bool, char) -> bool) {
+fn escape(text: &str, out: &mut Vec<u8>, protect: impl Fn(&str, char) -> bool) {
     for (at, char) in text.char_indices() {
         match char {
             '\t' => out.extend_from_slice(b"\\t"),
@@ -261,7 +315,7 @@ fn escape(text: &str, out: &mut Vec<u8>, protect: impl Fn(bool, char) -> bool) {
             '\u{c}' => out.extend_from_slice(b"\\f"),
             '\\' => out.extend_from_slice(b"\\\\"),
             ' '..='~' => {
-                if protect(at == 0, char) {
+                if protect(&text[..at], char) {
                     out.push(b'\\');
                 }
                 out.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());

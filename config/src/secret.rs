@@ -3,30 +3,21 @@
 use std::collections::BTreeMap;
 
 pub use crate::registry::MASK;
-use crate::registry::{Config, Key, mask};
-use crate::{AuthConfig, BrokerConfig, ControllerConfig, MessageStoreConfig, NamesrvConfig};
-use crate::{NettyClientConfig, NettyServerConfig, TlsConfig};
+use crate::registry::mask;
+use crate::spelling;
 
 /// Parts of the names of secret keys that no struct has, such as `accessKey`.
 const NAMES: [&str; 5] = ["password", "secret", "accesskey", "credential", "token"];
 
-/// Whether the values of a key are secret. Its row decides, or its name if there is no row.
+/// Whether the values of a key are secret. Its row decides. Without a row, a key is secret if its name suggests so or
+/// is a misspelling of a secret key.
 pub fn is_secret(name: &str) -> bool {
-    let tables: [&[Key]; 8] = [
-        BrokerConfig::keys(),
-        MessageStoreConfig::keys(),
-        AuthConfig::keys(),
-        NamesrvConfig::keys(),
-        ControllerConfig::keys(),
-        NettyServerConfig::keys(),
-        NettyClientConfig::keys(),
-        TlsConfig::keys(),
-    ];
-    match tables.into_iter().flatten().find(|key| key.name == name || key.setter == Some(name)) {
+    match crate::all_keys().find(|key| key.name == name || key.setter == Some(name)) {
         Some(key) => key.secret,
         None => {
-            let name = name.to_ascii_lowercase();
-            NAMES.iter().any(|part| name.contains(part))
+            let secret_keys = crate::all_keys().filter(|key| key.secret).map(|key| key.name);
+            let lower_case = name.to_ascii_lowercase();
+            NAMES.iter().any(|part| lower_case.contains(part)) || spelling::closest(name, secret_keys).is_some()
         }
     }
 }
@@ -62,6 +53,7 @@ mod tests {
             "metricsGrpcExporterHeader",
             "socksProxyConfig",
             "accessKey",
+            "initAuthenticationUsers",
             "rocketmq.client.secretKey",
             "tls.server.keyPassword",
         ] {

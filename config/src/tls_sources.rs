@@ -13,7 +13,7 @@ const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";
 
 /// The name of `tls.server.mode` in Apache's guide. Java ignores it, so its servers also accept connections without
 /// TLS.
-const MODE_OF_THE_GUIDE: &str = "org.apache.rocketmq.remoting.ssl.mode";
+pub(crate) const MODE_OF_THE_GUIDE: &str = "org.apache.rocketmq.remoting.ssl.mode";
 
 impl TlsConfig {
     /// Adds the system properties that Java's server would get, and then the file that `tls.config.file` names. Each
@@ -22,6 +22,7 @@ impl TlsConfig {
     /// # Errors
     /// A malformed value, or a named file that cannot be read.
     pub fn complete(&mut self, properties: &BTreeMap<String, String>) -> Result<Vec<Warning>, LoadError> {
+        properties.iter().try_for_each(|(name, value)| load::check_property(name, value, Self::keys()))?;
         let mode = properties.get("tls.server.mode").or_else(|| properties.get(MODE_OF_THE_GUIDE));
         let use_of_tls = [("tls.server.mode", mode), ("tls.enable", properties.get("tls.enable"))];
         let others = properties.iter().map(|(key, value)| (key.as_str(), Some(value)));
@@ -104,11 +105,26 @@ mod tests {
     }
 
     #[test]
+    fn a_file_with_a_byte_order_mark_and_utf_8_counts() {
+        let config =
+            completed("", &[], "\u{feff}tls.server.mode=enforcing\ntls.server.certPath=/srv/证书.pem").unwrap();
+        assert_eq!(
+            (config.server_mode, config.server_cert_path.unwrap().as_str()),
+            (TlsMode::Enforcing, "/srv/证书.pem")
+        );
+    }
+
+    #[test]
     fn bad_values_and_files_are_refused() {
         let refused = |text, properties: &[_], file| completed(text, properties, file).unwrap_err();
         assert!(refused("tls.server.mode=on", &[], "").ends_with("expected disabled, permissive or enforcing"));
         let property = refused("", &[("tls.server.need.client.auth", "required")], "");
         assert_eq!(property, "-Dtls.server.need.client.auth=required: expected none, optional or require");
+        assert_eq!(
+            refused("", &[("tls.server.mod", "enforcing")], ""),
+            "-Dtls.server.mod=enforcing: expected tls.server.mode"
+        );
+        assert!(refused("", &[], "tls.server.authclient=true").contains("did you mean tls.server.authClient?"));
         assert!(refused("", &[], "tls.server.authClient=yes").contains("tls.properties:1: "));
         assert!(refused("", &[("tls.config.file", "/no/such/file")], "").starts_with("/no/such/file: "));
     }

@@ -19,12 +19,17 @@ pub trait Value: Sized + Clone + PartialEq {
     fn print(&self) -> Option<String>;
 }
 
+/// Removes spaces and ASCII control characters from both ends, as Java does. Other white space can be part of a path.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|char| char <= ' ')
+}
+
 impl Value for String {
     const EXPECTED: &'static str = "a text";
     const JAVA_TYPE: &'static str = "String";
 
     fn parse(text: &str) -> Option<Self> {
-        Some(text.trim().to_owned())
+        Some(trim(text).to_owned())
     }
 
     fn print(&self) -> Option<String> {
@@ -37,7 +42,7 @@ impl Value for Option<String> {
     const JAVA_TYPE: &'static str = "String";
 
     fn parse(text: &str) -> Option<Self> {
-        Some(Some(text.trim().to_owned()))
+        Some(Some(trim(text).to_owned()))
     }
 
     fn print(&self) -> Option<String> {

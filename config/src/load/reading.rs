@@ -1,0 +1,224 @@
+//! Decides what each line of a properties file means where Java reads something else than the file shows.
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use super::critical::{Identity, LAYOUT, STORE_ROOT};
+use super::earlier_run::{self, Choice};
+use super::{Reason, Warning};
+use crate::properties::{Entry, Properties, Source, unescape};
+use crate::registry::Key;
+use crate::text::{self, LineError};
+use crate::value;
+
+/// A way in which Java's reading of a line differs from what the line shows.
+#[derive(Clone, Copy, Debug)]
+struct Difference {
+    /// A short name, to complete "because of".
+    name: &'static str,
+    /// The warning if the line is used as it is shown.
+    applied: &'static str,
+    /// The warning if Java's reading is kept.
+    kept: &'static str,
+}
+
+macro_rules! difference {
+    ($name:literal, $cause:literal, $java:literal, $remedy:literal) => {
+        Difference {
+            name: $name,
+            applied: concat!($cause, "; FerroMQ reads it as intended, but Java ", $java, ". ", $remedy),
+            kept: concat!(
+                $cause,
+                "; Java ",
+                $java,
+                ", and so does FerroMQ, because existing data may depend on it. Set the value that is in use, or move \
+                 the data. ",
+                $remedy
+            ),
+        }
+    };
+}
+
+const UTF_16: Difference = difference!("UTF-16", "the file is UTF-16", "ignores its lines", "Save the file as UTF-8");
+const BYTE_ORDER_MARK: Difference = difference!(
+    "a byte order mark",
+    "the line begins with a byte order mark (BOM)",
+    "ignores the line",
+    "Save the file as UTF-8 without BOM"
+);
+const INVISIBLE: Difference = difference!(
+    "an invisible character",
+    "the line contains a no-break space or a zero-width character",
+    "misreads the line",
+    "Type the line again"
+);
+const UTF_8: Difference = difference!(
+    "its UTF-8 encoding",
+    "the value has non-ASCII characters in UTF-8 encoding",
+    "garbles them as ISO 8859-1",
+    "Both read \\uXXXX escapes alike"
+);
+const TRAILING_SPACE: Difference = difference!(
+    "a trailing space",
+    "the value ends in a space",
+    "uses false or the default instead",
+    "Remove the space"
+);
+const COMMENT: Difference = difference!(
+    "a comment",
+    "a comment follows the value",
+    "takes the comment as part of the value",
+    "Put comments on their own lines; write \\# for a literal #"
+);
+const QUOTES: Difference =
+    difference!("quotes", "the value is in quotes", "takes the quotes as part of the value", "Remove the quotes");
+
+const NOT_UTF_8: &str = "the encoding of the value is not UTF-8; it is read as ISO 8859-1, as in Java. If the file is \
+                         in GBK or another encoding, the value is garbled";
+const VARIABLE: &str =
+    "variables such as ${NAME}, $NAME and ~ are not expanded; the value is used literally, as in Java";
+const BACKSLASH: &str = "a single backslash is an escape character and is not part of the path, as in Java";
+
+/// Gives the entries of `properties`, the decoded form of `bytes`, the values to use.
+pub(super) fn resolve(file: &Path, bytes: &[u8], properties: &mut Properties) -> Result<Vec<Warning>, LineError> {
+    let java = Properties::parse(bytes).unwrap_or_default();
+    let java: HashMap<&str, &str> = java.entries().map(|entry| (&*entry.key, &*entry.value)).collect();
+    let mut lines = Vec::new();
+    for key in crate::all_keys() {
+        if let Some(source) = key.setter.and_then(|name| properties.source(name))
+            && !lines.iter().any(|(_, known): &(_, Source)| known.entry.key == source.entry.key)
+        {
+            lines.push((key, source));
+        }
+    }
+    // The other paths and the names are looked up in the store.
+    lines.sort_by_key(|(_, source)| (source.entry.key != STORE_ROOT, source.entry.line));
+
+    let mut roots = Identity::Root.default_paths(&[]);
+    let mut warnings = Vec::new();
+    let mut is_utf_16_reported = false;
+    for (key, source) in lines {
+        let Entry { key: name, line, .. } = &source.entry;
+        let (value, mut notes) = interpret(key, &source, java.get(name.as_str()).copied(), &roots)?;
+        notes.retain(|note| *note != UTF_16.applied || !std::mem::replace(&mut is_utf_16_reported, true));
+        let warning = |counts| Warning {
+            file: file.to_owned(),
+            line: *line,
+            key: name.clone(),
+            reason: Reason::Blank { counts },
+        };
+        warnings.extend(notes.into_iter().map(warning));
+        if let (STORE_ROOT, Some(root)) = (name.as_str(), &value) {
+            roots = vec![value::trim(root).to_owned()];
+        }
+        properties.reinterpret(name, value);
+    }
+    Ok(warnings)
+}
+
+/// Returns the value to use, `None` for the default, and the warnings.
+fn interpret(
+    key: &Key,
+    source: &Source,
+    java: Option<&str>,
+    roots: &[String],
+) -> Result<(Option<String>, Vec<&'static str>), LineError> {
+    let Entry { key: name, line, .. } = &source.entry;
+    let identity = Identity::of(name);
+    let is_layout = LAYOUT.contains(&name.as_str());
+    let is_path = name.contains("Path") || matches!(name.as_str(), "rocketmqHome" | "tls.config.file");
+    let escaped = source.escaped_value.trim_matches(text::is_invisible);
+    // Passwords, paths and names keep the characters inside them.
+    let is_verbatim = key.secret || is_path || identity.is_some();
+    let escaped = if is_verbatim { escaped.to_owned() } else { text::normalize_spaces(escaped) };
+    let resolve = |escaped: &str| unescape(escaped, *line).unwrap_or_default();
+    let mut value = value::trim(&resolve(&escaped)).to_owned();
+    let mut notes = Vec::new();
+
+    if !source.is_utf_8 && !escaped.is_ascii() {
+        notes.push(NOT_UTF_8);
+    }
+    if java.map(value::trim) != Some(value.as_str()) {
+        let difference = match java {
+            _ if source.is_utf_16 => UTF_16,
+            _ if source.has_bom => BYTE_ORDER_MARK,
+            Some(java) if value::trim(java) == text::latin1(value.as_bytes()) => UTF_8,
+            _ => INVISIBLE,
+        };
+        match identity.map_or(Choice::Shown, |identity| earlier_run::choose(name, identity, &value, java, roots)) {
+            Choice::Shown => notes.push(difference.applied),
+            Choice::Earlier(earlier) => return Ok((earlier, vec![difference.kept])),
+            Choice::Ambiguous(earlier) => {
+                let cause = format!(
+                    "{name}: because of {}, Java uses {earlier:?} instead of {value:?}, and data exists for both. Set \
+                     the right one in plain ASCII, with \\uXXXX for other characters, and save the file as UTF-8 \
+                     without a byte order mark",
+                    difference.name
+                );
+                return Err(LineError::new(*line, cause));
+            }
+        }
+    } else if java.is_some_and(|java| java != value) && java_needs_exact_value(key, &value) {
+        if is_layout {
+            return Ok((None, vec![TRAILING_SPACE.kept]));
+        }
+        notes.push(TRAILING_SPACE.applied);
+    }
+    if key.secret {
+        return Ok((Some(value), notes));
+    }
+
+    let uncommented = without_comment(&escaped);
+    let unquoted = without_quotes(uncommented.unwrap_or(&escaped));
+    let found = [uncommented.map(|_| COMMENT), unquoted.map(|_| QUOTES)].into_iter().flatten();
+    match unquoted.or(uncommented) {
+        Some(_) if identity.is_some() || is_path && Path::new(&value).exists() => {
+            notes.extend(found.map(|difference| difference.kept));
+        }
+        // Java cannot parse the number, so its store has the default layout.
+        Some(_) if is_layout => {
+            let names = found.map(|difference| difference.name).collect::<Vec<_>>().join(" and ");
+            let cause = format!(
+                "{name}={value}: because of {names}, Java uses the default. Set only the number that the store was \
+                 written with"
+            );
+            return Err(LineError::new(*line, cause));
+        }
+        Some(bare) => {
+            notes.extend(found.map(|difference| difference.applied));
+            value = resolve(bare);
+        }
+        None => {}
+    }
+    if has_variable(unquoted.or(uncommented).unwrap_or(&escaped)) {
+        notes.push(VARIABLE);
+    }
+    if is_path
+        && matches!(escaped.as_bytes(), [drive, b':', b'\\', next, ..] if drive.is_ascii_alphabetic() && *next != b'\\')
+    {
+        notes.push(BACKSLASH);
+    }
+    Ok((Some(value), notes))
+}
+
+/// Whether Java reads another value if a space follows this one. It trims strings, but not booleans and integers.
+fn java_needs_exact_value(key: &Key, value: &str) -> bool {
+    matches!(key.java_type, "boolean" | "int" | "long") && !value.eq_ignore_ascii_case("false")
+}
+
+/// Returns the text before a comment, which begins with `#` or `//` after white space.
+fn without_comment(escaped: &str) -> Option<&str> {
+    let spaces = escaped.match_indices(char::is_whitespace);
+    let mut comments =
+        spaces.filter(|(at, space)| ["#", "//"].iter().any(|mark| escaped[at + space.len()..].starts_with(mark)));
+    comments.next().map(|(at, _)| escaped[..at].trim_end())
+}
+
+fn without_quotes(escaped: &str) -> Option<&str> {
+    let pairs = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
+    pairs.into_iter().find_map(|(open, close)| escaped.strip_prefix(open)?.strip_suffix(close))
+}
+
+fn has_variable(escaped: &str) -> bool {
+    escaped.starts_with("~/") || escaped.starts_with('$') || escaped.replace("\\$", "").contains("${")
+}

@@ -1,0 +1,266 @@
+use super::*;
+use crate::text::Encoding;
+use crate::{BrokerConfig, BrokerSetup, LiveFile, MessageStoreConfig, NettyClientConfig, NettyServerConfig};
+
+fn load(text: &str) -> Result<(BrokerConfig, NettyServerConfig, MessageStoreConfig, Vec<String>), String> {
+    let mut broker = BrokerConfig::default();
+    let mut server = NettyServerConfig::default();
+    let mut client = NettyClientConfig::default();
+    let mut store = MessageStoreConfig::default();
+    let mut targets: [&mut dyn Target; 4] = [&mut broker, &mut server, &mut client, &mut store];
+    let (_, warnings) =
+        parse(Path::new("conf/broker.conf"), text.as_bytes(), &mut targets).map_err(|error| error.to_string())?;
+    Ok((broker, server, store, warnings.iter().map(ToString::to_string).collect()))
+}
+
+#[test]
+fn one_file_fills_every_struct_that_has_the_key() {
+    let (broker, server, store, warnings) = load(
+        "brokerName = broker-a\nlistenPort=10911\nflushDiskType=SYNC_FLUSH\n# x\nbrokerName: broker-b \nbrokerId=oops\nbrokerId=0",
+    )
+    .unwrap();
+    assert_eq!(broker.broker_name, "broker-b");
+    assert_eq!((broker.listen_port, server.listen_port), (10911, 10911));
+    assert_eq!(store.flush_disk_type, crate::FlushDiskType::Sync);
+    assert_eq!(warnings, [""; 0]);
+}
+
+#[test]
+fn a_malformed_value_names_file_line_key_and_expected_form() {
+    assert_eq!(
+        load("\nflushDiskType=sync").unwrap_err(),
+        "conf/broker.conf:2: flushDiskType=sync: expected SYNC_FLUSH or ASYNC_FLUSH"
+    );
+    assert_eq!(
+        load("autoCreateTopicEnable=yes").unwrap_err(),
+        "conf/broker.conf:1: autoCreateTopicEnable=yes: expected true or false"
+    );
+    assert_eq!(load("a=\\u00").unwrap_err(), "conf/broker.conf:1: malformed \\uXXXX escape");
+    let mut broker = BrokerConfig::default();
+    let error = read(Path::new("/no/such/file"), &mut [&mut broker]).unwrap_err();
+    assert!(error.to_string().starts_with("/no/such/file: "), "{error}");
+}
+
+#[test]
+fn unknown_and_ignored_keys_are_named() {
+    let (_, _, _, warnings) = load(
+        "rocketmq.namesrv.domain=x\nBrokerName=b\nisScanAvailableNameSrv=true\nisBrokerContainer=true\nwarmMapedFileEnable=true\nuseABSLock=FALSE\n\
+         metricsExporterType=OTLP_GRPC\n",
+    )
+    .unwrap();
+    assert_eq!(
+        warnings,
+        [
+            "conf/broker.conf:1: unknown key rocketmq.namesrv.domain",
+            "conf/broker.conf:2: unknown key BrokerName, did you mean brokerName?",
+            "conf/broker.conf:3: key isScanAvailableNameSrv has no effect, set scanAvailableNameSrv instead",
+            "conf/broker.conf:4: key isBrokerContainer cannot be set",
+            "conf/broker.conf:5: key warmMapedFileEnable has no effect yet; true is ignored",
+            "conf/broker.conf:7: metricsExporterType=OTLP_GRPC exports no metrics: set PROM, and let Prometheus read them",
+        ]
+    );
+}
+
+/// What a broker makes of a file.
+#[derive(Debug)]
+struct Loaded {
+    setup: BrokerSetup,
+    values: BTreeMap<String, String>,
+    warnings: String,
+}
+
+fn broker(bytes: impl AsRef<[u8]>) -> Result<Loaded, String> {
+    let mut setup = BrokerSetup::default();
+    let BrokerSetup { broker, netty_server, netty_client, store, auth, protection, tls, .. } = &mut setup;
+    let mut targets: [&mut dyn Target; 7] = [broker, netty_server, netty_client, store, auth, protection, tls];
+    let (properties, warnings) =
+        parse(Path::new("b.conf"), bytes.as_ref(), &mut targets).map_err(|error| error.to_string())?;
+    let mut values = BTreeMap::new();
+    targets.iter().for_each(|target| target.merge_into(&mut values));
+    setup.properties = properties;
+    Ok(Loaded { setup, values, warnings: warnings.iter().map(|warning| format!("{warning}\n")).collect() })
+}
+
+fn utf_16(text: &str) -> Vec<u8> {
+    Encoding::Utf16Le.encode(format!("\u{feff}{text}").into_bytes())
+}
+
+/// Creates a store that has run under these names.
+fn store_at(root: &Path, names: &[&str]) {
+    std::fs::create_dir_all(root.join("config")).unwrap();
+    std::fs::write(root.join("config/topics.json"), format!("{names:?}")).unwrap();
+}
+
+#[test]
+fn an_ordinary_variation_gives_the_clean_value_and_a_warning() {
+    for (line, key, value, cause) in [
+        ("\u{feff}authenticationEnabled=true", "authenticationEnabled", "true", "byte order mark"),
+        ("\u{a0}\u{a0}authenticationEnabled=true", "authenticationEnabled", "true", "no-break space"),
+        ("authentication\u{200b}Enabled\u{3000}=\u{a0}true\u{200b}", "authenticationEnabled", "true", "zero-width"),
+        ("messageDelayLevel=1s\u{a0}5s", "messageDelayLevel", "1s 5s", "no-break space"),
+        ("fileReservedTime=720 ", "fileReservedTime", "720", "ends in a space"),
+        ("autoCreateTopicEnable=true\t", "autoCreateTopicEnable", "true", "ends in a space"),
+        ("aclEnable=true ", "aclEnable", "true", "ends in a space"),
+        ("deleteWhen=03 # at night", "deleteWhen", "03", "comment"),
+        ("flushDiskType=SYNC_FLUSH\t// safe", "flushDiskType", "SYNC_FLUSH", "comment"),
+        ("namesrvAddr=\"a:1;b:2\" # both", "namesrvAddr", "a:1;b:2", "quotes"),
+        ("tls.server.keyPassword=clé #\u{a0}1", "tls.server.keyPassword", "clé #\u{a0}1", "UTF-8"),
+        ("AclEnable=true\nACLEnable=false", "aclEnable", "true", "did you mean aclEnable?"),
+    ] {
+        let Loaded { values, warnings, .. } = broker(line).unwrap();
+        assert_eq!(values[key], value, "{line}");
+        assert!(
+            warnings.starts_with("b.conf:1: ") && warnings.contains(cause) && !warnings.contains("clé"),
+            "{warnings}"
+        );
+    }
+    let Loaded { values, warnings, .. } =
+        broker(utf_16("# 消息\r\naclEnable=true\r\nfileReservedTime=720\r\n")).unwrap();
+    assert_eq!([&values["aclEnable"], &values["fileReservedTime"]], ["true", "720"]);
+    assert_eq!(warnings.matches("UTF-16").count(), 1, "{warnings}");
+}
+
+#[test]
+fn what_java_reads_alike_gives_no_warning() {
+    let text =
+        b"\xef\xbb\xbf# \xd6\xd0\xce\xc4\r\nbrokerName = a#1 \r\ntraceTopicEnable=false \r\nregionId=a \\# b\r\n\
+                 tls.server.keyPassword=\"a # b\"\r\nbrokerClusterName=\\u4e1c\r\n";
+    let Loaded { values, warnings, .. } = broker(text).unwrap();
+    let read = ["brokerName", "regionId", "tls.server.keyPassword", "brokerClusterName"].map(|key| &values[key]);
+    assert_eq!((read.map(String::as_str), &*warnings), (["a#1", "a # b", "\"a # b\"", "东"], ""));
+}
+
+#[test]
+fn paths_names_and_file_sizes_keep_the_reading_of_java() {
+    for (line, key, value, cause) in [
+        (&b"storePathRootDir=/srv/data # large disk"[..], "storePathRootDir", "/srv/data # large disk", "comment"),
+        (b"storePathRootDir=\"/srv/data\"", "storePathRootDir", "\"/srv/data\"", "quotes"),
+        (b"storePathRootDir=${user.home}/data", "storePathRootDir", "${user.home}/data", "not expanded"),
+        (b"storePathRootDir=~/data", "storePathRootDir", "~/data", "not expanded"),
+        (b"storePathRootDir=D:\\mq", "storePathRootDir", "D:mq", "backslash"),
+        (b"storePathRootDir=/srv/\xd6\xd0", "storePathRootDir", "/srv/ÖÐ", "encoding"),
+        (b"brokerName=broker-a # note", "brokerName", "broker-a # note", "comment"),
+        (b"brokerName=\"broker-a\"", "brokerName", "\"broker-a\"", "quotes"),
+        (b"mappedFileSizeCommitLog=4096 ", "mappedFileSizeCommitLog", "1073741824", "ends in a space"),
+    ] {
+        let Loaded { values, warnings, .. } = broker(line).unwrap();
+        assert_eq!(values[key], value);
+        assert!(warnings.starts_with(&format!("b.conf:1: {key}: ")) && warnings.contains(cause), "{warnings}");
+    }
+}
+
+#[test]
+fn a_garbled_store_path_is_kept_only_if_it_holds_the_store() {
+    // The UTF-8 of the second name ends in the byte of a no-break space.
+    for (name, is_trimmed) in [("消息", false), ("加", false), ("加", true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let shown = format!("{}/{name}", dir.path().display());
+        let garbled = text::latin1(shown.as_bytes());
+        let garbled = if is_trimmed { garbled.trim() } else { &garbled };
+        let load = || broker(format!("storePathRootDir={shown}\n"));
+        assert_eq!(load().unwrap().values["storePathRootDir"], shown);
+        store_at(Path::new(garbled), &[]);
+        let Loaded { values, warnings, .. } = load().unwrap();
+        assert_eq!(values["storePathRootDir"], garbled);
+        assert!(warnings.contains("so does FerroMQ"), "{warnings}");
+        store_at(Path::new(&shown), &[]);
+        assert!(load().unwrap_err().starts_with("b.conf:1: storePathRootDir: because of its UTF-8 encoding"));
+    }
+}
+
+#[test]
+fn a_path_that_java_skipped_stays_skipped_if_the_default_holds_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, log) = (dir.path().join("store"), dir.path().join("log"));
+    let load = |log: &Path| {
+        let text = format!("\u{feff}storePathCommitLog={}\nstorePathRootDir={}\n", log.display(), root.display());
+        broker(text).unwrap().setup.store.commit_log_dirs()
+    };
+    assert_eq!(load(&log), [&*log]);
+    std::fs::create_dir_all(root.join("commitlog")).unwrap();
+    std::fs::write(root.join("commitlog/00000000000000000000"), "x").unwrap();
+    assert_eq!(load(&log), [root.join("commitlog")]);
+    assert_eq!(load(&root.join("commitlog/.")), [root.join("commitlog")]);
+}
+
+#[test]
+fn a_store_keeps_the_names_that_it_has_run_under() {
+    for (key, default) in
+        [("brokerName", BrokerConfig::default().broker_name), ("brokerClusterName", "DefaultCluster".into())]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("\u{feff}{key}=East\nstorePathRootDir={}\n", dir.path().display());
+        let name = || broker(&text).map(|loaded| loaded.values[key].clone());
+        assert_eq!(name().unwrap(), "East");
+        for (topics, expected) in [(["East"], "East"), ([&default], &default), (["old-host"], &default)] {
+            store_at(dir.path(), &topics);
+            assert_eq!(name().unwrap(), expected);
+        }
+        store_at(dir.path(), &["East", &default]);
+        assert!(name().unwrap_err().contains("data exists for both"));
+    }
+}
+
+#[test]
+fn a_mistyped_critical_setting_stops_startup() {
+    for (line, cause) in [
+        ("authenticationEnable=true", "did you mean authenticationEnabled?"),
+        ("AUTHENTICATION_ENABLED=true", "did you mean authenticationEnabled?"),
+        ("authenticationEnabled＝true", "did you mean authenticationEnabled?"),
+        ("export authenticationEnabled=true", "did you mean authenticationEnabled?"),
+        ("enableAcl=true", "did you mean aclEnable?"),
+        ("adminAddress=10.0.0.1", "did you mean adminAddresses?"),
+        ("-Dtls.server.mode=enforcing", "did you mean tls.server.mode?"),
+        ("org.apache.rocketmq.remoting.ssl.mode=enforcing", "did you mean tls.server.mode?"),
+        ("tls.server.keyPassword：s3cret", "did you mean tls.server.keyPassword?"),
+        ("flushdisktype=SYNC_FLUSH", "did you mean flushDiskType? A misspelt durability setting"),
+        ("brokerRoel=SYNC_MASTER", "did you mean brokerRole?"),
+        ("fileReserveTime=720", "did you mean fileReservedTime? A misspelt retention setting"),
+        ("fileReservedTime=30d", "expected a whole number"),
+        ("deleteWhen=04:00", "expected hours of the day"),
+        ("mappedFileSizeCommitLog=4096 # small", "because of a comment"),
+        ("\0a\0c\0l", "UTF-16"),
+    ] {
+        let error = broker(format!("brokerId=0\n{line}\n")).unwrap_err();
+        assert!(error.starts_with("b.conf:2: ") && error.contains(cause) && !error.contains("s3cret"), "{error}");
+    }
+}
+
+#[test]
+fn other_misspellings_are_warnings() {
+    for (line, warning) in [
+        ("autoCreateTopicEnabled=false", "autoCreateTopicEnabled, did you mean autoCreateTopicEnable?"),
+        ("storePathRootdir=/srv", "storePathRootdir, did you mean storePathRootDir?"),
+        ("flushdisktype=ASYNC_FLUSH", "flushdisktype, did you mean flushDiskType?"),
+        (";fileReservedTime=1", ";fileReservedTime"),
+        ("orderMessageEnable=true", "orderMessageEnable"),
+    ] {
+        assert_eq!(broker(line).unwrap().warnings, format!("b.conf:1: unknown key {warning}\n"));
+    }
+}
+
+#[test]
+fn a_rewritten_file_gives_the_same_values() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("broker.conf");
+    let text = "fileReservedTime=720 \r\nbrokerIP1=\"a\"\r\nmsgTraceTopicName=t # x\r\ntls.server.keyPassword=clé";
+    for bytes in [text.into(), format!("\u{feff}{text}").into_bytes(), utf_16(text)] {
+        for value in ["a # b", "\"a\"", "'a' // b", "${a}", "东\u{a0}", "“a”"] {
+            let Loaded { setup, mut values, .. } = broker(&bytes).unwrap();
+            let live = LiveFile::new(Some(path.clone()), setup.properties)
+                .with::<BrokerConfig>(std::sync::Arc::default())
+                .with::<MessageStoreConfig>(std::sync::Arc::default());
+            assert!(live.update(&[("deleteWhen", value)]).is_err());
+            live.update(&[("regionId", value), ("fileReservedTime", "720")]).unwrap();
+            values.insert("regionId".into(), value.into());
+            let written = std::fs::read(&path).unwrap();
+            let again = broker(&written).unwrap();
+            assert_eq!(again.values, values);
+            if bytes != utf_16(text) {
+                let java = Properties::parse(&written).unwrap();
+                assert_eq!((java.get("regionId"), java.get("fileReservedTime")), (Some(value), Some("720")));
+                assert!(!again.warnings.contains("regionId"), "{}", again.warnings);
+            }
+        }
+    }
+}
