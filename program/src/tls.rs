@@ -16,6 +16,15 @@ pub fn open(config: &TlsConfig, is_client: bool) -> Result<Arc<Tls>, TlsError> {
     Ok(Arc::new(tls))
 }
 
+/// Reads the files as [`open`] does, and returns the warnings instead of logging them.
+///
+/// # Errors
+/// As [`open`].
+pub fn check(config: &TlsConfig, is_client: bool) -> Result<Vec<&'static str>, TlsError> {
+    Tls::open(settings(config, is_client)?)?;
+    Ok(gaps(config, is_client))
+}
+
 /// Returns what stays open although a key asks for certificates or their check. As in Java, most need a second key.
 fn gaps(config: &TlsConfig, is_client: bool) -> Vec<&'static str> {
     let is_asked = config.need_client_auth != ClientAuth::None;

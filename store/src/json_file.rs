@@ -6,13 +6,16 @@
 //! when `NAME` is damaged. Java reads and writes the same two names.
 //!
 //! The texts are fastjson's dialect (unquoted integer keys, object keys), so "whole" is judged by structure alone:
-//! one object or array, brackets and strings closed, nothing but blanks after it.
+//! one object or array, brackets and strings closed, nothing but blanks after it. A load decodes the file with
+//! [`decode_json`], so callers see no byte order mark and no comments.
 
+use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use config::replace::{Step, beside, replace_with};
+use config::text::{Decoded, decode_json, line_at};
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -80,7 +83,7 @@ impl JsonFile {
     /// The disk, or a damaged backup: starting without data would lose what an operator can still repair.
     pub fn load_with<T>(&self, accept: impl Fn(&str) -> Result<T, String>) -> Result<Parsed<T>, StoreError> {
         let main =
-            read(&self.path).map_err(|source| io_error(&self.path, source))?.map(|text| self.check(text, &accept));
+            read(&self.path).map_err(|source| io_error(&self.path, source))?.map(|bytes| self.check(bytes, &accept));
         let refused = match main {
             Some(Ok((text, value))) => return Ok(Parsed::Text { text, value, source: Source::Main }),
             Some(Err(refused)) => Some(refused),
@@ -89,7 +92,7 @@ impl JsonFile {
         let backup_path = beside(&self.path, ".bak");
         let backup = read(&backup_path).map_err(|source| io_error(&backup_path, source))?;
         // An empty backup counts as missing.
-        let backup = backup.filter(|text| !blank(text)).map(|text| self.check(text, &accept));
+        let backup = backup.filter(|bytes| !blank(bytes)).map(|bytes| self.check(bytes, &accept));
         match (backup, refused) {
             (Some(Ok((text, value))), refused) => {
                 let why = refused.unwrap_or_else(|| "missing".to_owned());
@@ -153,16 +156,26 @@ impl JsonFile {
         Ok(())
     }
 
-    fn check<T>(&self, text: String, accept: &impl Fn(&str) -> Result<T, String>) -> Result<(String, T), String> {
+    fn check<T>(&self, bytes: Vec<u8>, accept: &impl Fn(&str) -> Result<T, String>) -> Result<(String, T), String> {
+        let Decoded { text, latin1_lines } = decode_json(&bytes).map_err(|error| error.to_string())?;
         (self.whole)(&text)?;
+        if let Some(line) = latin1_lines.first() {
+            warn!(file = %self.path.display(), line, "the encoding of a line is not UTF-8: reading it as ISO 8859-1");
+        }
+        // A large table is not copied.
+        let text = match text {
+            Cow::Owned(text) => text,
+            Cow::Borrowed(_) => String::from_utf8(bytes).map_err(|error| error.to_string())?,
+        };
         let value = accept(&text)?;
         Ok((text, value))
     }
 
     fn keep_backup(&self) -> io::Result<()> {
-        let Some(text) = read(&self.path)?.filter(|text| !blank(text)) else { return Ok(()) };
+        let Some(bytes) = read(&self.path)?.filter(|bytes| !blank(bytes)) else { return Ok(()) };
         // An operator may still repair a damaged text.
-        let suffix = if (self.whole)(&text).is_ok() { ".bak" } else { ".damaged" };
+        let is_whole = decode_json(&bytes).is_ok_and(|decoded| (self.whole)(&decoded.text).is_ok());
+        let suffix = if is_whole { ".bak" } else { ".damaged" };
         failpoint::hit(Point::JsonBackup)?;
         let backup = beside(&self.path, suffix);
         fs::rename(&self.path, &backup)?;
@@ -189,11 +202,9 @@ pub enum Parsed<T> {
     Damaged,
 }
 
-fn read(path: &Path) -> io::Result<Option<String>> {
+fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
-        Ok(bytes) => {
-            Ok(Some(String::from_utf8(bytes).unwrap_or_else(|e| String::from_utf8_lossy(e.as_bytes()).into_owned())))
-        }
+        Ok(bytes) => Ok(Some(bytes)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(source),
     }
@@ -206,15 +217,16 @@ fn write_halves(file: &mut File, text: &str) -> io::Result<()> {
     file.write_all(second)
 }
 
-fn blank(text: &str) -> bool {
-    text.bytes().all(|byte| byte == 0 || byte.is_ascii_whitespace())
+fn blank(bytes: &[u8]) -> bool {
+    bytes.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace())
 }
 
 /// Checks that a text is exactly one bracketed value; the error describes the problem.
 fn whole_json(text: &str) -> Result<(), String> {
-    if blank(text) {
+    if blank(text.as_bytes()) {
         return Err("empty".to_owned());
     }
+    let on_line = |at, cause: &str| Err(format!("line {}: {cause}", line_at(text.as_bytes(), at)));
     let mut open = Vec::new();
     let mut bytes = text.bytes().enumerate();
     let mut ended = false;
@@ -223,18 +235,18 @@ fn whole_json(text: &str) -> Result<(), String> {
             continue;
         }
         if ended {
-            return Err(format!("bytes behind the end at {at}"));
+            return on_line(at, "text after the last bracket");
         }
         match byte {
             b'{' => open.push(b'}'),
             b'[' => open.push(b']'),
             b'}' | b']' => {
                 if open.pop() != Some(byte) {
-                    return Err(format!("wrong bracket at {at}"));
+                    return on_line(at, "mismatched bracket");
                 }
                 ended = open.is_empty();
             }
-            _ if open.is_empty() => return Err(format!("no object at {at}")),
+            _ if open.is_empty() => return on_line(at, "expected an object or an array"),
             b'"' => loop {
                 match bytes.next() {
                     Some((_, b'"')) => break,
@@ -242,10 +254,10 @@ fn whole_json(text: &str) -> Result<(), String> {
                         bytes.next();
                     }
                     Some(_) => {}
-                    None => return Err("text that does not end".to_owned()),
+                    None => return on_line(at, "unterminated string"),
                 }
             },
-            0 => return Err(format!("zero byte at {at}")),
+            0 => return on_line(at, "NUL character"),
             _ => {}
         }
     }
@@ -282,6 +294,20 @@ mod tests {
         assert_eq!(fs::read_to_string(directory.path().join("topics.json.bak")).unwrap(), "{\"a\":1}");
         file.save("{\"a\":3}").unwrap();
         assert_eq!(fs::read_to_string(directory.path().join("topics.json.bak")).unwrap(), "{\"a\":2}");
+    }
+
+    #[test]
+    fn an_edited_file_counts_and_becomes_the_backup() {
+        let edited = ["\u{feff}{\"a\":2}", "// moved back {\n{\"a\":2}", "{\u{a0}\"a\":2 /* \" ] */}\r\n// end"];
+        let utf_16 = edited[0].encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in edited.map(Vec::from).into_iter().chain([utf_16]) {
+            let (directory, file) = with(None, Some("{\"a\":1}"));
+            fs::write(file.path(), &bytes).unwrap();
+            let Loaded::Text { text, source: Source::Main } = file.load().unwrap() else { panic!("{bytes:?}") };
+            assert_eq!(serde_json::from_str::<serde_json::Value>(&text).unwrap()["a"], 2);
+            file.save("{}").unwrap();
+            assert_eq!(fs::read(directory.path().join("topics.json.bak")).unwrap(), bytes);
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Damaged files in `config/`: cases F-01, F-03, F-04.
+//! Files as editors save them, and damaged files in `config/`: cases F-01, F-03, F-04.
 
 use std::fs;
 
@@ -45,6 +45,48 @@ async fn f_03_trailing_bytes_mean_the_backup() {
     let answer = Peer::of(&running).call(RequestCode::QUERY_CONSUMER_OFFSET, &fields, "").await;
     assert_eq!((answer.code, answer.get("offset")), (0, Some("77")));
     running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn edited_tables_count_instead_of_their_backups() {
+    for start_of_file in ["\u{feff}", "// moved back\r\n"] {
+        let dir = tempfile::tempdir().unwrap();
+        let config = dir.path().join("store/config");
+        fs::create_dir_all(&config).unwrap();
+        for (suffix, prefix, number) in [("", start_of_file, 5), (".bak", "", 3)] {
+            let topic = format!(r#"{{"topicName":"T","perm":6,"readQueueNums":{number},"writeQueueNums":{number}}}"#);
+            let topics = format!(r#"{prefix}{{"topicConfigTable":{{"T":{topic}}}}}"#);
+            fs::write(config.join(format!("topics.json{suffix}")), topics).unwrap();
+            let offsets = format!(r#"{prefix}{{"offsetTable":{{"T@G":{{0:{number}}}}}}}"#);
+            fs::write(config.join(format!("consumerOffset.json{suffix}")), offsets).unwrap();
+        }
+        let running = start(dir.path()).await;
+        let topic = Peer::of(&running).call(RequestCode::GET_TOPIC_CONFIG, &[("topic", "T")], "").await;
+        assert!(String::from_utf8_lossy(&topic.body).contains(r#""readQueueNums":5"#), "{topic:?}");
+        assert_eq!(running.parts().offsets.query("G", "T", 0), Some(5));
+        running.stop().await;
+    }
+}
+
+/// Java ignores the line behind a byte order mark, so its store is in the home directory.
+#[test]
+fn a_store_path_behind_a_byte_order_mark_does_not_leave_the_default_store() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("broker.conf");
+    fs::write(&file, format!("\u{feff}storePathRootDir={}/new\n", home.path().display())).unwrap();
+    let messages = || {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_mqbroker"));
+        command.env("HOME", home.path()).env("JAVA_OPT_EXT", format!("-Duser.home={}", home.path().display()));
+        let output = command.current_dir(home.path()).arg("-p").arg("-c").arg(&file).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    for (store, message) in
+        [("other", "reads it as intended"), ("store", "so does FerroMQ"), ("new", "exists for both")]
+    {
+        fs::create_dir_all(home.path().join(store).join("commitlog")).unwrap();
+        let messages = messages();
+        assert!(messages.contains("broker.conf:1: storePathRootDir: ") && messages.contains(message), "{messages}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,7 @@ mod write;
 
 use std::borrow::Cow;
 
+use config::text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
@@ -106,16 +107,27 @@ pub fn from_slice<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
 }
 
 /// Like [`from_slice`], but for files that people edit: a number may be written as a string and the like, as in
-/// Java. This takes many times the memory of the text, so it is not used for bodies from the network.
+/// Java, and the file is decoded by [`text::decode_json`]. This takes many times the memory of the text, so it is not used for bodies from the network.
 ///
 /// # Errors
-/// The same as [`from_slice`].
+/// As [`from_slice`], but a syntax or encoding error is a [`JsonError::Shape`] that names the line.
 pub fn from_file<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
+    let decoded = text::decode_json(bytes).map_err(|error| JsonError::Shape(error.to_string()))?;
+    if let Some(line) = decoded.latin1_lines.first() {
+        return Err(JsonError::Shape(format!("line {line}: the encoding is not UTF-8; save the file as UTF-8")));
+    }
+    let bytes = decoded.text.as_bytes();
     let error = match from_slice(bytes) {
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
-    let value = serde_json::from_slice(&read::to_standard(bytes)?)?;
+    let standard = read::to_standard(bytes).map_err(|error| match error {
+        JsonError::Syntax { at, expected } => {
+            JsonError::Shape(format!("line {}: expected {expected}", text::line_at(bytes, at)))
+        }
+        other => other,
+    })?;
+    let value = serde_json::from_slice(&standard)?;
     // If both attempts fail, the first error is more precise.
     T::deserialize(lenient::Lenient(value)).map_err(|_| error)
 }
@@ -243,6 +255,8 @@ mod tests {
         let table = br#"{{"brokerName":"b","queueId":3}:["1",2.0]}"#;
         let table: BTreeMap<ObjectKey<Queue>, Vec<i32>> = from_file(table).unwrap();
         assert_eq!(table.into_values().collect::<Vec<_>>(), [[1, 2]]);
+        assert_eq!(from_file::<Vec<i32>>(b"\xef\xbb\xbf// \xd6\xd0\r[1,\xc2\xa02]").unwrap(), [1, 2]);
+        assert!(from_file::<Vec<i32>>(b"[1,\n2\n3]").unwrap_err().to_string().starts_with("line 3: expected a comma"));
         let flags: Vec<bool> = from_file(br#"["true","false",1,0,true,""]"#).unwrap();
         assert_eq!(flags, [true, false, true, false, true, false]);
         for bad in [r#"{"size":"7x"}"#, r#"{"size":"99999999999999999999"}"#, r#"{"size":{}}"#, r#"{"name":[1]}"#, "{"]

@@ -7,12 +7,12 @@ use thiserror::Error;
 /// A file or a value that cannot be used.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// A file cannot be read.
-    #[error("TLS: cannot read {}: {source}", path.display())]
+    /// A file cannot be read, or a line of it cannot be used.
+    #[error("TLS: cannot read {}", config::text::describe(path, source))]
     Read {
         /// The file.
         path: PathBuf,
-        /// The error of the system.
+        /// The error of the system, or one that wraps a [`config::text::LineError`].
         source: std::io::Error,
     },
     /// A file holds something else than needed.

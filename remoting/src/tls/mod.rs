@@ -8,6 +8,7 @@ mod configs;
 mod error;
 mod pbe;
 mod pem;
+mod pem_sections;
 mod reload;
 mod self_made;
 mod session;
