@@ -3,17 +3,19 @@
 //! Each account becomes a user with policies. White lists of addresses are not taken over: version 4 accepted unsigned
 //! requests from these addresses, and now such requests are refused.
 
+mod accounts;
+mod yaml;
+
 use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use config::text::{self, LineError};
 use thiserror::Error;
 
-use crate::codes::{Action, Decision, PolicyType, ResourceKind, UserType};
-use crate::policy::{Entry, Environment, Policies, Policy, Resource};
-use crate::user::{Password, User};
+use crate::policy::Policies;
+use crate::user::User;
 
 /// The maximum size of a file in bytes.
 const MAX_FILE: u64 = 16 << 20;
@@ -44,15 +46,15 @@ pub struct OpenAddress {
 /// An access list cannot be read.
 #[derive(Debug, Error)]
 pub enum PlainAclError {
-    /// The system refused it.
-    #[error("{}: {source}", path.display())]
+    /// The file cannot be read, or a line of it cannot be used.
+    #[error("{}", text::describe(path, source))]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The error of the system.
+        /// The error of the system, or one that wraps a [`LineError`].
         source: io::Error,
     },
-    /// The file is no access list. The text is not shown, because it has passwords.
+    /// The file is not an ACL file. [`PlainAcl::read`] reports this as [`PlainAclError::Io`], with the cause.
     #[error("{}: no access list of RocketMQ 4: wrong YAML at line {line}", path.display())]
     Yaml {
         /// The file.
@@ -75,56 +77,49 @@ impl PlainAcl {
     /// # Errors
     /// A file cannot be read.
     pub fn read(conf: &Path) -> Result<PlainAcl, PlainAclError> {
+        PlainAcl::read_with_warnings(conf).map(|(acl, _)| acl)
+    }
+
+    /// Like [`PlainAcl::read`]. Also returns a warning with file and line for everything that was skipped or changed.
+    ///
+    /// # Errors
+    /// A file cannot be read, or a mistake in it could give an account more permissions than intended.
+    pub fn read_with_warnings(conf: &Path) -> Result<(PlainAcl, Vec<String>), PlainAclError> {
         let mut files = Vec::new();
         find(&conf.join("acl"), MAX_DEPTH, &mut files)?;
         files.push(conf.join("plain_acl.yml"));
-        let (mut acl, mut names) = (PlainAcl::default(), HashSet::new());
+        let (mut acl, mut names, mut warnings) = (PlainAcl::default(), HashSet::new(), Vec::new());
         for path in files {
-            for account in acl.file(&path)? {
-                if names.insert(account.access_key.clone()) {
-                    acl.account(account);
-                }
+            if !has_yaml_extension(&path) {
+                warnings.push(format!("{}: ignored, because its name does not end in .yml or .yaml", path.display()));
+                continue;
             }
+            let found = accounts::read(&content(&path)?, &mut acl, &mut names)
+                .map_err(|error| PlainAclError::Io { path: path.clone(), source: error.into() })?;
+            warnings
+                .extend(found.iter().map(|LineError { line, cause }| format!("{}:{line}: {cause}", path.display())));
         }
-        Ok(acl)
-    }
-
-    /// Reads a file. Returns its accounts.
-    fn file(&mut self, path: &Path) -> Result<Vec<Account>, PlainAclError> {
-        let io_error = |source| PlainAclError::Io { path: path.to_owned(), source };
-        match fs::metadata(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Ok(file) if !file.is_file() => return Err(io_error(io::Error::other("it is not a regular file"))),
-            Ok(file) if file.len() > MAX_FILE => return Err(PlainAclError::TooLarge { path: path.to_owned() }),
-            other => other.map_err(io_error)?,
-        };
-        let text = fs::read_to_string(path).map_err(io_error)?;
-        let file: Option<File> = serde_saphyr::from_str(&text).map_err(|error| PlainAclError::Yaml {
-            path: path.to_owned(),
-            line: error.location().map_or(1, |location| location.line()),
-        })?;
-        let file = file.unwrap_or_default();
-        let addresses = file.global_white_remote_addresses.unwrap_or_default();
-        self.open_addresses.extend(addresses.into_iter().map(|address| OpenAddress { address, account: None }));
-        Ok(file.accounts.unwrap_or_default())
-    }
-
-    fn account(&mut self, account: Account) {
-        let name = account.access_key.clone();
-        if let Some(address) = account.white_remote_address.clone().filter(|address| !address.trim().is_empty()) {
-            self.open_addresses.push(OpenAddress { address, account: Some(name.clone()) });
-        }
-        if name.trim().is_empty() || account.secret_key.is_blank() {
-            self.unusable.push(name);
-            return;
-        }
-        let policies = account.policies();
-        let user_type = if account.admin { UserType::Super } else { UserType::Normal };
-        self.accounts.push((User::new(name, account.secret_key, user_type), policies));
+        Ok((acl, warnings))
     }
 }
 
-/// The YAML files of a directory and of those in it, in the order of their names.
+/// Reads a file; a missing one is empty.
+fn content(path: &Path) -> Result<Vec<u8>, PlainAclError> {
+    let io_error = |source| PlainAclError::Io { path: path.to_owned(), source };
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Ok(file) if !file.is_file() => Err(io_error(io::Error::other("it is not a regular file"))),
+        Ok(file) if file.len() > MAX_FILE => Err(PlainAclError::TooLarge { path: path.to_owned() }),
+        _ => fs::read(path).map_err(io_error),
+    }
+}
+
+fn has_yaml_extension(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "yml" || extension == "yaml")
+}
+
+/// The YAML files of a directory and of those in it, in the order of their names. Includes near misses such as
+/// `a.yml.txt` and `A.YML`.
 fn find(directory: &Path, depth: u32, files: &mut Vec<PathBuf>) -> Result<(), PlainAclError> {
     let io_error = |source| PlainAclError::Io { path: directory.to_owned(), source };
     let entries = match fs::read_dir(directory) {
@@ -134,7 +129,8 @@ fn find(directory: &Path, depth: u32, files: &mut Vec<PathBuf>) -> Result<(), Pl
     let mut paths: Vec<_> = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>().map_err(io_error)?;
     paths.sort();
     for path in paths {
-        if path.extension().is_some_and(|extension| extension == "yml" || extension == "yaml") {
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        if has_yaml_extension(&path) || (name.contains(".yml") || name.contains(".yaml")) && path.is_file() {
             files.push(path);
         } else if depth > 0 && path.is_dir() {
             find(&path, depth - 1, files)?;
@@ -143,63 +139,10 @@ fn find(directory: &Path, depth: u32, files: &mut Vec<PathBuf>) -> Result<(), Pl
     Ok(())
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct File {
-    global_white_remote_addresses: Option<Vec<String>>,
-    accounts: Option<Vec<Account>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Account {
-    access_key: String,
-    secret_key: Password,
-    white_remote_address: Option<String>,
-    admin: bool,
-    default_topic_perm: Option<String>,
-    default_group_perm: Option<String>,
-    topic_perms: Option<Vec<String>>,
-    group_perms: Option<Vec<String>>,
-}
-
-impl Account {
-    fn policies(&self) -> Policies {
-        let named = |kind, permissions: &Option<Vec<String>>| {
-            let permissions = permissions.as_deref().unwrap_or_default().iter();
-            // Java leaves out a line that is not NAME=PERMISSION.
-            let permissions =
-                permissions.filter_map(|line| line.split_once('=').filter(|(_, rest)| !rest.contains('=')));
-            permissions.map(move |(name, permission)| entry(Resource::literal(kind, name.trim()), permission)).collect()
-        };
-        let mut custom: Vec<_> = named(ResourceKind::Topic, &self.topic_perms);
-        custom.extend::<Vec<_>>(named(ResourceKind::Group, &self.group_perms));
-        let defaults =
-            [(ResourceKind::Topic, &self.default_topic_perm), (ResourceKind::Group, &self.default_group_perm)];
-        let defaults = defaults.into_iter().filter_map(|(kind, permission)| {
-            let permission = permission.as_deref().filter(|permission| !permission.trim().is_empty())?;
-            Some(entry(Resource::any(kind), permission))
-        });
-        let policies = [(PolicyType::Custom, custom), (PolicyType::Default, defaults.collect())];
-        let policies = policies.into_iter().filter(|(_, entries)| !entries.is_empty());
-        policies.map(|(policy_type, entries)| Policy { entries, policy_type }).collect()
-    }
-}
-
-fn entry(resource: Resource, permission: &str) -> Entry {
-    let (actions, decision) = match permission.trim() {
-        "PUB" => (vec![Action::Pub], Decision::Allow),
-        "SUB" => (vec![Action::Sub], Decision::Allow),
-        "PUB|SUB" | "SUB|PUB" => (vec![Action::Pub, Action::Sub], Decision::Allow),
-        // Version 4 denies for every other word. Java's migration allows everything for one that it does not know.
-        _ => (vec![Action::All], Decision::Deny),
-    };
-    Entry { actions, decision, environment: Environment::default(), resource }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codes::UserType;
 
     /// The file that comes with version 4, and what users add.
     const USUAL: &str = r#"
@@ -283,6 +226,101 @@ accounts:
         assert_eq!(read(&[("plain_acl.yml", "")]).unwrap().accounts.len(), 0);
         assert_eq!(read(&[]).unwrap().accounts.len(), 0);
         assert_eq!(read(&[("plain_acl.yml", "accounts:\n- accessKey: bob\n")]).unwrap().unusable, ["bob"]);
+    }
+
+    const BILLING: &str = "accounts:
+  - accessKey: billing
+    secretKey: pw-123456
+    admin: false
+    defaultTopicPerm: PUB
+    topicPerms:
+      - Open=PUB|SUB
+      - Closed=DENY
+";
+
+    type Accounts = Vec<(User, Policies)>;
+
+    /// Returns the accounts and the warnings, or the error.
+    fn checked(bytes: impl AsRef<[u8]>) -> Result<(Accounts, String), String> {
+        let conf = tempfile::tempdir().unwrap();
+        fs::write(conf.path().join("plain_acl.yml"), bytes).unwrap();
+        let (acl, warnings) = PlainAcl::read_with_warnings(conf.path()).map_err(|error| error.to_string())?;
+        Ok((acl.accounts, warnings.join("\n")))
+    }
+
+    #[test]
+    fn ordinary_variations_give_the_clean_accounts() {
+        let clean = checked(BILLING).unwrap();
+        assert_eq!((clean.0.len(), &*clean.1), (1, ""));
+        let texts = [
+            format!("\u{feff}{}", BILLING.replace('\n', "\r\n")),
+            BILLING.replace('\n', "\r"),
+            BILLING.replace(' ', "\u{a0}"),
+            BILLING.replace("Closed", "Closed\u{200b}"),
+            BILLING.replace("false", "no"),
+            BILLING.replace("false", "'false'"),
+            BILLING.replace("admin: false", "<<: {admin: false}"),
+            format!("---\n{BILLING}dataVersion:\n  - counter: 1\n"),
+        ];
+        let utf_16 = BILLING.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for bytes in
+            texts.map(String::into_bytes).into_iter().chain([utf_16, [b"# \xd6\x80\n", BILLING.as_bytes()].concat()])
+        {
+            assert_eq!(checked(&bytes).as_ref(), Ok(&clean), "{}", String::from_utf8_lossy(&bytes));
+        }
+        for (written, password) in
+            [("密码\u{a0}1", "密码\u{a0}1"), ("'0918 #2'", "0918 #2"), ("a#b c", "a#b c"), ("-12", "-12")]
+        {
+            assert_eq!(checked(BILLING.replace("pw-123456", written)).unwrap().0[0].0.password.reveal(), password);
+        }
+        assert_eq!(checked(BILLING.replace("billing", "007")).unwrap().0[0].0.username, "007");
+        assert_eq!(checked(BILLING.replace("PUB|SUB", "PUB | SUB")).unwrap().0, clean.0);
+    }
+
+    #[test]
+    fn a_mistake_that_could_grant_access_is_an_error() {
+        for (old, new, message) in [
+            ("topicPerms", "topicperms", ":6: unknown key topicperms, did you mean topicPerms?"),
+            ("topicPerms", "topicPermissions", ":6: unknown key topicPermissions"),
+            ("    topicPerms", "topicPerms", ":6: topicPerms is at the wrong indentation"),
+            ("accounts", "account", ":1: unknown key account, did you mean accounts?"),
+            ("Closed=DENY", "Closed:DENY", ":8: topicPerms: rule \"Closed:DENY\""),
+            ("Closed=DENY", "Closed: DENY", ":8: topicPerms: expected a rule"),
+            ("Closed=DENY", "Closed*=DENY", ":8: topicPerms: rule \"Closed*=DENY\""),
+            ("      - Closed", "        Closed", ":7: topicPerms: rule"),
+            ("admin: false", "admin:", ":4: admin: expected true or false"),
+            ("admin: false", "admin: false\n    admin: false", ":5: admin is set twice"),
+            ("    admin", "\tadmin", ":4: invalid YAML: indent with spaces"),
+            ("pw-123456", "09123456", ":3: secretKey is not a string in YAML; put the password in quotes"),
+            ("pw-123456", "0x123456", ":3: secretKey is not a string"),
+            ("pw-123456", "123456.0", ":3: secretKey is not a string"),
+            ("pw-123456", "@123456", ":3: invalid YAML at secretKey"),
+            (": pw-123456", ":pw-123456", "invalid YAML"),
+        ] {
+            let error = checked(BILLING.replace(old, new)).unwrap_err();
+            assert!(error.contains(message) && !error.contains("123456"), "{new}: {error}");
+        }
+        let gbk = checked(b"accounts:\n- accessKey: a\n  secretKey: \xc3\xdc\xc2\xeb\n").unwrap_err();
+        assert!(gbk.contains(":3: the encoding"), "{gbk}");
+    }
+
+    #[test]
+    fn everything_else_that_is_skipped_or_changed_is_a_warning() {
+        for (old, new, message) in [
+            ("PUB|SUB", "PUB | SUB", ":7: topicPerms: rule \"Open=PUB | SUB\": read as PUB|SUB"),
+            ("PUB|SUB", "pub", ":7: topicPerms: rule \"Open=pub\": the permission is not"),
+            ("Perm: PUB", "Perm: ALL", ":5: defaultTopicPerm: the permission is not"),
+            ("Closed=", "Open=", ":8: topicPerms: Open has several rules"),
+            ("admin: false", "groupPerms: [G]", ":4: groupPerms: rule \"G\" is not NAME=PERMISSION"),
+            ("admin: false", "owner: finance", ":4: unknown key owner is ignored"),
+            ("admin: false", "admin: true", ":2: account billing has admin: true"),
+            ("pw-123456", "#123456", ":2: account \"billing\" has no accessKey or no secretKey"),
+            ("pw-123456", "pw-123456\u{a0}", ":3: secretKey ends in an invisible character"),
+            ("DENY\n", "DENY\n  - accessKey: billing\n", ":9: account billing is defined earlier"),
+        ] {
+            let (_, warnings) = checked(BILLING.replace(old, new)).unwrap();
+            assert!(warnings.contains(message) && !warnings.contains("123456"), "{new}: {warnings}");
+        }
     }
 
     #[test]

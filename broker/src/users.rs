@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use auth::{
-    ACCESS_KEY, Action, Checks, Directory, FilesError, Need, PlainAcl, PlainAclError, ResourceKind, Settings,
-    SettingsError, Signer,
+    ACCESS_KEY, Action, Checks, Directory, FilesError, Need, PlainAcl, PlainAclError, Policies, Policy, ResourceKind,
+    Settings, SettingsError, Signer, User,
 };
-use config::{AuthConfig, BrokerRole, BrokerSetup};
+use config::{AuthConfig, BrokerRole, BrokerSetup, text};
 use remoting::{Request, RequestCode, Text};
 use thiserror::Error;
 
@@ -61,12 +61,69 @@ impl Users {
         directory.current().account(user).is_some_and(|account| directory.authorize(account, address, [need]).is_ok())
     }
 
+    /// Reads the configuration and the ACL files of version 4 as [`Users::open`] does, and returns the warnings. It
+    /// neither opens the stored users nor writes anything.
+    ///
+    /// # Errors
+    /// Those of [`Users::open`] that do not depend on the stored users.
+    pub fn check(setup: &BrokerSetup) -> Result<Vec<String>, UsersError> {
+        Configured::read(setup).map(|configured| configured.warnings)
+    }
+
     /// Reads the users, and adds those of the configuration and of version 4. Also returns the credentials of the
     /// broker itself.
     ///
     /// # Errors
     /// See [`UsersError`]. The broker must not start then, because it would serve everybody.
     pub fn open(setup: &BrokerSetup) -> Result<(Users, Option<Signer>), UsersError> {
+        let Configured { settings, accounts, required_file, mut warnings } = Configured::read(setup)?;
+        let Settings { checks, has_users, first_users, mut signer } = settings;
+        if !has_users {
+            return Ok((Users { checks, directory: None }, signer));
+        }
+
+        let default_files = || format!("{}/config", setup.store.store_path_root_dir);
+        let directory = Directory::open(Path::new(&setup.auth.auth_config_path.clone().unwrap_or_else(default_files)))?;
+        for user in first_users {
+            directory.add(user.clone(), Vec::new())?;
+            let current = directory.current();
+            let Some(stored) = current.user(&user.username).filter(|stored| stored.password != user.password) else {
+                continue;
+            };
+            // Java and earlier releases stored a UTF-8 password as ISO 8859-1, and other brokers expect that one.
+            let is_garbled = stored.password.reveal() == text::latin1(user.password.reveal().as_bytes());
+            if is_garbled && signer.as_ref().is_some_and(|signer| signer.access_key() == user.username) {
+                signer = Some(Signer::new(user.username.clone(), &stored.password));
+            }
+            let cause = if is_garbled { ", because it was read in the encoding ISO 8859-1" } else { "" };
+            warnings.push(format!(
+                "the stored password of user {} differs from the configured one{cause}. The stored one stays in effect; \
+                 change it with `mqadmin updateUser`",
+                user.username
+            ));
+        }
+        warnings.extend(migrate(&directory, accounts)?);
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        if let Some(file) = required_file
+            && directory.current().users().next().is_none()
+        {
+            return Err(UsersError::NoAccounts(file));
+        }
+        Ok((Users { checks, directory: Some(directory) }, signer))
+    }
+}
+
+/// What the configuration and the ACL files of version 4 say.
+struct Configured {
+    settings: Settings,
+    accounts: Vec<(User, Policies)>,
+    /// The file that must have accounts unless there are other users.
+    required_file: Option<PathBuf>,
+    warnings: Vec<String>,
+}
+
+impl Configured {
+    fn read(setup: &BrokerSetup) -> Result<Configured, UsersError> {
         let mut config = setup.auth.clone();
         // Java 5.5.0 ignores `aclEnable` and serves everybody.
         let is_version_4 = setup.broker.acl_enable && !config.authentication_enabled;
@@ -82,37 +139,39 @@ impl Users {
             set_usual_providers(&mut config);
         }
         let settings = Settings::read(&config)?;
-        if !settings.has_users {
-            return Ok((Users { checks: settings.checks, directory: None }, settings.signer));
+        let (mut acl, mut required_file, mut warnings) = (PlainAcl::default(), None, Vec::new());
+        if let Some(key) = old_lists.filter(|_| settings.has_users) {
+            let conf = Path::new(setup.broker.rocketmq_home.as_ref().ok_or(UsersError::NoHome(key))?).join("conf");
+            (acl, warnings) = PlainAcl::read_with_warnings(&conf)?;
+            required_file = is_version_4.then(|| conf.join("plain_acl.yml"));
         }
-
-        let files = config.auth_config_path.unwrap_or_else(|| format!("{}/config", setup.store.store_path_root_dir));
-        let directory = Directory::open(Path::new(&files))?;
-        for user in settings.first_users {
-            directory.add(user, Vec::new())?;
-        }
-        if let Some(key) = old_lists {
-            let home = setup.broker.rocketmq_home.as_ref().ok_or(UsersError::NoHome(key))?;
-            let conf = Path::new(home).join("conf");
-            migrate(&directory, &conf)?;
-            if is_version_4 && directory.current().users().next().is_none() {
-                return Err(UsersError::NoAccounts(conf.join("plain_acl.yml")));
-            }
+        if !acl.open_addresses.is_empty() {
+            let addresses = acl.open_addresses.iter().map(|open| match &open.account {
+                Some(account) => format!("{} ({account})", open.address),
+                None => open.address.clone(),
+            });
+            warnings.push(format!(
+                "version 4 took requests from these addresses without a signature; give their clients a user, because \
+                 unsigned requests are refused now: {}",
+                addresses.collect::<Vec<_>>().join(", ")
+            ));
         }
         if settings.checks.are_on() && settings.signer.is_none() {
-            tracing::warn!(
+            warnings.push(
                 "innerClientAuthenticationCredentials is not set: brokers that check their clients, such as the master \
                  of a slave, refuse the requests of this broker"
+                    .to_owned(),
             );
         }
         let is_slave = setup.store.broker_role == BrokerRole::Slave;
-        if settings.signer.is_some() && is_slave && setup.protection.ha_addresses.are_all() {
-            tracing::warn!(
+        if settings.has_users && settings.signer.is_some() && is_slave && setup.protection.ha_addresses.are_all() {
+            warnings.push(
                 "haAddresses is not set: this slave copies messages and users from any broker that registers as its \
                  master, and sends it signed requests; list the addresses of the brokers there"
+                    .to_owned(),
             );
         }
-        Ok((Users { checks: settings.checks, directory: Some(directory) }, settings.signer))
+        Ok(Configured { settings, accounts: acl.accounts, required_file, warnings })
     }
 }
 
@@ -127,30 +186,83 @@ fn set_usual_providers(config: &mut AuthConfig) {
         .get_or_insert_with(|| format!("{package}.authorization.provider.LocalAuthorizationMetadataProvider"));
 }
 
-/// Adds the accounts of version 4 whose names are new.
-fn migrate(directory: &Directory, conf: &Path) -> Result<(), UsersError> {
-    let lists = PlainAcl::read(conf)?;
-    let mut added = 0;
-    for (user, policies) in lists.accounts {
-        added += usize::from(directory.add(user, policies)?);
+/// Adds the accounts of version 4 whose names are new. Returns a warning for each that differs from its stored user.
+fn migrate(directory: &Directory, accounts: Vec<(User, Policies)>) -> Result<Vec<String>, FilesError> {
+    let (mut added, mut warnings) = (0, Vec::new());
+    for (user, policies) in accounts {
+        let current = directory.current();
+        let Some(stored) = current.user(&user.username) else {
+            added += usize::from(directory.add(user, policies)?);
+            continue;
+        };
+        let stored_policies = current.policies_of(&user.username).map_or(&[][..], Vec::as_slice);
+        let differences = [
+            ("secretKey", stored.password != user.password),
+            ("admin", stored.user_type != user.user_type),
+            ("permissions", !has_rules_of(stored_policies, &policies) || !has_rules_of(&policies, stored_policies)),
+        ];
+        let differences: Vec<_> =
+            differences.into_iter().filter_map(|(what, differs)| differs.then_some(what)).collect();
+        if !differences.is_empty() {
+            warnings.push(format!(
+                "account {} in the ACL files of version 4 differs from the stored user in: {}. The stored user stays in \
+                 effect; change it with `mqadmin updateUser` and `updateAcl`, or delete it and restart to import it again",
+                user.username,
+                differences.join(", ")
+            ));
+        }
     }
     if added > 0 {
-        tracing::info!(added, conf = %conf.display(), "users were created from the access lists of version 4");
+        tracing::info!(added, "users were created from the access lists of version 4");
     }
-    if !lists.unusable.is_empty() {
-        tracing::warn!(accounts = ?lists.unusable, "accounts of version 4 without a name or password were left out");
+    Ok(warnings)
+}
+
+/// Whether `policies` has every rule of `other`, in any order.
+fn has_rules_of(policies: &[Policy], other: &[Policy]) -> bool {
+    other.iter().all(|wanted| {
+        let policy = policies.iter().find(|policy| policy.policy_type == wanted.policy_type);
+        let entries = policy.map_or(&[][..], |policy| &policy.entries);
+        entries == wanted.entries || wanted.entries.iter().all(|entry| entries.contains(entry))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use auth::{Password, Signed};
+
+    use super::*;
+
+    #[test]
+    fn an_account_that_differs_from_its_stored_user_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let directory = Directory::open(&dir.path().join("config")).unwrap();
+        let import = |password: &str, rules: &str| {
+            let text = format!("accounts:\n- accessKey: billing\n  secretKey: {password}\n  topicPerms: [{rules}]\n");
+            std::fs::write(dir.path().join("plain_acl.yml"), text).unwrap();
+            migrate(&directory, PlainAcl::read(dir.path()).unwrap().accounts).unwrap().concat()
+        };
+        assert_eq!(import("pw-old", "A=PUB, B=SUB"), "");
+        assert_eq!(import("pw-old", "B=SUB, A=PUB"), "");
+        let warning = import("pw-new", "A=PUB, B=SUB");
+        assert!(warning.contains("account billing") && warning.contains("in: secretKey.") && !warning.contains("pw-"));
+        assert!(import("pw-old", "A=PUB").contains("in: permissions."));
+        assert_eq!(directory.current().user("billing").unwrap().password.reveal(), "pw-old");
     }
-    if !lists.open_addresses.is_empty() {
-        let addresses = lists.open_addresses.iter().map(|open| match &open.account {
-            Some(account) => format!("{} ({account})", open.address),
-            None => open.address.clone(),
-        });
-        let addresses = addresses.collect::<Vec<_>>().join(", ");
-        tracing::warn!(
-            addresses,
-            "version 4 took requests from these addresses without a signature; give their clients a user, because \
-             unsigned requests are refused now"
-        );
+
+    #[test]
+    fn a_broker_keeps_signing_with_a_password_that_was_stored_garbled() {
+        let dir = tempfile::tempdir().unwrap();
+        let sign = |signer: Signer| signer.sign([("a", "b")].into_iter(), Signed { version: 0, body: b"" });
+        let signature = |password: &str| {
+            let mut setup = BrokerSetup::default();
+            setup.store.store_path_root_dir = dir.path().display().to_string();
+            set_usual_providers(&mut setup.auth);
+            setup.auth.inner_client_authentication_credentials =
+                Some(format!(r#"{{"accessKey":"inner","secretKey":"{password}"}}"#));
+            sign(Users::open(&setup).unwrap().1.unwrap())
+        };
+        assert_eq!(signature("clÃ©"), signature("clé"));
+        assert_eq!(signature("new"), sign(Signer::new("inner", &Password::new("new"))));
     }
-    Ok(())
 }

@@ -220,6 +220,21 @@ async fn a_slave_copies_the_users_of_its_master() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_with_a_byte_order_mark_and_a_utf_8_password_protects_the_broker() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("broker.conf");
+    let text = "\u{feff}authenticationEnabled=true\r\n\
+        authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider\r\n\
+        initAuthenticationUser={\"username\":\"admin\",\"password\":\"clé #123456\"}\r\n";
+    std::fs::write(&file, text).unwrap();
+    let broker = TestBroker::with(|setup| setup.auth = BrokerSetup::read(Some(&file)).unwrap().0.auth).await;
+    let mut peer = broker.connect().await;
+    assert_eq!(refusal(&mut peer, message("Orders", 0, "", "x")).await, "username cannot be null.");
+    assert_eq!(peer.call(signed(("admin", "clé #123456"), message("Orders", 0, "", "x"))).await.code, 0);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_configuration_of_version_4_never_runs_open() {
     let dir = tempfile::tempdir().unwrap();
     let version_4 = |home: Option<&Path>| {
