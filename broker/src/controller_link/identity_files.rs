@@ -102,8 +102,9 @@ impl IdentityFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             read => read.map_err(|source| IdentityError::Read { file: file.to_owned(), source })?,
         };
-        let text = String::from_utf8_lossy(&bytes);
-        let text = text.trim();
+        let text =
+            config::text::decode(&bytes).map_or_else(|_| String::from_utf8_lossy(&bytes), |decoded| decoded.text);
+        let text = text.trim_matches(config::text::is_invisible);
         if text.is_empty() {
             return Ok(None);
         }

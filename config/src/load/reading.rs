@@ -77,6 +77,9 @@ const NOT_UTF_8: &str = "the encoding of the value is not UTF-8; it is read as I
                          in GBK or another encoding, the value is garbled";
 const VARIABLE: &str =
     "variables such as ${NAME}, $NAME and ~ are not expanded; the value is used literally, as in Java";
+const EMPTY: &str = "the value is empty or only a comment; it is used literally, as in Java, and not the default";
+const QUOTED_SECRET: &str =
+    "the quotes are part of the value, as in Java; remove them unless they belong to the password";
 const BACKSLASH: &str = "a single backslash is an escape character and is not part of the path, as in Java";
 
 /// Gives the entries of `properties`, the decoded form of `bytes`, the values to use.
@@ -165,6 +168,7 @@ fn interpret(
         notes.push(TRAILING_SPACE.applied);
     }
     if key.secret {
+        notes.extend(without_quotes(&escaped).map(|_| QUOTED_SECRET));
         return Ok((Some(value), notes));
     }
 
@@ -189,6 +193,9 @@ fn interpret(
             value = resolve(bare);
         }
         None => {}
+    }
+    if matches!(identity, Some(Identity::Root | Identity::Topic)) && (escaped.is_empty() || escaped.starts_with('#')) {
+        notes.push(EMPTY);
     }
     if has_variable(unquoted.or(uncommented).unwrap_or(&escaped)) {
         notes.push(VARIABLE);

@@ -124,14 +124,14 @@ fn an_ordinary_variation_gives_the_clean_value_and_a_warning() {
 fn what_java_reads_alike_gives_no_warning() {
     let text =
         b"\xef\xbb\xbf# \xd6\xd0\xce\xc4\r\nbrokerName = a#1 \r\ntraceTopicEnable=false \r\nregionId=a \\# b\r\n\
-                 tls.server.keyPassword=\"a # b\"\r\nbrokerClusterName=\\u4e1c\r\n";
+                 tls.server.keyPassword=a #\"b\r\nbrokerClusterName=\\u4e1c\r\n";
     let Loaded { values, warnings, .. } = broker(text).unwrap();
     let read = ["brokerName", "regionId", "tls.server.keyPassword", "brokerClusterName"].map(|key| &values[key]);
-    assert_eq!((read.map(String::as_str), &*warnings), (["a#1", "a # b", "\"a # b\"", "东"], ""));
+    assert_eq!((read.map(String::as_str), &*warnings), (["a#1", "a # b", "a #\"b", "东"], ""));
 }
 
 #[test]
-fn paths_names_and_file_sizes_keep_the_reading_of_java() {
+fn paths_names_passwords_and_file_sizes_keep_the_reading_of_java() {
     for (line, key, value, cause) in [
         (&b"storePathRootDir=/srv/data # large disk"[..], "storePathRootDir", "/srv/data # large disk", "comment"),
         (b"storePathRootDir=\"/srv/data\"", "storePathRootDir", "\"/srv/data\"", "quotes"),
@@ -141,6 +141,8 @@ fn paths_names_and_file_sizes_keep_the_reading_of_java() {
         (b"storePathRootDir=/srv/\xd6\xd0", "storePathRootDir", "/srv/ÖÐ", "encoding"),
         (b"brokerName=broker-a # note", "brokerName", "broker-a # note", "comment"),
         (b"brokerName=\"broker-a\"", "brokerName", "\"broker-a\"", "quotes"),
+        (b"brokerName=", "brokerName", "", "empty"),
+        (b"tls.server.keyPassword='a'", "tls.server.keyPassword", "'a'", "quotes"),
         (b"mappedFileSizeCommitLog=4096 ", "mappedFileSizeCommitLog", "1073741824", "ends in a space"),
     ] {
         let Loaded { values, warnings, .. } = broker(line).unwrap();

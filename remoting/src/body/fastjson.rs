@@ -117,10 +117,9 @@ pub fn from_file<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
         return Err(JsonError::Shape(format!("line {line}: the encoding is not UTF-8; save the file as UTF-8")));
     }
     let bytes = decoded.text.as_bytes();
-    let error = match from_slice(bytes) {
-        Ok(value) => return Ok(value),
-        Err(error) => error,
-    };
+    if let Ok(value) = from_slice(bytes) {
+        return Ok(value);
+    }
     let standard = read::to_standard(bytes).map_err(|error| match error {
         JsonError::Syntax { at, expected } => {
             JsonError::Shape(format!("line {}: expected {expected}", text::line_at(bytes, at)))
@@ -128,8 +127,10 @@ pub fn from_file<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
         other => other,
     })?;
     let value = serde_json::from_slice(&standard)?;
-    // If both attempts fail, the first error is more precise.
-    T::deserialize(lenient::Lenient(value)).map_err(|_| error)
+    // Only an error in the original text has the right line.
+    T::deserialize(lenient::Lenient(value)).map_err(|error| {
+        serde_json::from_slice::<T>(bytes).err().filter(serde_json::Error::is_data).unwrap_or(error).into()
+    })
 }
 
 /// Writes the dialect, which most answers use.
@@ -257,6 +258,7 @@ mod tests {
         assert_eq!(table.into_values().collect::<Vec<_>>(), [[1, 2]]);
         assert_eq!(from_file::<Vec<i32>>(b"\xef\xbb\xbf// \xd6\xd0\r[1,\xc2\xa02]").unwrap(), [1, 2]);
         assert!(from_file::<Vec<i32>>(b"[1,\n2\n3]").unwrap_err().to_string().starts_with("line 3: expected a comma"));
+        assert!(from_file::<Vec<i32>>(b"[1,\n\"N/A\"]").unwrap_err().to_string().contains("at line 2"));
         let flags: Vec<bool> = from_file(br#"["true","false",1,0,true,""]"#).unwrap();
         assert_eq!(flags, [true, false, true, false, true, false]);
         for bad in [r#"{"size":"7x"}"#, r#"{"size":"99999999999999999999"}"#, r#"{"size":{}}"#, r#"{"name":[1]}"#, "{"]
