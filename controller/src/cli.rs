@@ -162,5 +162,5 @@ async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dy
 fn read(file: &Path) -> Result<Vec<Group>, Box<dyn Error>> {
     let name = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
     let bytes = std::fs::read(file).map_err(|error| name(&error))?;
-    Ok(serde_json::from_slice(&bytes).map_err(|error| name(&error))?)
+    Ok(remoting::body::fastjson::from_file(&bytes).map_err(|error| name(&error))?)
 }

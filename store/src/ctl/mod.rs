@@ -100,9 +100,8 @@ impl StoreDir {
     pub fn open(root: &Path, conf: Option<&Path>) -> Result<StoreDir, CtlError> {
         let mut config = MessageStoreConfig::default();
         if let Some(path) = conf_file(root, conf) {
-            let bytes = std::fs::read(&path).map_err(|source| read_error(&path, source))?;
             let bad = |what: String| CtlError::Bad { path: path.clone(), what };
-            let properties = config::properties::Properties::parse(&bytes).map_err(|error| bad(error.to_string()))?;
+            let (properties, _) = config::load::read(&path, &mut [])?;
             for key in KEYS {
                 if let Some(value) = properties.get(key) {
                     config.set(key, value).map_err(|error| bad(error.to_string()))?;
