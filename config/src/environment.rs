@@ -1,5 +1,7 @@
 //! Defaults that depend on the machine, found the way the Java server finds them.
 
+mod home;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
@@ -7,6 +9,8 @@ use std::sync::OnceLock;
 
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
+
+pub(crate) use self::home::DefaultPath;
 
 /// Processors that this process may use, never less than 1.
 pub fn cores() -> i32 {
@@ -45,9 +49,9 @@ pub fn user_home() -> String {
     HOME.get_or_init(|| find().filter(|home| !home.is_empty()).unwrap_or_else(|| ".".to_owned())).clone()
 }
 
-/// A path below the user's home directory.
+/// A default path below [`user_home`], or below `$HOME` if an earlier release left its data only there.
 pub fn below_home(relative: &str) -> String {
-    format!("{}/{relative}", user_home())
+    DefaultPath::of(relative).used().to_owned()
 }
 
 /// An environment variable, if it is set.

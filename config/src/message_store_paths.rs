@@ -1,6 +1,8 @@
 //! Paths and limits that Java derives from other values when they are not set.
 
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use crate::{MessageStoreConfig, environment};
 
@@ -17,8 +19,39 @@ impl MessageStoreConfig {
 
     /// Returns the directories of the commit log in the order of `storePathCommitLog`. The default is
     /// `commitlog` in the store's directory.
+    ///
+    /// The first release did not split the path at commas. If it created a directory of that name, and the listed
+    /// directories have no records, the result is that directory.
     pub fn commit_log_dirs(&self) -> Vec<PathBuf> {
-        split(&self.commit_log_paths(), &splitter())
+        let listed = split(&self.commit_log_paths(), &splitter());
+        match self.unsplit_commit_log_dir() {
+            Some(dir) if !listed.iter().any(|dir| has_log_records(dir)) => vec![dir],
+            _ => listed,
+        }
+    }
+
+    /// The existing directory whose name is the whole list of commit log directories.
+    fn unsplit_commit_log_dir(&self) -> Option<PathBuf> {
+        let paths = self.commit_log_paths();
+        (paths.contains(&splitter()) && Path::new(&paths).is_dir()).then(|| paths.into())
+    }
+
+    /// Returns the warning about a commit log path that is both a directory and a list.
+    pub(crate) fn commit_log_path_warning(&self) -> Option<String> {
+        let dir = self.unsplit_commit_log_dir()?;
+        let (used, name) = (self.commit_log_dirs(), dir.display());
+        if used.contains(&dir) {
+            return Some(format!(
+                "using {name} as one commit log directory, because it exists. The Java broker reads this path as a \
+                 list: rename the directory before a rollback; see docs/migration.md"
+            ));
+        }
+        has_log_records(&dir).then(|| {
+            format!(
+                "both the directory {name} and the list of directories {used:?} have a commit log: using the list; the \
+                 messages in {name} are not served. See docs/migration.md"
+            )
+        })
     }
 
     /// Returns the directories in which the commit log creates no new files (`readOnlyCommitLogStorePaths`). As
@@ -56,6 +89,16 @@ impl MessageStoreConfig {
     }
 }
 
+/// Whether a directory has a commit log file with a record. A preallocated file has only zeros.
+pub(crate) fn has_log_records(dir: &Path) -> bool {
+    let is_offset = |name: &[u8]| name.len() == 20 && name.iter().all(u8::is_ascii_digit);
+    let files = fs::read_dir(dir).into_iter().flatten().flatten();
+    files.filter(|file| is_offset(file.file_name().as_encoded_bytes())).any(|file| {
+        let mut head = [0; 8];
+        File::open(file.path()).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head != [0; 8]
+    })
+}
+
 /// Returns a system property such as `0.75`, or else a number of percents as a part of 1.
 fn fraction(property: Option<String>, percents: i32) -> f64 {
     let property = property.and_then(|text| text.trim().parse().ok()).filter(|fraction: &f64| !fraction.is_nan());
@@ -89,6 +132,27 @@ mod tests {
         assert_eq!(store.commit_log_dirs(), ["/fast/log", "/old/log"].map(PathBuf::from));
         assert_eq!(store.read_only_commit_log_dirs(), [PathBuf::from("/old/log")]);
         assert_eq!(store.get("storePathRootDir").as_deref(), Some("/data"));
+    }
+
+    #[test]
+    fn a_path_with_a_comma_is_one_directory_if_only_that_has_a_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (first, whole) = (dir.path().join("a"), dir.path().join("a,b/commitlog"));
+        let store_path_root_dir = dir.path().join("a,b").display().to_string();
+        let store = MessageStoreConfig { store_path_root_dir, ..Default::default() };
+        let listed = [first.clone(), PathBuf::from("b/commitlog")];
+        let write = |dir: &Path, content: &[u8]| {
+            fs::create_dir_all(dir).unwrap();
+            fs::write(dir.join("00000000000000000000"), content).unwrap();
+        };
+        assert_eq!((store.commit_log_dirs(), store.commit_log_path_warning()), (listed.to_vec(), None));
+        write(&whole, b"a record");
+        write(&first, &[0; 8]);
+        assert_eq!(store.commit_log_dirs(), [whole]);
+        assert!(store.commit_log_path_warning().unwrap().contains("as one commit log directory"));
+        write(&first, b"a record");
+        assert_eq!(store.commit_log_dirs(), listed);
+        assert!(store.commit_log_path_warning().unwrap().contains("are not served"));
     }
 
     #[test]

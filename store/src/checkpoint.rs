@@ -92,13 +92,27 @@ impl Checkpoint {
     pub fn open(path: &Path) -> Result<Checkpoint, StoreError> {
         let error = |source| io_error(path, source);
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path).map_err(error)?;
+        let checkpoint = Checkpoint::read(path, file)?;
+        if checkpoint.file.metadata().map_err(error)?.len() < FILE_LEN {
+            checkpoint.file.set_len(FILE_LEN).map_err(error)?;
+        }
+        Ok(checkpoint)
+    }
+
+    /// Opens the file for reading only; `None` if it does not exist.
+    pub(crate) fn open_read_only(path: &Path) -> Result<Option<Checkpoint>, StoreError> {
+        match File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => Checkpoint::read(path, file.map_err(|source| io_error(path, source))?).map(Some),
+        }
+    }
+
+    fn read(path: &Path, file: File) -> Result<Checkpoint, StoreError> {
+        let error = |source| io_error(path, source);
         let mut bytes = [0; 8 * FIELDS];
         let len = file.metadata().map_err(error)?.len();
         if len >= bytes.len() as u64 {
             file.read_exact_at(&mut bytes, 0).map_err(error)?;
-        }
-        if len < FILE_LEN {
-            file.set_len(FILE_LEN).map_err(error)?;
         }
         let mut ours = [0; 40];
         if len == FILE_LEN {

@@ -143,13 +143,23 @@ impl Deletions {
         self.dirty.store(true, Ordering::SeqCst);
     }
 
-    /// Loads the table and checks it against the recovered log, whose last record was stored at `last_timestamp`.
-    pub(crate) fn open(root: &Path, log: &CommitLog, last_timestamp: i64) -> Result<Deletions, StoreError> {
+    /// Reads the file as [`Deletions::open`] does, without changing it.
+    pub(crate) fn check_file(root: &Path) -> Result<(), StoreError> {
+        Deletions::read(root).map(drop)
+    }
+
+    fn read(root: &Path) -> Result<(JsonFile, Table), StoreError> {
         let file = JsonFile::new(root.join("config/deletions.json"));
-        let mut table = match file.load_with(|text| serde_json::from_str(text).map_err(|error| error.to_string()))? {
+        let table = match file.load_with(|text| serde_json::from_str(text).map_err(|error| error.to_string()))? {
             Parsed::Text { value, .. } => value,
             Parsed::Missing | Parsed::Damaged => Table::default(),
         };
+        Ok((file, table))
+    }
+
+    /// Loads the table and checks it against the recovered log, whose last record was stored at `last_timestamp`.
+    pub(crate) fn open(root: &Path, log: &CommitLog, last_timestamp: i64) -> Result<Deletions, StoreError> {
+        let (file, mut table) = Deletions::read(root)?;
         // A log that is unchanged at one deletion is unchanged at all earlier ones.
         let range = log.range();
         let is_valid = |entry: &&Entry| {

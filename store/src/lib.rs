@@ -5,6 +5,7 @@
 
 pub mod abort;
 mod background;
+pub mod check;
 pub mod checkpoint;
 mod clean;
 pub mod clock;

@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, fcntl_lock};
+use rustix::process::{FlockType, fcntl_getlk};
 
 use crate::error::StoreError;
 
@@ -52,6 +53,16 @@ impl StoreLock {
         let id = (meta.dev(), meta.ino());
         held.insert(id);
         Ok(StoreLock { id, file: Some(file) })
+    }
+
+    /// Whether a broker has the store open. The lock is not taken, and no file is created.
+    pub fn is_held(root: &Path) -> bool {
+        let path = root.join("lock");
+        // Closing the file would release a lock of this process.
+        let held = HELD.lock();
+        std::fs::metadata(&path).is_ok_and(|meta| held.contains(&(meta.dev(), meta.ino())))
+            || File::open(&path)
+                .is_ok_and(|file| matches!(fcntl_getlk(file, &FlockType::WriteLock.into()), Ok(Some(_))))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Opening a store: lock, load, recover.
 //!
-//! The order matters. The lengths of the log files are checked before any file is changed. The log is truncated
+//! The order matters. The log files are checked before any file is changed. The log is truncated
 //! before queues and index. Queues and index are complete before the first append, so that no queue offset is
 //! assigned twice.
 
@@ -11,6 +11,7 @@ use config::{BrokerRole, FlushDiskType, MessageStoreConfig};
 
 use crate::abort::AbortFile;
 use crate::background::Core;
+use crate::check;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::{Accepts, CommitLog};
 use crate::compaction::Compaction;
@@ -35,16 +36,17 @@ impl Core {
         // Only the start depends on the configured role; see `Store::set_copied`.
         let copied = config.broker_role == BrokerRole::Slave;
         let root = config.root_dir();
-        let mut dirs = config.commit_log_dirs();
-        dirs.extend([root.clone(), root.join("consumequeue"), root.join("index")]);
-        for dir in &dirs {
-            create_dir(dir).map_err(|source| io_error(dir, source))?;
-        }
+        check::directories(&config)?;
+        create_dir(&root).map_err(|source| io_error(&root, source))?;
         let point = |point| failpoint::hit(point).map_err(|source| io_error(&root, source));
         let lock = StoreLock::take(&root)?;
         let abort = AbortFile::new(&root);
         let left = abort.read()?;
         let stop = LastStop::of(left.as_ref());
+        check::check_log(&config, stop)?;
+        for dir in config.commit_log_dirs().into_iter().chain([root.join("consumequeue"), root.join("index")]) {
+            create_dir(&dir).map_err(|source| io_error(&dir, source))?;
+        }
         let log = Arc::new(load_log(&config, &root, copied)?);
         let checkpoint = Arc::new(Checkpoint::open(&root.join("checkpoint"))?);
         let (queues, index) = load_derived(&config, &root, stop, &checkpoint)?;

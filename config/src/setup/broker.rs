@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{SetupError, addresses, check_addresses, check_port, complete_tls, listed};
+use super::{
+    SetupError, addresses, check_addresses, check_port, complete_tls, default_path_warning, listed, with_file_keys,
+};
 use crate::environment;
 use crate::live_file::LiveFile;
 use crate::load::{self, ADDRESS_SERVER, LoadError, Target, Warning};
@@ -115,6 +117,21 @@ impl BrokerSetup {
         self
     }
 
+    /// Returns warnings about values that are not used as they stand. Call it before [`complete`](Self::complete).
+    pub fn warnings(&self) -> Vec<String> {
+        let (id, role) = (self.broker.broker_id, self.store.broker_role);
+        let is_fixed_master = role != BrokerRole::Slave && !self.broker.enable_controller_mode;
+        let id = (is_fixed_master && id != 0).then(|| {
+            let role = self.store.get("brokerRole").unwrap_or_default();
+            format!(
+                "brokerId={id} is ignored: with brokerRole={role} this broker registers as the master, with brokerId=0, \
+                 as the Java broker does. For a replica, set brokerRole=SLAVE"
+            )
+        });
+        let root = default_path_warning(&self.properties, "storePathRootDir", &self.store.store_path_root_dir, "store");
+        [id, root, self.store.commit_log_path_warning()].into_iter().flatten().collect()
+    }
+
     /// Sets the derived values, and refuses combinations that cannot work.
     pub fn complete(&mut self) -> Result<(), SetupError> {
         check_addresses(self.broker.namesrv_addr.as_deref())?;
@@ -185,16 +202,18 @@ impl BrokerSetup {
         unsupported::check_start(asked, Some(&self.store.root_dir()))
     }
 
-    /// Returns what `-p` prints, or with only the important keys what `-m` prints. Java leaves the store's keys
-    /// out of both.
+    /// Returns what `-p` prints, or with only the important keys what `-m` prints. Both have Java's lists; `-p`
+    /// then adds the other keys that the file sets.
     pub fn print(&self, important_only: bool) -> String {
-        [
+        let printed = [
             self.broker.print(important_only),
             self.netty_server.print(important_only),
             self.netty_client.print(important_only),
             self.auth.print(important_only),
         ]
-        .concat()
+        .concat();
+        let others: [&dyn Target; 5] = [&self.broker, &self.store, &self.protection, &self.quotas, &self.tls];
+        if important_only { printed } else { with_file_keys(printed, &self.properties, &others) }
     }
 }
 
@@ -307,6 +326,31 @@ mod tests {
         assert_eq!(server(""), "http://jmenv.tbsite.net:8080/rocketmq/nsaddr");
         assert_eq!(server("rmqAddressServerDomain=a.b"), "http://a.b:8080/rocketmq/nsaddr");
         assert_eq!(server("rmqAddressServerDomain=a:1\nrmqAddressServerSubGroup=g"), "http://a:1/rocketmq/g");
+    }
+
+    #[test]
+    fn every_key_of_the_file_is_printed_once() {
+        let lines = "brokerName=a\nbrokerClusterName=East\nflushDiskType=SYNC_FLUSH\nfileReservedTime=720\n\
+                     namesrvAddr=a:1\nunknownKey=1\ntls.server.mode=disabled\n";
+        let all = broker(&format!("{lines}timerPrecisionMs=499\ntls.server.keyPassword=s3cret\n")).0.print(false);
+        for line in lines.lines().chain(["timerPrecisionMs=200", "tls.server.keyPassword=******"]) {
+            assert_eq!(all.lines().filter(|printed| *printed == line).count(), 1, "{line} in {all}");
+        }
+    }
+
+    #[test]
+    fn the_id_of_a_master_is_reported_as_ignored() {
+        let warnings = |text: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), format!("storePathRootDir=/s\n{text}")).unwrap();
+            BrokerSetup::read(Some(file.path())).unwrap().0.warnings().concat()
+        };
+        let master = warnings("brokerId=2\nbrokerRole=SYNC_MASTER");
+        assert!(master.starts_with("brokerId=2 is ignored: with brokerRole=SYNC_MASTER"), "{master}");
+        assert!(warnings("brokerId=1").contains("brokerRole=ASYNC_MASTER"));
+        for fine in ["brokerId=0", "brokerId=2\nbrokerRole=SLAVE", "brokerId=2\nenableControllerMode=true"] {
+            assert_eq!(warnings(fine), "", "{fine}");
+        }
     }
 
     #[test]

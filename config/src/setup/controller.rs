@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::complete_tls;
+use super::{complete_tls, with_file_keys};
 use crate::live_file::LiveFile;
 use crate::load::{self, LoadError, Target, Warning};
 use crate::properties::Properties;
@@ -60,10 +60,11 @@ impl ControllerSetup {
         LiveFile::new(Some(self.controller.config_store_path.clone().into()), self.properties.clone())
     }
 
-    /// Returns what `-p` prints.
+    /// Returns what `-p` prints: Java's lists, then the other keys that the file sets.
     pub fn print(&self) -> String {
         let (controller, jraft) = (self.controller.print(false), self.jraft.print(false));
-        [controller, jraft, self.netty_server.print(false), self.netty_client.print(false)].concat()
+        let printed = [controller, jraft, self.netty_server.print(false), self.netty_client.print(false)].concat();
+        with_file_keys(printed, &self.properties, &[&self.controller, &self.protection, &self.tls])
     }
 }
 

@@ -1,5 +1,6 @@
 //! All structs that a server starts with. The order is: defaults, file, command line, derived values.
 
+mod access;
 mod broker;
 mod controller;
 mod namesrv;
@@ -8,12 +9,13 @@ use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-use crate::environment;
-use crate::load::LoadError;
+use crate::environment::{self, DefaultPath};
+use crate::load::{LoadError, Target};
 use crate::properties::Properties;
 use crate::unsupported::Unsupported;
-use crate::{NettyClientConfig, TlsConfig, Warning};
+use crate::{NettyClientConfig, TlsConfig, Warning, dump, secret};
 
+pub use access::{check_directory, check_file};
 pub use broker::{AddressServer, BROKER_PORT, BrokerSetup};
 pub use controller::ControllerSetup;
 pub use namesrv::{NAMESRV_PORT, NamesrvSetup};
@@ -49,6 +51,29 @@ pub enum SetupError {
 /// Returns the entries of a file for the list that `mqadmin` shows; the structs' values then replace them.
 pub fn listed(properties: &Properties) -> BTreeMap<String, String> {
     properties.entries().map(|entry| (entry.key.clone(), entry.value.clone())).collect()
+}
+
+/// Appends to what `-p` prints the keys of the file that it lacks, with the values that `structs` have taken.
+fn with_file_keys(printed: String, properties: &Properties, structs: &[&dyn Target]) -> String {
+    let mut effective = BTreeMap::new();
+    structs.iter().for_each(|values| values.merge_into(&mut effective));
+    let mut missing = listed(properties);
+    for (key, _) in printed.lines().filter_map(|line| line.split_once('=')) {
+        missing.remove(key);
+    }
+    for (key, value) in &mut missing {
+        if let Some(taken) = effective.remove(key) {
+            *value = taken;
+        }
+    }
+    secret::mask_all(&mut missing);
+    printed + &dump(&missing)
+}
+
+/// Returns the warning about the default of `key`, which is `relative` to the home directory, if that default is in use.
+fn default_path_warning(properties: &Properties, key: &str, value: &str, relative: &str) -> Option<String> {
+    let default = properties.get(key).is_none().then(|| DefaultPath::of(relative))?;
+    default.warning(key).filter(|_| default.used() == value)
 }
 
 /// Adds the settings of TLS from outside the file.

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::complete_tls;
+use super::{complete_tls, default_path_warning, with_file_keys};
 use crate::load::{self, LoadError, Target, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
@@ -94,14 +94,20 @@ impl NamesrvSetup {
         })
     }
 
-    /// Returns what `-p` prints.
+    /// Returns warnings about values that are not used as they stand.
+    pub fn warnings(&self) -> Vec<String> {
+        let path = &self.namesrv.kv_config_path;
+        default_path_warning(&self.properties, "kvConfigPath", path, "namesrv/kvConfig.json").into_iter().collect()
+    }
+
+    /// Returns what `-p` prints: Java's lists, then the other keys that the file sets.
     pub fn print(&self) -> String {
         let mut out =
             [self.namesrv.print(false), self.netty_server.print(false), self.netty_client.print(false)].concat();
         if self.namesrv.enable_controller_in_namesrv {
             out.push_str(&self.controller.print(false));
         }
-        out
+        with_file_keys(out, &self.properties, &[&self.controller, &self.jraft, &self.protection, &self.tls])
     }
 }
 

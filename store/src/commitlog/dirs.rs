@@ -5,13 +5,14 @@
 //! directory on a nearly full disk is skipped while another one has room.
 
 use std::fs;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use arc_swap::ArcSwap;
 use config::MessageStoreConfig;
 
 use crate::error::StoreError;
-use crate::segment::{SegmentSeq, file_name};
+use crate::segment::file_name;
 
 /// All directories in which files of the log may be.
 pub(super) fn all(config: &MessageStoreConfig) -> Vec<PathBuf> {
@@ -20,19 +21,20 @@ pub(super) fn all(config: &MessageStoreConfig) -> Vec<PathBuf> {
     dirs
 }
 
-/// Refuses to open a log with missing files while one of several directories is empty. Otherwise the store would
-/// lose messages and assign their offsets again.
-pub(super) fn check_mounted(dirs: &[PathBuf], segments: &SegmentSeq) -> Result<(), StoreError> {
+/// Rejects a log with missing files while one of several directories is empty. Otherwise the store would lose messages
+/// and assign their offsets again. `files` are the offsets of the files found; a record is known at `last_record`.
+pub(super) fn check_mounted(dirs: &[PathBuf], files: &[Range<u64>], last_record: u64) -> Result<(), StoreError> {
     let is_empty =
         |dir: &&PathBuf| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_none()) || !dir.exists();
-    let lacks_files = segments.snapshot().array_windows().any(|[file, next]| file.end() != next.base());
+    let lacks_files = files.array_windows().any(|[file, next]| file.end != next.start)
+        || files.last().is_some_and(|last| last.end <= last_record);
     match dirs.iter().find(is_empty).filter(|_| lacks_files && dirs.len() > 1) {
         Some(dir) => Err(StoreError::Corrupt {
             path: dir.clone(),
             offset: 0,
             what:
-                "files of the log are missing and this directory is empty: is its disk mounted? To start without the \
-                   files take the directory out of storePathCommitLog and readOnlyCommitLogStorePaths"
+                "commit log files are missing and this directory is empty: is its disk mounted? To start without the \
+                   files remove the directory from storePathCommitLog and readOnlyCommitLogStorePaths"
                     .to_owned(),
         }),
         None => Ok(()),

@@ -94,8 +94,24 @@ impl CommitLog {
         let segment_len = usize::try_from(config.mapped_file_size_commit_log).unwrap_or(0);
         let all = dirs::all(config);
         let segments = SegmentSeq::load_all(&all, segment_len)?;
-        dirs::check_mounted(&all, &segments)?;
+        let files: Vec<_> = segments.snapshot().iter().map(|file| file.base()..file.end()).collect();
+        dirs::check_mounted(&all, &files, 0)?;
         Ok(CommitLog::over(segments, NewFiles::over(dirs::writable(config, &[]))))
+    }
+
+    /// Validates the files as [`CommitLog::open`] does, without changing any. `last_record` is the offset of a record
+    /// that the log is known to have had. Returns the end of the last file; `None` without files.
+    pub(crate) fn check_files(config: &MessageStoreConfig, last_record: u64) -> Result<Option<u64>, StoreError> {
+        let (all, len) = (dirs::all(config), usize::try_from(config.mapped_file_size_commit_log).unwrap_or(0));
+        let files: Vec<_> =
+            SegmentSeq::list(&all, len)?.files.iter().map(|&(_, base)| base..base + len as u64).collect();
+        dirs::check_mounted(&all, &files, last_record)?;
+        Ok(files.last().map(|last| last.end))
+    }
+
+    /// All directories in which files of the log may be.
+    pub(crate) fn directories(config: &MessageStoreConfig) -> Vec<PathBuf> {
+        dirs::all(config)
     }
 
     /// As [`CommitLog::open`], with one directory.

@@ -71,7 +71,7 @@ pub(crate) fn load(dirs: &Dirs, sizes: Sizes, clean: bool) -> Result<Loaded, Sto
 
 /// Checks the file lengths as Java does: an empty last file is allowed, because a crash can leave it; any other
 /// wrong length stops the start.
-fn check_sizes(dir: &Path, len: usize) -> Result<(), StoreError> {
+pub(crate) fn check_sizes(dir: &Path, len: usize) -> Result<(), StoreError> {
     let files = files(dir)?;
     for (at, path) in files.iter().enumerate() {
         let found = fs::metadata(path).map_err(|source| io_error(path, source))?.len();
@@ -102,7 +102,7 @@ fn bases(dir: &Path) -> Result<BTreeSet<u64>, StoreError> {
             None => {
                 return Err(io_error(
                     &path,
-                    io::Error::new(io::ErrorKind::InvalidData, "the file's name is no offset"),
+                    io::Error::new(io::ErrorKind::InvalidData, "the file name is not an offset"),
                 ));
             }
         };
@@ -204,6 +204,6 @@ mod tests {
         let other = Sizes { cq: scratch.sizes.cq + 46, ..scratch.sizes };
         assert!(load(&dirs, other, false).unwrap_err().to_string().contains("the configuration says"));
         fs::write(dirs.log.join("note"), vec![0; len as usize]).unwrap();
-        assert!(load(&dirs, scratch.sizes, false).unwrap_err().to_string().contains("no offset"));
+        assert!(load(&dirs, scratch.sizes, false).unwrap_err().to_string().contains("not an offset"));
     }
 }

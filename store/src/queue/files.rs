@@ -75,13 +75,19 @@ impl UnitFiles {
     /// A file with an invalid length or name. As in Java an empty last file is deleted instead, and directories are
     /// ignored.
     pub(super) fn load(dir: PathBuf, shape: Shape) -> Result<(UnitFiles, Option<File>), StoreError> {
-        let mut found = listing::files(&dir).map_err(|source| io_error(&dir, source))?;
-        let lost_last = matches!(found.last(), Some(last) if last.len == 0);
-        if let Some(last) = found.pop_if(|last| last.len == 0) {
-            let path = dir.join(last.name);
+        let (files, opened, empty_last) = UnitFiles::list(dir, shape)?;
+        if let Some(path) = empty_last {
             tracing::warn!(file = %path.display(), "the last queue file is empty: it is deleted");
             remove(&path).map_err(|source| io_error(&path, source))?;
         }
+        Ok((files, opened))
+    }
+
+    /// As [`UnitFiles::load`], but changes nothing: an empty last file is returned instead of deleted.
+    pub(super) fn list(dir: PathBuf, shape: Shape) -> Result<(UnitFiles, Option<File>, Option<PathBuf>), StoreError> {
+        let mut found = listing::files(&dir).map_err(|source| io_error(&dir, source))?;
+        let empty_last = found.pop_if(|last| last.len == 0).map(|last| dir.join(last.name));
+        let lost_last = empty_last.is_some();
         let mut files = Vec::with_capacity(found.len());
         let mut opened = None;
         for Listed { name, len, opened: last } in found {
@@ -94,11 +100,15 @@ impl UnitFiles {
                 .parse::<i64>()
                 .ok()
                 .filter(|base| *base >= 0 && base % shape.unit_len as i64 == 0)
-                .ok_or_else(|| corrupt("the file's name is no offset of a unit".to_owned()))?;
+                .ok_or_else(|| corrupt("the file name is not the offset of a consume queue entry".to_owned()))?;
             files.push(Arc::new(UnitFile::new(path, base / shape.unit_len as i64, shape)));
             opened = last;
         }
-        Ok((UnitFiles { list: ArcSwap::from_pointee(files), lost_last, ..UnitFiles::empty(dir, shape) }, opened))
+        Ok((
+            UnitFiles { list: ArcSwap::from_pointee(files), lost_last, ..UnitFiles::empty(dir, shape) },
+            opened,
+            empty_last,
+        ))
     }
 
     /// A first file alone, which is there.

@@ -1,5 +1,6 @@
 //! All queues of the store, by topic and id.
 
+mod check;
 mod delete;
 mod flush;
 mod load;

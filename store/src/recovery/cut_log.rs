@@ -6,7 +6,7 @@
 
 use config::MessageStoreConfig;
 
-use super::cut_off;
+use super::{ResyncMarker, cut_off};
 use crate::abort::AbortFile;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
@@ -52,6 +52,9 @@ fn remove_from(config: &MessageStoreConfig, offset: u64, keeps: bool) -> Result<
     point(Point::LogCutNoted)?;
     let kept = if keeps { cut_off::save(log.segments(), end, &root)? } else { Vec::new() };
     point(Point::LogCutSaved)?;
+    if log.segments().first().is_some_and(|first| end == 0 || end < first.base()) {
+        ResyncMarker::of(&root).create()?;
+    }
     match end {
         // Without log files the next start deletes the queues, too. In the master's log they may begin at any offset.
         0 => log.segments().delete_all()?,

@@ -17,12 +17,14 @@ mod cut_off;
 mod dispatch;
 mod entries;
 pub mod log;
+mod resync_marker;
 
 use std::path::Path;
 use std::sync::Arc;
 
 pub use self::cut_log::{cut_log, delete_log};
 use self::log::{Checks, End};
+pub(crate) use self::resync_marker::ResyncMarker;
 use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
@@ -117,10 +119,11 @@ impl Recovery<'_> {
         self.log.segments().check()?;
         let mut cut_index = false;
         if self.log.segments().first().is_none() {
-            // Without log files, queues and index point to nothing.
+            // The log is known to be empty: `check::check_log` has rejected one that is only missing.
             self.queues.delete_all()?;
             self.index.map_or(Ok(()), |index| index.delete_all())?;
         }
+        ResyncMarker::of(self.root).remove()?;
         if let Some(index) = self.index
             && self.index_lost(index)
         {

@@ -25,6 +25,7 @@ mod stage;
 pub use append::{Segment, SegmentWriter};
 pub use cells::Cells;
 pub(crate) use fault::newly_damaged;
+pub(crate) use seq::offset_of;
 pub use seq::{SegmentSeq, file_name};
 pub use slice::SegmentSlice;
 pub use stage::Stage;

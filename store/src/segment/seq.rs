@@ -32,6 +32,14 @@ pub struct SegmentSeq {
     renewed: AtomicU64,
 }
 
+/// The files of a sequence on disk.
+pub(crate) struct Listing {
+    /// The complete files in order, each with its start offset.
+    pub(crate) files: Vec<(PathBuf, u64)>,
+    /// An empty last file, which a crash can leave.
+    empty_last: Option<PathBuf>,
+}
+
 impl SegmentSeq {
     /// An empty row. The directory need not exist.
     pub fn empty(dir: PathBuf, segment_len: usize) -> SegmentSeq {
@@ -61,26 +69,8 @@ impl SegmentSeq {
     /// # Errors
     /// As [`SegmentSeq::load`], or two files with one name.
     pub fn load_all(dirs: &[PathBuf], segment_len: usize) -> Result<SegmentSeq, StoreError> {
-        let mut files = files_of(dirs)?;
-        files.sort_by(|(a, _), (b, _)| a.file_name().cmp(&b.file_name()));
-        if let Some([(path, _), (other, _)]) =
-            files.array_windows().find(|[(a, _), (b, _)]| a.file_name() == b.file_name())
-        {
-            let what = format!("{} has the same name: one of the two must go", other.display());
-            return Err(StoreError::Corrupt { path: path.clone(), offset: 0, what });
-        }
-        let empty_last = files.pop_if(|(_, len)| *len == 0);
-        for (path, len) in &files {
-            if *len != segment_len as u64 {
-                return Err(StoreError::Corrupt {
-                    path: path.clone(),
-                    offset: (*len).min(segment_len as u64),
-                    what: format!("the file has {len} bytes, the configuration says {segment_len}"),
-                });
-            }
-            offset_of(path).map_err(|error| io_error(path, error))?;
-        }
-        if let Some((path, _)) = empty_last {
+        let Listing { files, empty_last } = SegmentSeq::list(dirs, segment_len)?;
+        if let Some(path) = empty_last {
             tracing::warn!(path = %path.display(), "the last file is empty: it is deleted");
             remove(&path).map_err(|error| io_error(&path, error))?;
         }
@@ -95,6 +85,31 @@ impl SegmentSeq {
         }
         let dir = dirs.first().cloned().unwrap_or_default();
         Ok(SegmentSeq { list: ArcSwap::from_pointee(list), ..SegmentSeq::empty(dir, segment_len) })
+    }
+
+    /// Lists and validates the files for [`SegmentSeq::load_all`], without changing any.
+    pub(crate) fn list(dirs: &[PathBuf], segment_len: usize) -> Result<Listing, StoreError> {
+        let mut files = files_of(dirs)?;
+        files.sort_by(|(a, _), (b, _)| a.file_name().cmp(&b.file_name()));
+        if let Some([(path, _), (other, _)]) =
+            files.array_windows().find(|[(a, _), (b, _)]| a.file_name() == b.file_name())
+        {
+            let what = format!("{} has the same name: remove one of the two", other.display());
+            return Err(StoreError::Corrupt { path: path.clone(), offset: 0, what });
+        }
+        let empty_last = files.pop_if(|(_, len)| *len == 0).map(|(path, _)| path);
+        let validate = |(path, len): (PathBuf, u64)| {
+            if len != segment_len as u64 {
+                return Err(StoreError::Corrupt {
+                    path,
+                    offset: len.min(segment_len as u64),
+                    what: format!("the file has {len} bytes, the configuration says {segment_len}"),
+                });
+            }
+            let base = offset_of(&path).map_err(|error| io_error(&path, error))?;
+            Ok((path, base))
+        };
+        Ok(Listing { files: files.into_iter().map(validate).collect::<Result<_, _>>()?, empty_last })
     }
 
     /// The directory.
@@ -330,13 +345,13 @@ pub fn file_name(base: u64) -> String {
 }
 
 /// Parses the offset in a file's name.
-pub(super) fn offset_of(path: &Path) -> io::Result<u64> {
+pub(crate) fn offset_of(path: &Path) -> io::Result<u64> {
     path.file_name()
         .and_then(OsStr::to_str)
         .filter(|name| name.bytes().all(|byte| byte.is_ascii_digit()))
         .and_then(|name| name.parse::<u64>().ok())
         .filter(|&offset| i64::try_from(offset).is_ok())
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file's name is no offset"))
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "the file name is not an offset"))
 }
 
 #[cfg(test)]

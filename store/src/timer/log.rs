@@ -5,7 +5,7 @@
 //! end never change; they are in the order of the commitlog. Threads: one appends and truncates, any number read.
 //! Crash: the log ends at the first invalid record; see [`TimerLog::find_end`].
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -30,13 +30,19 @@ impl TimerLog {
     /// # Errors
     /// A file of another size or name, a size without room for a record, or the disk.
     pub fn load(dir: PathBuf, file_len: usize) -> Result<TimerLog, StoreError> {
-        if file_len < RECORD_LEN + BLANK_LEN {
-            let what = format!("mappedFileSizeTimerLog={file_len} has no room for a record");
-            return Err(StoreError::Corrupt { path: dir, offset: 0, what });
-        }
+        TimerLog::check_files(&dir, file_len)?;
         let segments = SegmentSeq::load(dir, file_len)?;
         let flushed = AtomicU64::new(segments.first().map_or(0, |first| first.base()));
         Ok(TimerLog { segments, writer: Mutex::new(None), flushed })
+    }
+
+    /// Validates the files for [`TimerLog::load`], without changing any.
+    pub(crate) fn check_files(dir: &Path, file_len: usize) -> Result<(), StoreError> {
+        if file_len < RECORD_LEN + BLANK_LEN {
+            let what = format!("mappedFileSizeTimerLog={file_len} has no room for a record");
+            return Err(StoreError::Corrupt { path: dir.to_owned(), offset: 0, what });
+        }
+        SegmentSeq::list(&[dir.to_owned()], file_len).map(drop)
     }
 
     /// Where the next record goes.

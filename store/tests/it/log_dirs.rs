@@ -181,6 +181,20 @@ fn a_disk_that_is_not_mounted_stops_the_start() {
 }
 
 #[test]
+fn an_unmounted_disk_with_the_last_file_stops_startup() {
+    let dirs = Dirs::new();
+    let store = open(dirs.config(&["a", "b"], &[]));
+    fill(&store, 2);
+    store.close();
+    drop(store);
+    // A preallocated third file would show the gap.
+    let _ = fs::remove_file(dirs.path("a").join(format!("{:020}", 2 * LOG_FILE)));
+    fs::rename(dirs.path("b"), dirs.path("unmounted")).unwrap();
+    let error = Store::open(options(dirs.config(&["a", "b"], &[]))).map(drop).unwrap_err().to_string();
+    assert!(error.contains("is its disk mounted?"), "{error}");
+}
+
+#[test]
 fn two_files_of_one_name_stop_the_start() {
     let dirs = Dirs::new();
     let store = open(dirs.config(&["a", "b"], &[]));

@@ -40,17 +40,20 @@ impl Dir {
         self.path(&format!("commitlog/{base:020}"))
     }
 
-    fn try_open(&self) -> Result<Arc<Store>, StoreError> {
-        let config = MessageStoreConfig {
+    fn config(&self) -> MessageStoreConfig {
+        MessageStoreConfig {
             store_path_root_dir: self.0.path().to_str().unwrap().to_owned(),
             mapped_file_size_commit_log: LOG_FILE,
             mapped_file_size_consume_queue: QUEUE_FILE,
             max_hash_slot_num: 100,
             max_index_num: 400,
             ..MessageStoreConfig::default()
-        };
+        }
+    }
+
+    fn try_open(&self) -> Result<Arc<Store>, StoreError> {
         Store::open(StoreOptions {
-            config: Arc::new(Live::new(config)),
+            config: Arc::new(Live::new(self.config())),
             store_host: SocketAddr::from(([127, 0, 0, 1], 10911)),
             arrived: None,
             filter_bits: None,
@@ -568,18 +571,62 @@ fn r_10_checkpoint_file() {
 }
 
 #[test]
-fn lost_log_files_take_the_queues_along() {
-    let dir = Dir::new();
-    let store = dir.open();
+fn a_missing_log_stops_startup_and_keeps_the_queues() {
+    let closed = Dir::new();
+    let store = closed.open();
     send(&store, "T", "k0");
+    send(&store, "T", "k1");
+    let killed = closed.killed();
     store.close();
     drop(store);
-    fs::remove_dir_all(dir.path("commitlog")).unwrap();
-    let store = dir.open();
-    assert_eq!(read(&store, "T"), []);
-    let next = send(&store, "T", "new");
-    assert_eq!((next.queue_offset, next.phys_offset), (0, 0));
-    assert_eq!(read(&store, "T").len(), 1);
+    // A Java broker leaves only its process id.
+    let crashed = closed.killed();
+    fs::write(crashed.path("abort"), "4711").unwrap();
+    for dir in [closed, killed, crashed] {
+        let queue = dir.path("consumequeue/T/0/00000000000000000000");
+        let entries = fs::read(&queue).unwrap();
+        fs::rename(dir.path("commitlog"), dir.path("unmounted")).unwrap();
+        let error = dir.try_open().map(drop).unwrap_err().to_string();
+        assert!(error.contains("cannot find the commit log") && error.contains("storePathCommitLog"), "{error}");
+        assert_eq!(fs::read(&queue).unwrap(), entries);
+        assert!(!dir.path("commitlog").exists());
+        fs::rename(dir.path("unmounted"), dir.path("commitlog")).unwrap();
+        assert_eq!(read(&dir.open(), "T").len(), 2);
+    }
+}
+
+#[test]
+fn a_log_that_is_known_to_be_empty_takes_the_queues_along() {
+    type Loss = fn(&Dir);
+    let losses: [Loss; 3] = [
+        // A full resync.
+        |dir| store::delete_log(&dir.config()).unwrap(),
+        // A power loss before the first fsync.
+        |dir| {
+            fs::remove_file(dir.log_file(0)).unwrap();
+            fs::write(dir.path("checkpoint"), []).unwrap();
+            fs::write(dir.path("abort"), "4711").unwrap();
+        },
+        // The operator follows the error message.
+        |dir| ["commitlog", "consumequeue"].iter().for_each(|name| fs::remove_dir_all(dir.path(name)).unwrap()),
+    ];
+    for lose in losses {
+        let dir = Dir::new();
+        let store = dir.open();
+        send(&store, "T", "k0");
+        store.close();
+        drop(store);
+        lose(&dir);
+        let store = dir.open();
+        assert_eq!(read(&store, "T"), []);
+        let next = send(&store, "T", "new");
+        assert_eq!((next.queue_offset, next.phys_offset), (0, 0));
+        assert_eq!(read(&store, "T").len(), 1);
+        store.close();
+        drop(store);
+        fs::remove_dir_all(dir.path("commitlog")).unwrap();
+        assert!(dir.try_open().is_err(), "the next loss is detected");
+    }
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! Detects a commit log that is not where the configuration says: a wrong path, or a disk that is not mounted.
+//!
+//! Recovery truncates the consume queues to the end of the log. Without the log it would delete them, and new messages
+//! would reuse their offsets. So startup stops, unless the log is known to be empty:
+//!
+//! - no consume queue has an entry. Retention never deletes the last log file, so it does not lead here;
+//! - a replica has removed its log for a full resync, which [`ResyncMarker`] records;
+//! - the machine went down before the first fsync of the log, which the checkpoint shows.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use config::MessageStoreConfig;
+
+use super::{entries, failure};
+use crate::checkpoint::Checkpoint;
+use crate::commitlog::CommitLog;
+use crate::error::StoreError;
+use crate::queue::{QueueTable, TableOptions};
+use crate::recovery::{LastStop, ResyncMarker};
+use crate::segment::offset_of;
+
+/// Checks the files of the commit log against the configuration and the rest of the store. Nothing is written.
+pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(), StoreError> {
+    let root = config.root_dir();
+    let checkpoint = Checkpoint::open_read_only(&root.join("checkpoint"))?;
+    let is_ours = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.queue_files() != 0);
+    let (last_dispatched, flush_time) = checkpoint
+        .map_or((0, 0), |checkpoint| (checkpoint.logics_phys_offset.get(), checkpoint.physic_msg_timestamp.get()));
+    let end = CommitLog::check_files(config, u64::try_from(last_dispatched).unwrap_or(0))?;
+    if let Some((dir, start)) = dledger_log(&root)? {
+        if !is_ours && start >= end.unwrap_or(0) {
+            let what = "cannot read this DLedger log, which has the store's messages. Convert it with `store-ctl \
+                        from-dledger STORE NEW` and set storePathRootDir=NEW; see docs/migration.md";
+            return Err(failure(dir, io::ErrorKind::Unsupported, what.to_owned()));
+        }
+        tracing::warn!("{}: the messages in this DLedger log are not served; see docs/migration.md", dir.display());
+    }
+    // Old Java versions leave the offset at 0, and a resync resets only the offset.
+    let never_flushed = last_dispatched == 0 && (is_ours || flush_time == 0);
+    let lost_in_crash = never_flushed && matches!(stop, LastStop::MachineDown | LastStop::SyncFailed);
+    if end.is_some() || lost_in_crash || ResyncMarker::of(&root).exists() {
+        return Ok(());
+    }
+    let Some(queue) = QueueTable::find_used_queue(&TableOptions::new(&root, config))? else { return Ok(()) };
+    let dirs: Vec<_> = config.commit_log_dirs().iter().map(|dir| dir.display().to_string()).collect();
+    let what = format!(
+        "cannot find the commit log in {}, but the consume queue {} refers to it. Check storePathCommitLog and that \
+         its disk is mounted. If the commit log is lost, move consumequeue and batchconsumequeue out of the store to \
+         start without messages; see docs/troubleshooting.md",
+        dirs.join(" or "),
+        queue.display(),
+    );
+    Err(failure(root, io::ErrorKind::NotFound, what))
+}
+
+/// The directory of a DLedger log in the store, and the offset at which that log starts.
+fn dledger_log(root: &Path) -> Result<Option<(PathBuf, u64)>, StoreError> {
+    for dir in entries(root)? {
+        if dir.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"dledger-")) {
+            let files = entries(&dir.join("data")).unwrap_or_default();
+            if let Some(start) = files.iter().filter_map(|file| offset_of(file).ok()).min() {
+                return Ok(Some((dir, start)));
+            }
+        }
+    }
+    Ok(None)
+}
