@@ -5,24 +5,24 @@ use std::path::PathBuf;
 use structopt::StructOpt;
 use thiserror::Error;
 
-/// The message broker.
+/// The FerroMQ broker, a replacement for the Apache RocketMQ broker.
 #[derive(Debug, StructOpt)]
 #[structopt(name = "mqbroker")]
 pub struct Args {
-    /// Broker config properties file
+    /// Configuration file (Java properties); see docs/configuration.md
     // Several, because `-pc FILE` of Java's proxy contains this flag as well.
-    #[structopt(short = "c", long = "configFile", number_of_values = 1)]
+    #[structopt(short = "c", long = "configFile", value_name = "FILE", number_of_values = 1)]
     pub config_file: Vec<PathBuf>,
-    /// Name server address list, eg: '192.168.0.1:9876;192.168.0.2:9876'
-    #[structopt(short = "n", long = "namesrvAddr")]
+    /// Name server addresses, such as '192.168.0.1:9876;192.168.0.2:9876'; overrides namesrvAddr
+    #[structopt(short = "n", long = "namesrvAddr", value_name = "ADDRESSES")]
     pub namesrv_addr: Option<String>,
-    /// Print all config item
+    /// Print the configuration, validate it, and exit
     #[structopt(short = "p", long = "printConfigItem")]
     pub print_config_item: bool,
-    /// Print important config item
+    /// Print the main configuration keys and exit
     #[structopt(short = "m", long = "printImportantConfig")]
     pub print_important_config: bool,
-    /// Refused: Java's proxy runs beside this broker
+    /// Not supported: run the Java proxy as a separate process
     #[structopt(long = "enable-proxy")]
     pub enable_proxy: bool,
     /// Arguments without a flag, such as `autoCreateTopicEnable=true`
@@ -31,7 +31,7 @@ pub struct Args {
 }
 
 impl Args {
-    /// Returns a text for each argument that has no effect.
+    /// Returns a warning for each argument that has no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         self.without_flag.iter().map(|argument| {
             format!("the argument {argument} has no effect, as with Java: put it into the configuration file")
@@ -39,10 +39,10 @@ impl Args {
     }
 }
 
-/// The answer to `--enable-proxy`.
+/// The error for `--enable-proxy`.
 #[derive(Debug, Error)]
 #[error(
-    "--enable-proxy: this broker has no proxy in its process. Start it without this flag, and Java's proxy beside it: \
+    "--enable-proxy: this broker has no embedded proxy. Start it without this flag, and run the Java proxy separately: \
      mqproxy -n NAMESRV -pm cluster"
 )]
 pub struct NoProxy;

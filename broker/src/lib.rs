@@ -5,6 +5,7 @@
 pub mod args;
 pub mod arrivals;
 pub mod authorization;
+mod check;
 pub mod cli;
 pub mod clients;
 pub mod controller_link;
@@ -42,5 +43,6 @@ pub mod transaction;
 pub mod users;
 pub mod warnings;
 
+pub use check::check;
 pub use lifecycle::{Running, start};
 pub use start_error::StartError;

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::check;
 use crate::handlers;
 use crate::identity::VIP_DISTANCE;
 use crate::metrics::Source;
@@ -61,15 +62,13 @@ pub async fn start(setup: BrokerSetup) -> Result<Running, StartError> {
 }
 
 async fn start_once(mut setup: BrokerSetup) -> Result<Running, StartError> {
-    let ip = listen::address(&setup.netty_server)?.ip();
     if setup.netty_server.listen_port == 0 {
+        let ip = listen::address(&setup.netty_server)?.ip();
         setup.netty_server.listen_port = i32::from(free_port(ip)?);
         setup.store.ha_listen_port = 0;
     }
-    setup.complete()?;
-    let port = u16::try_from(setup.netty_server.listen_port).unwrap_or_default();
-    let ha_port = u16::try_from(setup.store.ha_listen_port).unwrap_or_default();
-    let addr = SocketAddr::new(ip, port);
+    let check::Settings { addr, ha_port, .. } = check::settings(&mut setup)?;
+    store::check::directories(&setup.store)?;
 
     // 1. Tables and store. Recovery runs here, before clients can connect.
     let config = &setup.broker;

@@ -26,7 +26,7 @@ pub enum StartError {
     #[error(transparent)]
     SerializeType(#[from] remoting::UnknownSerializeType),
     /// The store or a file of `config/` cannot be read.
-    #[error(transparent)]
+    #[error("cannot open the store: {0}")]
     Store(#[from] StoreError),
     /// Users and their rights cannot be read. Without them the broker would serve everybody.
     #[error(transparent)]
@@ -34,8 +34,8 @@ pub enum StartError {
     /// A certificate, a key or another setting of TLS cannot be used.
     #[error(transparent)]
     Tls(#[from] remoting::tls::TlsError),
-    /// Popped messages that Java keeps in RocksDB cannot be taken over. They would not come again.
-    #[error("popped messages cannot be taken over from RocksDB: {0}")]
+    /// Popped messages that Java keeps in RocksDB cannot be imported. They would not be redelivered.
+    #[error("cannot import the pop state from RocksDB: {0}")]
     PoppedMessages(#[from] KvStoreError),
     /// The files with the broker's id in its group cannot be used.
     #[error(transparent)]

@@ -1,6 +1,6 @@
-//! What an operator should know about the machine and the options of the JVM before a broker starts.
+//! What an operator should know before a broker starts: about the machine, JVM options, and differences from Java.
 
-use config::{MessageStoreConfig, environment};
+use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, MetricsExporterType, environment};
 use store::disk;
 
 /// Returns one text for each finding.
@@ -8,14 +8,36 @@ pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
     let mut found: Vec<_> =
         environment::ignored_properties().iter().map(|name| format!("-D{name} has no effect")).collect();
     if let Some(zone) = environment::missing_time_zone() {
-        found.push(format!("TZ={zone}: no data of this time zone, deleteWhen is in UTC: install the package tzdata"));
+        found.push(format!("TZ={zone}: time zone data not found, so deleteWhen is in UTC: install the package tzdata"));
     }
     if let Some(used) = disk::too_full(store, disk::partition) {
         let (used, level) = (used * 100.0, store.disk_clean_forcibly_level() * 100.0);
         found.push(format!(
-            "the disk of the log is {used:.0} % full: above {level:.0} % (diskSpaceCleanForciblyRatio) the oldest files \
-             are deleted, whatever their age"
+            "the commit log disk is {used:.0} % full: above {level:.0} % (diskSpaceCleanForciblyRatio) the oldest files \
+             are deleted, regardless of the retention time"
         ));
     }
     found
+}
+
+/// Keys without effect whose default turns a feature of the Java broker on, with the consequence. Reading a file warns
+/// only about values other than the default.
+const ACTIVE_BY_DEFAULT: [(&str, &str); 2] = [
+    ("enableBroadcastOffsetStore", "the broker stores no offsets for broadcasting consumers"),
+    ("enableLiteEventMode", "lite topics are not supported"),
+];
+
+/// As [`ACTIVE_BY_DEFAULT`], for a broker that exports metrics.
+const ACTIVE_WITH_METRICS: [(&str, &str); 1] = [("metricsOtelCardinalityLimit", "the number of series is not limited")];
+
+/// Returns the features that the Java broker would have with this configuration by default, and this broker lacks.
+pub(crate) fn differences_from_java(setup: &BrokerSetup) -> impl Iterator<Item = String> {
+    let (config, defaults) = (&setup.broker, BrokerConfig::default());
+    let has_metrics = config.metrics_exporter_type == MetricsExporterType::Prometheus;
+    let keys = ACTIVE_BY_DEFAULT.into_iter().chain(ACTIVE_WITH_METRICS.into_iter().filter(move |_| has_metrics));
+    keys.filter_map(move |(key, consequence)| {
+        let value = config.get(key).filter(|value| defaults.get(key).as_ref() == Some(value))?;
+        (BrokerConfig::key(key)?.effect == Effect::Inert)
+            .then(|| format!("{key}={value}, the default of the Java broker, has no effect: {consequence}"))
+    })
 }

@@ -128,3 +128,55 @@ fn the_script_also_stops_a_java_broker() {
         assert_eq!(pids.split(' ').any(|pid| pid == server.0.id().to_string()), found, "{kind}: {pids}");
     }
 }
+
+#[test]
+fn printing_reports_a_file_that_cannot_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |lines: &str, flags: &[&str]| {
+        let file = format!("storePathRootDir=store\nlistenPort=0\nbrokerName=a\n{lines}");
+        std::fs::write(dir.path().join("broker.conf"), file).unwrap();
+        let mut command = Command::new(MQBROKER);
+        command.current_dir(dir.path()).env("FERROMQ_LOG", "off").args(["-c", "broker.conf"]).args(flags);
+        command.output().unwrap()
+    };
+    for flag in ["-p", "--check"] {
+        assert!(run("", &[flag]).status.success() && !dir.path().join("store").exists());
+    }
+    for lines in [
+        "authorizationEnabled=true",
+        "messageDelayLevel=1s,5s",
+        "brokerRole=SLAVE\nbrokerId=0",
+        "enableDLegerCommitLog=true",
+    ] {
+        let (printed, checked, started) = (run(lines, &["-p"]), run(lines, &["--check"]), run(lines, &[]));
+        for output in [&printed, &checked] {
+            assert_eq!((output.status.code(), text(&output.stderr)), (Some(255), text(&started.stderr)), "{lines}");
+        }
+        assert!(text(&printed.stdout).contains("\nbrokerName=a\n"), "{lines}");
+    }
+}
+
+#[test]
+fn a_default_store_that_is_only_below_home_is_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let (home, account) = (dir.path().join("home"), dir.path().join("account"));
+    let file = dir.path().join("broker.conf");
+    std::fs::write(&file, "listenPort=0\nbindAddress=127.0.0.1\nmappedFileSizeCommitLog=1048576\n").unwrap();
+    let log_of_startup = |user_home: &Path| {
+        let mut command = Command::new(MQBROKER);
+        command.arg("-c").arg(&file).env("HOME", &home).env("JAVA_OPT", format!("-Duser.home={}", user_home.display()));
+        command.env("FERROMQ_LOG", "warn").env_remove("NAMESRV_ADDR").stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut broker = test_support::Process(command.spawn().unwrap());
+        let mut lines = BufReader::new(broker.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.contains("boot success")));
+        broker.signal("TERM");
+        assert!(broker.end().success());
+        std::io::read_to_string(broker.0.stderr.take().unwrap()).unwrap()
+    };
+    assert!(!log_of_startup(&home).contains("storePathRootDir"));
+    let log = log_of_startup(&account);
+    assert!(log.contains(&format!("Set storePathRootDir={}/store", home.display())) && !account.exists(), "{log}");
+    std::fs::create_dir_all(account.join("store/config")).unwrap();
+    let log = log_of_startup(&account);
+    assert!(log.contains("is not served") && account.join("store/checkpoint").exists(), "{log}");
+}

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use config::ControllerSetup;
+use config::{ControllerSetup, LoadError};
 use program::{Lines, Program, Signals};
 use remoting::SerializeType;
 use remoting::client::{Client, ClientOptions};
@@ -16,54 +16,60 @@ use tokio_util::sync::CancellationToken;
 use crate::admin::Admin;
 use crate::groups::Group;
 
-/// The controller: elects the masters of brokers.
+/// The FerroMQ controller: elects the master of each replica group, for automatic failover.
+///
+/// Without a subcommand it starts a controller. Subcommands read only the TLS settings from the configuration file.
 #[derive(StructOpt)]
 #[structopt(name = "mqcontroller")]
 struct Flags {
-    /// Controller config properties file
-    #[structopt(short = "c", long = "configFile")]
+    /// Configuration file (Java properties); see docs/configuration.md
+    #[structopt(short = "c", long = "configFile", value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// Print all config items
+    /// Print the configuration, validate it, and exit
     #[structopt(short = "p", long = "printConfigItem")]
     print_config_item: bool,
+    /// Validate the configuration and the stored data without changing anything, and exit. Fails if startup would
+    /// fail. Safe while a controller is running
+    #[structopt(long)]
+    check: bool,
     #[structopt(subcommand)]
     command: Option<Task>,
 }
 
-/// What to do instead of starting a controller. The file of `-c` is needed only for its settings of TLS.
+// A doc comment here would replace the description in `--help`.
 #[derive(StructOpt)]
 enum Task {
-    /// Writes the broker groups of Java's running controllers into a file
+    /// Export the replica groups of running Java controllers to a file
     Export {
-        /// One of Java's controllers
+        /// Address of a Java controller
         #[structopt(short = "a", long, value_name = "HOST:PORT")]
         controller: String,
-        /// A name server that knows the brokers
+        /// Name server from which to get the broker names
         #[structopt(short = "n", long, value_name = "HOST:PORT")]
         namesrv: Option<String>,
-        /// A broker name; may be given several times, for brokers that do not run
+        /// Broker name to export, for brokers that are not running; repeatable
         #[structopt(short = "b", long, value_name = "NAME", number_of_values = 1)]
         broker: Vec<String>,
         /// The file to write
         file: PathBuf,
     },
-    /// Gives the groups of such a file to running controllers
+    /// Import exported replica groups into running controllers
     Import {
-        /// One of the new controllers
+        /// Address of a FerroMQ controller
         #[structopt(short = "a", long, value_name = "HOST:PORT")]
         controller: String,
-        /// Take over groups, too, of which no broker says whether it has a new master since the export
+        /// Also import groups for which no broker confirms that there was no failover since the export
         #[structopt(long)]
         unchecked: bool,
         /// The file to read
         file: PathBuf,
     },
-    /// Lists the controllers of a group, or adds, removes or replaces one
+    /// List the members of the controller quorum, or add, remove or replace one
     Members {
-        /// One of the controllers
+        /// Address of any controller
         #[structopt(short = "a", long, value_name = "HOST:PORT")]
         controller: String,
-        /// Id of the controller to remove
+        /// ID of the controller to remove
         #[structopt(long, value_name = "ID")]
         remove: Option<String>,
         /// The controller to add; start it first, with the new list of controllers
@@ -80,15 +86,23 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
-    let (setup, warnings) = ControllerSetup::read(flags.config_file.as_deref())?;
+    if flags.check {
+        return program::check::run(output, async |report| {
+            if let Some(setup) = report.step(read_setup(&flags)) {
+                crate::check_startup(&setup, report).await;
+            }
+        });
+    }
+    let setup = read_setup(&flags)?;
     if let Some(file) = setup.file.as_ref().filter(|_| flags.command.is_none()) {
         output.print(format!("load config properties file OK, {}\n", file.display()));
     }
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
     if flags.print_config_item {
         output.print(setup.print());
+        // The defaults alone name no controllers, and can still be printed.
+        if setup.file.is_some() {
+            crate::Inputs::read(&setup)?;
+        }
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
@@ -103,6 +117,15 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
             })
         }
     }
+}
+
+/// Reads the configuration file and logs the warnings.
+fn read_setup(flags: &Flags) -> Result<ControllerSetup, LoadError> {
+    let (setup, warnings) = ControllerSetup::read(flags.config_file.as_deref())?;
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(setup)
 }
 
 async fn serve(setup: ControllerSetup, output: &Lines) -> Result<(), Box<dyn Error>> {
@@ -134,13 +157,14 @@ async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dy
                 names.extend(admin.broker_names(&namesrv).await?);
             }
             if names.is_empty() {
-                return Err("name a name server (-n) or brokers (-b)".into());
+                return Err("specify a name server (-n) or brokers (-b)".into());
             }
             let groups = admin.export(&controller, &names).await?;
             if let Some(name) = broker.iter().find(|name| !groups.iter().any(|group| group.name == **name)) {
                 return Err(format!("{controller} does not know the broker name {name}").into());
             }
-            config::replace::replace(&file, &serde_json::to_vec_pretty(&groups)?)?;
+            config::replace::replace(&file, &serde_json::to_vec_pretty(&groups)?)
+                .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
             output.print(format!("{} broker names written to {}\n", groups.len(), file.display()));
         }
         Task::Import { controller, unchecked, file } => {
@@ -160,7 +184,7 @@ async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dy
 }
 
 fn read(file: &Path) -> Result<Vec<Group>, Box<dyn Error>> {
-    let name = |error: &dyn std::fmt::Display| format!("{}: {error}", file.display());
+    let name = |error: &dyn std::fmt::Display| format!("cannot read {}: {error}", file.display());
     let bytes = std::fs::read(file).map_err(|error| name(&error))?;
     Ok(serde_json::from_slice(&bytes).map_err(|error| name(&error))?)
 }

@@ -28,12 +28,13 @@ pub mod raft;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use config::{Config, ControllerSetup, Live, LiveFile, Unsupported, unsupported};
+use config::{Config, ControllerSetup, Live, LiveFile, NettyServerConfig, Unsupported, unsupported};
+use program::check::Report;
 use program::listen::{self, BadAddress};
 use program::metrics::{BadPort, Port};
 use remoting::client::{Client, ClientOptions};
 use remoting::server::{Server, ServerOptions};
-use remoting::tls::TlsError;
+use remoting::tls::{Tls, TlsError};
 use remoting::{SerializeType, UnknownSerializeType};
 use thiserror::Error;
 use tokio::task::JoinHandle;
@@ -135,6 +136,56 @@ pub fn check(setup: &ControllerSetup) -> Result<Peers, StartError> {
     Ok(Peers::read(&setup.controller, &setup.jraft)?)
 }
 
+/// What startup reads before it changes anything.
+struct Inputs {
+    serialize: SerializeType,
+    peers: Arc<Peers>,
+    netty: NettyServerConfig,
+    address: SocketAddr,
+    tls: Arc<Tls>,
+}
+
+impl Inputs {
+    /// Validates the configuration and reads the files that it names.
+    fn read(setup: &ControllerSetup) -> Result<Inputs, StartError> {
+        let serialize = SerializeType::from_env()?;
+        let peers = Arc::new(check(setup)?);
+        raft::check_members(&peers.members, &peers.me.id)?;
+        let netty = NettyServerConfig { listen_port: peers.port(), ..setup.netty_server.clone() };
+        let address = listen::address(&netty)?;
+        let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+        Ok(Inputs { serialize, peers, netty, address, tls })
+    }
+}
+
+fn raft_options(peers: &Peers, client: Client) -> raft::Options {
+    raft::Options {
+        dir: peers.dir.clone(),
+        group: peers.group.clone(),
+        self_id: peers.me.id.clone(),
+        members: peers.members.clone(),
+        client,
+        times: raft::Times::default(),
+    }
+}
+
+/// Reports whether a controller would start. Nothing is changed, and no other controller is contacted.
+pub async fn check_startup(setup: &ControllerSetup, report: &mut Report) {
+    let Some(Inputs { peers, address, .. }) = report.step(Inputs::read(setup)) else { return };
+    let config = &setup.controller;
+    let (kind, host) = (config.metrics_exporter_type, &config.metrics_prom_exporter_host);
+    report.metrics_port::<Source>(kind, host, config.metrics_prom_exporter_port);
+    report.step(Node::check(&raft_options(&peers, Client::with(ClientOptions::default())), Groups::default()).await);
+    report.port(address, |source| StartError::Listen { address, source });
+    if !peers.dir.exists() {
+        report.note(format!(
+            "{} does not exist, so this controller has no replica groups yet. It does not read the files of a Java \
+             controller: use `mqcontroller export` and `import`; see docs/migration.md",
+            peers.dir.display()
+        ));
+    }
+}
+
 /// Starts a controller on the current tokio runtime. It listens on the port that the list of controllers gives it.
 ///
 /// # Errors
@@ -149,24 +200,12 @@ pub async fn start(setup: ControllerSetup) -> Result<Running, StartError> {
 /// # Errors
 /// See [`StartError`]; nothing keeps running after an error.
 pub async fn start_beside(setup: ControllerSetup, settings: LiveFile) -> Result<Running, StartError> {
-    let serialize = SerializeType::from_env()?;
-    let peers = Arc::new(check(&setup)?);
-    let netty = config::NettyServerConfig { listen_port: peers.port(), ..setup.netty_server };
-    let address = listen::address(&netty)?;
-    let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+    let Inputs { serialize, peers, netty, address, tls } = Inputs::read(&setup)?;
     let config = setup.controller;
     let (kind, host) = (config.metrics_exporter_type, &config.metrics_prom_exporter_host);
     let metrics = Port::open(kind, host, config.metrics_prom_exporter_port)?;
     let client = Client::with(ClientOptions { serialize, tls: Some(tls.clone()), ..ClientOptions::default() });
-    let options = raft::Options {
-        dir: peers.dir.clone(),
-        group: peers.group.clone(),
-        self_id: peers.me.id.clone(),
-        members: peers.members.clone(),
-        client: client.clone(),
-        times: raft::Times::default(),
-    };
-    let node = Node::start(options, Groups::default()).await?;
+    let node = Node::start(raft_options(&peers, client.clone()), Groups::default()).await?;
 
     let config = Arc::new(Live::new(config));
     let settings = Arc::new(settings.with(Arc::clone(&config)).with(Arc::new(Live::new(netty.clone()))));

@@ -15,16 +15,16 @@ pub enum PeersError {
     #[error("{0} is missing: {1}")]
     Missing(&'static str, &'static str),
     /// A part of `controllerDLegerPeers`.
-    #[error("{0:?} is no controller: expected ID-HOST:PORT, such as n0-127.0.0.1:9878")]
+    #[error("{0:?} is not a valid controller: expected ID-HOST:PORT, such as n0-127.0.0.1:9878")]
     Member(String),
     /// A part of `jRaftControllerRPCAddr`.
-    #[error("{0:?} in jRaftControllerRPCAddr is no address: expected HOST:PORT")]
+    #[error("{0:?} in jRaftControllerRPCAddr is not a valid address: expected HOST:PORT")]
     Address(String),
     /// The lists of jRaft have different lengths.
     #[error("jRaftInitConf has {0} controllers, but jRaftControllerRPCAddr has {1} addresses")]
     Addresses(usize, usize),
     /// This controller is not in the list.
-    #[error("{key}={id} is none of the controllers {list}")]
+    #[error("{key}={id} is not among the controllers {list}")]
     NotListed {
         /// The key with the own id.
         key: &'static str,
@@ -161,7 +161,10 @@ mod tests {
         let peers = |list| ("controllerDLegerPeers", list);
         assert!(wrong(&[peers("n0-a:1")]).starts_with("controllerDLegerSelfId is missing"));
         let id = ("controllerDLegerSelfId", "n2");
-        assert_eq!(wrong(&[peers("n0-a:1;n1-a:2"), id]), "controllerDLegerSelfId=n2 is none of the controllers n0, n1");
+        assert_eq!(
+            wrong(&[peers("n0-a:1;n1-a:2"), id]),
+            "controllerDLegerSelfId=n2 is not among the controllers n0, n1"
+        );
         for bad in ["n0", "n0-a", "n0-a:x", "n0-:1", "-a:1", "n0-a:0", "n0-a:70000", "n0:a:1"] {
             assert!(wrong(&[peers(bad), id]).contains("expected ID-HOST:PORT"), "{bad}");
         }

@@ -7,7 +7,6 @@ use std::error::Error;
 use std::path::Path;
 use std::process::ExitCode;
 
-use broker::warnings::before_start;
 use program::{Lines, Program, Signals};
 use tokio_util::sync::CancellationToken;
 
@@ -20,13 +19,18 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options, output: &Lines) -> Result<(), Box<dyn Error>> {
-    let setups = options.setups()?;
-    let of_files = setups.warnings.iter().map(ToString::to_string);
-    for warning in of_files.chain(before_start(&setups.broker.store)) {
-        tracing::warn!("{warning}");
+    if options.check {
+        return program::check::run(output, async |report| {
+            if let Some(setups) = report.step(options.setups()) {
+                setups.check(report).await;
+            }
+        });
     }
-    // The check comes before the name server writes a file.
+    let setups = options.setups()?;
+    setups.log_warnings();
+    // These checks come before the name server uses the store's directory.
     setups.broker.check_supported()?;
+    store::check::directories(&setups.broker.store).map_err(broker::StartError::from)?;
     program::runtime()?.block_on(serve(setups, output))
 }
 

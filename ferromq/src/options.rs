@@ -3,9 +3,11 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use broker::warnings::before_start;
 use config::load::{LoadError, Warning};
 use config::setup::addresses;
 use config::{BadValue, BrokerSetup, Config, NamesrvSetup};
+use program::check::Report;
 use structopt::StructOpt;
 use thiserror::Error;
 
@@ -16,11 +18,11 @@ const STORE: &str = "./ferromq-data";
 #[derive(Debug, StructOpt)]
 #[structopt(name = "ferromq")]
 pub(crate) struct Options {
-    /// Broker configuration, a Java broker.conf; flags go over it
+    /// Broker configuration file (broker.conf); flags override it
     #[structopt(short = "c", long = "config", value_name = "FILE", parse(from_os_str))]
     config: Option<PathBuf>,
 
-    /// Name server configuration, a Java namesrv.conf
+    /// Name server configuration file (namesrv.conf)
     #[structopt(long, value_name = "FILE", parse(from_os_str))]
     namesrv_config: Option<PathBuf>,
 
@@ -40,13 +42,18 @@ pub(crate) struct Options {
     #[structopt(long, value_name = "ADDRESS")]
     bind: Option<String>,
 
-    /// Address that clients reach the broker at [default: this machine's]
+    /// Broker address advertised to clients [default: this machine's]
     #[structopt(long, value_name = "ADDRESS")]
     advertise: Option<String>,
 
-    /// Any key of the broker configuration; may be given several times
+    /// Set a broker configuration key; repeatable
     #[structopt(long, value_name = "KEY=VALUE", number_of_values = 1)]
     set: Vec<String>,
+
+    /// Validate the configuration and the store without changing anything, list differences from the Java broker, and
+    /// exit. Fails if startup would fail. Safe while a broker is running
+    #[structopt(long)]
+    pub(crate) check: bool,
 }
 
 /// Why the configuration cannot be used.
@@ -138,6 +145,23 @@ impl Options {
 }
 
 impl Setups {
+    /// Logs the warnings about both configurations and about the machine.
+    pub(crate) fn log_warnings(&self) {
+        let of_files = self.warnings.iter().map(ToString::to_string).chain(self.broker.warnings());
+        for warning in of_files.chain(self.namesrv.warnings()).chain(before_start(&self.broker.store)) {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    /// Reports whether both servers would start. Nothing is changed.
+    pub(crate) async fn check(mut self, report: &mut Report) {
+        self.log_warnings();
+        namesrv::check(&self.namesrv, report).await;
+        // Startup links the broker to the port that the name server has got, which is never 0.
+        self.link((Ipv4Addr::LOCALHOST, 1).into());
+        broker::check(self.broker, report);
+    }
+
     /// Gives the broker the address of its name server. Name servers in the file take precedence: the broker
     /// then belongs to a larger cluster. The variable NAMESRV_ADDR is ignored, because it usually names this
     /// name server.

@@ -1,5 +1,8 @@
 //! Starts the real process and checks its banner, its two servers and its stop.
 
+#[path = "process/check.rs"]
+mod check;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -97,6 +100,16 @@ fn ask(stream: &mut TcpStream, code: i32, fields: &str, body: &[u8]) -> Vec<u8> 
 fn call(addr: &str, code: i32) -> (i64, String) {
     let (header, body) = split(&exchange(addr, code));
     (header["code"].as_i64().unwrap(), body)
+}
+
+/// Sends a message to queue 0 of the topic `T`; returns its queue offset.
+fn send(broker: &str) -> u64 {
+    let message = r#"{"producerGroup":"PG","topic":"T","defaultTopic":"TBW102","defaultTopicQueueNums":"1","queueId":"0",
+        "sysFlag":"0","bornTimestamp":"1","flag":"0","properties":"","reconsumeTimes":"0"}"#;
+    let mut stream = TcpStream::connect(broker).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let response = split(&ask(&mut stream, SEND_MESSAGE, message, b"body")).0;
+    response["extFields"]["queueOffset"].as_str().unwrap_or_else(|| panic!("{response}")).parse().unwrap()
 }
 
 /// Splits a frame with a JSON header.
@@ -361,4 +374,21 @@ fn a_controller_in_the_process_elects_the_broker() {
         assert_eq!(answer["extFields"]["queueOffset"], sent.to_string());
         assert_eq!(ferromq.stop("TERM"), Some(0));
     }
+}
+
+#[test]
+fn a_store_of_the_first_release_with_a_comma_in_its_path_keeps_its_messages() {
+    let dir = tempfile::tempdir().unwrap();
+    let next_offset = |store: &str| {
+        let mut command = ferromq(dir.path());
+        command.args(["--store", store]);
+        let ferromq = Ferromq::run(command);
+        let offset = send(ferromq.says("broker"));
+        assert_eq!(ferromq.stop("TERM"), Some(0));
+        offset
+    };
+    assert_eq!(next_offset("plain"), 0);
+    std::fs::rename(dir.path().join("plain"), dir.path().join("a,b")).unwrap();
+    assert_eq!(next_offset("a,b"), 1);
+    assert!(!dir.path().join("a").exists() && !dir.path().join("b").exists());
 }

@@ -5,24 +5,28 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use config::NamesrvSetup;
+use config::{LoadError, NamesrvSetup};
 use program::{Lines, Program, Signals};
 use structopt::StructOpt;
 use tokio_util::sync::CancellationToken;
 
-/// The name server.
+/// The FerroMQ name server, a replacement for the Apache RocketMQ name server.
 #[derive(StructOpt)]
 #[structopt(name = "mqnamesrv")]
 struct Flags {
-    /// Name server config properties file
-    #[structopt(short = "c", long = "configFile")]
+    /// Configuration file (Java properties); see docs/configuration.md
+    #[structopt(short = "c", long = "configFile", value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// Name server address list, eg: '192.168.0.1:9876;192.168.0.2:9876'
-    #[structopt(short = "n", long = "namesrvAddr")]
+    /// Ignored, as by the Java name server
+    #[structopt(short = "n", long = "namesrvAddr", value_name = "ADDRESSES")]
     _namesrv_addr: Option<String>,
-    /// Print all config items
+    /// Print the configuration, validate it, and exit
     #[structopt(short = "p", long = "printConfigItem")]
     print_config_item: bool,
+    /// Validate the configuration and the stored data without changing anything, and exit. Fails if startup would
+    /// fail. Safe while a name server is running
+    #[structopt(long)]
+    check: bool,
 }
 
 /// Runs `mqnamesrv`. The first argument is the name of the program.
@@ -33,19 +37,33 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
-    let (setup, warnings) = NamesrvSetup::read(flags.config_file.as_deref())?;
+    if flags.check {
+        return program::check::run(output, async |report| {
+            if let Some(setup) = report.step(read(&flags)) {
+                crate::check(&setup, report).await;
+            }
+        });
+    }
+    let setup = read(&flags)?;
     if let Some(file) = &setup.file {
         output.print(format!("load config properties file OK, {}\n", file.display()));
     }
-    for warning in warnings {
-        tracing::warn!("{warning}");
-    }
     if flags.print_config_item {
         output.print(setup.print());
+        crate::Inputs::read(&setup)?;
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(serve(setup, output))
+}
+
+/// Reads the configuration file and logs the warnings.
+fn read(flags: &Flags) -> Result<NamesrvSetup, LoadError> {
+    let (setup, of_file) = NamesrvSetup::read(flags.config_file.as_deref())?;
+    for warning in of_file.iter().map(ToString::to_string).chain(setup.warnings()) {
+        tracing::warn!("{warning}");
+    }
+    Ok(setup)
 }
 
 async fn serve(setup: NamesrvSetup, output: &Lines) -> Result<(), Box<dyn Error>> {

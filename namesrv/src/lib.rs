@@ -14,15 +14,17 @@ mod notify;
 pub mod routes;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use config::setup::listed;
+use config::setup::{check_directory, listed};
 use config::{Config, Live, LiveFile, NamesrvSetup, Unsupported, unsupported};
+use program::check::Report;
 use program::listen::{self, BadAddress};
 use remoting::client::{Client, ClientOptions};
 use remoting::server::{ConnHandle, Router, Server, ServerOptions};
-use remoting::tls::TlsError;
+use remoting::tls::{Tls, TlsError};
 use remoting::{SerializeType, UnknownSerializeType};
 use thiserror::Error;
 use tokio::task::JoinHandle;
@@ -56,7 +58,7 @@ pub enum StartError {
     #[error(transparent)]
     SerializeType(#[from] UnknownSerializeType),
     /// The KV configuration cannot be loaded.
-    #[error("KV configuration: {0}")]
+    #[error("cannot load the KV configuration: {0}")]
     Kv(#[from] KvError),
     /// The controller in the same process does not start.
     #[error(transparent)]
@@ -108,23 +110,54 @@ impl Running {
     }
 }
 
+/// What startup reads before it changes anything.
+struct Inputs {
+    serialize: SerializeType,
+    address: SocketAddr,
+    tls: Arc<Tls>,
+    kv: Arc<KvStore>,
+}
+
+impl Inputs {
+    /// Validates the configuration and reads the files that it names.
+    fn read(setup: &NamesrvSetup) -> Result<Inputs, StartError> {
+        let serialize = SerializeType::from_env()?;
+        let mut asked = listed(&setup.properties);
+        setup.namesrv.merge_into(&mut asked);
+        unsupported::check_start(asked, None)?;
+        setup.controller().as_ref().map(controller::check).transpose()?;
+        let address = listen::address(&setup.netty_server)?;
+        let kv = Arc::new(KvStore::load(setup.namesrv.kv_config_path.as_ref())?);
+        if setup.namesrv.cluster_test {
+            tracing::warn!("clusterTest has no effect");
+        }
+        let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+        Ok(Inputs { serialize, address, tls, kv })
+    }
+}
+
+/// Reports whether a name server, and its controller if it has one, would start. Nothing is changed.
+pub async fn check(setup: &NamesrvSetup, report: &mut Report) {
+    let Some(Inputs { address, .. }) = report.step(Inputs::read(setup)) else { return };
+    report.port(address, |source| StartError::Listen { address, source });
+    if let Some(dir) = Path::new(&setup.namesrv.kv_config_path).parent()
+        && let Err(error) = check_directory(dir, "kvConfigPath")
+    {
+        tracing::warn!("{}: {error}: changes of the KV configuration cannot be saved", dir.display());
+    }
+    if let Some(setup) = setup.controller() {
+        controller::check_startup(&setup, report).await;
+    }
+}
+
 /// Starts a name server on the current tokio runtime, and a controller if the configuration asks for one. With
 /// `listenPort` 0 a free port is chosen.
 ///
 /// # Errors
 /// See [`StartError`]; nothing keeps running after an error.
 pub async fn start(setup: NamesrvSetup) -> Result<Running, StartError> {
-    let serialize = SerializeType::from_env()?;
+    let Inputs { serialize, address, tls, kv } = Inputs::read(&setup)?;
     let controller = setup.controller();
-    let mut asked = listed(&setup.properties);
-    setup.namesrv.merge_into(&mut asked);
-    unsupported::check_start(asked, None)?;
-    controller.as_ref().map(controller::check).transpose()?;
-    let address = listen::address(&setup.netty_server)?;
-    let kv = Arc::new(KvStore::load(setup.namesrv.kv_config_path.as_ref())?);
-    if setup.namesrv.cluster_test {
-        tracing::warn!("clusterTest has no effect");
-    }
     let (changes, received) = notify::queue();
     let limits = Limits::of_memory(config::memory::heap_limit());
     let routes = Arc::new(Routes::new(kv.clone(), limits, move |change| {
@@ -132,7 +165,6 @@ pub async fn start(setup: NamesrvSetup) -> Result<Running, StartError> {
             tracing::warn!(%error, "notification about the minimum broker id dropped: the queue is full or closed");
         }
     }));
-    let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
     let options = ServerOptions { serialize, tls: Some(tls.clone()), ..listen::options(&setup.netty_server, address) };
     let scan = Duration::from_millis(u64::try_from(setup.namesrv.scan_not_active_broker_interval).unwrap_or(0).max(1));
     let file = setup.namesrv.config_store_path.clone();

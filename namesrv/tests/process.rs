@@ -6,12 +6,13 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use test_support::{LIMIT, Process};
+use test_support::{LIMIT, Process, Tree, free_port};
 
 fn mqnamesrv(home: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mqnamesrv"));
     command
         .env("JAVA_OPT_EXT", format!("-Duser.home={}", home.display()))
+        .env("HOME", home)
         .env_remove("ROCKETMQ_SERIALIZE_TYPE")
         .env("FERROMQ_LOG", "info");
     command
@@ -110,5 +111,58 @@ fn serves_and_stops_at_a_signal() {
         let mut log = String::new();
         running.0.stderr.take().unwrap().read_to_string(&mut log).unwrap();
         assert!(log.contains("unknown key useless"), "{log}");
+    }
+}
+
+#[test]
+fn a_kv_configuration_that_is_only_below_home_is_found() {
+    let (account, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let [current, legacy] = [&account, &home].map(|home| home.path().join("namesrv/kvConfig.json"));
+    for (file, warning) in [(&legacy, "because the data is there"), (&current, "is not served")] {
+        std::fs::create_dir(file.parent().unwrap()).unwrap();
+        std::fs::write(file, r#"{"configTable":{"N":{"k":"v"}}}"#).unwrap();
+        let (code, out, log) = output(mqnamesrv(account.path()).env("HOME", home.path()).arg("-p"));
+        assert!(code == 0 && out.contains(&format!("\nkvConfigPath={}\n", file.display())), "{out}");
+        assert!(log.contains(warning), "{log}");
+    }
+}
+
+#[test]
+fn the_check_covers_the_controller_and_changes_nothing() {
+    let home = tempfile::tempdir().unwrap();
+    let (file, port) = (home.path().join("namesrv.conf"), free_port());
+    let write = |more: &str| {
+        let controller = format!("controllerDLegerPeers=n0-127.0.0.1:{port}\ncontrollerDLegerSelfId=n0");
+        let lines =
+            format!("listenPort=0\nbindAddress=127.0.0.1\nenableControllerInNamesrv=true\n{controller}\n{more}");
+        std::fs::write(&file, lines).unwrap();
+    };
+    let run =
+        |flags: &[&str]| output(mqnamesrv(home.path()).env("FERROMQ_LOG", "off").arg("-c").arg(&file).args(flags));
+    let check = || {
+        let before = Tree::read(home.path());
+        let checked = run(&["--check"]);
+        before.assert_unchanged();
+        checked
+    };
+    write("");
+    let (code, report, _) = check();
+    assert!(code == 0 && report.contains("mqcontroller export"), "{report}");
+
+    let mut running = Process(
+        mqnamesrv(home.path()).env("FERROMQ_LOG", "warn").arg("-c").arg(&file).stdout(Stdio::piped()).spawn().unwrap(),
+    );
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+    assert!(lines.any(|line| line.starts_with("The ControllerManager boot success.")));
+    let (code, report, error) = run(&["--check"]);
+    assert!(code == 0 && report.contains(&format!("{port} is in use")), "{report}{error}");
+    running.signal("KILL");
+    running.end();
+    assert_eq!(check().0, 0);
+
+    for wrong in ["controllerDLegerGroup=other", &format!("controllerStorePath={}/below", file.display())] {
+        write(wrong);
+        let ((code, _, of_check), (_, _, of_startup)) = (check(), run(&[]));
+        assert_eq!((code, of_check), (255, of_startup), "{wrong}");
     }
 }

@@ -16,7 +16,7 @@ use crate::identity::Identity;
 pub enum IdentityError {
     /// The content is not that of this broker.
     #[error(
-        "{} has {content:?}, expected {expected}: the store belongs to another broker, or the file is damaged. Correct \
+        "{} has {content:?}, expected {expected}: the store belongs to another broker, or the file is corrupt. Correct \
          brokerClusterName and brokerName, or write the id there that `mqadmin getSyncStateSet` shows for this broker, \
          or remove the file, then the broker gets a new id",
         file.display()
@@ -30,13 +30,18 @@ pub enum IdentityError {
         expected: String,
     },
     /// The file cannot be read.
-    #[error("{}: {source}", file.display())]
+    #[error("cannot read {}: {source}", file.display())]
     Read {
         /// The file.
         file: PathBuf,
         /// The error of the system.
         source: io::Error,
     },
+}
+
+/// Reads the files as startup does, without changing them.
+pub(crate) fn check_identity_files(who: &Identity, config: &MessageStoreConfig) -> Result<(), IdentityError> {
+    IdentityFiles::new(who, config).load().map(drop)
 }
 
 /// The two files.

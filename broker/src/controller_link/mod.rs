@@ -27,6 +27,7 @@ use controllers::{AskError, Controllers};
 use heartbeats::Heartbeats;
 pub use identity_files::IdentityError;
 use identity_files::IdentityFiles;
+pub(crate) use identity_files::check_identity_files;
 use registration::{Answer, Current, Duty, Group, Stage};
 use requests::BadAnswer;
 

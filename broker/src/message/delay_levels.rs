@@ -11,7 +11,7 @@ pub struct DelayLevels {
 
 /// An operator's mistake in `messageDelayLevel`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("messageDelayLevel: {0:?} is not a number with s, m, h or d behind it")]
+#[error("messageDelayLevel: {0:?} is not a number followed by s, m, h or d; separate the levels with one space")]
 pub struct BadDelayLevel(String);
 
 impl DelayLevels {

@@ -87,8 +87,7 @@ impl Schedule {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path, parts: ScheduleParts) -> Result<Schedule, StoreError> {
-        let file = SavedTable::new(dir.join("delayOffset.json"));
-        let shape = file.load::<DelayOffsets>()?.unwrap_or_default();
+        let (file, shape) = Schedule::read_offsets(dir)?;
         let cursors: Vec<_> = (1..=parts.levels.max())
             .map(|level| {
                 let queue = parts.store.queue_or_create(names::SCHEDULE_TOPIC, level - 1);
@@ -105,6 +104,13 @@ impl Schedule {
             thread: Mutex::new(None),
             parts,
         })
+    }
+
+    /// Reads the file of the offsets in `dir`.
+    pub(crate) fn read_offsets(dir: &Path) -> Result<(SavedTable, DelayOffsets), StoreError> {
+        let file = SavedTable::new(dir.join("delayOffset.json"));
+        let offsets = file.load()?.unwrap_or_default();
+        Ok((file, offsets))
     }
 
     /// Starts the thread unless it runs. An offset outside its queue is corrected first.

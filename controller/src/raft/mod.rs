@@ -114,12 +114,12 @@ impl Default for Times {
 #[derive(Debug, Error)]
 pub enum StartError {
     /// The members are no group.
-    #[error("the list of controllers is wrong: {0}")]
+    #[error("the list of controllers is invalid: {0}")]
     Members(String),
     /// The database cannot be used.
     #[error(
-        "the controller's database in {dir} cannot be used: {error}. If its data is lost, and a majority of the other \
-         controllers runs, remove the directory and start again: the data is copied from them"
+        "the controller's database in {dir} cannot be used: {error}. If its data is lost, and a quorum of the other \
+         controllers is running, remove the directory and start again: the data is copied from them"
     )]
     Database {
         /// Its directory.
@@ -132,7 +132,7 @@ pub enum StartError {
     Random(getrandom::Error),
     /// The configuration has other members than the group.
     #[error(
-        "the configuration lists the controllers {configured}, but the group consists of {stored}. Start with those. \
+        "the configuration lists the controllers {configured}, but the quorum consists of {stored}. Start with those. \
          Then add, remove or replace one at a time with `mqcontroller members`, and change the configuration \
          afterwards"
     )]
@@ -167,21 +167,21 @@ pub enum SubmitError {
 pub struct Failed(String);
 
 /// Checks the list of members.
-fn check(options: &Options) -> Result<(), StartError> {
+pub(crate) fn check_members(members: &[Member], self_id: &str) -> Result<(), StartError> {
     let wrong = |reason: String| Err(StartError::Members(reason));
     let mut numbers = BTreeSet::new();
-    for member in &options.members {
+    for member in members {
         checked_id(&member.id).map_err(StartError::Members)?;
         if !numbers.insert(types::number(&member.id)) {
-            return wrong(format!("{} is there twice", member.id));
+            return wrong(format!("{} is listed twice", member.id));
         }
     }
-    if !numbers.contains(&types::number(&options.self_id)) {
-        return wrong(format!("{}, the id of this one, is not in it", options.self_id));
+    if !numbers.contains(&types::number(self_id)) {
+        return wrong(format!("it lacks {self_id}, the ID of this controller"));
     }
     Ok(())
 }
 
 fn checked_id(id: &str) -> Result<(), String> {
-    if id.is_empty() || id.len() > 255 { Err(format!("the id {id:?} has not 1 to 255 bytes")) } else { Ok(()) }
+    if id.is_empty() || id.len() > 255 { Err(format!("the ID {id:?} must have 1 to 255 bytes")) } else { Ok(()) }
 }

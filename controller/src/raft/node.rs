@@ -18,8 +18,8 @@ use super::member_keys::MemberKey;
 use super::network::Network;
 use super::receive::Incoming;
 use super::state::{Applied, State};
-use super::types::{Types, number, sorted_ids, voters};
-use super::{Failed, Machine, Member, Options, StartError, SubmitError, Times, check, members};
+use super::types::{Membership, Types, number, sorted_ids, voters};
+use super::{Failed, Machine, Member, Options, StartError, SubmitError, Times, check_members, members};
 
 /// Time for a command or a confirmation.
 const SUBMIT_LIMIT: Duration = Duration::from_secs(5);
@@ -56,16 +56,39 @@ pub(super) struct Inner<M> {
     pub(super) stop: CancellationToken,
 }
 
+/// Loads log and state machine, and the members that they record.
+async fn load<M: Machine>(database: &Arc<Database>, machine: M) -> Result<(Log, State<M>, Membership), String> {
+    let (mut log, mut state) = (Log(database.clone()), State::open(database.clone(), machine)?);
+    let stored = StorageHelper::new(&mut log, &mut state).get_membership().await.map_err(|error| error.to_string())?;
+    Ok((log, state, stored.effective().membership().clone()))
+}
+
 impl<M: Machine> Node<M> {
     /// Starts a member. A group of one is ready when this returns.
     ///
     /// # Errors
     /// The database cannot be used, or the members are not those of the group.
     pub async fn start(options: Options, machine: M) -> Result<Node<M>, StartError> {
-        check(&options)?;
+        check_members(&options.members, &options.self_id)?;
         let database = Database::open(&options.dir, &options.group, &options.self_id);
         let client = Arc::new(options.client.clone());
         Node::start_with(options, machine, client, database).await
+    }
+
+    /// Validates a copy of the database in memory as [`Node::start`] validates the file. Asks no other member.
+    pub(crate) async fn check(options: &Options, machine: M) -> Result<(), StartError> {
+        let unusable = |error| StartError::Database { dir: options.dir.clone(), error };
+        let database = Arc::new(Database::open_copy(&options.dir, &options.group, &options.self_id).map_err(unusable)?);
+        let (_, _, stored) = load(&database, machine).await.map_err(|error| unusable(OpenError::Damaged(error)))?;
+        let (configured, stored) = (sorted_ids(&options.members), sorted_ids(&voters(&stored)));
+        if !stored.is_empty() && stored != configured {
+            let error = StartError::OtherMembers { configured: configured.join(", "), stored: stored.join(", ") };
+            if options.members.len() == 1 {
+                return Err(error);
+            }
+            tracing::warn!("startup fails unless a running controller confirms the new members: {error}");
+        }
+        Ok(())
     }
 
     /// Starts a member with its way to the others and its database.
@@ -79,11 +102,8 @@ impl<M: Machine> Node<M> {
         let unusable = |error| StartError::Database { dir: dir.clone(), error };
         let damaged = |error: String| unusable(OpenError::Damaged(error));
         let database = Arc::new(database.map_err(unusable)?);
-        let mut state = State::open(database.clone(), machine).map_err(damaged)?;
-        let (mut log, applied) = (Log(database.clone()), state.applied());
-
-        let stored = StorageHelper::new(&mut log, &mut state).get_membership().await;
-        let stored = stored.map_err(|error| damaged(error.to_string()))?.effective().membership().clone();
+        let (log, state, stored) = load(&database, machine).await.map_err(damaged)?;
+        let applied = state.applied();
         let known: Vec<Member> = stored.nodes().map(|(_, member)| member.clone()).collect();
         let links = Arc::new(Links::new(group.clone(), MemberKey::new(number(&self_id))?, transport, &members, &known));
         let (configured, stored) = (links.ids(), sorted_ids(&voters(&stored)));

@@ -4,13 +4,16 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use config::replace::{create_dir, sync_dir};
+use config::setup::{check_directory, check_file};
 use parking_lot::{Mutex, RwLock};
-use redb::{Builder, DatabaseError};
+use redb::backends::InMemoryBackend;
+use redb::{Builder, DatabaseError, StorageBackend};
 use thiserror::Error;
 use tokio::sync::watch;
 
 use super::{Database, Failure, LOG, Reader, STATE, Snapshots, end, state};
 
+const FILE: &str = "raft.redb";
 /// The version of the layout.
 const FORMAT: u32 = 1;
 /// Memory for pages. The state is a few kilobytes.
@@ -26,7 +29,7 @@ pub enum OpenError {
     #[error("another process uses it")]
     InUse,
     /// The content is damaged.
-    #[error("it is damaged: {0}")]
+    #[error("it is corrupt: {0}")]
     Damaged(String),
     /// The file belongs to something else.
     #[error("it belongs to {0}")]
@@ -36,14 +39,22 @@ pub enum OpenError {
 impl Database {
     /// Opens the database in `dir`, or creates it.
     pub(crate) fn open(dir: &Path, group: &str, member: &str) -> Result<Database, OpenError> {
-        let path = dir.join("raft.redb");
-        match std::fs::metadata(&path) {
-            // The engine would make a new database of it.
-            Ok(file) if file.len() == 0 => return Err(OpenError::Damaged("raft.redb is empty".to_owned())),
-            Err(error) if error.kind() == ErrorKind::NotFound => create(dir, &path).map_err(OpenError::Io)?,
-            _ => {}
+        let path = dir.join(FILE);
+        if !exists(dir)? {
+            create(dir, &path).map_err(OpenError::Io)?;
         }
         Database::new(builder().create(path), group, member)
+    }
+
+    /// As [`Database::open`], on a copy in memory. Nothing is written, and another process may have the file open.
+    pub(crate) fn open_copy(dir: &Path, group: &str, member: &str) -> Result<Database, OpenError> {
+        let copy = InMemoryBackend::new();
+        if exists(dir)? {
+            let bytes = std::fs::read(dir.join(FILE)).map_err(OpenError::Io)?;
+            let copied = copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes));
+            copied.map_err(|error| OpenError::Io(std::io::Error::other(error)))?;
+        }
+        Database::new(builder().create_with_backend(copy), group, member)
     }
 
     /// Opens or creates the database on a disk of a test.
@@ -101,6 +112,20 @@ impl Database {
             Some((Some(format), ..)) if format > FORMAT => Ok(Some(format!("a newer version ({format})"))),
             Some(_) => Ok(Some("another program".to_owned())),
         }
+    }
+}
+
+/// Whether `dir` has a database. Fails if it could be neither opened nor created.
+fn exists(dir: &Path) -> Result<bool, OpenError> {
+    let path = dir.join(FILE);
+    match std::fs::metadata(&path) {
+        // The engine would make a new database of it.
+        Ok(file) if file.len() == 0 => Err(OpenError::Damaged(format!("{FILE} is empty"))),
+        Ok(_) => check_file(&path).map(|()| true).map_err(OpenError::Io),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            check_directory(dir, "controllerStorePath").map(|()| false).map_err(OpenError::Io)
+        }
+        Err(error) => Err(OpenError::Io(error)),
     }
 }
 

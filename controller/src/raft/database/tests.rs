@@ -109,7 +109,7 @@ fn a_database_has_one_owner() {
     assert!(matches!(error, OpenError::Foreign(_) | OpenError::Damaged(_)), "{error}");
     std::fs::write(dir.path().join("raft.redb"), "").unwrap();
     let error = Database::open(dir.path(), "g", "n0").err().unwrap().to_string();
-    assert_eq!(error, "it is damaged: raft.redb is empty");
+    assert_eq!(error, "it is corrupt: raft.redb is empty");
 }
 
 #[tokio::test]

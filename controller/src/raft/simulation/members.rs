@@ -110,7 +110,7 @@ fn members_are_replaced_one_at_a_time() {
         group.members.pop();
         group.power_off(&member(0)).await;
         let error = group.power_on(&member(0)).await.unwrap_err().to_string();
-        assert!(error.contains("lists the controllers n0, n2, but the group consists of n0, n2, n3"), "{error}");
+        assert!(error.contains("lists the controllers n0, n2, but the quorum consists of n0, n2, n3"), "{error}");
         group.members.push(new);
         group.heal().await;
         group.stop().await;

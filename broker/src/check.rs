@@ -1,0 +1,134 @@
+//! Validates a broker's configuration and files without changing anything: for `--check`, `-p` and startup.
+//!
+//! No rule lives here. Each step calls the function with which startup reads the same input, so both give the same
+//! error. A test corrupts each file of a store and compares the two results.
+
+mod databases;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::setup::check_directory;
+use config::{BrokerSetup, Live};
+use program::check::Report;
+use program::listen;
+use remoting::SerializeType;
+use store::epochs::EpochFile;
+use store::lock::StoreLock;
+
+use crate::controller_link::check_identity_files;
+use crate::filter::ConsumerFilters;
+use crate::identity::{Identity, VIP_DISTANCE};
+use crate::message::delay_levels::DelayLevels;
+use crate::metrics::Source;
+use crate::pop::order::OrderedQueues;
+use crate::schedule::Schedule;
+use crate::start_error::StartError;
+use crate::tables::groups::Groups;
+use crate::tables::offsets::Offsets;
+use crate::tables::request_modes::RequestModes;
+use crate::tables::static_topics::StaticTopics;
+use crate::tables::timer_counts::TimerCounts;
+use crate::tables::topics::TopicTable;
+use crate::tables::transaction_counts::TransactionCounts;
+use crate::warnings;
+
+/// The values that [`settings`] derives.
+pub(crate) struct Settings {
+    /// The address for clients.
+    pub(crate) addr: SocketAddr,
+    /// The port for replicas.
+    pub(crate) ha_port: u16,
+    serialize: SerializeType,
+}
+
+/// Completes the configuration and validates its values. This is the first step of startup.
+pub(crate) fn settings(setup: &mut BrokerSetup) -> Result<Settings, StartError> {
+    let addr = listen::address(&setup.netty_server)?;
+    setup.complete()?;
+    DelayLevels::parse(&setup.store.message_delay_level)?;
+    let ha_port = u16::try_from(setup.store.ha_listen_port).unwrap_or_default();
+    Ok(Settings { addr, ha_port, serialize: SerializeType::from_env()? })
+}
+
+/// Validates the configuration and the files that it names, for `-p`.
+pub(crate) fn configuration(mut setup: BrokerSetup) -> Result<(), StartError> {
+    settings(&mut setup)?;
+    databases::users(&setup)?;
+    tls(&setup)
+}
+
+/// Reports whether a broker would start with this configuration, and how it would differ from the Java broker.
+pub fn check(mut setup: BrokerSetup, report: &mut Report) {
+    warnings::differences_from_java(&setup).for_each(|difference| report.note(difference));
+    let settings = report.step(settings(&mut setup));
+    let has_directories = report.step(store::check::directories(&setup.store).map_err(StartError::from)).is_some();
+    if has_directories {
+        report.step(databases::users(&setup));
+    }
+    report.step(tls(&setup));
+    // With a rejected setting, such as DLedger, errors about the store would only be its consequences.
+    let Some(settings) = settings else { return };
+    let identity = Identity::new(&setup.broker, settings.addr.port(), settings.ha_port, settings.serialize);
+    if has_directories {
+        report.step(metadata(&setup, &identity));
+        report.step(store::check::files(&setup.store).map_err(StartError::from));
+        report.step(databases::popped_messages(&setup));
+    }
+    let root = setup.store.root_dir();
+    if StoreLock::is_held(&root) {
+        report.note(format!("the store {} is in use: stop its broker before startup", root.display()));
+    }
+    ports(&setup, &settings, report);
+}
+
+fn tls(setup: &BrokerSetup) -> Result<(), StartError> {
+    program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+    Ok(())
+}
+
+/// Loads the tables of `config/` and the files of controller mode.
+fn metadata(setup: &BrokerSetup, identity: &Identity) -> Result<(), StartError> {
+    let (config, store) = (Arc::new(Live::new(setup.broker.clone())), &setup.store);
+    let dir = store.root_dir().join("config");
+    TopicTable::load(&dir, config.clone(), store)?;
+    Groups::load(&dir, config.clone())?;
+    match store.enable_lmq {
+        true => Offsets::load_light(&dir, config.clone())?,
+        false => Offsets::load(&dir, config.clone())?,
+    };
+    ConsumerFilters::load(&dir, config)?;
+    StaticTopics::load(&dir)?;
+    TransactionCounts::load(&dir)?;
+    if store.timer_wheel_enable {
+        TimerCounts::load(&dir)?;
+    }
+    Schedule::read_offsets(&dir)?;
+    OrderedQueues::load(&dir)?;
+    RequestModes::load(&dir)?;
+    if setup.broker.enable_controller_mode {
+        EpochFile::of(store).read()?;
+        check_identity_files(identity, store)?;
+    }
+    if let Err(error) = check_directory(&dir, "storePathRootDir") {
+        tracing::warn!("{}: {error}: topics, groups and consumer offsets cannot be saved", dir.display());
+    }
+    Ok(())
+}
+
+fn ports(setup: &BrokerSetup, settings: &Settings, report: &mut Report) {
+    let config = &setup.broker;
+    let (kind, host) = (config.metrics_exporter_type, &config.metrics_prom_exporter_host);
+    report.metrics_port::<Source>(kind, host, config.metrics_prom_exporter_port);
+    let Settings { addr, ha_port, .. } = *settings;
+    let mut addresses = vec![addr];
+    // With port 0 startup chooses all three ports.
+    if addr.port() != 0 {
+        let vip = addr.port().checked_sub(VIP_DISTANCE).filter(|port| *port > 0);
+        addresses.extend(vip.map(|port| SocketAddr::new(addr.ip(), port)));
+        addresses.push(SocketAddr::new(listen::all_addresses(), ha_port));
+    }
+    for addr in addresses {
+        report.port(addr, |source| StartError::Listen { addr, source });
+    }
+}
