@@ -379,10 +379,13 @@ fn a_controller_in_the_process_elects_the_broker() {
 #[test]
 fn a_store_of_the_first_release_with_a_comma_in_its_path_keeps_its_messages() {
     let dir = tempfile::tempdir().unwrap();
-    let next_offset = |store: &str| {
+    let start = |store: &str| {
         let mut command = ferromq(dir.path());
         command.args(["--store", store]);
-        let ferromq = Ferromq::run(command);
+        Ferromq::run(command)
+    };
+    let next_offset = |store: &str| {
+        let ferromq = start(store);
         let offset = send(ferromq.says("broker"));
         assert_eq!(ferromq.stop("TERM"), Some(0));
         offset
@@ -391,4 +394,12 @@ fn a_store_of_the_first_release_with_a_comma_in_its_path_keeps_its_messages() {
     std::fs::rename(dir.path().join("plain"), dir.path().join("a,b")).unwrap();
     assert_eq!(next_offset("a,b"), 1);
     assert!(!dir.path().join("a").exists() && !dir.path().join("b").exists());
+
+    // The second release has started on it once: it found no log, and deleted the consume queues.
+    let (log, hidden) = (dir.path().join("a,b/commitlog"), dir.path().join("hidden"));
+    std::fs::rename(&log, &hidden).unwrap();
+    std::fs::remove_dir_all(dir.path().join("a,b/consumequeue")).unwrap();
+    assert_eq!(start("a,b").stop("TERM"), Some(0));
+    std::fs::rename(&hidden, &log).unwrap();
+    assert_eq!(next_offset("a,b"), 2);
 }

@@ -166,9 +166,11 @@ fn a_disk_that_is_not_mounted_stops_the_start() {
     store.close();
     let away = dirs.path("away");
     fs::rename(dirs.path("b"), &away).unwrap();
+    // The directory is missing, then it is an empty mount point.
     for _ in 0..2 {
         let error = Store::open(options(config.clone())).map(drop).unwrap_err().to_string();
         assert!(error.contains("/b") && error.contains("is its disk mounted"), "{error}");
+        fs::create_dir_all(dirs.path("b")).unwrap();
     }
     fs::remove_dir(dirs.path("b")).unwrap();
     fs::rename(away, dirs.path("b")).unwrap();

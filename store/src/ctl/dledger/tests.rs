@@ -195,6 +195,8 @@ fn only_its_own_stores_are_written() {
     assert_refused(later.save(400).convert(to.path(), &[]), "has deleted messages");
     assert!(group.convert(to.path(), &[]).unwrap().contains(" 0 messages copied"));
     fs::remove_dir_all(to.path().join("commitlog")).unwrap();
+    assert_refused(group.convert(to.path(), &[]), "cannot find the commit log");
+    fs::remove_dir_all(to.path().join("consumequeue")).unwrap();
     assert_refused(group.convert(to.path(), &[]), "missing here");
 }
 
