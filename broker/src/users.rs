@@ -61,15 +61,6 @@ impl Users {
         directory.current().account(user).is_some_and(|account| directory.authorize(account, address, [need]).is_ok())
     }
 
-    /// Reads the configuration and the ACL files of version 4 as [`Users::open`] does, and returns the warnings. It
-    /// neither opens the stored users nor writes anything.
-    ///
-    /// # Errors
-    /// Those of [`Users::open`] that do not depend on the stored users.
-    pub fn check(setup: &BrokerSetup) -> Result<Vec<String>, UsersError> {
-        Configured::read(setup).map(|configured| configured.warnings)
-    }
-
     /// Reads the users, and adds those of the configuration and of version 4. Also returns the credentials of the
     /// broker itself.
     ///

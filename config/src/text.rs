@@ -43,7 +43,7 @@ impl From<LineError> for io::Error {
 pub fn describe(file: &Path, error: &io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(LineError { line, cause }) => format!("{}:{line}: {cause}", file.display()),
-        None => format!("{}: {error}", file.display()),
+        None => format!("{}: cannot read this file: {error}", file.display()),
     }
 }
 

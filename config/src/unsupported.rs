@@ -1,7 +1,7 @@
 //! The keys that stop the start. Each asks for a feature that this version does not have. Without the feature a
 //! server would accept every client, or serve only a part of the data.
 //!
-//! A feature that is added removes its rows. `docs/operations.md` lists the rows; a test compares the two.
+//! A feature that is added removes its rows. `docs/configuration.md` is generated from the rows.
 
 use std::collections::BTreeMap;
 use std::path::Path;

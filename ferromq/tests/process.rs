@@ -1,5 +1,8 @@
 //! Starts the real process and checks its banner, its two servers and its stop.
 
+#[path = "process/check.rs"]
+mod check;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
@@ -97,6 +100,16 @@ fn ask(stream: &mut TcpStream, code: i32, fields: &str, body: &[u8]) -> Vec<u8> 
 fn call(addr: &str, code: i32) -> (i64, String) {
     let (header, body) = split(&exchange(addr, code));
     (header["code"].as_i64().unwrap(), body)
+}
+
+/// Sends a message to queue 0 of the topic `T`; returns its queue offset.
+fn send(broker: &str) -> u64 {
+    let message = r#"{"producerGroup":"PG","topic":"T","defaultTopic":"TBW102","defaultTopicQueueNums":"1","queueId":"0",
+        "sysFlag":"0","bornTimestamp":"1","flag":"0","properties":"","reconsumeTimes":"0"}"#;
+    let mut stream = TcpStream::connect(broker).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    let response = split(&ask(&mut stream, SEND_MESSAGE, message, b"body")).0;
+    response["extFields"]["queueOffset"].as_str().unwrap_or_else(|| panic!("{response}")).parse().unwrap()
 }
 
 /// Splits a frame with a JSON header.
@@ -384,4 +397,32 @@ fn it_runs_every_program_by_subcommand_and_by_link() {
         assert!(help.contains(&format!("    {name} ")) && help.contains(flag), "{help}");
     }
     assert_eq!(output(&["broker", "-c", "missing.conf"]).status.code(), Some(255), "the exit code of mqbroker");
+}
+
+#[test]
+fn a_store_of_the_first_release_with_a_comma_in_its_path_keeps_its_messages() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |store: &str| {
+        let mut command = ferromq(dir.path());
+        command.args(["--store", store]);
+        Ferromq::run(command)
+    };
+    let next_offset = |store: &str| {
+        let ferromq = start(store);
+        let offset = send(ferromq.says("broker"));
+        assert_eq!(ferromq.stop("TERM"), Some(0));
+        offset
+    };
+    assert_eq!(next_offset("plain"), 0);
+    std::fs::rename(dir.path().join("plain"), dir.path().join("a,b")).unwrap();
+    assert_eq!(next_offset("a,b"), 1);
+    assert!(!dir.path().join("a").exists() && !dir.path().join("b").exists());
+
+    // The second release has started on it once: it found no log, and deleted the consume queues.
+    let (log, hidden) = (dir.path().join("a,b/commitlog"), dir.path().join("hidden"));
+    std::fs::rename(&log, &hidden).unwrap();
+    std::fs::remove_dir_all(dir.path().join("a,b/consumequeue")).unwrap();
+    assert_eq!(start("a,b").stop("TERM"), Some(0));
+    std::fs::rename(&hidden, &log).unwrap();
+    assert_eq!(next_offset("a,b"), 2);
 }

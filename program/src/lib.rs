@@ -4,6 +4,7 @@
 //!
 //! Nothing here waits for a reader of the standard output or the standard error: a pipe may have none.
 
+pub mod check;
 mod lines;
 pub mod listen;
 mod log_file;
@@ -54,8 +55,11 @@ impl Program {
     ) -> ExitCode {
         let output = Lines::new(std::io::stdout(), || None);
         let errors = Lines::new(std::io::stderr(), || None);
+        // A check writes nothing, not even the server log.
+        let is_check = arguments.iter().any(|argument| argument == "--check");
+        let log_file = std::env::var_os("FERROMQ_LOG_FILE").filter(|path| !path.is_empty() && !is_check);
         let run = |flags| {
-            let log = Log::install(self.log)?;
+            let log = Log::install(self.log, log_file.map(Into::into))?;
             if let Some(files) = config::open_files::raise_limit() {
                 tracing::warn!(
                     files,

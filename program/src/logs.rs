@@ -108,16 +108,15 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Sends the events of the process to the file `FERROMQ_LOG_FILE`, or else to the standard error, filtered by
+    /// Sends the events of the process to `path` (`FERROMQ_LOG_FILE`), or else to the standard error, filtered by
     /// `FERROMQ_LOG` or else by `levels`. Panics are logged as well.
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(crate) fn install(levels: &str) -> io::Result<Log> {
+    pub(crate) fn install(levels: &str, path: Option<PathBuf>) -> io::Result<Log> {
         let limit = Arc::new(Limit::default());
         let counted = Arc::clone(&limit);
         let notes = move || counted.suppressed();
-        let path = std::env::var_os("FERROMQ_LOG_FILE").filter(|path| !path.is_empty()).map(PathBuf::from);
         let in_file = path.is_some();
         let lines = Arc::new(match path {
             None => Lines::new(io::stderr(), notes),

@@ -1,9 +1,12 @@
 //! Finds data in the RocksDB databases of a Java broker that would be lost in a migration. The keys that enable the
 //! databases may have been removed, so only the files count.
 
+use std::io;
 use std::path::Path;
 
 use super::{CtlError, import};
+use crate::checkpoint::Checkpoint;
+use crate::error::{StoreError, io_error};
 use crate::rocksdb_queues::{MESSAGE_DATABASE, read_message_family};
 use crate::timer::{Marks, RocksDbTimers};
 
@@ -11,10 +14,22 @@ use crate::timer::{Marks, RocksDbTimers};
 const LAST_OFFSET: &[u8] = b"lastOffsetPy";
 
 /// Checks that a broker would serve all data of a store that a Java broker has used last. Nothing is locked or changed.
+/// Must run before the store is opened, which marks its checkpoint as FerroMQ's.
 ///
 /// # Errors
 /// RocksDB has open transactions, or tables that were not imported, or cannot be read.
-pub(crate) fn check_migration(root: &Path) -> Result<(), CtlError> {
+pub fn check_migration(root: &Path) -> Result<(), StoreError> {
+    if Checkpoint::open_read_only(&root.join("checkpoint"))?.is_some_and(|checkpoint| checkpoint.queue_files() != 0) {
+        return Ok(());
+    }
+    check_databases(root).map_err(|error| match error {
+        CtlError::Store(error) => error,
+        CtlError::Bad { path, what } => io_error(&path, io::Error::other(what)),
+        error => io_error(root, io::Error::other(error)),
+    })
+}
+
+fn check_databases(root: &Path) -> Result<(), CtlError> {
     check_transactions(root)?;
     // The timer imports them at startup.
     RocksDbTimers::read(root)?;

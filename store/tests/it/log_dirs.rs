@@ -166,9 +166,11 @@ fn a_disk_that_is_not_mounted_stops_the_start() {
     store.close();
     let away = dirs.path("away");
     fs::rename(dirs.path("b"), &away).unwrap();
+    // The directory is missing, then it is an empty mount point.
     for _ in 0..2 {
         let error = Store::open(options(config.clone())).map(drop).unwrap_err().to_string();
         assert!(error.contains("/b") && error.contains("is its disk mounted"), "{error}");
+        fs::create_dir_all(dirs.path("b")).unwrap();
     }
     fs::remove_dir(dirs.path("b")).unwrap();
     fs::rename(away, dirs.path("b")).unwrap();
@@ -178,6 +180,20 @@ fn a_disk_that_is_not_mounted_stops_the_start() {
     // The directory is removed permanently, and the rest is served. The last message was in the fifth file.
     let store = open(dirs.config(&["a", "c"], &[]));
     assert_eq!((homes(&store).as_str(), store.queue("T", 0).unwrap().max_offset()), ("a c a", count - 1));
+}
+
+#[test]
+fn an_unmounted_disk_with_the_last_file_stops_startup() {
+    let dirs = Dirs::new();
+    let store = open(dirs.config(&["a", "b"], &[]));
+    fill(&store, 2);
+    store.close();
+    drop(store);
+    // A preallocated third file would show the gap.
+    let _ = fs::remove_file(dirs.path("a").join(format!("{:020}", 2 * LOG_FILE)));
+    fs::rename(dirs.path("b"), dirs.path("unmounted")).unwrap();
+    let error = Store::open(options(dirs.config(&["a", "b"], &[]))).map(drop).unwrap_err().to_string();
+    assert!(error.contains("is its disk mounted?"), "{error}");
 }
 
 #[test]
