@@ -9,12 +9,11 @@ use structopt::StructOpt;
 
 use crate::ctl::{self, CtlError, DumpFilter, FromDledger, StoreDir, What};
 
-/// Looks at the store directories of a broker, Java's included. Only import-rocksdb and from-dledger write anything.
+/// Inspects, checks and converts the stores of FerroMQ and Java brokers. Only import-rocksdb and from-dledger write.
 #[derive(Debug, StructOpt)]
 #[structopt(name = "store-ctl")]
 struct Options {
-    /// The broker's configuration file: the sizes of the index are taken from it [default: broker.conf beside the
-    /// store]
+    /// The broker's configuration file, for the file sizes [default: broker.conf in or beside the store]
     #[structopt(long, global = true, parse(from_os_str))]
     conf: Option<PathBuf>,
     #[structopt(subcommand)]
@@ -23,7 +22,7 @@ struct Options {
 
 #[derive(Debug, StructOpt)]
 enum Command {
-    /// Prints what is in a store, one record, unit or entry a line
+    /// Prints the contents of a store, one record or entry per line
     Dump {
         /// The store's directory (the one with `commitlog` in it)
         #[structopt(parse(from_os_str))]
@@ -31,29 +30,28 @@ enum Command {
         /// commitlog, consumequeue, index, checkpoint or config [default: all]
         #[structopt(long)]
         what: Option<What>,
-        /// Records and units of this topic only
+        /// Only records and consume queue entries of this topic
         #[structopt(long)]
         topic: Option<String>,
-        /// Records and units of this queue only
+        /// Only records and consume queue entries of this queue id
         #[structopt(long)]
         queue: Option<i32>,
     },
-    /// Checks that log, consume queues and index fit together; exit code 1 when they do not
+    /// Checks that commit log, consume queues and index are consistent; exit code 1 if they are not
     Check {
         /// The store's directory
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
-    /// Writes the topics, groups and offsets that a Java broker has in RocksDB (storeType=defaultRocksDB or
-    /// configManagerVersion=v2) as JSON files,
-    /// which Java reads, too. The broker must not run. Files that are newer stay as they are
+    /// Converts a stopped Java broker's topics, groups and offsets from RocksDB (storeType=defaultRocksDB or
+    /// configManagerVersion=v2) to JSON files, which Java also reads. Newer JSON files are kept
     ImportRocksdb {
         /// The store's directory
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
-    /// Makes a plain store of the files of a member of a DLedger group (enableDLegerCommitLog=true). A second run
-    /// copies what came since. The first one may take place while the member runs
+    /// Converts the store of a DLedger member (enableDLegerCommitLog=true) to a plain store. The first run may
+    /// take place while the member is running; later runs copy what was added since
     FromDledger {
         /// The member's store (the directory with `dledger-ID` in it)
         #[structopt(parse(from_os_str))]
