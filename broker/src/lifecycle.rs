@@ -50,7 +50,12 @@ pub struct Running {
 ///
 /// # Errors
 /// See [`StartError`]; nothing keeps running after an error.
-pub async fn start(setup: BrokerSetup) -> Result<Running, StartError> {
+#[inline(never)]
+pub fn start(setup: BrokerSetup) -> program::Startup<Running, StartError> {
+    Box::pin(start_with_retries(setup))
+}
+
+async fn start_with_retries(setup: BrokerSetup) -> Result<Running, StartError> {
     let any_port = setup.netty_server.listen_port == 0;
     loop {
         match start_once(setup.clone()).await {

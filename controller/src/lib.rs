@@ -199,7 +199,12 @@ pub async fn start(setup: ControllerSetup) -> Result<Running, StartError> {
 ///
 /// # Errors
 /// See [`StartError`]; nothing keeps running after an error.
-pub async fn start_beside(setup: ControllerSetup, settings: LiveFile) -> Result<Running, StartError> {
+#[inline(never)]
+pub fn start_beside(setup: ControllerSetup, settings: LiveFile) -> program::Startup<Running, StartError> {
+    Box::pin(start_server(setup, settings))
+}
+
+async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Running, StartError> {
     let Inputs { serialize, peers, netty, address, tls } = Inputs::read(&setup)?;
     let config = setup.controller;
     let (kind, host) = (config.metrics_exporter_type, &config.metrics_prom_exporter_host);

@@ -155,7 +155,12 @@ pub async fn check(setup: &NamesrvSetup, report: &mut Report) {
 ///
 /// # Errors
 /// See [`StartError`]; nothing keeps running after an error.
-pub async fn start(setup: NamesrvSetup) -> Result<Running, StartError> {
+#[inline(never)]
+pub fn start(setup: NamesrvSetup) -> program::Startup<Running, StartError> {
+    Box::pin(start_server(setup))
+}
+
+async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let Inputs { serialize, address, tls, kv } = Inputs::read(&setup)?;
     let controller = setup.controller();
     let (changes, received) = notify::queue();

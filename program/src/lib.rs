@@ -19,6 +19,7 @@ pub mod tls;
 
 use std::error::Error;
 use std::ffi::OsString;
+use std::pin::Pin;
 use std::process::ExitCode;
 
 use remoting::server::{Budget, Limits};
@@ -28,6 +29,10 @@ use structopt::clap::ErrorKind;
 pub use lines::Lines;
 use logs::Log;
 pub use signals::{Signals, loading};
+
+/// The startup of a server. An `async fn` would be compiled again in each crate that awaits it, with all tasks that it
+/// spawns. A function that returns this, and is not inlined, is compiled once.
+pub type Startup<Running, Error> = Pin<Box<dyn Future<Output = Result<Running, Error>> + Send>>;
 
 /// The settings in which the programs differ.
 #[derive(Clone, Copy, Debug)]
