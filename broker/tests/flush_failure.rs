@@ -245,3 +245,33 @@ async fn wait_for_metric(port: u16, value: u8) {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ack_fails_until_it_is_flushed_also_when_repeated() {
+    let _turn = TURN.lock().await;
+    let broker = TestBroker::with(|setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
+    let mut peer = broker.connect().await;
+    peer.put("T", 0, "", "x").await;
+    let mut acks = Vec::new();
+    for (group, ordered) in [("G", false), ("O", true)] {
+        let request =
+            |code| Command::request(code).field("consumerGroup", group).field("topic", "T").field("queueId", 0);
+        let pop = request(RequestCode::POP_MESSAGE).field("maxMsgNums", 1).field("invisibleTime", 600_000);
+        let pop = pop.field("pollTime", 0).field("bornTime", 0).field("initMode", 0).field("order", ordered);
+        let popped = peer.call(pop).await;
+        let handle = format!("0 {} 600000 {} 0 bk1 0 0", number(&popped, "popTime"), number(&popped, "reviveQid"));
+        acks.push(request(RequestCode::ACK_MESSAGE).field("offset", 0).field("extraInfo", handle));
+    }
+    broker.running().parts().store_config.update(&[("syncFlushTimeout", "50")]).unwrap();
+    failpoint::arm(Some(Plan { point: Point::FlushPages, action: Action::Hold, after: 0, times: u64::MAX }));
+    let mut codes = Vec::new();
+    for ack in acks.iter().chain(&acks) {
+        codes.push(peer.call(ack.clone()).await.code);
+    }
+    failpoint::arm(None);
+    assert_eq!(codes, [FLUSH_DISK_TIMEOUT; 4]);
+    for ack in acks {
+        eventually(async || peer.call(ack.clone()).await.code == 0).await;
+    }
+    broker.stop().await;
+}

@@ -115,7 +115,7 @@ impl Popper {
     }
 
     fn ack_locked(&self, queue: &GroupQueue, state: &mut QueueState, handle: &Handle<'_>, offsets: &[i64]) -> Written {
-        if handle.broker != self.parts.identity.name {
+        if !self.is_own(Some(handle.broker)) {
             return self.write_ack(queue.place(), handle, offsets);
         }
         let is_buffered = state.in_flight.get(handle.id()).is_some_and(|batch| batch.buffered.is_some());
@@ -147,6 +147,12 @@ impl Popper {
             start: handle.start,
             topic: place.topic.into(),
         };
+        if !self.former_names.revive_topics.is_empty() && Timestamp(handle.pop_time) < *self.serving_since.lock() {
+            // The handle does not say which cluster name its checkpoint has.
+            for topic in &self.former_names.revive_topics {
+                self.log.put_ack_into(topic, handle.revive_queue, &ack, handle.invisible_time)?;
+            }
+        }
         self.log.put_ack(handle.revive_queue, &ack, handle.invisible_time)
     }
 
@@ -184,7 +190,11 @@ impl Popper {
             self.mark_dirty(&queue, &mut state);
         }
         let written = match self.parts.sender.waits_for_safety() || self.parts.store.log().disk_full() {
-            true => self.flush(&queue, &mut state, FlushScope::All),
+            true => {
+                // A repeated acknowledgement waits too: the first one may have timed out.
+                state.has_unlogged_position |= offsets.iter().any(|offset| *offset < position.committed);
+                self.flush(&queue, &mut state, FlushScope::All)
+            }
             false => Ok(None),
         };
         drop(state);
@@ -243,7 +253,7 @@ impl Popper {
         };
         // The new checkpoint comes before the acknowledgement of the old one, so that one of them always exists.
         let stored = self.log.put_check_point(new.revive_queue, &checkpoint)?;
-        if self.log.is_own(&checkpoint) {
+        if self.is_own(Some(old.broker)) {
             state.in_flight.insert(id, batch);
         }
         let acked = self.ack_locked(&queue, &mut state, &old, &[offset])?;

@@ -20,6 +20,7 @@ mod clock;
 mod deprecated;
 mod fetch;
 mod flush;
+mod former_names;
 mod handle;
 mod in_flight;
 mod kv_store;

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, Semaphore};
 
 use super::clock::{CheckpointId, PopClock, Timestamp};
 use super::flush::DirtyQueues;
+use super::former_names::FormerNames;
 use super::long_poll::Waiter;
 use super::long_poll::listeners::DeferredWakeups;
 use super::long_poll::notification::Watcher;
@@ -66,6 +67,7 @@ pub struct Popper {
     /// The state that consumers of a group share.
     pub topics: Subscriptions,
     pub(super) log: Arc<ReviveLog>,
+    pub(super) former_names: FormerNames,
     pub(super) waiting: WaitingList<Waiter>,
     pub(super) notifications: WaitingList<Watcher>,
     pub(super) deferred_wakeups: DeferredWakeups,
@@ -89,6 +91,7 @@ impl Popper {
     /// Must be called inside the runtime.
     pub fn new(parts: PopperParts, log: Arc<ReviveLog>, was_killed: bool) -> Popper {
         Popper {
+            former_names: FormerNames::find(&parts.topics, &parts.identity),
             parts,
             topics: Subscriptions::default(),
             log,
@@ -115,6 +118,18 @@ impl Popper {
     /// The time of [`Popper::set_revived`].
     pub fn revived(&self) -> i64 {
         self.revived.load(Ordering::Relaxed)
+    }
+
+    /// Whether the broker name in a checkpoint or a handle means this store. With `enableRemoteEscape` a former name
+    /// does not: it may be that of another broker, whose `topics.json` was copied.
+    pub(super) fn is_own(&self, broker: Option<&str>) -> bool {
+        let Some(broker) = broker.filter(|broker| *broker != self.parts.identity.name) else { return true };
+        self.former_names.brokers.iter().any(|name| name == broker) && !self.parts.config.load().enable_remote_escape
+    }
+
+    /// The revive topic, and those of former cluster names.
+    pub(super) fn revive_topics(&self) -> impl Iterator<Item = &str> {
+        self.former_names.revive_topics.iter().map(String::as_str).chain([self.log.topic()])
     }
 
     /// Saves the state of ordered queues.

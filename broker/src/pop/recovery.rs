@@ -17,7 +17,7 @@ use super::in_flight::Batch;
 use super::order::Place;
 use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint};
 use super::revive::is_in_queue;
-use super::revive_log::ReviveLog;
+use super::revive_log::{REVIVE_GROUP, ReviveLog};
 use super::{Popper, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
@@ -37,8 +37,10 @@ enum Record {
 /// deletions and restores what is in flight.
 #[deprecated = "use `Popper::restore_offsets`"]
 pub fn restore_offsets(store: &Store, offsets: &Offsets, log: &ReviveLog) {
-    for (_, record) in unsaved_records(store, offsets, log, None) {
-        if let Record::Checkpoint(checkpoint) = record {
+    for (_, record) in unsaved_records(store, offsets, &[log.topic()], None) {
+        if let Record::Checkpoint(checkpoint) = record
+            && log.is_own(&checkpoint)
+        {
             restore_position(store, offsets, &checkpoint);
         }
     }
@@ -50,6 +52,11 @@ impl Popper {
     pub fn restore_offsets(&self) {
         let (store, offsets) = (&self.parts.store, &self.parts.offsets);
         *self.serving_since.lock() = Timestamp::now();
+        if !self.parts.identity.role.is_slave() {
+            // Before the first checkpoint with a new name, see `former_names`.
+            self.parts.topics.persist_if_changed();
+            self.rewind_positions();
+        }
         for line in offsets.take_saved_in_flight() {
             if self.restore_line(&line).is_none() {
                 tracing::warn!(
@@ -61,8 +68,10 @@ impl Popper {
         if !self.was_killed.swap(false, Ordering::Relaxed) && copied_at.is_none() {
             return;
         }
-        for (phys, record) in unsaved_records(store, offsets, &self.log, copied_at) {
+        let revive_topics: Vec<_> = self.revive_topics().collect();
+        for (phys, record) in unsaved_records(store, offsets, &revive_topics, copied_at) {
             match record {
+                Record::Checkpoint(point) if !self.is_own(point.broker.as_deref()) => {}
                 Record::Checkpoint(point) if self.is_deleted(point.place(), Timestamp(point.pop_time), Some(phys)) => {}
                 Record::Checkpoint(point) => {
                     restore_position(store, offsets, &point);
@@ -78,6 +87,21 @@ impl Popper {
             }
             offsets.mark_changed();
         }
+    }
+
+    /// Moves positions back that would skip the next messages of their queue. A queue restarts at offset 0 if it is
+    /// rebuilt after all its messages have expired.
+    fn rewind_positions(&self) {
+        let store = &self.parts.store;
+        let has_expired = store.log_range().start > 0;
+        self.parts.offsets.rewind(|group, topic, queue_id| {
+            let end = || store.queue(topic, queue_id).map_or(0, |queue| queue.max_offset());
+            match group {
+                // Its offset is that of the last record that is done.
+                REVIVE_GROUP => Some(end() - 1),
+                _ => (has_expired && end() == 0).then_some(0),
+            }
+        });
     }
 
     /// Reads a line of [`SnapshotSource::in_flight`].
@@ -147,12 +171,13 @@ fn restore_position(store: &Store, offsets: &Offsets, point: &CheckPoint<'_>) {
 fn unsaved_records(
     store: &Store,
     offsets: &Offsets,
-    log: &ReviveLog,
+    revive_topics: &[&str],
     copied_at: Option<u64>,
 ) -> impl Iterator<Item = (u64, Record)> {
     let (saved_offset, saved_at) = (copied_at.or(offsets.saved_log_offset()), offsets.saved_at());
     let mut unsaved = Vec::new();
-    for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(store.queues_of(log.topic())) {
+    let revive_queues = revive_topics.iter().flat_map(|topic| store.queues_of(topic));
+    for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(revive_queues) {
         let newest_first = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
         unsaved.extend(newest_first.map_while(|offset| {
             let phys = u64::try_from(queue.entry(offset)?.unit.phys).ok()?;
@@ -161,18 +186,20 @@ fn unsaved_records(
         }));
     }
     unsaved.sort_unstable();
-    unsaved.into_iter().filter_map(|phys| Some((phys, parse(&RecordView::parse(&store.record_at(phys)?).ok()?, log)?)))
+    unsaved
+        .into_iter()
+        .filter_map(|phys| Some((phys, parse(&RecordView::parse(&store.record_at(phys)?).ok()?, revive_topics)?)))
 }
 
-fn parse(view: &RecordView<'_>, log: &ReviveLog) -> Option<Record> {
+fn parse(view: &RecordView<'_>, revive_topics: &[&str]) -> Option<Record> {
     let properties = view.properties();
     // Clients may send timer messages with any tag, and the timer stores a second copy of each record when it is due.
     let topic = properties.get(Known::RealTopic.name()).unwrap_or(view.topic());
-    if topic != log.topic() || properties.get(Known::TimerDequeueMs.name()).is_some() {
+    if !revive_topics.contains(&topic) || properties.get(Known::TimerDequeueMs.name()).is_some() {
         return None;
     }
     match properties.get(Known::Tags.name())? {
-        CHECK_POINT => fastjson::from_slice(view.body()).ok().filter(|point| log.is_own(point)).map(Record::Checkpoint),
+        CHECK_POINT => fastjson::from_slice(view.body()).ok().map(Record::Checkpoint),
         ACK | BATCH_ACK => fastjson::from_slice(view.body()).ok().map(Record::Ack),
         _ => None,
     }

@@ -16,6 +16,7 @@ use crate::authorization::Principal;
 use crate::filter::Filter;
 use crate::limits;
 use crate::message::refusal::{FAQ, Refusal, no_group};
+use crate::names::{RETRY_PREFIX, RETRY_TOPIC_MAX};
 use crate::tables::offsets::Expression;
 use crate::tables::topics::{PERM_READ, Topic};
 
@@ -108,6 +109,9 @@ impl Popper {
         }
         let queue_id = request.queue_id.unwrap_or(ALL_QUEUES).max(ALL_QUEUES);
         let settings = self.check_consumer(topic, group, queue_id, request.client)?;
+        if request.mode == PopMode::Concurrent {
+            check_retry_topic(topic, group)?;
+        }
         let filter = self.parts.filters.for_request(topic, group, request.expression_type, request.expression)?;
         let subscription = self.topics.admit(&settings, group, now_millis())?;
         Ok(Fetch {
@@ -183,6 +187,17 @@ pub(super) fn check_broker(config: &BrokerConfig, action: &str) -> Result<(), Re
         return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
     }
     Ok(())
+}
+
+/// Checks that a message can be delivered again: the name of the retry topic becomes a directory.
+fn check_retry_topic(topic: &str, group: &str) -> Result<(), Refusal> {
+    if topic.starts_with(RETRY_PREFIX) || RETRY_PREFIX.len() + group.len() + 1 + topic.len() <= RETRY_TOPIC_MAX {
+        return Ok(());
+    }
+    let remark = format!(
+        "the retry topic {RETRY_PREFIX}{group}_{topic} would be longer than {RETRY_TOPIC_MAX} bytes: use a shorter group name"
+    );
+    Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
 }
 
 fn check_group(name: &str, group: Option<&SubscriptionGroupConfig>) -> Result<(), Refusal> {

@@ -45,7 +45,7 @@ impl ReviveLog {
         &self.topic
     }
 
-    /// Whether the messages of a checkpoint are on this broker. Those of others come from slaves that act as master.
+    /// Whether a checkpoint has the current name of this broker. Those of others come from slaves that act as master.
     pub fn is_own(&self, point: &CheckPoint<'_>) -> bool {
         point.broker.as_deref().is_none_or(|broker| broker == self.identity.name)
     }
@@ -66,7 +66,14 @@ impl ReviveLog {
     /// The store does not accept it now. The messages must not be handed out.
     pub fn put_check_point(&self, queue_id: i32, point: &CheckPoint<'_>) -> Result<Option<Durable>, Refusal> {
         let body = fastjson::to_vec(point).unwrap_or_default();
-        self.put(queue_id, CHECK_POINT, &point.unique_key(), point.visible_at().saturating_sub(AHEAD), &body)
+        self.put(
+            &self.topic,
+            queue_id,
+            CHECK_POINT,
+            &point.unique_key(),
+            point.visible_at().saturating_sub(AHEAD),
+            &body,
+        )
     }
 
     /// Stores an acknowledgement of messages with this invisible time. One for a queue that does not exist has no check
@@ -75,12 +82,23 @@ impl ReviveLog {
     /// # Errors
     /// The store does not accept it now. The messages will be delivered again.
     pub fn put_ack(&self, queue_id: i32, ack: &Ack<'_>, invisible_time: i64) -> Result<Option<Durable>, Refusal> {
+        self.put_ack_into(&self.topic, queue_id, ack, invisible_time)
+    }
+
+    /// As [`ReviveLog::put_ack`], for any revive topic.
+    pub(super) fn put_ack_into(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        ack: &Ack<'_>,
+        invisible_time: i64,
+    ) -> Result<Option<Durable>, Refusal> {
         if !self.has(queue_id) {
             return Ok(None);
         }
         let tag = if ack.offsets.is_some() { BATCH_ACK } else { ACK };
         let body = fastjson::to_vec(ack).unwrap_or_default();
-        self.put(queue_id, tag, &ack.unique_key(), visible_at(ack.pop_time, invisible_time), &body)
+        self.put(topic, queue_id, tag, &ack.unique_key(), visible_at(ack.pop_time, invisible_time), &body)
     }
 
     /// Stores a checkpoint without messages, for its offset of the group. It arrives at once.
@@ -89,15 +107,20 @@ impl ReviveLog {
     /// The store does not accept it now.
     pub fn put_position(&self, point: &CheckPoint<'_>) -> Result<Option<Durable>, Refusal> {
         let body = fastjson::to_vec(point).unwrap_or_default();
-        self.put(self.next_queue(), CHECK_POINT, &point.unique_key(), now_millis(), &body)
+        self.put(&self.topic, self.next_queue(), CHECK_POINT, &point.unique_key(), now_millis(), &body)
     }
 
     /// Marks the checkpoint at an offset of a queue as done. Without the mark its messages may come twice after a
     /// crash.
     pub fn put_done(&self, queue_id: i32, offset: i64) {
+        self.put_done_into(&self.topic, queue_id, offset);
+    }
+
+    /// As [`ReviveLog::put_done`], for any revive topic.
+    pub(super) fn put_done_into(&self, topic: &str, queue_id: i32, offset: i64) {
         let offset = offset.to_string();
         let key = format!("{queue_id}@{offset}@{DONE}");
-        if let Err(refusal) = self.put(queue_id, DONE, &key, now_millis(), offset.as_bytes()) {
+        if let Err(refusal) = self.put(topic, queue_id, DONE, &key, now_millis(), offset.as_bytes()) {
             tracing::warn!(queue_id, offset, reason = %refusal.remark, "a revived checkpoint was not marked as done");
         }
     }
@@ -109,6 +132,7 @@ impl ReviveLog {
 
     fn put(
         &self,
+        topic: &str,
         queue_id: i32,
         tag: &str,
         unique_key: &str,
@@ -136,6 +160,6 @@ impl ReviveLog {
             reconsume_times: 0,
             body,
         };
-        self.sender.put_for_later(&self.topic, queue_id, due, &message, &mut properties)
+        self.sender.put_for_later(topic, queue_id, due, &message, &mut properties)
     }
 }

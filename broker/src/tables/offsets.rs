@@ -201,6 +201,24 @@ impl Offsets {
         self.count_commit();
     }
 
+    /// Lowers the positions that are beyond the limit for their group, topic and queue id.
+    pub(crate) fn rewind(&self, limit: impl Fn(&str, &str, i32) -> Option<i64>) {
+        for (group, topic, entry) in self.committed.all() {
+            let queues = entry.lock().committed();
+            for (queue_id, from) in queues {
+                if let Some(to) = limit(&group, &topic, queue_id).filter(|limit| *limit < from) {
+                    tracing::warn!(%group, %topic, queue_id, from, to, "a consumer offset is beyond the end of its queue, moving it back");
+                    self.set(&group, &topic, queue_id, to);
+                }
+            }
+        }
+    }
+
+    /// The topics in which any group has a position.
+    pub(crate) fn consumed_topics(&self) -> BTreeSet<Arc<str>> {
+        self.committed.all().into_iter().map(|(_, topic, _)| topic).collect()
+    }
+
     /// Stores a committed offset. It may be lower than the old one. False: the memory limit has no room for it.
     pub fn commit(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> bool {
         self.try_commit(group, topic, queue_id, offset).is_ok()

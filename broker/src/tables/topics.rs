@@ -26,7 +26,7 @@ use store::lmq::is_lmq;
 use store::{Queue, Store, StoreError};
 
 use crate::limits;
-use crate::names::SystemTopics;
+use crate::names::{self, SystemTopics};
 use crate::stats::TopicStats;
 use crate::tables::attributes::{self, AttributeError};
 use crate::tables::deletions::{Deletion, DeletionLock, Deletions};
@@ -158,6 +158,12 @@ impl TopicTable {
         let system = Arc::new(SystemTopics::default());
         let mut by_name = HashMap::new();
         for topic in initial::initial_topics(&config.load(), store) {
+            let is_unsaved = !shape.topic_config_table.contains_key(&topic.topic_name);
+            let prefixes = [names::REVIVE_PREFIX, names::SYNC_MEMBER_PREFIX];
+            if is_unsaved && file.path().exists() && prefixes.iter().any(|it| topic.topic_name.starts_with(it)) {
+                // These topics record the names under which the store has run.
+                file.changed();
+            }
             system.add(&topic.topic_name);
             insert(&mut by_name, topic, &system, Change::default());
         }
@@ -271,6 +277,13 @@ impl TopicTable {
             self.persist();
         }
         topic
+    }
+
+    /// As [`TopicTable::persist`], but does not create the file of an unchanged table.
+    pub(crate) fn persist_if_changed(&self) {
+        if self.file.is_behind() {
+            self.persist();
+        }
     }
 
     /// The version of the table; every change increments it.

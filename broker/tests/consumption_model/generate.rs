@@ -22,7 +22,7 @@ const BASIC: [Kind; 2] = [
     ("Pop", 20, |g| Op::Pop(g.pop())),
 ];
 
-const OPTIONAL: [Kind; 20] = [
+const OPTIONAL: [Kind; 22] = [
     ("WaitingPop", 3, |g| Op::WaitingPop(g.pop(), g.choose(&[Wake::Arrival, Wake::Timeout]))),
     ("SteadyLoad", 1, |g| Op::SteadyLoad(g.consumer())),
     ("ChangeInvisible", 12, |g| Op::ChangeInvisible(g.pick(), g.choose(&INVISIBLE_TIMES))),
@@ -43,6 +43,8 @@ const OPTIONAL: [Kind; 20] = [
     ("ScrapeMetrics", 3, |_| Op::ScrapeMetrics),
     ("Restart", 3, |g| Op::Restart(g.choose(&DOWNTIMES))),
     ("Crash", 5, |g| Op::Crash(g.choose(&DOWNTIMES))),
+    ("RenameBroker", 2, |_| Op::RenameBroker),
+    ("RenameCluster", 2, |_| Op::RenameCluster),
 ];
 
 /// `skipped` names operations to leave out, and `Lag` for that invariant.

@@ -142,6 +142,10 @@ pub enum Op {
     SaveOffsets,
     SaveOrder,
     ScrapeMetrics,
+    /// The next startup has another `brokerName`, as in a new container.
+    RenameBroker,
+    /// The next startup has another `brokerClusterName`.
+    RenameCluster,
     /// A graceful shutdown, with the downtime.
     Restart(Millis),
     /// As `kill -9`, with the downtime.

@@ -115,3 +115,20 @@ fn an_ack_does_not_overtake_its_checkpoint_in_a_late_timer() {
     let acks = [Ack(Open(1)), Ack(Open(0)), Advance(12_000)];
     check(Settings { check_lag: false, ..ASYNC }, &[&pops[..], &acks].concat().repeat(20));
 }
+
+#[test]
+fn a_renamed_broker_keeps_its_popped_messages() {
+    let pops = [send(4), pop(SHOP, 4, 9000), Ack(Open(0)), Flush];
+    let acks = [Ack(Open(0)), ChangeInvisible(Open(0), 3000), send(1), pop(SHOP, 1, 3000)];
+    for (rename, stop) in [(RenameBroker, Restart(100)), (RenameCluster, Crash(100))] {
+        check(ASYNC, &[&pops[..], &[rename, stop], &acks, &[rename, stop]].concat());
+    }
+}
+
+/// The third change gets the id of the first, which is acknowledged.
+#[test]
+fn a_clock_that_is_set_back_loses_no_changed_message() {
+    let change = ChangeInvisible(Open(0), 30_000);
+    let changes = [Advance(200), change, Advance(3000), change, Advance(-3000), change];
+    check(ASYNC, &[&[send(1), pop(SHOP, 1, 9000)][..], &changes].concat());
+}

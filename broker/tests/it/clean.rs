@@ -6,6 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::common::client::{eventually, until};
 use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, records, set};
+use crate::pop;
 use remoting::{Command, RequestCode};
 
 const RW: i32 = 6;
@@ -215,6 +216,39 @@ async fn queues_without_messages_and_topics_without_settings_are_cleaned() {
     assert_eq!(number(&peer.put("DEAD", 0, "", "new").await, "queueOffset"), 0);
     drop(peer);
     broker.stop().await;
+}
+
+/// A queue whose messages have all expired can lose its files, and would then restart at offset 0.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_skips_no_new_message_of_an_emptied_queue() {
+    for is_rebuilt in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("store");
+        let mut broker = cleaning_broker(&dir, 102_400).await;
+        let mut peer = broker.connect().await;
+        pop::send(&mut peer, "T", 0, &["old", "old"]).await;
+        let offsets = &broker.running().parts().offsets;
+        assert!(offsets.commit("G", "T", 0, 2) && offsets.commit("G", "FILL", 0, 1));
+        while names(&root.join("commitlog")).len() < 4 {
+            peer.put("FILL", 0, "", &"x".repeat(20_000)).await;
+        }
+        age(&root, 1);
+        ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        wait_for_min_offset(&mut peer, "T", 2).await;
+        if is_rebuilt {
+            let config = broker.running().parts().store_config.load_full();
+            let lose_queues = |_| fs::remove_dir_all(root.join("consumequeue")).unwrap();
+            broker.restart(|setup| setup.store = (*config).clone(), lose_queues).await;
+            peer = broker.connect().await;
+        } else {
+            ask(&mut peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
+        }
+        pop::send(&mut peer, "T", 0, &["a", "b", "c"]).await;
+        let popped = pop::taken(&peer.call(pop::pop("G", "T", 0)).await);
+        assert_eq!(pop::bodies(&popped), ["a", "b", "c"], "rebuilt: {is_rebuilt}");
+        assert_eq!(broker.running().parts().offsets.query("G", "FILL", 0), Some(1));
+        broker.stop().await;
+    }
 }
 
 /// A small file system, which is unmounted when dropped.

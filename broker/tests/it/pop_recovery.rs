@@ -99,3 +99,20 @@ async fn the_revival_goes_on_in_a_queue_that_has_become_shorter() {
     assert_eq!(bodies(&pop_all(&mut peer, &request, 1).await), ["0"]);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revive_offset_beyond_its_queue_skips_no_later_checkpoint() {
+    const REVIVE_TOPIC: &str = "rmq_sys_REVIVE_LOG_C1";
+    let idle = |setup: &mut config::BrokerSetup| setup.broker.revive_interval = 60_000;
+    let mut broker = TestBroker::with(idle).await;
+    broker.connect().await.put("T", 0, "", "0").await;
+    broker.running().parts().offsets.commit("CID_RMQ_SYS_REVIVE_GROUP", REVIVE_TOPIC, 0, 50);
+    broker.restart(idle, |_| {}).await;
+    let request = set(pop("G", "T", 0), "invisibleTime", 100);
+    let mut peer = broker.connect().await;
+    assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
+    peer.wait_for_offset(REVIVE_TOPIC, 0, 1).await;
+    broker.restart(crate::pop_state::quick, |_| {}).await;
+    assert_eq!(bodies(&pop_all(&mut broker.connect().await, &request, 1).await), ["0"]);
+    broker.stop().await;
+}

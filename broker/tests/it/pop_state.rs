@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use config::{BrokerSetup, FlushDiskType};
+use remoting::body::topic::TopicConfig;
 use remoting::{Command, RequestCode};
 
 use crate::common::client::{eventually, until};
@@ -66,6 +67,30 @@ async fn fewer_revive_queues_lose_neither_messages_nor_acknowledgements() {
     }
     assert_eq!(pop_all(&mut peer, &pop_some(32, 600_000), 20).await.len(), 20);
     until(|| broker.running().parts().popper.taken("G", "T", 0).is_none()).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_without_write_queues_still_gets_retries() {
+    let (broker, mut peer) = start(1, |setup| setup.broker.use_separate_retry_queue = true).await;
+    fill(&mut peer, "T", 0, 1).await;
+    let topics = &broker.running().parts().topics;
+    topics.update(vec![TopicConfig { write_queue_nums: 0, ..TopicConfig::new("T", 1, RW) }]).unwrap();
+    assert_eq!(pop_all(&mut peer, &pop_some(1, 100), 2).await[1].0.reconsume_times, 1);
+    broker.stop().await;
+}
+
+/// Light queues, and groups from version 4, have names of up to 255 bytes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pop_is_rejected_if_its_retry_topic_cannot_exist() {
+    let (broker, mut peer) =
+        start(1, |setup| (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true)).await;
+    let topic = format!("%LMQ%{}", "a".repeat(255 - "%RETRY%G_%LMQ%".len()));
+    peer.put("T", 0, &format!("INNER_MULTI_DISPATCH={topic};"), "x").await;
+    assert_eq!(pop_all(&mut peer, &set(pop("G", &topic, 0), "invisibleTime", 100), 2).await[1].0.reconsume_times, 1);
+    let rejected = peer.call(pop("GG", &topic, 0)).await;
+    assert!(rejected.code == 29 && rejected.remark.unwrap().contains("255"));
+    assert_eq!(bodies(&taken(&peer.call(pop("GG", &topic, 0).field("order", true)).await)), ["x"]);
     broker.stop().await;
 }
 

@@ -10,19 +10,26 @@ use store::Store;
 use crate::handlers::access::{Access, Action};
 use crate::handlers::route::Route;
 use crate::names::SystemTopics;
+use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE,
     lane: Lane::Blocking,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| {
-        Arc::new(CleanExpiredConsumeQueue { system: parts.topics.system.clone(), store: parts.store.clone() })
+        Arc::new(CleanExpiredConsumeQueue {
+            system: parts.topics.system.clone(),
+            offsets: parts.offsets.clone(),
+            store: parts.store.clone(),
+        })
     },
 };
 
-/// Deletes user queues without messages in the log. As in Java their next message has offset 0 again.
+/// Deletes user queues without messages in the log. As in Java their next message has offset 0 again, so a
+/// topic with consumer offsets keeps its queues: its groups would skip messages.
 struct CleanExpiredConsumeQueue {
     system: Arc<SystemTopics>,
+    offsets: Arc<Offsets>,
     store: Arc<Store>,
 }
 
@@ -30,7 +37,8 @@ impl Handler for CleanExpiredConsumeQueue {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        match self.store.delete_dead_queues(|topic| self.system.contains(topic)) {
+        let consumed = self.offsets.consumed_topics();
+        match self.store.delete_dead_queues(|topic| self.system.contains(topic) || consumed.contains(topic)) {
             Ok(queues) => {
                 tracing::info!(queues, peer = %cx.conn().client(), "queues without messages are deleted");
                 Reply::ok().into()

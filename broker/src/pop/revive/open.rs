@@ -47,8 +47,13 @@ impl OpenCheckPoints {
         }
         let key = point.key(own);
         let same_key = self.keys.entry(key.clone()).or_default();
-        // After a crash the timer may deliver a checkpoint twice.
-        if !same_key.iter().filter_map(|at| self.points.get(at)).any(|open| open.point == point) {
+        // After a crash the timer may deliver a checkpoint twice. An equal one that was written later, after the clock
+        // was set back, needs an acknowledgement of its own.
+        if !same_key
+            .iter()
+            .filter_map(|at| self.points.get(at))
+            .any(|open| open.point == point && open.log_end == log_end)
+        {
             same_key.push(at);
             self.points.insert(at, Open { point, log_end, acked: 0, key });
         }

@@ -126,7 +126,7 @@ impl ReviveQueue {
     fn revive(&mut self, at: i64, tools: &mut Tools<'_>) {
         let Some(expired) = self.open.get(at) else { return };
         let point = expired.point;
-        let is_own = tools.log.is_own(&point);
+        let is_own = tools.popper.is_own(point.broker.as_deref());
         let affected = [&point.topic, origin(&point.topic, &point.group), &names::retry_topic(&point.group)];
         let _no_deletion = tools.popper.parts.topics.deletion_lock.shared(affected);
         let is_deleted = tools.popper.is_deleted(point.place(), Timestamp(point.pop_time), expired.log_end);
@@ -152,7 +152,7 @@ impl ReviveQueue {
         if self.open.get(at).is_none() {
             // The committed offset reaches the disk seconds later. After a crash in between the mark prevents that
             // messages which were acknowledged meanwhile come again.
-            tools.log.put_done(self.queue.id(), at);
+            tools.log.put_done_into(self.queue.topic(), self.queue.id(), at);
         }
     }
 

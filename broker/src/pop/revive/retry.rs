@@ -160,7 +160,7 @@ impl Retry {
         let RetryParts { topics, offsets, .. } = &self.parts;
         let separate = self.parts.config.load().use_separate_retry_queue;
         let normal = separate.then(|| topics.get(origin(&point.topic, &point.group))).flatten();
-        let wanted = normal.map_or(1, |normal| normal.write_queue_nums);
+        let wanted = normal.map_or(1, |normal| normal.write_queue_nums.max(1));
         if !topics.contains(topic) || separate {
             topics.create_with_queues(topic, wanted);
             for queue in (0..wanted).filter(|queue| offsets.query(&point.group, topic, *queue).is_none()) {

@@ -15,6 +15,9 @@ use crate::pop::{Event, Popper, origin};
 use crate::stats::now_millis;
 use crate::timer::Timer;
 
+/// By revive topic and queue id.
+type Queues = BTreeMap<(usize, i32), ReviveQueue>;
+
 /// What a [`ReviveService`] works with.
 pub struct ReviveParts {
     /// The revive topic.
@@ -71,15 +74,21 @@ impl ReviveService {
         self.parts.popper.set_revived(i64::MAX);
     }
 
-    /// Adds the configured queues, and those that have records from a time when `reviveQueueNum` was higher.
-    fn open_queues(&self, queues: &mut BTreeMap<i32, ReviveQueue>) {
+    /// Adds the configured queues, and those that have records from a time when `reviveQueueNum` was higher or the
+    /// cluster had another name.
+    fn open_queues(&self, queues: &mut Queues) {
         let (RetryParts { store, offsets, .. }, log) = (&self.parts.retry, &self.parts.log);
-        for id in (0..log.queues()).chain(store.queues_of(log.topic()).iter().map(|queue| queue.id())) {
-            queues.entry(id).or_insert_with(|| ReviveQueue::new(store.queue_or_create(log.topic(), id), offsets));
+        for (index, topic) in self.parts.popper.revive_topics().enumerate() {
+            let configured = if topic == log.topic() { log.queues() } else { 0 };
+            for id in (0..configured).chain(store.queues_of(topic).iter().map(|queue| queue.id())) {
+                queues
+                    .entry((index, id))
+                    .or_insert_with(|| ReviveQueue::new(store.queue_or_create(topic, id), offsets));
+            }
         }
     }
 
-    fn run(&self, mut queues: BTreeMap<i32, ReviveQueue>) {
+    fn run(&self, mut queues: Queues) {
         let RetryParts { store, offsets, identity, config, .. } = &self.parts.retry;
         let log = &self.parts.log;
         let mut tools = Tools {

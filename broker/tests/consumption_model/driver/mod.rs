@@ -5,11 +5,29 @@ mod remoting;
 mod server;
 mod snapshot;
 
+use std::fmt;
+
 pub use self::metrics::Metrics;
 pub use self::remoting::{Client, Commit, Delivery};
 pub use self::server::Server;
 use crate::model::{Message, QueueId};
 use crate::operation::{Color, Consumer, Settings};
+
+/// The name of a broker or a cluster.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Name(&'static str, u32);
+
+impl Name {
+    pub fn rename(&mut self) {
+        self.1 += 1;
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.0, self.1)
+    }
+}
 
 /// The topic name and queue id in the broker.
 fn locate(settings: Settings, (group, topic): Consumer, queue: QueueId) -> (String, i32) {

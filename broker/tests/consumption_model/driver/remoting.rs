@@ -11,7 +11,7 @@ use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
 use serde_json::json;
 
-use super::{decode, locate};
+use super::{Name, decode, locate};
 use crate::common::{self, Peer, number};
 use crate::model::{Message, QueueId};
 use crate::operation::{Consumer, Filter, Group, Millis, PopArgs, Settings, Start, Topic};
@@ -41,6 +41,7 @@ struct Handle {
     invisible: Millis,
     revive_queue: i64,
     retry_flag: i64,
+    broker: Name,
 }
 
 pub enum Commit {
@@ -49,6 +50,7 @@ pub enum Commit {
 }
 
 pub struct Client {
+    broker: Name,
     settings: Settings,
     peer: Peer,
     /// The connection for long polling.
@@ -72,16 +74,16 @@ impl fmt::Debug for Delivery {
 }
 
 impl Handle {
-    fn new(response: &Command, start: i64, retry_flag: i64) -> Handle {
+    fn new(response: &Command, start: i64, retry_flag: i64, broker: Name) -> Handle {
         let [pop_time, invisible, revive_queue] =
             ["popTime", "invisibleTime", "reviveQid"].map(|name| number(response, name));
-        Handle { start, pop_time, invisible, revive_queue, retry_flag }
+        Handle { start, pop_time, invisible, revive_queue, retry_flag, broker }
     }
 }
 
 impl Client {
-    pub async fn connect(addr: SocketAddr, settings: Settings) -> Client {
-        Client { settings, peer: Peer::connect(addr).await, poller: Peer::connect(addr).await }
+    pub async fn connect(addr: SocketAddr, broker: Name, settings: Settings) -> Client {
+        Client { broker, settings, peer: Peer::connect(addr).await, poller: Peer::connect(addr).await }
     }
 
     async fn call(&mut self, request: Command) -> Checked<Command> {
@@ -134,7 +136,7 @@ impl Client {
     }
 
     pub async fn pop(&mut self, args: PopArgs) -> Checked<Vec<Delivery>> {
-        deliveries(args.by, self.peer.call(self.pop_request(args, 0)).await)
+        deliveries(args.by, self.broker, self.peer.call(self.pop_request(args, 0)).await)
     }
 
     pub async fn start_waiting_pop(&mut self, args: PopArgs) {
@@ -143,13 +145,13 @@ impl Client {
 
     /// `None`: it still waits.
     pub async fn finish_waiting_pop(&mut self, by: Consumer, timeout: Duration) -> Checked<Option<Vec<Delivery>>> {
-        self.poller.next(timeout).await.map(|response| deliveries(by, response)).transpose()
+        self.poller.next(timeout).await.map(|response| deliveries(by, self.broker, response)).transpose()
     }
 
     fn handle_request(&self, code: RequestCode, Delivery { by, queue, offset, handle, .. }: Delivery) -> Command {
-        let Handle { start, pop_time, invisible, revive_queue, retry_flag } = handle;
+        let Handle { start, pop_time, invisible, revive_queue, retry_flag, broker } = handle;
         let id = locate(self.settings, by, queue).1;
-        let handle = format!("{start} {pop_time} {invisible} {revive_queue} {retry_flag} bk1 {id} {offset}");
+        let handle = format!("{start} {pop_time} {invisible} {revive_queue} {retry_flag} {broker} {id} {offset}");
         self.request(code, by, queue).field("offset", offset).field("extraInfo", handle)
     }
 
@@ -166,7 +168,7 @@ impl Client {
             bits.resize(bits.len().max(bit / 8 + 1), 0);
             bits[bit / 8] |= 1 << (bit % 8);
         }
-        let body = json!({"brokerName": "bk1", "acks": [{
+        let body = json!({"brokerName": handle.broker.to_string(), "acks": [{
             "c": format!("{:?}", by.0), "t": format!("{:?}", by.1), "q": locate(self.settings, by, queue).1,
             "r": handle.retry_flag.to_string(), "so": handle.start, "pt": handle.pop_time, "it": handle.invisible,
             "rq": handle.revive_queue, "b": BASE64_STANDARD.encode(bits),
@@ -177,7 +179,8 @@ impl Client {
     pub async fn change_invisible(&mut self, delivery: Delivery, invisible: Millis) -> Checked<Delivery> {
         let request = self.handle_request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME, delivery);
         let response = self.call(request.field("invisibleTime", invisible)).await?;
-        Ok(Delivery { handle: Handle::new(&response, delivery.offset, delivery.handle.retry_flag), ..delivery })
+        let Handle { retry_flag, broker, .. } = delivery.handle;
+        Ok(Delivery { handle: Handle::new(&response, delivery.offset, retry_flag, broker), ..delivery })
     }
 
     /// Returns the offset that was read, which a reset overrides, and the messages.
@@ -251,7 +254,7 @@ fn success(response: Command) -> Checked<Command> {
     Ok(response)
 }
 
-fn deliveries(by: Consumer, response: Command) -> Checked<Vec<Delivery>> {
+fn deliveries(by: Consumer, broker: Name, response: Command) -> Checked<Vec<Delivery>> {
     if response.code == POLLING_TIMEOUT {
         return Ok(Vec::new());
     }
@@ -263,7 +266,7 @@ fn deliveries(by: Consumer, response: Command) -> Checked<Vec<Delivery>> {
     let mut deliveries = Vec::new();
     for (start, offsets) in rows("startOffsetInfo").zip(rows("msgOffsetInfo")) {
         let queue = if start[0] == 0 { QueueId::Normal(start[1] as i32) } else { QueueId::Retry };
-        let handle = Handle::new(&response, start[2], start[0]);
+        let handle = Handle::new(&response, start[2], start[0], broker);
         for &offset in &offsets[2..] {
             deliveries.push(Delivery { by, queue, offset, message: messages.next().unwrap(), handle });
         }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use test_support::{FreePort, LIMIT, free_port};
 
 use super::snapshot::Snapshot;
-use super::{Metrics, decode, locate};
+use super::{Metrics, Name, decode, locate};
 use crate::common::{self, Peer};
 use crate::model::{Message, QueueId, Stop};
 use crate::operation::{Consumer, Millis, PopArgs, Settings, Start};
@@ -24,6 +24,9 @@ const REVIVE_DELAY: Millis = 2000;
 const LOG_FILE_SIZE: u64 = 256 * 1024;
 
 pub struct Server {
+    /// The names for the next startup.
+    pub broker: Name,
+    pub cluster: Name,
     settings: Settings,
     running: Option<Running>,
     dir: TempDir,
@@ -33,8 +36,16 @@ pub struct Server {
 
 impl Server {
     pub async fn start(settings: Settings) -> Server {
-        let mut server =
-            Server { settings, running: None, dir: temp_dir(), metrics_port: free_port(), now: START_TIME };
+        let (broker, cluster) = (Name("bk", 1), Name("C", 1));
+        let mut server = Server {
+            broker,
+            cluster,
+            settings,
+            running: None,
+            dir: temp_dir(),
+            metrics_port: free_port(),
+            now: START_TIME,
+        };
         server.move_clock(0);
         server.open().await;
         server
@@ -43,6 +54,7 @@ impl Server {
     async fn open(&mut self) {
         let setup = common::setup(self.dir.path(), |setup| {
             let (broker, store) = (&mut setup.broker, &mut setup.store);
+            (broker.broker_name, broker.broker_cluster_name) = (self.broker.to_string(), self.cluster.to_string());
             broker.enable_retry_topic_v2 = self.settings.retry_topic_v2;
             broker.init_pop_offset_by_check_msg_in_mem = self.settings.start != Start::Last;
             broker.enable_property_filter = true;

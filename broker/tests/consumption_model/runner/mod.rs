@@ -44,7 +44,7 @@ pub fn run(case: &Case) -> Result<(), Failure> {
     runtime.block_on(async {
         let settings = case.settings;
         let server = Server::start(settings).await;
-        let client = Client::connect(server.addr(), settings).await;
+        let client = Client::connect(server.addr(), server.broker, settings).await;
         let model = Model::new(settings);
         let mut runner = Runner { settings, server, client, model, receipts: vec![], executed: 0, trace: vec![] };
         let result = runner.run(&case.ops).await;
@@ -138,6 +138,8 @@ impl Runner {
             Op::SaveOffsets => self.save_offsets(),
             Op::SaveOrder => self.server.save_order(),
             Op::ScrapeMetrics => self.check_metrics().await?,
+            Op::RenameBroker => self.server.broker.rename(),
+            Op::RenameCluster => self.server.cluster.rename(),
             Op::Restart(downtime) => self.restart(Stop::Graceful, downtime).await?,
             Op::Crash(downtime) => self.restart(Stop::Crash, downtime).await?,
         }
@@ -197,7 +199,7 @@ impl Runner {
 
     async fn restart(&mut self, stop: Stop, downtime: Millis) -> Checked {
         self.server.restart(stop, downtime).await;
-        self.client = Client::connect(self.server.addr(), self.settings).await;
+        self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
         for (by, subscription) in &mut self.model.subscriptions {
             let mut offsets = BTreeMap::new();
             for id in subscription.cursors.keys() {
