@@ -229,9 +229,9 @@ async fn distinct_filters_of_waiting_requests_are_limited() {
 #[tokio::test]
 async fn waiting_requests_share_an_equal_filter_and_are_limited() {
     let expression = comparisons(0);
-    for waiting in [waiting_pull, waiting_pop] {
+    for request in [waiting_pull("TAG", "*"), waiting_pull("SQL92", &expression), waiting_pop("SQL92", &expression)] {
         let mut broker = Broker::start().await;
-        let (accepted, _) = broker.flood(&["waiting requests"], 100, |_| waiting("SQL92", &expression)).await;
+        let (accepted, _) = broker.flood(&["waiting requests"], 100, |_| request.clone()).await;
         assert!(accepted > 10 * cap_mib(), "{accepted}");
         broker.assert_healthy().await;
     }
