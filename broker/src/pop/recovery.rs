@@ -21,7 +21,7 @@ use super::revive_log::{REVIVE_GROUP, ReviveLog};
 use super::{Popper, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
-use crate::tables::offsets::{Offsets, SnapshotSource};
+use crate::tables::offsets::{Offsets, SnapshotSource, split_key};
 
 /// A file without a log offset may lack the pops of so long before its modification time.
 const SAVE_MARGIN: Duration = Duration::from_secs(1);
@@ -107,8 +107,9 @@ impl Popper {
     /// Reads a line of [`SnapshotSource::in_flight`].
     fn restore_line(&self, line: &str) -> Option<()> {
         let mut parts = line.split(';');
-        let mut names = parts.next()?.split('@');
-        let place = Place { topic: names.next()?, group: names.next()?, queue_id: names.next()?.parse().ok()? };
+        let (key, queue_id) = parts.next()?.rsplit_once('@')?;
+        let (topic, group) = split_key(key)?;
+        let place = Place { topic, group, queue_id: queue_id.parse().ok()? };
         for batch in parts {
             let mut words = batch.split(' ');
             let mut number = || words.next()?.parse::<i64>().ok();

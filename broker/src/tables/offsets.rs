@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
-use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
+use store::lmq::{PREFIX as LMQ_PREFIX, QUEUE_ID as LMQ_QUEUE, is_lmq};
 
 use self::ahead::AheadFile;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
@@ -111,12 +111,12 @@ impl Offsets {
         // The tables are limited by `MEMORY`.
         let committed = Table::new(usize::MAX);
         for (key, queues) in shape.offset_table {
-            if let Some((topic, group)) = key.split_once('@') {
+            if let Some((topic, group)) = split_key(&key) {
                 replace(&committed, group, topic, queues);
             }
         }
         for (key, offset) in shape.lmq_offset_table.unwrap_or_default() {
-            if let Some((topic, group)) = key.split_once('@') {
+            if let Some((topic, group)) = split_key(&key) {
                 replace(&committed, group, topic, [(LMQ_QUEUE, offset)].into());
             }
         }
@@ -373,7 +373,7 @@ impl Offsets {
             self.gone.fetch_add(1, Ordering::SeqCst);
         }
         for (key, queues) in theirs {
-            let Some((topic, group)) = key.split_once('@') else { continue };
+            let Some((topic, group)) = split_key(&key) else { continue };
             if self.queues(group, topic).as_ref() != Some(&queues) {
                 replace(&self.committed, group, topic, queues);
                 changed = true;
@@ -451,6 +451,16 @@ impl Offsets {
     pub fn data_version(&self) -> DataVersion {
         *self.version.lock()
     }
+}
+
+/// Splits `topic@group`. Only the names of light queues and light groups can contain the separator.
+pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
+    let (topic, group) = key.split_once('@')?;
+    if !topic.contains(LMQ_PREFIX) {
+        return Some((topic, group));
+    }
+    let mut splits = key.match_indices('@').map(|(at, _)| (&key[..at], &key[at + 1..]));
+    splits.find(|(_, group)| is_lmq(group)).or_else(|| key.rsplit_once('@'))
 }
 
 fn read(file: &SavedTable) -> Result<Option<LoadedFile>, StoreError> {

@@ -1,5 +1,7 @@
 //! Pops from queues whose entries name other offsets than the records: those of compaction topics, and light queues.
 
+use config::BrokerSetup;
+
 use crate::common::TestBroker;
 use crate::pop::{RW, ack, bodies, pop, pop_all, set, taken};
 use crate::topic_policy::must_set_topic;
@@ -30,5 +32,26 @@ async fn messages_of_compacted_and_light_queues_come_again() {
         let again = pop_all(&mut peer, &pop("G", topic, 0), 2).await;
         assert_eq!(bodies(&again), ["0", "2"], "{topic}");
     }
+    broker.stop().await;
+}
+
+/// The saved tables join topic and group with `@`, which only light names can contain.
+#[tokio::test(flavor = "multi_thread")]
+async fn light_names_with_an_at_sign_keep_their_positions() {
+    let light = |setup: &mut BrokerSetup| (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true);
+    let mut broker = TestBroker::with(light).await;
+    let pairs = [("G", "%LMQ%a@b"), ("%LMQ%c@@@d", "%LMQ%a@b"), ("%LMQ%c@@@d", "%LMQ%a"), ("%LMQ%c@@@d", "T")];
+    for (offset, (group, topic)) in (1..).zip(pairs) {
+        assert!(broker.running().parts().offsets.commit(group, topic, 0, offset));
+    }
+    let mut peer = broker.connect().await;
+    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a@b;", "x").await;
+    for (group, ordered) in [("P", false), ("O", true)] {
+        assert_eq!(bodies(&taken(&peer.call(pop(group, "%LMQ%a@b", 0).field("order", ordered)).await)), ["x"]);
+    }
+    broker.restart(light, |_| {}).await;
+    let parts = broker.running().parts();
+    assert_eq!(pairs.map(|(group, topic)| parts.offsets.query(group, topic, 0)), [1, 2, 3, 4].map(Some));
+    assert_eq!(["P", "O"].map(|group| parts.popper.taken(group, "%LMQ%a@b", 0).map(|it| it.in_flight)), [Some(1); 2]);
     broker.stop().await;
 }

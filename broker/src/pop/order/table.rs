@@ -9,11 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::batch::{Acked, Attempt, Batch};
 use crate::limits::Reservation;
 use crate::pop::{MEMORY, TopicKind};
+use crate::tables::offsets::split_key;
 
 /// A batch is dropped after so many milliseconds without a pop, as in Java.
 const UNUSED: i64 = 24 * 3600 * 1000;
-/// Separates topic and group in the file. Names cannot have it.
-const SEPARATOR: char = '@';
 
 /// A queue and the group that pops from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +61,7 @@ impl Table {
     pub fn of(file: File) -> Table {
         let mut table = Table::default();
         for (key, batches) in file.table {
-            let Some((topic, group)) = key.split_once(SEPARATOR) else { continue };
+            let Some((topic, group)) = split_key(&key) else { continue };
             for (queue_id, batch) in batches.into_iter().filter(|(_, batch)| batch.is_valid()) {
                 table.put(Place { topic, group, queue_id }, batch);
             }
@@ -75,7 +74,7 @@ impl Table {
         let groups = self.topics.iter().flat_map(|(topic, groups)| groups.iter().map(move |group| (topic, group)));
         let batches = |queues: &Queues| queues.iter().map(|(id, entry)| (*id, entry.batch.clone())).collect();
         let table: BTreeMap<_, _> =
-            groups.map(|(topic, (group, queues))| (format!("{topic}{SEPARATOR}{group}"), batches(queues))).collect();
+            groups.map(|(topic, (group, queues))| (format!("{topic}@{group}"), batches(queues))).collect();
         File { order_info_count: table.len(), ordered_consumption_level: "QUEUE".to_owned(), table }
     }
 

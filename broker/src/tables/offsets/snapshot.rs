@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
-use super::{OffsetTables, Offsets, QueueOffsets};
+use super::{OffsetTables, Offsets, QueueOffsets, split_key};
 use crate::group_topics::GroupTopics;
 use crate::tables::saved_table::encode;
 
@@ -61,13 +61,13 @@ impl Offsets {
             pull_offset_table: by_key(&self.pulled, |pulls| pulls.offsets.lock().clone()),
         };
         if self.light {
-            let is_light = |key: &str| key.split_once('@').is_some_and(|(_, group)| is_lmq(group));
+            let is_light = |key: &str| split_key(key).is_some_and(|(_, group)| is_lmq(group));
             let light = shape.offset_table.extract_if(.., |key, _| is_light(key));
             let one = light.filter_map(|(key, queues)| Some((key, *queues.get(&LMQ_QUEUE)?)));
             shape.lmq_offset_table = Some(one.collect());
         }
         for key in shape.offset_table.keys() {
-            if let Some((topic, group)) = key.split_once('@') {
+            if let Some((topic, group)) = split_key(key) {
                 shape.group_topic_map.entry(group.to_owned()).or_default().insert(topic.to_owned());
             }
         }
