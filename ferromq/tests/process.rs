@@ -242,7 +242,7 @@ fn unsupported_settings_stop_the_start_before_any_write() {
     refused(ferromq(dir.path()).args(["--set", "timerRocksDBEnable=true"]), "timerRocksDBEnable=true is not supported");
     refused(ferromq(dir.path()).env("JAVA_OPT_EXT", "-Dtls.config.file=/no/such"), "/no/such: ");
     let certificate = ["--set", "tls.server.certPath=/no/such", "--set", "tls.server.keyPath=/no/such"];
-    refused(ferromq(dir.path()).args(certificate), "TLS: cannot read /no/such: ");
+    refused(ferromq(dir.path()).args(certificate), "TLS: /no/such: cannot read this file: ");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use thiserror::Error;
 #[derive(Debug, Error)]
 pub enum TlsError {
     /// A file cannot be read, or a line of it cannot be used.
-    #[error("TLS: cannot read {}", config::text::describe(path, source))]
+    #[error("TLS: {}", config::text::describe(path, source))]
     Read {
         /// The file.
         path: PathBuf,
