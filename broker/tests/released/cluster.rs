@@ -99,7 +99,7 @@ impl Cluster {
 
     /// Connects to a program as `user`; the empty name sends no signature.
     pub async fn connect(&self, program: &str, user: &str) -> Client {
-        let signer = (!user.is_empty()).then(|| Signer::new(user, &Password::new(&format!("pw-{user}"))));
+        let signer = (!user.is_empty()).then(|| Signer::new(user, &Password::new(format!("pw-{user}"))));
         Client { peer: Peer::connect(self.addr(program)).await, signer }
     }
 
