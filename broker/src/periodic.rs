@@ -108,7 +108,7 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
     let offsets = parts.offsets.clone();
     let millis = u64::try_from(parts.config.load().flush_consumer_offset_interval).unwrap_or(0).max(1);
     workers.spawn(every(FIRST_SAVE, Duration::from_millis(millis), stop.clone(), move || {
-        if let Err(error) = offsets.persist() {
+        if let Err(error) = offsets.persist_if_due(Instant::now().into_std()) {
             tracing::error!(%error, "cannot save the consumers' offsets");
         }
     }));

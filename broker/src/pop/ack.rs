@@ -115,7 +115,7 @@ impl Popper {
     }
 
     fn ack_locked(&self, queue: &GroupQueue, state: &mut QueueState, handle: &Handle<'_>, offsets: &[i64]) -> Written {
-        if !self.is_own(Some(handle.broker)) {
+        if !self.is_own(handle.broker) {
             return self.write_ack(queue.place(), handle, offsets);
         }
         let is_buffered = state.in_flight.get(handle.id()).is_some_and(|batch| batch.buffered.is_some());
@@ -253,7 +253,7 @@ impl Popper {
         };
         // The new checkpoint comes before the acknowledgement of the old one, so that one of them always exists.
         let stored = self.log.put_check_point(new.revive_queue, &checkpoint)?;
-        if self.is_own(Some(old.broker)) {
+        if self.is_own(old.broker) {
             state.in_flight.insert(id, batch);
         }
         let acked = self.ack_locked(&queue, &mut state, &old, &[offset])?;

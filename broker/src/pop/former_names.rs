@@ -1,29 +1,105 @@
-//! The names under which the store has run before. Checkpoints name their broker and go to a topic named after its
-//! cluster, and `brokerName` defaults to the host name, which a new container changes.
+//! The names under which the store has run before: `config/storeNames.json`. Checkpoints name their broker and go to a
+//! topic named after its cluster, and `brokerName` defaults to the host name, which a new container changes.
 //!
-//! Every broker, also Java's, saves a system topic for each of the two names, and nothing deletes them.
+//! Java and older releases do not write the file. Their names are found in the latest checkpoints, and in the system
+//! topics that every broker saves for its two names.
 
-use crate::identity::Identity;
-use crate::names::{REVIVE_PREFIX, SYNC_MEMBER_PREFIX};
-use crate::tables::topics::TopicTable;
+use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Debug, Default)]
+use remoting::body::fastjson;
+use serde::{Deserialize, Serialize};
+use store::Store;
+use store::record::RecordView;
+
+use super::PopperParts;
+use super::clock::Timestamp;
+use super::record::{CHECK_POINT, CheckPoint};
+use crate::message::properties::Known;
+use crate::names::{REVIVE_PREFIX, SYNC_MEMBER_PREFIX, TIMER_TOPIC};
+use crate::tables::saved_table::{SavedTable, encode};
+
+/// The most timer records that are searched, at the first startup with a name.
+const MAX_RECORDS: usize = 100_000;
+
+#[derive(Debug)]
 pub(super) struct FormerNames {
-    pub(super) brokers: Vec<String>,
+    brokers: BTreeMap<String, Timestamp>,
     pub(super) revive_topics: Vec<String>,
 }
 
+/// The file.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct StoreNames {
+    broker_name: String,
+    /// With the time of the first startup without the name (ms since the epoch).
+    former_broker_names: BTreeMap<String, i64>,
+    /// Includes the current one.
+    revive_topics: BTreeSet<String>,
+}
+
 impl FormerNames {
-    pub(super) fn find(topics: &TopicTable, identity: &Identity) -> FormerNames {
-        let mut former = FormerNames::default();
-        for topic in topics.snapshot() {
-            let name = topic.topic_name.as_str();
-            if let Some(broker) = name.strip_prefix(SYNC_MEMBER_PREFIX).filter(|broker| *broker != identity.name) {
-                former.brokers.push(broker.to_owned());
-            } else if name.strip_prefix(REVIVE_PREFIX).is_some_and(|cluster| cluster != identity.cluster) {
-                former.revive_topics.push(name.to_owned());
+    /// Finds the former names, and records the current ones.
+    pub(super) fn load(parts: &PopperParts, revive_topic: &str) -> FormerNames {
+        let file = SavedTable::new(parts.topics.path().with_file_name("storeNames.json"));
+        let saved = file.load::<StoreNames>().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the former names of the broker, searching the commit log for them");
+            None
+        });
+        let saved = saved.unwrap_or_default();
+        let (mut names, mut brokers) = (saved.clone(), BTreeSet::from([saved.broker_name.clone()]));
+        if saved.broker_name != parts.identity.name || !saved.revive_topics.contains(revive_topic) {
+            for (broker, topic) in latest_checkpoints(&parts.store) {
+                brokers.extend(broker);
+                names.revive_topics.insert(topic);
             }
         }
-        former
+        // The table may be a copy from another broker, which hands its checkpoints over with `enableRemoteEscape`.
+        let trusts_topics = !parts.config.load().enable_remote_escape;
+        for topic in parts.topics.snapshot() {
+            if let Some(broker) = topic.topic_name.strip_prefix(SYNC_MEMBER_PREFIX).filter(|_| trusts_topics) {
+                brokers.insert(broker.to_owned());
+            } else if topic.topic_name.starts_with(REVIVE_PREFIX) {
+                names.revive_topics.insert(topic.topic_name.clone());
+            }
+        }
+        for broker in brokers.into_iter().filter(|broker| !broker.is_empty()) {
+            names.former_broker_names.entry(broker).or_insert(Timestamp::now().0);
+        }
+        names.broker_name.clone_from(&parts.identity.name);
+        names.former_broker_names.remove(&names.broker_name);
+        names.revive_topics.insert(revive_topic.to_owned());
+        if names != saved {
+            file.changed();
+            file.save_or_log(|| encode(&names, true));
+        }
+        FormerNames {
+            brokers: names.former_broker_names.into_iter().map(|(name, until)| (name, Timestamp(until))).collect(),
+            revive_topics: names.revive_topics.into_iter().filter(|topic| topic != revive_topic).collect(),
+        }
     }
+
+    /// When the store gave up a broker name; `None` if it is not a former name.
+    pub(super) fn used_until(&self, broker: &str) -> Option<Timestamp> {
+        self.brokers.get(broker).copied()
+    }
+}
+
+/// The broker name and the revive topic of the latest checkpoints for pops from this store.
+fn latest_checkpoints(store: &Store) -> impl Iterator<Item = (Option<String>, String)> {
+    store.queue(TIMER_TOPIC, 0).into_iter().flat_map(move |queue| {
+        (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS).filter_map(move |offset| {
+            let record = store.record_at(u64::try_from(queue.entry(offset)?.unit.phys).ok()?)?;
+            let view = RecordView::parse(&record).ok()?;
+            let topic = view.properties().get(Known::RealTopic.name())?;
+            let is_checkpoint =
+                topic.starts_with(REVIVE_PREFIX) && view.properties().get(Known::Tags.name()) == Some(CHECK_POINT);
+            // Another broker's checkpoint arrives over a connection, and may be stored again after a failed attempt.
+            if !is_checkpoint || view.born_host() != view.store_host() {
+                return None;
+            }
+            let point: CheckPoint<'static> = fastjson::from_slice(view.body()).ok()?;
+            Some((point.broker.filter(|_| point.put_again.is_none()).map(String::from), topic.to_owned()))
+        })
+    })
 }

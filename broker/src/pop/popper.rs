@@ -19,6 +19,7 @@ use super::long_poll::listeners::DeferredWakeups;
 use super::long_poll::notification::Watcher;
 use super::metrics::FlushTimes;
 use super::order::OrderedQueues;
+use super::record::CheckPoint;
 use super::revive_log::ReviveLog;
 use super::{GroupQueue, MEMORY, QueueState, Subscription, Subscriptions, TopicKind, WaitingList, origin};
 use crate::filter::ConsumerFilters;
@@ -91,7 +92,7 @@ impl Popper {
     /// Must be called inside the runtime.
     pub fn new(parts: PopperParts, log: Arc<ReviveLog>, was_killed: bool) -> Popper {
         Popper {
-            former_names: FormerNames::find(&parts.topics, &parts.identity),
+            former_names: FormerNames::load(&parts, log.topic()),
             parts,
             topics: Subscriptions::default(),
             log,
@@ -120,11 +121,26 @@ impl Popper {
         self.revived.load(Ordering::Relaxed)
     }
 
-    /// Whether the broker name in a checkpoint or a handle means this store. With `enableRemoteEscape` a former name
-    /// does not: it may be that of another broker, whose `topics.json` was copied.
-    pub(super) fn is_own(&self, broker: Option<&str>) -> bool {
-        let Some(broker) = broker.filter(|broker| *broker != self.parts.identity.name) else { return true };
-        self.former_names.brokers.iter().any(|name| name == broker) && !self.parts.config.load().enable_remote_escape
+    /// Whether a broker name is the current or a former one of this store.
+    pub(super) fn is_own(&self, broker: &str) -> bool {
+        broker == self.parts.identity.name || self.former_names.used_until(broker).is_some()
+    }
+
+    /// Whether the messages of a checkpoint were popped from this store.
+    pub(super) fn owns(&self, point: &CheckPoint<'_>) -> bool {
+        let PopperParts { identity, store, config, .. } = &self.parts;
+        let Some(broker) = point.broker.as_deref().filter(|broker| *broker != identity.name) else { return true };
+        let Some(until) = self.former_names.used_until(broker) else { return false };
+        let pop_time = Timestamp(point.pop_time);
+        if pop_time <= until || self.is_deleted(point.place(), pop_time, None) {
+            return true;
+        }
+        // Either an old handle was renewed, or `config/` is a copy from a broker that still has the name.
+        let first = store.queue(&point.topic, point.queue_id).and_then(|queue| queue.entry(point.offset_at(0)));
+        match point.phys.filter(|phys| u64::try_from(*phys).is_ok_and(|phys| phys >= store.log_range().start)) {
+            Some(phys) => first.is_some_and(|first| first.unit.phys == phys),
+            None => !config.load().enable_remote_escape,
+        }
     }
 
     /// The revive topic, and those of former cluster names.

@@ -4,13 +4,13 @@
 //! such record says where the group is. Redelivery needs none of this: it follows from the checkpoints alone.
 
 use std::fmt::Write;
-use std::sync::Weak;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use remoting::body::fastjson;
-use store::Store;
 use store::record::RecordView;
+use store::{Queue, Store};
 
 use super::clock::{CheckpointId, InvisibleTime, Timestamp};
 use super::in_flight::Batch;
@@ -18,10 +18,11 @@ use super::order::Place;
 use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint};
 use super::revive::is_in_queue;
 use super::revive_log::{REVIVE_GROUP, ReviveLog};
-use super::{Popper, TopicKind, origin};
+use super::{Popper, PopperParts, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
 use crate::tables::offsets::{Offsets, SnapshotSource, split_key};
+use crate::tables::topics::Ownership;
 
 /// A file without a log offset may lack the pops of so long before its modification time.
 const SAVE_MARGIN: Duration = Duration::from_secs(1);
@@ -50,13 +51,25 @@ impl Popper {
     /// Called before the broker serves as the master, when the whole log is readable. The log is replayed only after a
     /// crash or a failover: after a graceful shutdown the file is right, also when an operator has edited it.
     pub fn restore_offsets(&self) {
-        let (store, offsets) = (&self.parts.store, &self.parts.offsets);
         *self.serving_since.lock() = Timestamp::now();
+        let mut rewound = 0;
         if !self.parts.identity.role.is_slave() {
-            // Before the first checkpoint with a new name, see `former_names`.
+            // A replica learns former names from this table, see `former_names`.
             self.parts.topics.persist_if_changed();
-            self.rewind_positions();
+            rewound = self.rewind_positions();
+            self.restore_retry_topics();
         }
+        self.restore_pops();
+        // Once a queue has new messages, a crash would leave no sign that the saved offset is stale.
+        if rewound > 0
+            && let Err(error) = self.parts.offsets.persist()
+        {
+            tracing::error!(%error, "cannot save the consumers' offsets");
+        }
+    }
+
+    fn restore_pops(&self) {
+        let (store, offsets) = (&self.parts.store, &self.parts.offsets);
         for line in offsets.take_saved_in_flight() {
             if self.restore_line(&line).is_none() {
                 tracing::warn!(
@@ -71,7 +84,7 @@ impl Popper {
         let revive_topics: Vec<_> = self.revive_topics().collect();
         for (phys, record) in unsaved_records(store, offsets, &revive_topics, copied_at) {
             match record {
-                Record::Checkpoint(point) if !self.is_own(point.broker.as_deref()) => {}
+                Record::Checkpoint(point) if !self.owns(&point) => {}
                 Record::Checkpoint(point) if self.is_deleted(point.place(), Timestamp(point.pop_time), Some(phys)) => {}
                 Record::Checkpoint(point) => {
                     restore_position(store, offsets, &point);
@@ -91,7 +104,7 @@ impl Popper {
 
     /// Moves positions back that would skip the next messages of their queue. A queue restarts at offset 0 if it is
     /// rebuilt after all its messages have expired.
-    fn rewind_positions(&self) {
+    fn rewind_positions(&self) -> usize {
         let store = &self.parts.store;
         let has_expired = store.log_range().start > 0;
         self.parts.offsets.rewind(|group, topic, queue_id| {
@@ -101,7 +114,31 @@ impl Popper {
                 REVIVE_GROUP => Some(end() - 1),
                 _ => (has_expired && end() == 0).then_some(0),
             }
-        });
+        })
+    }
+
+    /// Creates the retry topics and queues that have unconsumed retries but are missing from `topics.json`, because it
+    /// could not be saved before a crash, or was replaced.
+    fn restore_retry_topics(&self) {
+        let PopperParts { store, topics, offsets, .. } = &self.parts;
+        let deleted = store.deletions().pending().topics;
+        for (name, owner) in topics.retry_owners.recorded() {
+            if deleted.contains(&name) || !topics.contains(&owner.topic) {
+                continue;
+            }
+            let is_unconsumed = |queue: &Arc<Queue>| {
+                offsets.query(&owner.group, &name, queue.id()).unwrap_or(0).max(queue.min_offset()) < queue.max_offset()
+            };
+            let last = store.queues_of(&name).into_iter().filter(is_unconsumed).map(|queue| queue.id()).max();
+            if let Some(last) = last.filter(|last| topics.get(&name).is_none_or(|it| it.read_queue_nums <= *last)) {
+                tracing::warn!(topic = name, "topics.json lacks a retry queue with unconsumed messages, creating it");
+                topics.create_with_queues(&name, last + 1);
+                if topics.retry_owners.get(&name).is_none() {
+                    topics.retry_owners.set(&name, Ownership::Exclusive(owner));
+                }
+            }
+        }
+        topics.retry_owners.drop_orphans();
     }
 
     /// Reads a line of [`SnapshotSource::in_flight`].

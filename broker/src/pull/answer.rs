@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use super::logical::Located;
 use super::wait::deadline;
-use super::{Messages, Puller, Rejection, Request, Subscription, Waiter};
+use super::{Messages, Puller, Rejection, Request, Status, Subscription, Waiter};
 use crate::authorization::Principal;
 use crate::message::refusal::Refusal;
 
@@ -73,7 +73,8 @@ impl Puller {
             self.count_cold(request.group, &messages);
         }
         self.note_pull(&request, &checked, messages.page.next);
-        if let Some(offset) = commit_offset {
+        // The client did not know of the reset when it sent its offset.
+        if let Some(offset) = commit_offset.filter(|_| messages.page.status != Status::OffsetReset) {
             self.parts.offsets.commit(request.group, request.topic, request.queue_id, offset);
         }
         if let Some(logical) = &logical {

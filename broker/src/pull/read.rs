@@ -76,8 +76,7 @@ impl Puller {
         let mut messages = Messages::none(Page::empty(checked));
         let Messages { page, read } = &mut messages;
         let mut took = Duration::ZERO;
-        let reset = self.parts.offsets.take_reset(request.group, request.topic, request.queue_id);
-        if let Some(offset) = reset.filter(|_| config.use_server_side_reset_offset) {
+        if let Some(offset) = self.parts.offsets.redirect_pull(request.group, request.topic, request.queue_id, from) {
             page.status = Status::OffsetReset;
             page.next = offset;
             if let Some(queue) = &checked.queue {

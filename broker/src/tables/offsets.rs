@@ -7,6 +7,7 @@
 mod ahead;
 mod positions;
 mod requests;
+mod resets;
 mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,16 +20,18 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
-use store::lmq::{PREFIX as LMQ_PREFIX, QUEUE_ID as LMQ_QUEUE, is_lmq};
+use store::lmq::{PREFIX as LMQ_PREFIX, is_lmq};
 
 use self::ahead::AheadFile;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Position, Positions};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
+use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;
-use self::snapshot::{LoadedFile, PopSnapshot};
+use self::snapshot::{LoadedFile, PopSnapshot, merge_light};
 use crate::group_topics::GroupTopics;
 use crate::limits::{LimitExceeded, Priority};
+use crate::names;
 use crate::tables::saved_table::SavedTable;
 
 /// Offsets of a group in the queues of one topic, by queue id.
@@ -47,13 +50,13 @@ pub struct Offsets {
     ahead: AheadFile,
     committed: Table,
     pulled: GroupTopics<PullState>,
-    reset: GroupTopics<Mutex<QueueOffsets>>,
+    reset: GroupTopics<Mutex<Resets>>,
     version: Mutex<DataVersion>,
     /// Commits since the start. Every `consumerOffsetUpdateVersionStep`-th one increments the data version.
     commits: AtomicU64,
     /// The number of removed groups and topics.
     gone: AtomicU64,
-    /// Whether light groups (`%LMQ%...`) have a separate table, with one offset for each topic.
+    /// Whether light groups (`%LMQ%...`) are saved in Java's separate table.
     light: bool,
     /// See [`Offsets::set_barrier`].
     barrier: OnceLock<Box<Barrier>>,
@@ -110,17 +113,12 @@ impl Offsets {
         let shape = shape.unwrap_or_else(|| LoadedFile { data_version: DataVersion::new(), ..LoadedFile::default() });
         // The tables are limited by `MEMORY`.
         let committed = Table::new(usize::MAX);
-        for (key, queues) in shape.offset_table {
+        for (key, queues) in merge_light(shape.offset_table, shape.lmq_offset_table) {
             if let Some((topic, group)) = split_key(&key) {
                 replace(&committed, group, topic, queues);
             }
         }
-        for (key, offset) in shape.lmq_offset_table.unwrap_or_default() {
-            if let Some((topic, group)) = split_key(&key) {
-                replace(&committed, group, topic, [(LMQ_QUEUE, offset)].into());
-            }
-        }
-        Offsets {
+        let offsets = Offsets {
             config,
             ahead: AheadFile::beside(file.path()),
             file,
@@ -135,7 +133,9 @@ impl Offsets {
             source: OnceLock::new(),
             copied_at: Mutex::default(),
             saved: Mutex::new(shape.pop_snapshot),
-        }
+        };
+        offsets.load_restarted_queues(&shape.restarted_queues);
+        offsets
     }
 
     /// Sets what a save waits for between taking the offsets and writing them. The offsets of pops must not reach the
@@ -155,32 +155,23 @@ impl Offsets {
         }
     }
 
-    fn is_light(&self, group: &str) -> bool {
-        self.light && is_lmq(group)
-    }
-
-    /// The queue id under which a group's offset is stored.
-    fn queue_of(&self, group: &str, queue_id: i32) -> i32 {
-        if self.is_light(group) { LMQ_QUEUE } else { queue_id }
-    }
-
     /// The positions of a group in a topic, if it has any.
-    pub(crate) fn positions<'a>(&'a self, group: &'a str, topic: &str) -> Option<Positions<'a>> {
-        Some(Positions { offsets: self, group, entry: self.committed.get(group, topic)? })
+    pub(crate) fn positions(&self, group: &str, topic: &str) -> Option<Positions<'_>> {
+        Some(Positions { offsets: self, entry: self.committed.get(group, topic)? })
     }
 
     /// The positions of a group in a topic, created if the memory limit has room for so many queues.
-    pub(crate) fn positions_or_create<'a>(
-        &'a self,
-        group: &'a str,
+    pub(crate) fn positions_or_create(
+        &self,
+        group: &str,
         topic: &str,
         queues: usize,
-    ) -> Result<Positions<'a>, LimitExceeded> {
+    ) -> Result<Positions<'_>, LimitExceeded> {
         if let Some(positions) = self.positions(group, topic) {
             return Ok(positions);
         }
         MEMORY.check(pair_bytes(group, topic) + queues * QUEUE_BYTES, Priority::for_new_group(queues))?;
-        Ok(Positions { offsets: self, group, entry: self.entry(group, topic) })
+        Ok(Positions { offsets: self, entry: self.entry(group, topic) })
     }
 
     fn entry(&self, group: &str, topic: &str) -> Arc<Mutex<Entry>> {
@@ -190,28 +181,35 @@ impl Offsets {
 
     /// The position of a group in a queue.
     pub(crate) fn position(&self, group: &str, topic: &str, queue_id: i32) -> Option<Position> {
-        self.committed.with(group, topic, |entry| entry.lock().get(self.queue_of(group, queue_id)).copied())?
+        self.committed.with(group, topic, |entry| entry.lock().get(queue_id).copied())?
     }
 
     /// Sets a position of the broker's own services, or one that recovery has found. No memory limit applies.
     pub(crate) fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
         let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
-        entry.lock().set(self.queue_of(group, queue_id), offset);
+        entry.lock().set(queue_id, offset);
         self.mark_changed();
         self.count_commit();
     }
 
-    /// Lowers the positions that are beyond the limit for their group, topic and queue id.
-    pub(crate) fn rewind(&self, limit: impl Fn(&str, &str, i32) -> Option<i64>) {
+    /// Lowers the positions that are beyond the limit for their group, topic and queue id, and returns their number. A
+    /// limit of 0 means that the queue has restarted, which pull consumers are told.
+    pub(crate) fn rewind(&self, limit: impl Fn(&str, &str, i32) -> Option<i64>) -> usize {
+        let mut count = 0;
         for (group, topic, entry) in self.committed.all() {
             let queues = entry.lock().committed();
             for (queue_id, from) in queues {
                 if let Some(to) = limit(&group, &topic, queue_id).filter(|limit| *limit < from) {
                     tracing::warn!(%group, %topic, queue_id, from, to, "a consumer offset is beyond the end of its queue, moving it back");
+                    if to == 0 && !names::is_system_group(&group) {
+                        self.mark_restarted(&group, &topic, queue_id);
+                    }
                     self.set(&group, &topic, queue_id, to);
+                    count += 1;
                 }
             }
         }
+        count
     }
 
     /// The topics in which any group has a position.
@@ -227,7 +225,7 @@ impl Offsets {
     /// As [`Offsets::commit`], with the limit as the error.
     pub(crate) fn try_commit(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), LimitExceeded> {
         let store = |entry: &Mutex<Entry>| {
-            let (mut entry, queue_id) = (entry.lock(), self.queue_of(group, queue_id));
+            let mut entry = entry.lock();
             let before = entry.get(queue_id).map(|position| position.committed);
             if before.is_none() {
                 entry.check_growth()?;
@@ -314,7 +312,7 @@ impl Offsets {
     /// The offset to consume from: a reset by an operator (`useServerSideResetOffset`), or the committed one.
     pub fn query(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         if self.config.load().use_server_side_reset_offset
-            && let Some(offset) = self.pending_reset(group, topic, queue_id)
+            && let Some(Reset::Operator(offset)) = self.pending_reset(group, topic, queue_id)
         {
             return Some(offset);
         }
@@ -361,9 +359,7 @@ impl Offsets {
     /// # Errors
     /// The file cannot be written; the next call tries again.
     pub fn take_over(&self, of_master: OffsetTables, recreated: &BTreeSet<String>) -> Result<(), StoreError> {
-        let light = of_master.lmq_offset_table.unwrap_or_default();
-        let light = light.into_iter().map(|(key, offset)| (key, QueueOffsets::from([(LMQ_QUEUE, offset)])));
-        let theirs: BTreeMap<_, _> = of_master.offset_table.into_iter().chain(light).collect();
+        let theirs = merge_light(of_master.offset_table, of_master.lmq_offset_table);
         let mut changed = false;
         if !recreated.is_empty() {
             let known = |topic: &str, group: &str| theirs.contains_key(&format!("{topic}@{group}"));
@@ -375,6 +371,7 @@ impl Offsets {
         for (key, queues) in theirs {
             let Some((topic, group)) = split_key(&key) else { continue };
             if self.queues(group, topic).as_ref() != Some(&queues) {
+                self.forget_restarts(group, topic, &queues);
                 replace(&self.committed, group, topic, queues);
                 changed = true;
             }
@@ -425,26 +422,12 @@ impl Offsets {
         let resets = self.reset.entry(group, topic);
         // Held until the offset is stored: a pull that takes the reset commits a later one.
         let mut waiting = resets.lock();
-        waiting.insert(queue_id, offset);
-        self.entry(group, topic).lock().set(self.queue_of(group, queue_id), offset);
+        waiting.insert(queue_id, Reset::Operator(offset));
+        self.entry(group, topic).lock().set(queue_id, offset);
         drop(waiting);
         // What the group has pulled is no longer in flight.
         self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
         self.file.changed();
-    }
-
-    fn pending_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        self.reset.with(group, topic, |queues| queues.lock().get(&queue_id).copied())?
-    }
-
-    /// Whether a reset waits for the next pull of a queue.
-    pub fn has_reset(&self, group: &str, topic: &str, queue_id: i32) -> bool {
-        self.pending_reset(group, topic, queue_id).is_some()
-    }
-
-    /// Takes a waiting reset. The pull that takes it must return the offset to the client.
-    pub fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        self.reset.with(group, topic, |queues| queues.lock().remove(&queue_id)).flatten()
     }
 
     /// The version of the committed offsets.

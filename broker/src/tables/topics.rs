@@ -197,6 +197,11 @@ impl TopicTable {
         let _ = self.groups.set(groups);
     }
 
+    /// The path of `topics.json`.
+    pub(crate) fn path(&self) -> &Path {
+        self.file.path()
+    }
+
     /// The latest deletion of a topic.
     pub(crate) fn deletion(&self, topic: &str) -> Option<Deletion> {
         self.deletions.get()?.topic(topic)

@@ -251,6 +251,52 @@ async fn a_group_skips_no_new_message_of_an_emptied_queue() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_pull_consumer_skips_no_message_of_a_rebuilt_queue() {
+    let of_group = |code| Command::request(code).field("consumerGroup", "G").field("topic", "T").field("queueId", 0);
+    let commit = |offset: i64| of_group(RequestCode::UPDATE_CONSUMER_OFFSET).field("commitOffset", offset);
+    let pull_at = |offset| set(set(pull("G", "T", 0, offset, "*"), "sysFlag", 4 | 1), "commitOffset", offset);
+    // The old offset is beyond the end of the new queue, or within it.
+    for (new, server_side_reset) in [(&["a"][..], true), (&["a", "b", "c"], false)] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("store");
+        let mut broker = cleaning_broker(&dir, 102_400).await;
+        let mut peer = broker.connect().await;
+        pop::send(&mut peer, "T", 0, &["old", "old"]).await;
+        peer.create_group("G", "").await;
+        assert_eq!(peer.call(commit(2)).await.code, 0);
+        while names(&root.join("commitlog")).len() < 4 {
+            peer.put("FILL", 0, "", &"x".repeat(20_000)).await;
+        }
+        age(&root, 1);
+        ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        wait_for_min_offset(&mut peer, "T", 2).await;
+        let config = broker.running().parts().store_config.load_full();
+        let adjust = |setup: &mut config::BrokerSetup| {
+            setup.store = (*config).clone();
+            setup.broker.use_server_side_reset_offset = server_side_reset;
+        };
+        broker.restart(adjust, |_| fs::remove_dir_all(root.join("consumequeue")).unwrap()).await;
+        pop::send(&mut broker.connect().await, "T", 0, new).await;
+        broker.restart(adjust, |_| {}).await;
+
+        let mut peer = broker.connect().await;
+        // The first response may get lost.
+        for _ in 0..2 {
+            assert_eq!(peer.call(commit(2)).await.code, 0);
+            let moved = peer.call(pull_at(2)).await;
+            let committed = number(&peer.call(of_group(RequestCode::QUERY_CONSUMER_OFFSET)).await, "offset");
+            assert_eq!((moved.code, number(&moved, "nextBeginOffset"), committed), (21, 0, 0), "{new:?}");
+        }
+        let pulled = records(&peer.call(pull_at(0)).await.body);
+        assert_eq!(pulled.iter().map(|message| &message.body).collect::<Vec<_>>(), new);
+        assert_eq!(peer.call(commit(1)).await.code, 0);
+        assert_eq!(broker.running().parts().offsets.query("G", "T", 0), Some(1));
+        assert_ne!(peer.call(pull_at(1)).await.code, 21);
+        broker.stop().await;
+    }
+}
+
 /// A small file system, which is unmounted when dropped.
 struct SmallDisk(tempfile::TempDir);
 

@@ -1,9 +1,10 @@
 //! Pops from queues whose entries name other offsets than the records: those of compaction topics, and light queues.
 
 use config::BrokerSetup;
+use remoting::{Command, RequestCode};
 
-use crate::common::TestBroker;
-use crate::pop::{RW, ack, bodies, pop, pop_all, set, taken};
+use crate::common::{TestBroker, number};
+use crate::pop::{RW, ack, bodies, pop, pop_all, send, set, taken};
 use crate::topic_policy::must_set_topic;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,5 +54,32 @@ async fn light_names_with_an_at_sign_keep_their_positions() {
     let parts = broker.running().parts();
     assert_eq!(pairs.map(|(group, topic)| parts.offsets.query(group, topic, 0)), [1, 2, 3, 4].map(Some));
     assert_eq!(["P", "O"].map(|group| parts.popper.taken(group, "%LMQ%a@b", 0).map(|it| it.in_flight)), [Some(1); 2]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_light_group_has_a_position_in_each_queue_of_a_normal_topic() {
+    let light = |setup: &mut BrokerSetup| (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true);
+    let request = |code, queue_id: i32| {
+        Command::request(code).field("consumerGroup", "%LMQ%pull").field("topic", "T").field("queueId", queue_id)
+    };
+    let mut broker = TestBroker::with(light).await;
+    let mut peer = broker.connect().await;
+    peer.create_topic("T", 1, RW).await;
+    send(&mut peer, "T", 0, &["0", "1"]).await;
+    assert_eq!(bodies(&taken(&peer.call(pop("%LMQ%pop", "T", -1)).await)), ["0", "1"]);
+    assert_eq!(peer.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, 0).field("commitOffset", 2)).await.code, 0);
+
+    peer.create_topic("T", 2, RW).await;
+    send(&mut peer, "T", 1, &["a", "b", "c"]).await;
+    let popped = taken(&peer.call(pop("%LMQ%pop", "T", -1)).await);
+    let start = number(&peer.call(request(RequestCode::QUERY_CONSUMER_OFFSET, 1)).await, "offset");
+    assert_eq!((bodies(&popped), start), (vec!["a", "b", "c"], 0));
+    assert_eq!(peer.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, 1).field("commitOffset", 1)).await.code, 0);
+
+    broker.restart(light, |_| {}).await;
+    let offsets = &broker.running().parts().offsets;
+    assert_eq!(offsets.queues("%LMQ%pop", "T"), Some([(0, 2), (1, 3)].into()));
+    assert_eq!(offsets.queues("%LMQ%pull", "T"), Some([(0, 2), (1, 1)].into()));
     broker.stop().await;
 }

@@ -1,11 +1,14 @@
 //! Where groups and the revival go on after a crash or a change of the master.
 
+use std::path::Path;
+
 use remoting::{Command, RequestCode};
 
 use crate::common::client::{eventually, until};
 use crate::common::controller::TestController;
 use crate::common::{TestBroker, message};
 use crate::pop::{RW, bodies, fast, pop, pop_all, send, set, taken};
+use crate::pop_state::quick;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_crash_recreated_topics_and_resets_are_respected() {
@@ -112,7 +115,98 @@ async fn a_revive_offset_beyond_its_queue_skips_no_later_checkpoint() {
     let mut peer = broker.connect().await;
     assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
     peer.wait_for_offset(REVIVE_TOPIC, 0, 1).await;
-    broker.restart(crate::pop_state::quick, |_| {}).await;
+    broker.restart(quick, |_| {}).await;
     assert_eq!(bodies(&pop_all(&mut broker.connect().await, &request, 1).await), ["0"]);
+    broker.stop().await;
+}
+
+/// Replaces `topics.json` by a table that has only the topic `T`.
+fn replace_topics(dir: &Path) {
+    let table = r#"{"topicConfigTable":{"T":{"topicName":"T","readQueueNums":1,"writeQueueNums":1,"perm":6}}}"#;
+    std::fs::write(dir.join("config/topics.json"), table).unwrap();
+}
+
+async fn pop_and_rename(rename: fn(&mut config::BrokerSetup), between: fn(&Path)) {
+    let idle = |setup: &mut config::BrokerSetup| setup.broker.revive_interval = 60_000;
+    let mut broker = TestBroker::with(idle).await;
+    let mut peer = broker.connect().await;
+    peer.create_topic("T", 1, RW).await;
+    send(&mut peer, "T", 0, &["0"]).await;
+    let request = set(pop("G", "T", 0), "invisibleTime", 2500);
+    assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
+    let renamed = |setup: &mut config::BrokerSetup| {
+        quick(setup);
+        rename(setup);
+    };
+    broker.restart(renamed, |dir| between(&dir)).await;
+    broker.restart(renamed, |_| {}).await;
+    assert_eq!(bodies(&pop_all(&mut broker.connect().await, &request, 1).await), ["0"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn popped_messages_survive_a_new_broker_name_with_remote_escape() {
+    let rename = |setup: &mut config::BrokerSetup| {
+        (setup.broker.broker_name, setup.broker.enable_remote_escape) = ("bk2".into(), true);
+    };
+    // Java and older releases leave no such file.
+    let forget_names = |dir: &Path| _ = std::fs::remove_file(dir.join("config/storeNames.json"));
+    tokio::join!(pop_and_rename(rename, |_| {}), pop_and_rename(rename, forget_names));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn popped_messages_survive_a_new_broker_name_with_replaced_topics() {
+    pop_and_rename(|setup| setup.broker.broker_name = "bk2".into(), replace_topics).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn popped_messages_survive_a_new_cluster_name_with_replaced_topics() {
+    pop_and_rename(|setup| setup.broker.broker_cluster_name = "C2".into(), replace_topics).await;
+}
+
+/// A copy of `config/` gives a broker the name of another one as a former name.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_checkpoint_with_a_former_name_belongs_to_another_broker() {
+    let mut broker = fast().await;
+    let renamed = |setup: &mut config::BrokerSetup| {
+        quick(setup);
+        (setup.broker.broker_name, setup.broker.enable_remote_escape) = ("bk2".into(), true);
+    };
+    broker.restart(renamed, |_| {}).await;
+    let mut peer = broker.connect().await;
+    peer.create_group("G", "").await;
+    peer.put("T", 0, "", "local").await;
+    let pop_time = store::clock::now_millis() + 1;
+    for phys in ["", r#","pp":777"#] {
+        let body = format!(r#"{{"bn":"bk1","c":"G","t":"T","q":0,"so":0,"d":[0],"n":1,"it":1,"pt":{pop_time}{phys}}}"#);
+        peer.put("rmq_sys_REVIVE_LOG_C1", 0, "TAGS=ck;", &body).await;
+    }
+    // The other broker is unreachable: each checkpoint is stored again, and marked as done.
+    peer.wait_for_offset("rmq_sys_wheel_timer", 0, 4).await;
+    assert!(!broker.running().parts().topics.contains("%RETRY%G_T"));
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_survives_a_crash_that_loses_its_topic() {
+    let mut broker = fast().await;
+    let mut peer = broker.connect().await;
+    peer.create_topic("T", 1, RW).await;
+    send(&mut peer, "T", 0, &["0"]).await;
+    let root = broker.running().parts().store_config.load().store_path_root_dir.clone();
+    let [file, aside] = ["config/topics.json", "topics.json"].map(|name| Path::new(&root).join(name));
+    // No save can replace a directory.
+    std::fs::rename(&file, &aside).unwrap();
+    std::fs::create_dir(&file).unwrap();
+    let request = set(pop("G", "T", 0), "invisibleTime", 100);
+    assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
+    peer.wait_for_offset("%RETRY%G_T", 0, 1).await;
+    let crash = |dir: std::path::PathBuf| {
+        std::fs::remove_dir(&file).unwrap();
+        std::fs::rename(&aside, &file).unwrap();
+        std::fs::write(dir.join("abort"), "1").unwrap();
+    };
+    broker.restart(quick, crash).await;
+    assert_eq!(bodies(&taken(&broker.connect().await.call(request).await)), ["0"]);
     broker.stop().await;
 }

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use config::{BrokerConfig, Live};
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{RequestCode, ResponseCode};
@@ -25,7 +24,6 @@ pub(super) const ROUTE: Route = Route {
     ],
     create: |parts| {
         Arc::new(UpdateConsumerOffset {
-            config: parts.config.clone(),
             groups: parts.groups.clone(),
             topics: parts.topics.clone(),
             offsets: parts.offsets.clone(),
@@ -48,7 +46,6 @@ remoting::header! {
 /// Stores the offset unchanged, even if it is lower than the old one. For a queue that does not exist the answer is a
 /// success, as in Java, but nothing is stored: such offsets would fill the table.
 struct UpdateConsumerOffset {
-    config: Arc<Live<BrokerConfig>>,
     groups: Arc<Groups>,
     topics: Arc<TopicTable>,
     offsets: Arc<Offsets>,
@@ -93,7 +90,7 @@ impl Handler for UpdateConsumerOffset {
             let remark = settings.illegal_queue(queue_id, cx.conn().peer());
             return cx.write(ResponseCode::SUCCESS, Some(&remark), &Empty, &[]);
         }
-        if self.config.load().use_server_side_reset_offset && self.offsets.has_reset(group, topic, queue_id) {
+        if self.offsets.is_commit_stale(group, topic, queue_id) {
             return cx.write(ResponseCode::SUCCESS, Some("Offset has been previously reset"), &Empty, &[]);
         }
         if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {

@@ -126,7 +126,7 @@ impl ReviveQueue {
     fn revive(&mut self, at: i64, tools: &mut Tools<'_>) {
         let Some(expired) = self.open.get(at) else { return };
         let point = expired.point;
-        let is_own = tools.popper.is_own(point.broker.as_deref());
+        let is_own = tools.popper.owns(&point);
         let affected = [&point.topic, origin(&point.topic, &point.group), &names::retry_topic(&point.group)];
         let _no_deletion = tools.popper.parts.topics.deletion_lock.shared(affected);
         let is_deleted = tools.popper.is_deleted(point.place(), Timestamp(point.pop_time), expired.log_end);
@@ -165,6 +165,8 @@ impl ReviveQueue {
         }
         let pause = PAUSES[times.min(PAUSES.len() - 1)] * 1000;
         let again = CheckPoint {
+            // Without `phys` a former name may not be recognized.
+            broker: if tools.popper.owns(point) { Some(tools.own.into()) } else { point.broker.clone() },
             start: offset,
             distances: vec![0],
             phys: None,

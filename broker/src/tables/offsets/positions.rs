@@ -103,13 +103,12 @@ impl Entry {
 /// The positions of a group in a topic. After one of the two is deleted, changes have no effect.
 pub(crate) struct Positions<'a> {
     pub(super) offsets: &'a Offsets,
-    pub(super) group: &'a str,
     pub(super) entry: Arc<Mutex<Entry>>,
 }
 
 impl Positions<'_> {
     pub(crate) fn get(&self, queue_id: i32) -> Option<Position> {
-        self.entry.lock().get(self.offsets.queue_of(self.group, queue_id)).copied()
+        self.entry.lock().get(queue_id).copied()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -131,7 +130,7 @@ impl Positions<'_> {
         offset: i64,
         log: impl FnOnce() -> Result<(), E>,
     ) -> Result<Position, E> {
-        let (queue_id, mut entry) = (self.offsets.queue_of(self.group, queue_id), self.entry.lock());
+        let mut entry = self.entry.lock();
         if let Some(position) = entry.get(queue_id) {
             return Ok(*position);
         }
@@ -146,7 +145,7 @@ impl Positions<'_> {
     /// the change: a save that starts after the record contains the change.
     pub(crate) fn update<T>(&self, queue_id: i32, epoch: Epoch, change: impl FnOnce(&mut Position) -> T) -> Option<T> {
         let mut entry = self.entry.lock();
-        let position = entry.get(self.offsets.queue_of(self.group, queue_id)).filter(|known| known.epoch == epoch)?;
+        let position = entry.get(queue_id).filter(|known| known.epoch == epoch)?;
         let before = position.committed;
         let result = change(position);
         if position.committed != before {

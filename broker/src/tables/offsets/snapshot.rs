@@ -1,12 +1,14 @@
 //! Saves the offsets, together with the point in the commit log from which recovery replays pops.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
+use super::resets::RestartedQueues;
 use super::{OffsetTables, Offsets, QueueOffsets, split_key};
 use crate::group_topics::GroupTopics;
 use crate::tables::saved_table::encode;
@@ -35,6 +37,7 @@ pub(super) struct LoadedFile {
     pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,
     pub(super) offset_table: BTreeMap<String, QueueOffsets>,
     pub(super) pop_snapshot: Option<PopSnapshot>,
+    pub(super) restarted_queues: RestartedQueues,
 }
 
 #[derive(Serialize)]
@@ -44,6 +47,8 @@ struct SavedFile {
     tables: OffsetTables,
     #[serde(skip_serializing_if = "Option::is_none")]
     pop_snapshot: Option<PopSnapshot>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    restarted_queues: RestartedQueues,
 }
 
 impl Offsets {
@@ -61,10 +66,16 @@ impl Offsets {
             pull_offset_table: by_key(&self.pulled, |pulls| pulls.offsets.lock().clone()),
         };
         if self.light {
-            let is_light = |key: &str| split_key(key).is_some_and(|(_, group)| is_lmq(group));
-            let light = shape.offset_table.extract_if(.., |key, _| is_light(key));
-            let one = light.filter_map(|(key, queues)| Some((key, *queues.get(&LMQ_QUEUE)?)));
-            shape.lmq_offset_table = Some(one.collect());
+            let mut light = BTreeMap::new();
+            shape.offset_table.retain(|key, queues| {
+                if !split_key(key).is_some_and(|(_, group)| is_lmq(group)) {
+                    return true;
+                }
+                // Java uses one offset for all queues. With the lowest one it starts before every unconsumed message.
+                light.extend(queues.values().min().map(|offset| (key.clone(), *offset)));
+                has_other_queues(queues)
+            });
+            shape.lmq_offset_table = Some(light);
         }
         for key in shape.offset_table.keys() {
             if let Some((topic, group)) = split_key(key) {
@@ -105,6 +116,11 @@ impl Offsets {
         let _ = self.source.set(Box::new(source));
     }
 
+    /// As [`Offsets::persist`], for the periodic save: a large table pauses after each save.
+    pub(crate) fn persist_if_due(&self, now: Instant) -> Result<(), StoreError> {
+        if self.file.is_due(now) { self.persist() } else { Ok(()) }
+    }
+
     /// Saves the tables if they have changed.
     ///
     /// # Errors
@@ -115,12 +131,12 @@ impl Offsets {
             let source = self.source.get();
             let pop_snapshot =
                 source.map(|from| PopSnapshot { log_offset: from.log_end(), in_flight: from.in_flight() });
-            let tables = self.tables();
+            let (restarted_queues, tables) = (self.restarted_queues(), self.tables());
             let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
                 if let Some(snapshot) = &pop_snapshot {
                     self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
                 }
-                return Ok(encode(&SavedFile { tables, pop_snapshot }, true));
+                return Ok(encode(&SavedFile { tables, pop_snapshot, restarted_queues }, true));
             };
             self.ahead.save(log_end, tables)?;
             let source = std::io::Error::other("not replaced, because the log of messages is not on disk");
@@ -129,6 +145,25 @@ impl Offsets {
         self.ahead.remove();
         Ok(())
     }
+}
+
+/// Adds the offsets of light groups to the main table, unless that has them for each queue.
+pub(super) fn merge_light(
+    mut table: BTreeMap<String, QueueOffsets>,
+    light: Option<BTreeMap<String, i64>>,
+) -> BTreeMap<String, QueueOffsets> {
+    for (key, offset) in light.unwrap_or_default() {
+        let queues = table.entry(key).or_default();
+        if !has_other_queues(queues) {
+            queues.insert(LMQ_QUEUE, offset);
+        }
+    }
+    table
+}
+
+/// Whether the offsets of a light group do not fit into Java's table for them.
+fn has_other_queues(queues: &QueueOffsets) -> bool {
+    queues.keys().any(|id| *id != LMQ_QUEUE)
 }
 
 /// The offsets by `topic@group`.

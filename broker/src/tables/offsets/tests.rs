@@ -84,7 +84,47 @@ fn offsets_of_a_topic_that_was_made_again_are_the_masters() {
 }
 
 #[test]
-fn light_groups_have_one_offset_a_topic() {
+fn a_queue_restart_ends_when_the_group_moves_on_under_another_master() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = Offsets::load(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
+    table.replace("G", "T", [(0, 9), (1, 9)].into());
+    assert_eq!(table.rewind(|_, _, _| Some(0)), 2);
+    let offset_table = [("T@G".to_owned(), [(0, 0), (1, 4)].into())].into();
+    table.take_over(OffsetTables { offset_table, ..OffsetTables::default() }, &BTreeSet::new()).unwrap();
+    assert_eq!([0, 1].map(|id| table.redirect_pull("G", "T", id, 4)), [Some(0), None]);
+}
+
+#[test]
+fn only_a_large_table_skips_periodic_saves() {
+    for (groups, saved) in [(100, Some(2)), (3000, Some(1))] {
+        let dir = tempfile::tempdir().unwrap();
+        let load = || Offsets::load(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
+        let table = load();
+        (0..groups).for_each(|group| table.set(&format!("{group:01000}"), "T", 0, 1));
+        table.set("G", "T", 0, 1);
+        let start = std::time::Instant::now();
+        table.persist_if_due(start).unwrap();
+        table.set("G", "T", 0, 2);
+        let now = if groups == 100 { std::time::Instant::now() } else { start };
+        table.persist_if_due(now + std::time::Duration::from_secs(5)).unwrap();
+        assert_eq!(load().query("G", "T", 0), saved);
+    }
+}
+
+#[test]
+fn a_light_group_with_several_queues_gives_java_its_lowest_offset() {
+    let [dir, replica] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let load = |dir: &Path| Offsets::load_light(dir, Arc::new(Live::new(BrokerConfig::default()))).unwrap();
+    let table = load(dir.path());
+    table.replace("%LMQ%g", "T", [(0, 5), (1, 3)].into());
+    let tables: OffsetTables = remoting::body::fastjson::from_slice(&table.encode(false)).unwrap();
+    assert_eq!(tables.lmq_offset_table, Some([("T@%LMQ%g".to_owned(), 3)].into()));
+    load(replica.path()).take_over(tables, &BTreeSet::new()).unwrap();
+    assert_eq!(load(replica.path()).queues("%LMQ%g", "T"), Some([(0, 5), (1, 3)].into()));
+}
+
+#[test]
+fn light_groups_are_saved_in_the_table_of_java() {
     let dir = tempfile::tempdir().unwrap();
     let config = || Arc::new(Live::new(BrokerConfig::default()));
     let before = Offsets::load(dir.path(), config()).unwrap();
@@ -93,10 +133,9 @@ fn light_groups_have_one_offset_a_topic() {
     // Offsets that were committed before `enableLmq` was set.
     let table = Offsets::load_light(dir.path(), config()).unwrap();
     assert_eq!(table.query("G", "T", 3), Some(5));
-    table.commit("%LMQ%g", "%LMQ%t", 7, 1);
     table.commit("%LMQ%g", "%LMQ%t", 0, 2);
     table.commit("G", "%LMQ%t", 0, 9);
-    assert_eq!((table.query("%LMQ%g", "%LMQ%t", 7), table.query("%LMQ%g", "%LMQ%u", 0)), (Some(2), None));
+    assert_eq!((table.query("%LMQ%g", "%LMQ%t", 0), table.query("%LMQ%g", "%LMQ%u", 0)), (Some(2), None));
     table.persist().unwrap();
     let text = std::fs::read_to_string(dir.path().join("lmqConsumerOffset.json")).unwrap();
     assert!(text.contains("\"lmqOffsetTable\":{\n\t\t\"%LMQ%t@%LMQ%g\":2\n\t}"), "{text}");

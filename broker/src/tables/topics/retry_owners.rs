@@ -2,13 +2,13 @@
 //!
 //! The name `%RETRY%a_b_c` does not tell whose retries it holds: those of the group `a` from the topic `b_c`, of `a_b`
 //! from `c`, or the messages that the group `a_b_c` has sent back. Invariant: the owner is on disk before a retry is
-//! stored. A crash in between leaves an entry without a topic, which the next load drops.
+//! stored. After a crash an entry may have no topic: recovery creates that if it has retries, or drops the entry.
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
@@ -33,6 +33,8 @@ pub(crate) enum Ownership {
 
 pub(crate) struct RetryOwners {
     table: RwLock<HashMap<String, (Ownership, Change)>>,
+    /// Entries without a topic. They stay in the file until recovery, which in controller mode follows an election.
+    orphans: Mutex<HashMap<String, (Ownership, Change)>>,
     file: SavedTable,
 }
 
@@ -84,22 +86,40 @@ impl TopicTable {
 }
 
 impl RetryOwners {
-    /// Loads the entries of the topics that exist.
+    /// Loads the file. Only the entries of topics that exist take effect.
     pub(super) fn load(dir: &Path, exists: impl Fn(&str) -> bool) -> Result<RetryOwners, StoreError> {
         let file = SavedTable::new(dir.join("retryTopics.json"));
-        let mut table = HashMap::new();
+        let (mut table, mut orphans) = (HashMap::new(), HashMap::new());
         for (name, saved) in file.load::<HashMap<String, Saved>>()?.unwrap_or_default() {
-            if !exists(&name) {
-                file.changed();
-                continue;
-            }
             let ownership = match saved.group.zip(saved.topic) {
                 Some((group, topic)) => Ownership::Exclusive(RetryOwner { group: group.into(), topic: topic.into() }),
                 None => Ownership::Shared,
             };
-            table.insert(name, (ownership, Change::default()));
+            let entries = if exists(&name) { &mut table } else { &mut orphans };
+            entries.insert(name, (ownership, Change::default()));
         }
-        Ok(RetryOwners { table: RwLock::new(table), file })
+        Ok(RetryOwners { table: RwLock::new(table), orphans: Mutex::new(orphans), file })
+    }
+
+    /// The topics with one owner, including those that did not exist at startup.
+    pub(crate) fn recorded(&self) -> Vec<(String, RetryOwner)> {
+        let exclusive = self.all().into_iter().filter_map(|(name, ownership)| match ownership {
+            Ownership::Exclusive(owner) => Some((name, owner)),
+            Ownership::Shared => None,
+        });
+        exclusive.collect()
+    }
+
+    /// Forgets the entries that had no topic at startup.
+    pub(crate) fn drop_orphans(&self) {
+        if !std::mem::take(&mut *self.orphans.lock()).is_empty() {
+            self.file.changed();
+        }
+    }
+
+    fn all(&self) -> HashMap<String, Ownership> {
+        let (orphans, table) = (self.orphans.lock(), self.table.read());
+        orphans.iter().chain(table.iter()).map(|(name, (ownership, _))| (name.clone(), ownership.clone())).collect()
     }
 
     /// The entry of a topic. Takes no lock unless it is a retry topic.
@@ -141,7 +161,7 @@ impl RetryOwners {
         };
         self.file.save(|| {
             let entries: HashMap<_, _> =
-                self.table.read().iter().map(|(name, (ownership, _))| (name.clone(), saved(ownership))).collect();
+                self.all().into_iter().map(|(name, ownership)| (name, saved(&ownership))).collect();
             encode(&entries, true)
         })
     }
