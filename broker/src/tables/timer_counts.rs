@@ -93,7 +93,16 @@ impl TimerCounts {
 
     /// Changes the number of waiting messages.
     pub fn add(&self, topic: &str, more: i64) {
+        self.add_unless(topic, more, || false);
+    }
+
+    /// Like [`Self::add`], unless the message's topic was deleted. That is checked under the lock: a deletion is recorded
+    /// before it removes the counters, so a message that it overtakes is never counted for a recreated topic.
+    pub(crate) fn add_unless(&self, topic: &str, more: i64, was_deleted: impl FnOnce() -> bool) {
         let mut table = self.table.lock();
+        if was_deleted() {
+            return;
+        }
         table.version = table.version.next(0);
         let now = table.version.timestamp;
         let count = table.entry(topic);
@@ -217,6 +226,7 @@ mod tests {
         assert_eq!(String::from_utf8(counts.encode()).unwrap(), JAVA);
         counts.add("TopicTimer", -2);
         counts.add("T", 1);
+        counts.add_unless("T", 5, || true);
         counts.taken("T");
         counts.persist();
         let again = TimerCounts::load(dir.path()).unwrap();

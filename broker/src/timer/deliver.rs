@@ -75,7 +75,7 @@ impl Worker<'_> {
                 view.and_then(|view| Some((view, view.properties().get_bytes(property::DELETE_KEY)?)))
             {
                 recalled.insert(recall_key(real_topic(&view), key));
-                timer.counts.add(real_topic(&view), 1);
+                timer.count_waiting(real_topic(&view), &view, 1);
             }
             false
         });
@@ -108,13 +108,13 @@ impl Worker<'_> {
         };
         let topic = real_topic(&view);
         if !run.recalled.is_empty() && self.is_recalled(run, &view) {
-            self.timer.counts.add(topic, -1);
+            self.timer.count_waiting(topic, &view, -1);
             return Forwarded::Done(None);
         }
         let copied = self.put(&view, Way { taken_at: record.write_time, roll: record.rolls(), now });
         if copied != Forwarded::Later {
             // The properties that were added when the timer took it.
-            self.timer.counts.add(topic, if record.deletes() { 1 } else { -1 });
+            self.timer.count_waiting(topic, &view, if record.deletes() { 1 } else { -1 });
             self.timer.counts.delivered(topic);
         }
         copied

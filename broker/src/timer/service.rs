@@ -16,7 +16,7 @@ use store::{Queue, Store, StoreError};
 
 use super::checkpoint::{CheckpointWriter, Followed, Progress};
 use super::worker::Worker;
-use crate::forward::Forwarder;
+use crate::forward::{Forwarder, destination_was_deleted};
 use crate::names;
 use crate::stats::{Recorded, now_millis};
 use crate::tables::timer_counts::TimerCounts;
@@ -145,6 +145,11 @@ impl Timer {
         }
         *timer.found.lock() = Some(found);
         Ok(timer)
+    }
+
+    /// Changes the number of scheduled messages that wait for the topic of `message`.
+    pub(super) fn count_waiting(&self, topic: &str, message: &RecordView<'_>, change: i64) {
+        self.counts.add_unless(topic, change, || destination_was_deleted(&self.parts.store, message));
     }
 
     /// Corrects the counters by the content of the wheel. The saved ones may be a second old.

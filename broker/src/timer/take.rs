@@ -88,7 +88,7 @@ impl Worker<'_> {
             tracing::error!(%error, "the timer's files cannot be written, trying again");
             return false;
         }
-        timer.counts.add(topic, if deletes { -1 } else { 1 });
+        timer.count_waiting(topic, &view, if deletes { -1 } else { 1 });
         true
     }
 
