@@ -148,6 +148,11 @@ impl Deletions {
         Deletions::read(root).map(drop)
     }
 
+    /// The log offset of each topic's deletion as the file has it, not checked against the log.
+    pub(crate) fn topic_offsets(root: &Path) -> Result<BTreeMap<String, u64>, StoreError> {
+        Ok(Deletions::read(root)?.1.topics.into_iter().map(|(name, entry)| (name, entry.log_offset)).collect())
+    }
+
     fn read(root: &Path) -> Result<(JsonFile, Table), StoreError> {
         let file = JsonFile::new(root.join("config/deletions.json"));
         let table = match file.load_with(|text| serde_json::from_str(text).map_err(|error| error.to_string()))? {

@@ -1,11 +1,11 @@
 //! Checks that log, consume queues and index agree.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::Write;
 
+use super::deleted::{History, Metadata};
 use super::{CtlError, StoreDir, log};
 use crate::index::{Index, KeyKind};
-use crate::json_file::{JsonFile, Loaded};
 use crate::lmq;
 use crate::record::properties::name;
 use crate::record::{RecordError, RecordView, sys_flag};
@@ -21,15 +21,15 @@ pub struct Findings {
     pub units: usize,
     /// Index entries that were compared.
     pub entries: usize,
-    /// Records whose queue has no files. They are errors unless the topic was deleted.
+    /// Records of a deleted queue, and records whose queue has no files. Only the latter are errors.
     pub without_queue: usize,
 }
 
-/// Where the units of a queue are.
-struct Units {
-    /// Physical offset and size, by queue offset.
-    by_offset: HashMap<i64, (i64, i32)>,
-}
+/// Physical offset and size of the units that no record has matched yet, by queue and queue offset.
+type Units = HashMap<(String, i32), HashMap<i64, (i64, i32)>>;
+
+/// By topic and queue id.
+type Histories = BTreeMap<String, BTreeMap<i32, History>>;
 
 /// Compares every record with its unit, every unit with its record, every key with the index, and every index entry
 /// with a record. Prints the differences.
@@ -39,7 +39,7 @@ struct Units {
 pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError> {
     let mut found = Findings::default();
     let files = store.log_files()?;
-    let mut units: HashMap<(String, i32), Units> = HashMap::new();
+    let mut units = Units::new();
     for queue in store.queues()? {
         let mut by_offset = HashMap::new();
         queue.walk(|entry| {
@@ -48,7 +48,7 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
             }
             Ok(())
         })?;
-        units.insert((queue.topic, queue.id), Units { by_offset });
+        units.insert((queue.topic, queue.id), by_offset);
     }
     let mut reachable = HashSet::new();
     for file in store.index_files()? {
@@ -56,11 +56,7 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         found.entries += file.entries.len().saturating_sub(1);
     }
     let with_index = !reachable.is_empty();
-    // Without the list of topics no topic counts as deleted.
-    let known_topics = match JsonFile::new(store.root().join("config/topics.json")).load() {
-        Ok(Loaded::Text { text, .. }) => Some(text),
-        _ => None,
-    };
+    let mut histories = Histories::new();
     let mut start = files.first().map_or(0, |file| file.base) as i64;
     let mut indexed = HashSet::new();
     let (end, stop) = log::walk(&files, |offset, record| {
@@ -81,28 +77,20 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         if !record.body_crc_fits() {
             complain("the crc of the body does not fit".to_owned())?;
         }
-        if in_queue(record) {
-            match units.get_mut(&(record.topic().to_owned(), record.queue_id())) {
-                None => {
-                    found.without_queue += 1;
-                    if known_topics.as_ref().is_none_or(|topics| topics.contains(&format!("\"{}\"", record.topic()))) {
-                        complain("its queue has no files".to_owned())?;
-                    }
-                }
-                Some(queue) => match queue.by_offset.remove(&record.queue_offset()) {
-                    Some(unit) if unit == (offset as i64, record.size() as i32) => found.units += 1,
-                    Some((phys, size)) => complain(format!("its unit points to {phys} with {size} bytes"))?,
-                    None => complain("has no unit in its queue".to_owned())?,
-                },
-            }
-        }
-        for (name, place) in light_queues(record) {
-            let here = (offset as i64, record.size() as i32);
-            if let Some(queue) = units.get_mut(&(name.to_owned(), lmq::QUEUE_ID))
-                && queue.by_offset.get(&place) == Some(&here)
-            {
-                queue.by_offset.remove(&place);
+        let here = (offset as i64, record.size() as i32);
+        let own = in_queue(record).then(|| (record.topic(), record.queue_id(), record.queue_offset(), true));
+        let light = light_queues(record).map(|(name, place)| (name, lmq::QUEUE_ID, place, false));
+        for (topic, id, place, is_required) in own.into_iter().chain(light) {
+            let queue = units.get_mut(&(topic.to_owned(), id));
+            let has_files = queue.is_some();
+            let history = histories.entry(topic.to_owned()).or_default().entry(id).or_default();
+            history.has_files = has_files;
+            if let Some(queue) = queue.filter(|queue| queue.get(&place) == Some(&here)) {
+                queue.remove(&place);
+                history.first_entry.get_or_insert((offset, place));
                 found.units += 1;
+            } else if is_required {
+                history.unmatched.push((offset, place));
             }
         }
         for key in keys(record) {
@@ -113,6 +101,7 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         }
         Ok(())
     })?;
+    report_unmatched(&Metadata::read(store.root()), &histories, &mut units, &mut found, out)?;
     match stop {
         // Zeros: nothing was written there yet.
         None | Some(RecordError::Magic(0)) => {}
@@ -133,7 +122,7 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
     }
     for ((topic, id), queue) in units {
         // Units of expired records, and of records in missing files, are no errors.
-        for (offset, (phys, size)) in queue.by_offset.into_iter().filter(|(_, (phys, _))| in_files(*phys)) {
+        for (offset, (phys, size)) in queue.into_iter().filter(|(_, (phys, _))| in_files(*phys)) {
             found.errors += 1;
             writeln!(out, "unit {topic} {id} {offset}: no such record at {phys} with {size} bytes")?;
         }
@@ -148,6 +137,36 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         found.records, found.units, found.entries, found.without_queue, found.errors
     )?;
     Ok(found)
+}
+
+/// Reports the records without a matching unit, except those of deleted queues. Only the whole log tells which these are.
+fn report_unmatched(
+    metadata: &Metadata,
+    histories: &Histories,
+    units: &mut Units,
+    found: &mut Findings,
+    out: &mut dyn Write,
+) -> Result<(), CtlError> {
+    for (topic, queues) in histories {
+        for (id, deleted_before) in metadata.deleted_before(topic, queues) {
+            let mut queue = units.get_mut(&(topic.clone(), id));
+            for &(offset, place) in &queues[&id].unmatched {
+                let is_deleted = offset < deleted_before;
+                found.without_queue += usize::from(is_deleted || queue.is_none());
+                if is_deleted {
+                    continue;
+                }
+                let what = match queue.as_mut().map(|queue| queue.remove(&place)) {
+                    None => "its queue has no files".to_owned(),
+                    Some(None) => "has no unit in its queue".to_owned(),
+                    Some(Some((phys, size))) => format!("its unit points to {phys} with {size} bytes"),
+                };
+                found.errors += 1;
+                writeln!(out, "record at {offset} ({topic} {id} {place}): {what}")?;
+            }
+        }
+    }
+    Ok(())
 }
 
 fn in_queue(record: &RecordView<'_>) -> bool {

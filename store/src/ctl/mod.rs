@@ -6,6 +6,7 @@
 
 mod check;
 pub mod cli;
+mod deleted;
 mod diff;
 mod dledger;
 mod dump;

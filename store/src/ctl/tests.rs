@@ -6,6 +6,7 @@ use crate::dispatch::tests::rig_with_queues;
 /// A small store with its index sizes in a broker.conf, made by the dispatcher.
 fn store(messages: usize) -> (tempfile::TempDir, StoreDir) {
     let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("commitlog")).unwrap();
     let rig = rig_with_queues(dir.path(), 64);
     for i in 0..messages {
         rig.append("T", (i % 2) as i32, 0, &[("KEYS", &format!("k{i}")), ("TAGS", "A")]);
@@ -79,6 +80,78 @@ fn what_does_not_fit_is_found() {
     fs::write(dir.path().join("config/topics.json"), "{\"topicConfigTable\":{}}").unwrap();
     let (found, _) = checked(&store);
     assert_eq!((found.errors, found.without_queue), (0, 10));
+}
+
+/// Sends to these queues of `T`, deletes it, and sends to those of a new `T` with `queues` queues.
+fn recreated(old: &[i32], new: &[i32], queues: i32, recorded: bool) -> (tempfile::TempDir, StoreDir) {
+    let (dir, store) = store(0);
+    let rig = rig_with_queues(dir.path(), 64);
+    let send = |ids: &[i32]| {
+        for id in ids {
+            rig.append("T", *id, 0, &[]);
+        }
+        rig.drain();
+    };
+    send(old);
+    rig.queues.delete_topic("T").unwrap();
+    if recorded {
+        let text = format!(r#"{{"topics":{{"T":{{"logOffset":{},"time":1}}}}}}"#, rig.log.wrote().get());
+        fs::write(dir.path().join("config/deletions.json"), text).unwrap();
+    }
+    send(new);
+    let topics =
+        format!(r#"{{"topicConfigTable":{{"T":{{"readQueueNums":{queues},"writeQueueNums":{queues}}}}},"x":{{0:1}}}}"#);
+    fs::write(dir.path().join("config/topics.json"), topics).unwrap();
+    (dir, store)
+}
+
+#[test]
+fn records_of_a_deleted_topic_are_no_errors_after_it_is_recreated() {
+    // The last column is the number of errors if the deletion is not recorded, as in a store of Java.
+    let cases: [(&[i32], &[i32], i32, usize); 7] = [
+        (&[0, 0, 0], &[0], 1, 0),
+        (&[0], &[0, 0, 0], 1, 0),
+        (&[0, 1, 2, 3], &[1], 4, 0),
+        (&[0, 1, 2, 3], &[0], 1, 0),
+        (&[2, 3], &[], 1, 0),
+        // Nothing tells these from lost files.
+        (&[0, 0], &[], 1, 2),
+        (&[0], &[1], 2, 1),
+    ];
+    for (old, new, queues, unrecorded) in cases {
+        for (recorded, errors) in [(true, 0), (false, unrecorded)] {
+            let (_dir, store) = recreated(old, new, queues, recorded);
+            let (found, said) = checked(&store);
+            let counts = (found.errors, found.units, found.without_queue);
+            assert_eq!(counts, (errors, new.len(), old.len()), "{old:?} {new:?} {recorded}: {said}");
+        }
+    }
+}
+
+#[test]
+fn corrupt_queues_of_a_recreated_topic_are_found() {
+    type Corrupt = fn(&mut [u8]);
+    for recorded in [true, false] {
+        let (dir, store) = recreated(&[0, 0, 1], &[1, 0, 0], 2, recorded);
+        let path = queue_file(dir.path());
+        let sound = fs::read(&path).unwrap();
+        let corruptions: [(Corrupt, &str); 4] = [
+            (|bytes| bytes[20..].fill(0), "(T 0 1): has no unit"),
+            (|bytes| bytes.fill(0), "(T 0 0): has no unit"),
+            // The first entry points to the next message, or to the first one of the deleted topic.
+            (|bytes| bytes.copy_within(20..40, 0), "(T 0 0): its unit points to"),
+            (|bytes| bytes[..8].fill(0), "(T 0 0): has no unit"),
+        ];
+        for (corrupt, expected) in corruptions {
+            let mut bytes = sound.clone();
+            corrupt(&mut bytes);
+            fs::write(&path, bytes).unwrap();
+            let (found, said) = checked(&store);
+            assert!(found.errors > 0 && said.contains(expected), "{recorded} {expected}: {said}");
+        }
+        fs::remove_dir_all(path.parent().unwrap()).unwrap();
+        assert!(checked(&store).1.contains("(T 0 1): its queue has no files"));
+    }
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use config::{Live, MessageStoreConfig};
 use store::ctl::{self, StoreDir};
+use store::deletions::Targets;
 use store::record::{Properties, RecordView, sys_flag};
 use store::{
     All, AppendError, Appended, Inner, NewMessage, Queue, ReadRequest, ReadResult, ReadStatus, Store, StoreOptions,
@@ -239,6 +240,48 @@ fn light_queues_after_a_kill_and_after_a_loss() {
         }
         store.close();
         check(dir.path());
+    }
+}
+
+#[test]
+fn recreated_queues_of_each_kind_pass_check_and_diff() {
+    for recorded in [true, false] {
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [dir, copy] = dirs.each_ref().map(|dir| dir.path());
+        let store = open(config(dir));
+        store.set_batch_topics(|topic| topic == "B");
+        let send = || {
+            batch(&store, &store.queue_or_create("B", 0), 3);
+            append(&store, &store.queue_or_create("T", 0), 0, &[("INNER_MULTI_DISPATCH", "%LMQ%a")]).unwrap();
+            append(&store, &store.queue_or_create("%LMQ%a", 0), 0, &[]).unwrap();
+        };
+        send();
+        send();
+        let topics = ["B", "T", "%LMQ%a"];
+        if recorded {
+            store.delete(&Targets { topics: topics.map(str::to_owned).into(), ..Targets::default() }, 1);
+            store.deletions().save().unwrap();
+        } else {
+            topics.iter().for_each(|topic| store.delete_topic(topic));
+        }
+        store.set_batch_topics(|topic| topic == "B");
+        send();
+        store.close();
+        let found = check(dir);
+        assert_eq!((found.records, found.units, found.without_queue), (9, 4, 6));
+
+        assert!(std::process::Command::new("cp").arg("-R").arg(dir.join(".")).arg(copy).status().unwrap().success());
+        let [a, b] = [dir, copy].map(|dir| StoreDir::open(dir, Some(&dir.join("copy.conf"))).unwrap());
+        assert_eq!(ctl::diff(&a, &b, &mut Vec::new()).unwrap(), 0);
+        std::fs::remove_dir_all(copy.join("consumequeue/T")).unwrap();
+        assert_eq!(ctl::diff(&a, &b, &mut Vec::new()).unwrap(), 1, "only the new message has an entry");
+
+        // Rebuilt queues have the new messages.
+        for lost in ["consumequeue", "batchconsumequeue", "index"] {
+            std::fs::remove_dir_all(copy.join(lost)).unwrap();
+        }
+        open(config(copy)).close();
+        assert_eq!(check(copy), found, "{recorded}");
     }
 }
 

@@ -1,0 +1,75 @@
+//! Tells the records of deleted queues from records whose consume queue entries are missing.
+//!
+//! A Java broker does not record deletions, so they are also inferred from queues that restart at offset 0. Without any
+//! evidence a record counts as live: a recreated topic that is still empty looks like one that lost its files.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::deletions::Deletions;
+use crate::json_file::{JsonFile, Loaded};
+
+/// What the commit log has of one queue. Positions are physical offsets.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) has_files: bool,
+    /// The position and the queue offset of the first record that has its entry.
+    pub(super) first_entry: Option<(u64, i64)>,
+    /// The same for all records that do not, in the order of the log.
+    pub(super) unmatched: Vec<(u64, i64)>,
+}
+
+impl History {
+    /// The position of the queue's first message, if it has its entry. Earlier records are of a deleted queue.
+    fn start(&self) -> Option<u64> {
+        self.first_entry.filter(|(_, offset)| *offset == 0).map(|(phys, _)| phys)
+    }
+}
+
+/// What the metadata files say about topics. A file that cannot be read is no evidence of a deletion.
+pub(super) struct Metadata {
+    topics: Option<Value>,
+    deletions: BTreeMap<String, u64>,
+}
+
+impl Metadata {
+    pub(super) fn read(root: &Path) -> Metadata {
+        let topics = match JsonFile::new(root.join("config/topics.json")).load() {
+            Ok(Loaded::Text { text, .. }) => topic_table(&text),
+            _ => None,
+        };
+        Metadata { topics, deletions: Deletions::topic_offsets(root).unwrap_or_default() }
+    }
+
+    /// For each queue of a topic, the position before which its records are deleted.
+    pub(super) fn deleted_before(&self, topic: &str, queues: &BTreeMap<i32, History>) -> BTreeMap<i32, u64> {
+        let first_live = queues.values().filter_map(|queue| queue.first_entry).min().map_or(u64::MAX, |(phys, _)| phys);
+        // A deletion that covers live entries is outdated: the log was rewritten since.
+        let recorded = self.deletions.get(topic).copied().filter(|offset| *offset <= first_live).unwrap_or(0);
+        let recreated = queues.values().any(|queue| {
+            queue.start().is_some_and(|start| queue.unmatched.iter().any(|(phys, _)| (recorded..start).contains(phys)))
+        });
+        let config = self.topics.as_ref().map(|topics| topics.get(topic));
+        let queue_count = config.flatten().and_then(|config| {
+            Some(config.get("readQueueNums")?.as_i64()?.max(config.get("writeQueueNums")?.as_i64()?))
+        });
+        let inferred = |id: i32, queue: &History| {
+            if queue.first_entry.is_some() {
+                return queue.start().unwrap_or(0);
+            }
+            let topic_is_gone = !queue.has_files && matches!(config, Some(None));
+            let queue_is_gone = !queue.has_files && queue_count.is_some_and(|count| i64::from(id) >= count);
+            let is_older = queue.unmatched.last().is_some_and(|(phys, _)| *phys < first_live);
+            if topic_is_gone || is_older && (recreated || queue_is_gone) { u64::MAX } else { 0 }
+        };
+        queues.iter().map(|(id, queue)| (*id, inferred(*id, queue).max(recorded))).collect()
+    }
+}
+
+/// The topics by name. What follows the table is not read: there Java may write numbers as keys, which is not JSON.
+fn topic_table(text: &str) -> Option<Value> {
+    let (_, rest) = text.split_once("\"topicConfigTable\"")?;
+    serde_json::Deserializer::from_str(rest.trim_start().strip_prefix(':')?).into_iter().next()?.ok()
+}
