@@ -44,6 +44,9 @@ pub(crate) struct Settings {
 
 /// Completes the configuration and validates its values. This is the first step of startup.
 pub(crate) fn settings(setup: &mut BrokerSetup) -> Result<Settings, StartError> {
+    for warning in setup.doubtful_values() {
+        tracing::warn!("{warning}");
+    }
     let addr = listen::address(&setup.netty_server)?;
     setup.complete()?;
     DelayLevels::parse(&setup.store.message_delay_level)?;
@@ -60,6 +63,9 @@ pub(crate) fn configuration(mut setup: BrokerSetup) -> Result<(), StartError> {
 
 /// Reports whether a broker would start with this configuration, and how it would differ from the Java broker.
 pub fn check(mut setup: BrokerSetup, report: &mut Report) {
+    let root = setup.store.root_dir();
+    let absolute = std::path::absolute(&root).unwrap_or_else(|_| root.clone());
+    report.note(format!("the store is {} (storePathRootDir)", absolute.display()));
     warnings::differences_from_java(&setup).for_each(|difference| report.note(difference));
     let settings = report.step(settings(&mut setup));
     let has_directories = report.step(store::check::directories(&setup.store).map_err(StartError::from)).is_some();
@@ -71,12 +77,18 @@ pub fn check(mut setup: BrokerSetup, report: &mut Report) {
     let Some(settings) = settings else { return };
     let identity = Identity::new(&setup.broker, settings.addr.port(), settings.ha_port, settings.serialize);
     if has_directories {
-        report.step(store::ctl::check_migration(&setup.store.root_dir()).map_err(StartError::from));
+        let migration = report.step(store::ctl::check_migration(&root).map_err(StartError::from));
         report.step(metadata(&setup, &identity));
-        report.step(store::check::files(&setup.store).map_err(StartError::from));
+        let files = report.step(store::check::files(&setup.store).map_err(StartError::from));
+        if migration.is_some() && files.is_some() && !setup.store.has_commit_log() {
+            report.note(format!(
+                "the store {} has no commit log: startup would create a new store without messages. If you expect \
+                 messages, correct storePathRootDir or storePathCommitLog",
+                absolute.display()
+            ));
+        }
         report.step(databases::popped_messages(&setup));
     }
-    let root = setup.store.root_dir();
     if StoreLock::is_held(&root) {
         report.note(format!("the store {} is in use: stop its broker before startup", root.display()));
     }

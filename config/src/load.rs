@@ -8,6 +8,7 @@
 //! Loading writes and logs nothing. It looks at the store only if Java reads a path or a name differently.
 
 mod critical;
+mod difference;
 mod earlier_run;
 mod reading;
 #[cfg(test)]
@@ -51,7 +52,7 @@ pub enum LoadError {
         source: SyntaxError,
     },
     /// A key does not take its value.
-    #[error("{}:{line}: {source}", file.display())]
+    #[error("{}:{line}: {source}{}", file.display(), description(&source.key))]
     Value {
         /// The file.
         file: PathBuf,
@@ -63,6 +64,12 @@ pub enum LoadError {
     /// A system property for Java's server does not take its value.
     #[error("-D{0}")]
     Property(BadValue),
+}
+
+/// Returns the description of a key, which has its unit, as a sentence to append to an error.
+fn description(name: &str) -> String {
+    let rows = crate::all_keys().filter(|key| key.setter == Some(name));
+    rows.min_by_key(|key| key.effect == Effect::Inert).map(|key| format!(". {}", key.doc)).unwrap_or_default()
 }
 
 /// A finding in a file that does not stop the start but that the operator should know.
@@ -101,11 +108,20 @@ pub enum Reason {
         /// The value in the file.
         value: String,
     },
-    /// Java reads the line differently than it looks: because of white space, its encoding, a comment or quotes.
+    /// The line does not mean what it shows: because of white space, its encoding, a comment, quotes, or a later line
+    /// with the same key.
     Blank {
-        /// The cause, which reading counts, and the remedy.
+        /// The cause, which value counts, and the remedy.
         counts: &'static str,
     },
+}
+
+impl Warning {
+    /// Creates a [`Reason::Blank`]. That holds a static text, so `text` is leaked: a process loads its files once.
+    fn about(file: &Path, entry: &Entry, text: String) -> Self {
+        let reason = Reason::Blank { counts: text.leak() };
+        Self { file: file.to_owned(), line: entry.line, key: entry.key.clone(), reason }
+    }
 }
 
 impl fmt::Display for Warning {
@@ -178,7 +194,8 @@ pub fn parse(
     let mut properties = Properties::decode(bytes)
         .map_err(bad_line)?
         .map_err(|source| LoadError::Syntax { file: path.to_owned(), source })?;
-    let mut warnings = reading::resolve(path, bytes, &mut properties).map_err(bad_line)?;
+    let mut warnings = overridden_lines(path, &properties);
+    warnings.extend(reading::resolve(path, bytes, &mut properties, &values(targets)).map_err(bad_line)?);
     let last_lines: HashMap<&str, usize> = properties.entries().map(|entry| (&*entry.key, entry.line)).collect();
     let entries = || properties.entries().filter(|entry| last_lines.get(&*entry.key) == Some(&entry.line));
     for entry in entries() {
@@ -204,6 +221,30 @@ pub fn parse(
     Ok((properties, warnings))
 }
 
+/// Returns the current values of all targets.
+fn values(targets: &[&mut dyn Target]) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    targets.iter().for_each(|target| target.merge_into(&mut values));
+    values
+}
+
+/// Warns of each line whose key a later line sets to another value.
+fn overridden_lines(path: &Path, properties: &Properties) -> Vec<Warning> {
+    let last: HashMap<&str, &Entry> = properties.entries().map(|entry| (&*entry.key, entry)).collect();
+    let is_known = |name: &str| ADDRESS_SERVER.contains(&name) || crate::all_keys().any(|key| key.setter == Some(name));
+    let warning = |entry: &Entry| {
+        let winner =
+            last.get(&*entry.key).filter(|last| last.value.trim() != entry.value.trim() && is_known(&entry.key))?;
+        let [ignored, used] = [entry, *winner].map(|entry| secret::masked(&entry.key, entry.value.trim()));
+        let text = format!(
+            "{ignored:?} is ignored: line {} sets the key again, to {used:?}, and the last line wins. Remove one of them",
+            winner.line
+        );
+        Some(Warning::about(path, entry, text))
+    };
+    properties.entries().filter_map(warning).collect()
+}
+
 /// Returns the security switch that an entry turns on, in any letter case. Java ignores a key in the wrong case and
 /// accepts every client.
 fn switched_on(entry: &Entry) -> Option<&'static str> {
@@ -213,10 +254,8 @@ fn switched_on(entry: &Entry) -> Option<&'static str> {
 
 /// Whether ignoring a misspelling of `meant` weakens nothing, because the setting already has the entry's value.
 fn is_harmless(entry: &Entry, meant: &str, targets: &[&mut dyn Target]) -> bool {
-    let mut values = BTreeMap::new();
-    targets.iter().for_each(|target| target.merge_into(&mut values));
     let is_switch = critical::CASE_INSENSITIVE.iter().any(|key| key.eq_ignore_ascii_case(&entry.key));
-    is_switch || !entry.value.is_empty() && values.get(meant).is_some_and(|value| value == entry.value.trim())
+    is_switch || !entry.value.is_empty() && values(targets).get(meant).is_some_and(|value| value == entry.value.trim())
 }
 
 /// Returns the key of an entry without a value that has become part of it, as after a full-width `＝`. That value may

@@ -30,6 +30,11 @@ impl MessageStoreConfig {
         }
     }
 
+    /// Whether one of the commit log directories has a record.
+    pub fn has_commit_log(&self) -> bool {
+        self.commit_log_dirs().iter().any(|dir| has_log_records(dir))
+    }
+
     /// The existing directory whose name is the whole list of commit log directories.
     fn unsplit_commit_log_dir(&self) -> Option<PathBuf> {
         let paths = self.commit_log_paths();

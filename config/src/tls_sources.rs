@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn bad_values_and_files_are_refused() {
         let refused = |text, properties: &[_], file| completed(text, properties, file).unwrap_err();
-        assert!(refused("tls.server.mode=on", &[], "").ends_with("expected disabled, permissive or enforcing"));
+        assert!(refused("tls.server.mode=on", &[], "").contains("expected disabled, permissive or enforcing"));
         let property = refused("", &[("tls.server.need.client.auth", "required")], "");
         assert_eq!(property, "-Dtls.server.need.client.auth=required: expected none, optional or require");
         assert_eq!(

@@ -9,12 +9,18 @@ use thiserror::Error;
 
 /// `bindAddress` and `listenPort` do not form an address.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("bindAddress={host}, listenPort={port}: not an address to listen on")]
+#[error("bindAddress={host}, listenPort={port}: {}", self.cause())]
 pub struct BadAddress {
     /// The value of `bindAddress`.
     pub host: String,
     /// The value of `listenPort`.
     pub port: i32,
+}
+
+impl BadAddress {
+    fn cause(&self) -> &'static str {
+        if u16::try_from(self.port).is_ok() { "not an address to listen on" } else { "expected a port from 0 to 65535" }
+    }
 }
 
 /// The address that stands for all addresses of this machine, as in a JVM: those of IPv4, and those of IPv6 if it has
@@ -84,6 +90,12 @@ mod tests {
             assert!(address.ip().is_unspecified() && address.is_ipv6() == has_ipv6, "{all}: {address}");
         }
         assert!(listen("localhost", 5).unwrap().ip().is_loopback());
-        assert!(listen("no host", 5).is_err() && listen("", 65_536).is_err());
+        for (host, port, cause) in [
+            ("no host", 5, "not an address to listen on"),
+            ("", 65_536, "listenPort=65536: expected a port from 0 to 65535"),
+            ("", -1, "listenPort=-1: expected a port from 0 to 65535"),
+        ] {
+            assert!(listen(host, port).unwrap_err().to_string().ends_with(cause), "{host}:{port}");
+        }
     }
 }

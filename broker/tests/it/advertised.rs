@@ -50,7 +50,8 @@ async fn a_changed_address_is_registered_at_once_and_the_port_stays() {
         assert!(is_alive(&namesrv, &expected).await && !is_alive(&namesrv, &previous).await, "{body}");
         previous = expected;
     }
-    for body in ["listenPort=65536", "listenPort=-1", "brokerIP1=", "brokerIP1=two words"] {
+    let hosts = ["brokerIP1=", "brokerIP1=two words", "brokerIP1=127.0.0.1:28999", "brokerIP2=localhost:1"];
+    for body in hosts.into_iter().chain(["listenPort=65536", "listenPort=-1"]) {
         assert_eq!(update(&admin, body).await, 1, "{body}");
     }
     assert_eq!(routed(&namesrv).await, [&*previous]);

@@ -1,77 +1,16 @@
 //! Decides what each line of a properties file means where Java reads something else than the file shows.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
+use super::Warning;
 use super::critical::{Identity, LAYOUT, STORE_ROOT};
+use super::difference::{BYTE_ORDER_MARK, COMMENT, INVISIBLE, Note, QUOTES, TRAILING_SPACE, UTF_8, UTF_16, Values};
 use super::earlier_run::{self, Choice};
-use super::{Reason, Warning};
 use crate::properties::{Entry, Properties, Source, unescape};
 use crate::registry::Key;
 use crate::text::{self, LineError};
 use crate::value;
-
-/// A way in which Java's reading of a line differs from what the line shows.
-#[derive(Clone, Copy, Debug)]
-struct Difference {
-    /// A short name, to complete "because of".
-    name: &'static str,
-    /// The warning if the line is used as it is shown.
-    applied: &'static str,
-    /// The warning if Java's reading is kept.
-    kept: &'static str,
-}
-
-macro_rules! difference {
-    ($name:literal, $cause:literal, $java:literal, $remedy:literal) => {
-        Difference {
-            name: $name,
-            applied: concat!($cause, "; FerroMQ reads it as intended, but Java ", $java, ". ", $remedy),
-            kept: concat!(
-                $cause,
-                "; Java ",
-                $java,
-                ", and so does FerroMQ, because existing data may depend on it. Set the value that is in use, or move \
-                 the data. ",
-                $remedy
-            ),
-        }
-    };
-}
-
-const UTF_16: Difference = difference!("UTF-16", "the file is UTF-16", "ignores its lines", "Save the file as UTF-8");
-const BYTE_ORDER_MARK: Difference = difference!(
-    "a byte order mark",
-    "the line begins with a byte order mark (BOM)",
-    "ignores the line",
-    "Save the file as UTF-8 without BOM"
-);
-const INVISIBLE: Difference = difference!(
-    "an invisible character",
-    "the line contains a no-break space or a zero-width character",
-    "misreads the line",
-    "Type the line again"
-);
-const UTF_8: Difference = difference!(
-    "its UTF-8 encoding",
-    "the value has non-ASCII characters in UTF-8 encoding",
-    "garbles them as ISO 8859-1",
-    "Both read \\uXXXX escapes alike"
-);
-const TRAILING_SPACE: Difference = difference!(
-    "a trailing space",
-    "the value ends in a space",
-    "uses false or the default instead",
-    "Remove the space"
-);
-const COMMENT: Difference = difference!(
-    "a comment",
-    "a comment follows the value",
-    "takes the comment as part of the value",
-    "Put comments on their own lines; write \\# for a literal #"
-);
-const QUOTES: Difference =
-    difference!("quotes", "the value is in quotes", "takes the quotes as part of the value", "Remove the quotes");
 
 const NOT_UTF_8: &str = "the encoding of the value is not UTF-8; it is read as ISO 8859-1, as in Java. If the file is \
                          in GBK or another encoding, the value is garbled";
@@ -82,8 +21,14 @@ const QUOTED_SECRET: &str =
     "the quotes are part of the value, as in Java; remove them unless they belong to the password";
 const BACKSLASH: &str = "a single backslash is an escape character and is not part of the path, as in Java";
 
-/// Gives the entries of `properties`, the decoded form of `bytes`, the values to use.
-pub(super) fn resolve(file: &Path, bytes: &[u8], properties: &mut Properties) -> Result<Vec<Warning>, LineError> {
+/// Gives the entries of `properties`, the decoded form of `bytes`, the values to use. `defaults` are the values
+/// without the file.
+pub(super) fn resolve(
+    file: &Path,
+    bytes: &[u8],
+    properties: &mut Properties,
+    defaults: &BTreeMap<String, String>,
+) -> Result<Vec<Warning>, LineError> {
     let java = Properties::parse(bytes).unwrap_or_default();
     let java: HashMap<&str, &str> = java.entries().map(|entry| (&*entry.key, &*entry.value)).collect();
     let mut lines = Vec::new();
@@ -101,16 +46,15 @@ pub(super) fn resolve(file: &Path, bytes: &[u8], properties: &mut Properties) ->
     let mut warnings = Vec::new();
     let mut is_utf_16_reported = false;
     for (key, source) in lines {
-        let Entry { key: name, line, .. } = &source.entry;
-        let (value, mut notes) = interpret(key, &source, java.get(name.as_str()).copied(), &roots)?;
-        notes.retain(|note| *note != UTF_16.applied || !std::mem::replace(&mut is_utf_16_reported, true));
-        let warning = |counts| Warning {
-            file: file.to_owned(),
-            line: *line,
-            key: name.clone(),
-            reason: Reason::Blank { counts },
-        };
-        warnings.extend(notes.into_iter().map(warning));
+        let name = &source.entry.key;
+        let java = java.get(name.as_str()).copied();
+        let (value, mut notes) = interpret(key, &source, java, &roots)?;
+        notes.retain(|note| *note != Note::Applied(UTF_16) || !std::mem::replace(&mut is_utf_16_reported, true));
+        let in_store = Identity::of(name).filter(|identity| matches!(identity, Identity::InStore(_)));
+        let derived = in_store.and_then(|identity| identity.default_paths(&roots).into_iter().next());
+        let default = defaults.get(key.name).or(derived.as_ref()).map(String::as_str);
+        let values = Values { key, used: value.as_deref(), java, default };
+        warnings.extend(notes.into_iter().map(|note| Warning::about(file, &source.entry, note.describe(&values))));
         if let (STORE_ROOT, Some(root)) = (name.as_str(), &value) {
             roots = vec![value::trim(root).to_owned()];
         }
@@ -125,7 +69,7 @@ fn interpret(
     source: &Source,
     java: Option<&str>,
     roots: &[String],
-) -> Result<(Option<String>, Vec<&'static str>), LineError> {
+) -> Result<(Option<String>, Vec<Note>), LineError> {
     let Entry { key: name, line, .. } = &source.entry;
     let identity = Identity::of(name);
     let is_layout = LAYOUT.contains(&name.as_str());
@@ -139,7 +83,7 @@ fn interpret(
     let mut notes = Vec::new();
 
     if !source.is_utf_8 && !escaped.is_ascii() {
-        notes.push(NOT_UTF_8);
+        notes.push(Note::Literal(NOT_UTF_8));
     }
     if java.map(value::trim) != Some(value.as_str()) {
         let difference = match java {
@@ -149,8 +93,8 @@ fn interpret(
             _ => INVISIBLE,
         };
         match identity.map_or(Choice::Shown, |identity| earlier_run::choose(name, identity, &value, java, roots)) {
-            Choice::Shown => notes.push(difference.applied),
-            Choice::Earlier(earlier) => return Ok((earlier, vec![difference.kept])),
+            Choice::Shown => notes.push(Note::Applied(difference)),
+            Choice::Earlier(earlier) => return Ok((earlier, vec![Note::Kept(difference)])),
             Choice::Ambiguous(earlier) => {
                 let cause = format!(
                     "{name}: because of {}, Java uses {earlier:?} instead of {value:?}, and data exists for both. Set \
@@ -163,12 +107,12 @@ fn interpret(
         }
     } else if java.is_some_and(|java| java != value) && java_needs_exact_value(key, &value) {
         if is_layout {
-            return Ok((None, vec![TRAILING_SPACE.kept]));
+            return Ok((None, vec![Note::Kept(TRAILING_SPACE)]));
         }
-        notes.push(TRAILING_SPACE.applied);
+        notes.push(Note::Applied(TRAILING_SPACE));
     }
     if key.secret {
-        notes.extend(without_quotes(&escaped).map(|_| QUOTED_SECRET));
+        notes.extend(without_quotes(&escaped).map(|_| Note::Literal(QUOTED_SECRET)));
         return Ok((Some(value), notes));
     }
 
@@ -177,7 +121,7 @@ fn interpret(
     let found = [uncommented.map(|_| COMMENT), unquoted.map(|_| QUOTES)].into_iter().flatten();
     match unquoted.or(uncommented) {
         Some(_) if identity.is_some() || is_path && Path::new(&value).exists() => {
-            notes.extend(found.map(|difference| difference.kept));
+            notes.extend(found.map(Note::Kept));
         }
         // Java cannot parse the number, so its store has the default layout.
         Some(_) if is_layout => {
@@ -189,21 +133,21 @@ fn interpret(
             return Err(LineError::new(*line, cause));
         }
         Some(bare) => {
-            notes.extend(found.map(|difference| difference.applied));
+            notes.extend(found.map(Note::Applied));
             value = resolve(bare);
         }
         None => {}
     }
     if matches!(identity, Some(Identity::Root | Identity::Topic)) && (escaped.is_empty() || escaped.starts_with('#')) {
-        notes.push(EMPTY);
+        notes.push(Note::Literal(EMPTY));
     }
     if has_variable(unquoted.or(uncommented).unwrap_or(&escaped)) {
-        notes.push(VARIABLE);
+        notes.push(Note::Literal(VARIABLE));
     }
     if is_path
         && matches!(escaped.as_bytes(), [drive, b':', b'\\', next, ..] if drive.is_ascii_alphabetic() && *next != b'\\')
     {
-        notes.push(BACKSLASH);
+        notes.push(Note::Literal(BACKSLASH));
     }
     Ok((Some(value), notes))
 }

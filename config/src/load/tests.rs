@@ -22,19 +22,23 @@ fn one_file_fills_every_struct_that_has_the_key() {
     assert_eq!(broker.broker_name, "broker-b");
     assert_eq!((broker.listen_port, server.listen_port), (10911, 10911));
     assert_eq!(store.flush_disk_type, crate::FlushDiskType::Sync);
-    assert_eq!(warnings, [""; 0]);
+    assert!(warnings.len() == 2 && warnings.iter().all(|warning| warning.contains("last line wins")), "{warnings:?}");
 }
 
 #[test]
 fn a_malformed_value_names_file_line_key_and_expected_form() {
-    assert_eq!(
-        load("\nflushDiskType=sync").unwrap_err(),
-        "conf/broker.conf:2: flushDiskType=sync: expected SYNC_FLUSH or ASYNC_FLUSH"
-    );
-    assert_eq!(
-        load("autoCreateTopicEnable=yes").unwrap_err(),
-        "conf/broker.conf:1: autoCreateTopicEnable=yes: expected true or false"
-    );
+    for (line, expected, description) in [
+        ("flushDiskType=sync", "SYNC_FLUSH or ASYNC_FLUSH. ", ""),
+        ("autoCreateTopicEnable=yes", "true or false. ", "Create an unknown topic"),
+        ("fileReservedTime=72h", "a whole number", "in hours"),
+        ("mappedFileSizeCommitLog=1G", "a whole number", "in bytes"),
+        ("diskMaxUsedSpaceRatio=0.75", "a whole number", "in %"),
+        ("listenPort=any", "a whole number", "Port to listen on"),
+    ] {
+        let error = load(&format!("\n{line}")).unwrap_err();
+        let start = format!("conf/broker.conf:2: {line}: expected {expected}");
+        assert!(error.starts_with(&start) && error.contains(description), "{error}");
+    }
     assert_eq!(load("a=\\u00").unwrap_err(), "conf/broker.conf:1: malformed \\uXXXX escape");
     let mut broker = BrokerConfig::default();
     let error = read(Path::new("/no/such/file"), &mut [&mut broker]).unwrap_err();
@@ -118,6 +122,47 @@ fn an_ordinary_variation_gives_the_clean_value_and_a_warning() {
         broker(utf_16("# 消息\r\naclEnable=true\r\nfileReservedTime=720\r\n")).unwrap();
     assert_eq!([&values["aclEnable"], &values["fileReservedTime"]], ["true", "720"]);
     assert_eq!(warnings.matches("UTF-16").count(), 1, "{warnings}");
+}
+
+#[test]
+fn a_warning_names_the_value_in_use_and_that_of_java() {
+    for (line, values) in [
+        ("fileReservedTime=24 ", r#""24"; Java uses the default "72". Remove the space"#),
+        ("\u{feff}listenPort=5", r#""5"; Java uses the default "10911""#),
+        ("autoCreateTopicEnable=true ", r#""true"; Java uses "false""#),
+        ("flushDiskType=SYNC_FLUSH # safe", r#""SYNC_FLUSH"; Java uses the default "ASYNC_FLUSH""#),
+        ("deleteWhen=03 # night", r#""03"; Java uses "03 # night""#),
+        ("regionId=é", r#""é"; Java uses "Ã©""#),
+        ("fileReservedTime=1\n\u{feff}fileReservedTime=2", r#""2"; Java uses "1""#),
+        ("tls.server.keyPassword=clé", r#""******"; Java uses "******""#),
+        ("adminAddresses=::1 # local", r#""::1"; Java does not have this key"#),
+        ("maxIndexNum=4 ", r#"the default "20000000"; Java uses the default "20000000". Set the value that"#),
+        ("brokerName=a # b", r#""a # b"; Java uses "a # b". Set the name that"#),
+        ("storePathRootDir=/a # b", r#""/a # b"; Java uses "/a # b". Set the path that is in use, or move"#),
+    ] {
+        let warnings = broker(line).unwrap().warnings;
+        assert!(warnings.contains(&format!("FerroMQ uses {values}")), "{warnings}");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    store_at(dir.path(), &["DefaultCluster"]);
+    let text = format!("\u{feff}brokerClusterName=Prod\nstorePathRootDir={}\n", dir.path().display());
+    let warnings = broker(text).unwrap().warnings;
+    assert!(warnings.contains(r#"FerroMQ uses the default "DefaultCluster""#), "{warnings}");
+    assert!(!warnings.contains("move the data"), "{warnings}");
+}
+
+#[test]
+fn a_key_with_two_values_names_the_line_that_wins() {
+    for (key, values, expected) in [
+        ("fileReservedTime", ["720", "48"], Some(r#""720" is ignored: line 3 sets the key again, to "48""#)),
+        ("tls.server.keyPassword", ["a", "b"], Some(r#""******" is ignored: line 3 sets the key again, to "******""#)),
+        ("brokerName", ["a ", "a"], None),
+    ] {
+        let warnings = broker(format!("{key}={}\n\n{key}={}\n", values[0], values[1])).unwrap().warnings;
+        let expected =
+            expected.map(|text| format!("b.conf:1: {key}: {text}, and the last line wins. Remove one of them\n"));
+        assert_eq!(warnings, expected.unwrap_or_default());
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 mod access;
 mod broker;
 mod controller;
+mod doubtful;
+mod host;
 mod namesrv;
 
 use std::collections::BTreeMap;
@@ -18,6 +20,7 @@ use crate::{NettyClientConfig, TlsConfig, Warning, dump, secret};
 pub use access::{check_directory, check_file};
 pub use broker::{AddressServer, BROKER_PORT, BrokerSetup};
 pub use controller::ControllerSetup;
+pub use host::is_host;
 pub use namesrv::{NAMESRV_PORT, NamesrvSetup};
 
 /// A combination of values that a server refuses to start with. The texts are Java's.

@@ -82,6 +82,24 @@ fn a_new_installation_passes_and_gets_no_files() {
 }
 
 #[test]
+fn the_report_names_the_store_and_doubtful_values() {
+    let dir = used_store();
+    let root = dir.path().canonicalize().unwrap();
+    for (lines, store, is_new, finding) in [
+        ("", "ferromq-data", false, "check passed"),
+        ("storePathRootDir=typo", "typo", true, "check passed"),
+        ("fileReservedTime=0", "ferromq-data", false, "warning: fileReservedTime=0 does not mean"),
+        ("namesrvAddr=127.0.0.1:1,127.0.0.1:2", "ferromq-data", false, "warning: namesrvAddr: "),
+        ("storePathCommitLog=elsewhere", "ferromq-data", false, "check failed"),
+    ] {
+        let report = String::from_utf8(complete(dir.path(), lines).arg("--check").output().unwrap().stdout).unwrap();
+        assert!(report.contains(&format!("note: the store is {} ", root.join(store).display())), "{lines}: {report}");
+        assert_eq!(report.contains("would create a new store"), is_new, "{lines}: {report}");
+        assert!(report.contains(finding), "{lines}: {report}");
+    }
+}
+
+#[test]
 fn a_running_broker_is_a_note() {
     let dir = tempfile::tempdir().unwrap();
     let running = Ferromq::run(configured(dir.path(), AUTHENTICATION));

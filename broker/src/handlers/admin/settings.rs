@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::remote_update;
+use config::setup::is_host;
 use config::{BrokerConfig, Live, LiveFile};
 use program::settings;
 use remoting::body::fastjson;
@@ -60,9 +61,6 @@ impl Handler for GetSettings {
 const OTHER_ROLE: &str = "brokerRole cannot change between master and slave while the broker runs: set brokerRole and \
                           brokerId in the configuration file and restart the broker";
 
-/// The longest name in DNS, less the room for a port: name servers accept addresses of up to 255 bytes.
-const MAX_HOST_LEN: usize = 249;
-
 /// Changes the keys in the request. Java also changes a master to a slave, which then takes no messages and copies
 /// none.
 struct UpdateSettings {
@@ -76,11 +74,11 @@ struct UpdateSettings {
 impl UpdateSettings {
     /// Rejects a value that the running broker cannot take.
     fn check(&self, key: &str, value: &str) -> Result<(), Reply> {
-        let is_in_host = |char: char| char.is_ascii_alphanumeric() || ".-_:[]%".contains(char);
-        let is_host = || (1..=MAX_HOST_LEN).contains(&value.len()) && value.chars().all(is_in_host);
         let remark = match key {
             "brokerRole" if (value == "SLAVE") != self.identity.role.is_slave() => OTHER_ROLE.to_owned(),
-            "brokerIP1" if !is_host() => format!("brokerIP1={value}: expected a host name or an IP address"),
+            "brokerIP1" | "brokerIP2" if !is_host(value) => {
+                format!("{key}={value}: expected a host name or an IP address, without a port")
+            }
             "listenPort" if value.parse::<u16>().is_err() => {
                 format!("listenPort={value}: expected a port from 0 to 65535")
             }
