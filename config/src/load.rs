@@ -17,6 +17,7 @@ mod tests;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thiserror::Error;
 
@@ -31,6 +32,9 @@ use crate::{secret, spelling, unsupported};
 /// Keys that a broker reads from its file although none of its structs has them: domain and group of the
 /// address server.
 pub(crate) const ADDRESS_SERVER: [&str; 2] = ["rmqAddressServerDomain", "rmqAddressServerSubGroup"];
+
+/// The memory limit for the texts of warnings, see [`Warning::about`].
+const MAX_LEAKED_BYTES: usize = 16 << 20;
 
 /// Why a file could not be used.
 #[derive(Debug, Error)]
@@ -117,9 +121,12 @@ pub enum Reason {
 }
 
 impl Warning {
-    /// Creates a [`Reason::Blank`]. That holds a static text, so `text` is leaked: a process loads its files once.
+    /// Creates a [`Reason::Blank`]. That holds a static text, so `text` is leaked: a server loads its files once.
+    /// A process that loads many gets a general text once it has leaked [`MAX_LEAKED_BYTES`].
     fn about(file: &Path, entry: &Entry, text: String) -> Self {
-        let reason = Reason::Blank { counts: text.leak() };
+        static LEAKED_BYTES: AtomicUsize = AtomicUsize::new(0);
+        let fits = LEAKED_BYTES.fetch_add(text.capacity(), Ordering::Relaxed) < MAX_LEAKED_BYTES;
+        let reason = Reason::Blank { counts: if fits { text.leak() } else { "the line may not mean what it shows" } };
         Self { file: file.to_owned(), line: entry.line, key: entry.key.clone(), reason }
     }
 }
