@@ -142,6 +142,11 @@ impl Checkpoint {
         })
     }
 
+    /// Whether the checkpoint has FerroMQ's fingerprints. It has none after a Java broker has used the store.
+    pub(crate) fn has_fingerprints(&self) -> bool {
+        self.queue_files() != 0
+    }
+
     /// The fingerprint of the names of the consume queue files; 0 when unknown.
     pub fn queue_files(&self) -> u64 {
         self.queue_files.load(Ordering::Acquire)

@@ -24,7 +24,7 @@ use crate::segment::offset_of;
 pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(), StoreError> {
     let root = config.root_dir();
     let checkpoint = Checkpoint::open_read_only(&root.join("checkpoint"))?;
-    let is_ours = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.queue_files() != 0);
+    let is_ours = checkpoint.as_ref().is_some_and(Checkpoint::has_fingerprints);
     let (last_dispatched, flush_time) = checkpoint
         .map_or((0, 0), |checkpoint| (checkpoint.logics_phys_offset.get(), checkpoint.physic_msg_timestamp.get()));
     let end = CommitLog::check_files(config, u64::try_from(last_dispatched).unwrap_or(0))?;

@@ -19,7 +19,7 @@ const LAST_OFFSET: &[u8] = b"lastOffsetPy";
 /// # Errors
 /// RocksDB has open transactions, or tables that were not imported, or cannot be read.
 pub fn check_migration(root: &Path) -> Result<(), StoreError> {
-    if Checkpoint::open_read_only(&root.join("checkpoint"))?.is_some_and(|checkpoint| checkpoint.queue_files() != 0) {
+    if Checkpoint::open_read_only(&root.join("checkpoint"))?.is_some_and(|checkpoint| checkpoint.has_fingerprints()) {
         return Ok(());
     }
     check_databases(root).map_err(|error| match error {

@@ -98,10 +98,9 @@ impl Recovery<'_> {
         Ok(lost || index_cut || much || self.queues.unflushed() <= MANY_QUEUES)
     }
 
-    /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these. Its
-    /// checkpoint has no fingerprint.
+    /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these.
     fn rocksdb_queues(&self) -> Option<RocksDbQueues> {
-        let database = RocksDbQueues::find(self.root).filter(|_| self.checkpoint.queue_files() == 0)?;
+        let database = RocksDbQueues::find(self.root).filter(|_| !self.checkpoint.has_fingerprints())?;
         tracing::warn!(
             path = %database.directory().display(),
             "the Java broker kept consume queues in RocksDB: all queues are rebuilt from the commit log"

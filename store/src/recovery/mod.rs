@@ -112,7 +112,7 @@ impl Recovery<'_> {
     /// Finds the end of the log, and truncates log, queues and index there. Also returns whether the index lost
     /// entries.
     pub(crate) fn truncate(&self, from: u64) -> Result<(End, bool), StoreError> {
-        let ours = self.stop.is_clean() && self.checkpoint.queue_files() != 0;
+        let ours = self.stop.is_clean() && self.checkpoint.has_fingerprints();
         let damaged = ours && self.checkpoint.queue_ends() != self.queues.ends_fingerprint();
         let end = self.log.find_end(from, self.checks, Progress::new("checked", from, self.log.range().end));
         // A read error is not the end of the log.
@@ -174,7 +174,7 @@ impl Recovery<'_> {
         let noted = u64::try_from(self.checkpoint.logics_phys_offset.get()).unwrap_or(0);
         match self.stop.is_clean() {
             true => end,
-            false if self.checkpoint.queue_files() != 0 && noted <= end => from.max(noted),
+            false if self.checkpoint.has_fingerprints() && noted <= end => from.max(noted),
             false => from,
         }
     }
