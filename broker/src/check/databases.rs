@@ -8,12 +8,9 @@ use std::path::Path;
 use config::{BrokerRole, BrokerSetup};
 use rocksdb_files::Database;
 
-use crate::pop::KvStoreError;
+use crate::pop::{KV_STORE_MAX_BYTES, KvStoreError};
 use crate::start_error::StartError;
 use crate::users::Users;
-
-/// The memory limit for reading `kvStore`, as at startup.
-const KV_STORE_MAX_BYTES: u64 = 4 << 30;
 
 /// Validates authentication and authorization: their keys, the stored users, and `plain_acl.yml`.
 pub(super) fn users(setup: &BrokerSetup) -> Result<(), StartError> {

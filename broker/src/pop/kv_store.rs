@@ -21,7 +21,7 @@ const TAKEN_OVER: &str = "kvStore.taken-over";
 /// The column family of the records.
 const FAMILY: &str = "popState";
 /// The most memory for the database.
-const LIMIT: u64 = 4 << 30;
+pub(crate) const KV_STORE_MAX_BYTES: u64 = 4 << 30;
 
 /// Why popped messages cannot be taken over.
 #[derive(Debug, Error)]
@@ -90,7 +90,7 @@ impl Popper {
         if !path.join("CURRENT").exists() {
             return Ok(0);
         }
-        let (database, contents) = Database::open(&path, LIMIT)?;
+        let (database, contents) = Database::open(&path, KV_STORE_MAX_BYTES)?;
         let Some(records) = contents.get(FAMILY).filter(|records| !records.is_empty()) else { return Ok(0) };
         for value in records.values() {
             let record: Record =

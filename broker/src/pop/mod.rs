@@ -46,6 +46,7 @@ pub use clock::InvisibleTime;
 #[allow(deprecated)]
 pub use deprecated::{Dice, SharedQueue, SharedTopic, SharedTopics, Turn, Visits, Wanted};
 pub use handle::{Handle, HandleError, ORDERED, ReceiptHandle};
+pub(crate) use kv_store::KV_STORE_MAX_BYTES;
 pub use kv_store::KvStoreError;
 pub use long_poll::list::{EARLY, Limits, Parked, Request, WaitingList};
 pub use metrics::Taken;
