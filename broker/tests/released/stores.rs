@@ -21,10 +21,10 @@ use crate::common::client::json;
 use crate::common::{Peer, message, number, pull};
 use crate::recording::{self, ByName, Manifest, Message, Permissions, text};
 
-const SECOND: i64 = 1_000;
-const MINUTE: i64 = 60 * SECOND;
+const SECOND_MS: i64 = 1_000;
+const MINUTE_MS: i64 = 60 * SECOND_MS;
 /// Stores that ended within this time share the clock. It is well below the ten minutes until their messages are due.
-const MAX_SPREAD: i64 = 3 * MINUTE;
+const MAX_SPREAD: i64 = 3 * MINUTE_MS;
 const MAX_LITERAL_BODY: usize = 64;
 /// The boot id in the recorded `abort` files.
 const RECORDED_BOOT_ID: &str = "00000000-0000-0000-0000-000000000000";
@@ -58,11 +58,11 @@ async fn check(mut stores: Vec<Store>) {
     stores.sort_by_key(|store| store.manifest.ended);
     while let Some(last) = stores.last().map(|store| store.manifest.ended) {
         let batch = stores.split_off(stores.partition_point(|store| store.manifest.ended < last - MAX_SPREAD));
-        clock::manual::set(last + SECOND);
+        clock::manual::set(last + SECOND_MS);
         let batch = each(batch, Store::check_recorded_state).await;
-        clock::manual::set(last + 12 * MINUTE);
+        clock::manual::set(last + 12 * MINUTE_MS);
         let batch = each(batch, Store::check_pending_messages).await;
-        clock::manual::set(last + 30 * MINUTE);
+        clock::manual::set(last + 30 * MINUTE_MS);
         each(batch, Store::check_restart).await;
     }
 }
@@ -153,7 +153,7 @@ impl Store {
 
     /// Waits until the broker has handled all scheduled messages and invisibility timeouts up to a minute ago.
     async fn wait_for_revival(&self) {
-        until(|| self.cluster().broker.parts().popper.revived() > clock::now_millis() - MINUTE).await;
+        until(|| self.cluster().broker.parts().popper.revived() > clock::now_millis() - MINUTE_MS).await;
     }
 
     /// Runs the controller alone, because a broker that registers changes the replica group.

@@ -19,12 +19,12 @@ const CORRECTED_LABELS: [(&str, &str); 2] =
     [("rocketmq_messages_out_total", "is_retry"), ("rocketmq_throughput_out_total", "is_retry")];
 
 /// An arbitrary time, in milliseconds since 1970.
-const START: i64 = 1_800_000_000_000;
+const START_TIME_MS: i64 = 1_800_000_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_interfaces_remain() {
     let _clock = crate::CLOCK.lock().await;
-    clock::manual::set(START);
+    clock::manual::set(START_TIME_MS);
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let files = Files::write(dirs[0].path(), &settings(), &ByName::new());
     let cluster = Cluster::start(&files).await;
@@ -96,14 +96,14 @@ async fn use_every_feature(cluster: &Cluster) -> impl Sized + use<> {
         client.ok(message("T", 0, properties, "body")).await;
     }
     let half = set(message("T", 0, "TRAN_MSG=true;PGROUP=PG;UNIQ_KEY=u;", "half"), "sysFlag", 4);
-    let half = client.ok(set(half, "bornTimestamp", START)).await;
+    let half = client.ok(set(half, "bornTimestamp", START_TIME_MS)).await;
     let position = MessageId::parse(half.get("msgId").unwrap()).unwrap().phys_offset;
     client.ok(commit("PG", number(&half, "queueOffset"), position.try_into().unwrap())).await;
     client.peer.wait_for_offset("T", 0, 2).await;
     client.ok(pull("Pulls", "T", 0, 0, "*")).await;
     client.ok(pop("Pops", "T")).await;
     // The message of the first delay level is delivered, and the pop gets its checkpoint.
-    clock::manual::set(START + 5_000);
+    clock::manual::set(START_TIME_MS + 5_000);
     client
 }
 
@@ -188,13 +188,18 @@ async fn missing_paths(surface: &Surface, ports: &ByName<Vec<u16>>) -> Vec<Strin
 
 /// A request without fields may fail, but not as unsupported.
 async fn check_requests(release: &Path, surface: &Surface, cluster: &Cluster) {
-    const UNASSIGNED: i32 = 9999;
+    const UNASSIGNED_REQUEST_CODE: i32 = 9999;
     for (program, codes) in &surface.requests {
         let mut client = cluster.connect(program, "").await;
-        for &code in codes.iter().chain(&[UNASSIGNED]) {
+        for &code in codes.iter().chain(&[UNASSIGNED_REQUEST_CODE]) {
             let response = client.call(Command::request(RequestCode(code))).await;
             let is_supported = response.code != ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;
-            assert_eq!(is_supported, code != UNASSIGNED, "{}: {program}, request {code}", release.display());
+            assert_eq!(
+                is_supported,
+                code != UNASSIGNED_REQUEST_CODE,
+                "{}: {program}, request {code}",
+                release.display()
+            );
         }
     }
 }
