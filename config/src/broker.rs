@@ -333,8 +333,8 @@ pub struct BrokerConfig {
         "Number of offset commits after which the data version is incremented.";
     "delayOffsetUpdateVersionStep" delay_offset_update_version_step: i64 = 200, inert,
         "Writes of delayed delivery after which the data version rises.";
-    "lockInStrictMode" lock_in_strict_mode: bool = false, inert,
-        "Lock queues on a majority of the replicas.";
+    "lockInStrictMode" lock_in_strict_mode: bool = false, dynamic,
+        "Lock queues on a majority of `totalReplicas`. Not needed in controller mode, which replicates locks.";
     "compatibleWithOldNameSrv" compatible_with_old_name_srv: bool = true, dynamic,
         "Send heartbeats and replica group lookups as requests that old name servers support.";
     "enableControllerMode" enable_controller_mode: bool = false, static,
