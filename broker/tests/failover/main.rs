@@ -1,0 +1,10 @@
+//! Whole replica groups in controller mode: `mqbroker` processes with a name server and a controller.
+#![allow(missing_docs)]
+
+#[path = "../common/mod.rs"]
+#[allow(unused_imports)]
+mod common;
+
+mod cluster;
+
+mod messages;
