@@ -90,7 +90,7 @@ impl Identity {
         Some(retry(move || resolve(&host, port)).await).filter(|resolved| *resolved != self.store_host)
     }
 
-    /// Creates a client for requests to the name servers.
+    /// Creates a client for requests to the controllers.
     pub fn client(&self) -> Client {
         Client::with(self.client_options())
     }

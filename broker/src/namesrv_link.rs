@@ -29,6 +29,7 @@ use parking_lot::Mutex;
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
 use remoting::body::topic::DataVersion;
+use remoting::client::Client;
 use remoting::{Command, ResponseCode};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, Semaphore};
@@ -100,8 +101,11 @@ impl NamesrvLink {
         topics: Arc<TopicTable>,
         static_topics: Arc<StaticTopics>,
     ) -> NamesrvLink {
+        /// Longer than a garbage collection of a Java name server, during which a large registration is not read.
+        const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
+        let client = Client::with_user_timeout(who.client_options(), TCP_USER_TIMEOUT);
         NamesrvLink {
-            servers: NameServers::new(who.client(), config.clone(), address_server),
+            servers: NameServers::new(client, config.clone(), address_server),
             advertised: Advertised::new(&who),
             who,
             config,

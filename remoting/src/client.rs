@@ -23,9 +23,9 @@ use crate::server::{Budget, Held, QUEUE_LIMIT_FACTOR, Router, ServerOptions};
 use crate::tls::Tls;
 use crate::wire::SerializeType;
 
-/// A connection is closed when the server's machine takes no data for so long. TCP would repeat the data in pauses that
-/// grow to two minutes, so heartbeats would be missing long after a network is repaired.
-const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(5);
+/// A connection is closed when the server's machine accepts no data for so long (`TCP_USER_TIMEOUT`). TCP would
+/// retransmit with a backoff of up to two minutes, so heartbeats would be missing long after a network is repaired.
+const DEFAULT_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a call to a server failed.
 #[derive(Debug, Error)]
@@ -60,6 +60,7 @@ pub struct Client {
 struct Inner {
     shared: Arc<Shared>,
     options: Arc<ClientOptions>,
+    user_timeout: Duration,
     clock: Arc<Clock>,
     /// One slot per address.
     slots: Mutex<HashMap<String, Slot>>,
@@ -104,20 +105,26 @@ pub fn hold(bytes: usize) -> Option<Held> {
 impl Client {
     /// Creates a client. `router` handles requests from servers, such as 905 from the name server.
     pub fn new(router: Option<Arc<Router>>) -> Client {
-        Client::create(router, Arc::default())
+        Client::create(router, Arc::default(), DEFAULT_USER_TIMEOUT)
     }
 
     /// Creates a client that refuses requests from servers.
     pub fn with(options: ClientOptions) -> Client {
-        Client::create(None, Arc::new(options))
+        Client::create(None, Arc::new(options), DEFAULT_USER_TIMEOUT)
+    }
+
+    /// As [`Client::with`], with another `TCP_USER_TIMEOUT` than 5 s. It also runs while the server's receive window is
+    /// closed, so large requests to a server that pauses, such as a JVM in a garbage collection, need a longer one.
+    pub fn with_user_timeout(options: ClientOptions, user_timeout: Duration) -> Client {
+        Client::create(None, Arc::new(options), user_timeout)
     }
 
     /// Creates a client with the same options and its own connections. `router` handles requests from servers.
     pub fn fork(&self, router: Option<Arc<Router>>) -> Client {
-        Client::create(router, self.inner.options.clone())
+        Client::create(router, self.inner.options.clone(), self.inner.user_timeout)
     }
 
-    fn create(router: Option<Arc<Router>>, options: Arc<ClientOptions>) -> Client {
+    fn create(router: Option<Arc<Router>>, options: Arc<ClientOptions>, user_timeout: Duration) -> Client {
         let defaults = ServerOptions::default();
         let shared = Shared {
             router: router.unwrap_or_default(),
@@ -128,7 +135,7 @@ impl Client {
             tls: None,
         };
         let (shared, clock) = (Arc::new(shared), Arc::default());
-        Client { inner: Arc::new(Inner { shared, options, clock, slots: Mutex::default() }) }
+        Client { inner: Arc::new(Inner { shared, options, user_timeout, clock, slots: Mutex::default() }) }
     }
 
     /// Sends a request to `addr` (`host:port`) and waits for the answer, whatever its code.
@@ -204,7 +211,7 @@ impl Client {
         let mut socket = TcpStream::connect(addr).await?;
         socket.set_nodelay(true)?;
         // Some sandboxes lack this option, and the connection works without it.
-        let _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNACKNOWLEDGED_LIMIT));
+        let _ = SockRef::from(&socket).set_tcp_user_timeout(Some(self.inner.user_timeout));
         let (peer, local) = (socket.peer_addr()?, socket.local_addr()?);
         let inner = &self.inner;
         if let Some(check) = &inner.options.check {

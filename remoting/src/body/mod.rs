@@ -23,6 +23,7 @@ pub mod message_queue;
 mod number;
 pub mod offset_table;
 pub mod register;
+pub mod replica_report;
 pub mod replicas_info;
 pub mod request_mode;
 pub mod route;
