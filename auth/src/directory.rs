@@ -14,6 +14,7 @@ use crate::files::{Change, Files, FilesError};
 use crate::ownership::{self, TopicOwner};
 use crate::policy::Policies;
 use crate::refusal::Refusal;
+use crate::replicated::Replicated;
 use crate::rights::Need;
 use crate::snapshot::{Account, Snapshot};
 use crate::user::User;
@@ -29,6 +30,8 @@ pub struct Directory {
     files: Mutex<Option<Files>>,
     topic_owners: OnceLock<TopicOwners>,
     listeners: Mutex<Vec<Listener>>,
+    /// Set in controller mode.
+    pub(crate) replicated: Option<Replicated>,
 }
 
 impl fmt::Debug for Directory {
@@ -44,12 +47,31 @@ impl Directory {
     /// Another process has the databases open, the disk fails, or a file is damaged.
     pub fn open(config: &Path) -> Result<Directory, FilesError> {
         let (files, snapshot) = Files::open(config)?;
-        Ok(Directory {
+        Ok(Directory::new(files, snapshot, None))
+    }
+
+    /// As [`Directory::open`], for a replica group whose master has the changes of all members:
+    ///
+    /// - A user of the configuration that was deleted is not added again.
+    /// - A change that was just made may be repeated.
+    /// - The user of [`Directory::protect_replica_user`] stays usable.
+    ///
+    /// # Errors
+    /// As [`Directory::open`].
+    pub fn open_replicated(config: &Path) -> Result<Directory, FilesError> {
+        let (mut files, mut snapshot) = Files::open(config)?;
+        files.open_tombstones(config, &mut snapshot)?;
+        Ok(Directory::new(files, snapshot, Some(Replicated::default())))
+    }
+
+    fn new(files: Files, snapshot: Snapshot, replicated: Option<Replicated>) -> Directory {
+        Directory {
             current: ArcSwap::from_pointee(snapshot),
             files: Mutex::new(Some(files)),
             topic_owners: OnceLock::new(),
             listeners: Mutex::default(),
-        })
+            replicated,
+        }
     }
 
     /// Closes the databases, so that they can be opened again while this is still in use. Later changes fail.
@@ -96,15 +118,18 @@ impl Directory {
         self.listeners.lock().push(Box::new(listener));
     }
 
-    /// Adds a user with policies, unless there is a user of that name. Returns whether it was added.
+    /// Adds a user with policies, unless there is a user or a tombstone of that name. Returns whether it was added.
     ///
     /// This adds the users in the configuration and in `plain_acl.yml`. Later changes there have no effect.
     ///
     /// # Errors
     /// The disk.
     pub fn add(&self, user: User, policies: Policies) -> Result<bool, FilesError> {
+        if let Some(replicated) = &self.replicated {
+            replicated.add_configured(&user.username);
+        }
         self.change(|current| {
-            if current.user(&user.username).is_some() {
+            if current.user(&user.username).is_some() || current.has_tombstone(&user.username) {
                 return Ok((Vec::new(), false));
             }
             let name = user.username.clone();
@@ -123,33 +148,30 @@ impl Directory {
     ) -> Result<T, E> {
         let mut files = self.files.lock();
         let files = files.as_mut().ok_or(FilesError::Closed)?;
-        let mut next = Snapshot::clone(&self.current.load());
-        let (changes, result) = decide(&next)?;
-        let (mut written, mut is_changed) = (Ok(()), false);
+        let before = self.current.load_full();
+        let (changes, result) = decide(&before)?;
+        if let Some(replicated) = &self.replicated {
+            replicated.forget_expired();
+        }
+        let (mut next, mut written) = (before.clone(), Ok(()));
         for change in changes {
             // A change without effect is not written, because tools repeat their settings and the files keep every
             // change.
-            let is_known = match &change {
-                Change::User(name, user) => next.user(name) == user.as_ref(),
-                Change::Policies(name, policies) => next.policies_of(name) == policies.as_ref(),
-            };
-            if is_known {
+            if next.has(&change) {
                 continue;
             }
             written = files.write(&change);
             if written.is_err() {
                 break;
             }
-            is_changed = true;
-            match change {
-                Change::User(name, user) => next.set_user(&name, user),
-                Change::Policies(name, policies) => next.set_policies(&name, policies),
+            if let Some(replicated) = &self.replicated {
+                replicated.remember(change.name(), &before);
             }
+            Arc::make_mut(&mut next).apply(change);
         }
-        if is_changed {
-            let after = Arc::new(next);
-            let before = self.current.swap(after.clone());
-            self.listeners.lock().iter().for_each(|listener| listener(&before, &after));
+        if !Arc::ptr_eq(&before, &next) {
+            self.current.store(next.clone());
+            self.listeners.lock().iter().for_each(|listener| listener(&before, &next));
         }
         written?;
         Ok(result)

@@ -2,6 +2,9 @@
 //!
 //! `users` has the name of each user as key, and a [`User`] as JSON. `acls` has `User:NAME` as key, and the policies
 //! with their subject as JSON. Java can take the files back at any time, but not while this process has them open.
+//!
+//! In controller mode a third database, `deletedUsers`, has the names of deleted users that startup must not import
+//! again, with empty values. Java ignores it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,6 +46,16 @@ pub enum FilesError {
 pub(crate) enum Change {
     User(String, Option<User>),
     Policies(String, Option<Policies>),
+    /// Whether a name has a tombstone.
+    Tombstone(String, bool),
+}
+
+impl Change {
+    /// The user whom it concerns.
+    pub(crate) fn name(&self) -> &str {
+        let (Change::User(name, _) | Change::Policies(name, _) | Change::Tombstone(name, _)) = self;
+        name
+    }
 }
 
 /// The open files.
@@ -50,6 +63,7 @@ pub(crate) enum Change {
 pub(crate) struct Files {
     users: Database,
     acls: Database,
+    tombstones: Option<Database>,
 }
 
 impl Files {
@@ -64,7 +78,17 @@ impl Files {
         let policies_read = read_all(&config.join("acls"), acl_records, |key, acl: StoredAcl| {
             (user_of(key).unwrap_or(key).to_owned(), acl.policies)
         })?;
-        Ok((Files { users, acls }, Snapshot::new(users_read, policies_read)))
+        Ok((Files { users, acls, tombstones: None }, Snapshot::new(users_read, policies_read)))
+    }
+
+    /// Opens or creates the database of tombstones below `config`, and adds its content to `snapshot`.
+    pub(crate) fn open_tombstones(&mut self, config: &Path, snapshot: &mut Snapshot) -> Result<(), FilesError> {
+        let (database, records) = open(&config.join("deletedUsers"))?;
+        for (name, _) in records {
+            snapshot.apply(Change::Tombstone(String::from_utf8_lossy(&name).into_owned(), true));
+        }
+        self.tombstones = Some(database);
+        Ok(())
     }
 
     /// Writes a change. It is on the disk when this returns.
@@ -84,6 +108,11 @@ impl Files {
                     json(&StoredAcl { policies: policies.clone(), subject })
                 };
                 write(&mut self.acls, &subject_of(name), policies.as_ref().map(stored))?;
+            }
+            Change::Tombstone(name, exists) => {
+                if let Some(tombstones) = &mut self.tombstones {
+                    write(tombstones, name, exists.then(String::new))?;
+                }
             }
         }
         Ok(())

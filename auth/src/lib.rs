@@ -15,6 +15,7 @@ mod ownership;
 mod plain_acl;
 mod policy;
 mod refusal;
+mod replicated;
 mod rights;
 mod settings;
 mod signature;
@@ -26,7 +27,7 @@ pub use codes::{Action, Decision, PolicyType, ResourceKind, ResourcePattern, Use
 pub use date_time::is_recent;
 pub use directory::Directory;
 pub use files::FilesError;
-pub use manage::{Answer, CopyError};
+pub use manage::{Answer, CopyError, Page};
 pub use ownership::TopicOwner;
 pub use plain_acl::{OpenAddress, PlainAcl, PlainAclError};
 pub use policy::{Entry, Environment, Policies, Policy, Resource};

@@ -5,10 +5,12 @@
 
 mod copy;
 mod effect;
+mod pages;
 mod policies;
 mod users;
 
 pub use copy::CopyError;
+pub use pages::Page;
 
 use std::fmt;
 
@@ -16,7 +18,8 @@ use serde::Serialize;
 use tracing::error;
 
 use crate::codes::UserType;
-use crate::files::FilesError;
+use crate::directory::Directory;
+use crate::files::{Change, FilesError};
 use crate::refusal::Refusal;
 use crate::snapshot::Snapshot;
 
@@ -89,6 +92,25 @@ fn answer(result: Result<(), Failure>) -> Answer {
             error!(%error, "a change of users or permissions was not saved");
             Answer::system_error()
         }
+    }
+}
+
+impl Directory {
+    /// Answers a request that changes the user `name` or its policies, and fails when it is repeated.
+    ///
+    /// `mqadmin -c` sends a request to every broker, and replicas forward it. So in a replicated directory it succeeds
+    /// if it is what changed the user last, a moment ago.
+    fn change_repeatably(&self, name: &str, decide: impl Fn(&Snapshot) -> Result<Vec<Change>, Failure>) -> Answer {
+        let is_repeated = |current: &Snapshot| {
+            let Some(previous) = self.before_last_change(name) else { return false };
+            let mut before = current.clone();
+            before.copy_user(name, &previous);
+            decide(&before).is_ok_and(|changes| changes.iter().all(|change| current.has(change)))
+        };
+        answer(self.change(|current| match decide(current) {
+            Err(_) if is_repeated(current) => Ok((Vec::new(), ())),
+            decided => decided.map(|changes| (changes, ())),
+        }))
     }
 }
 

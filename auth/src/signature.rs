@@ -161,6 +161,12 @@ impl Signer {
     {
         self.key.sign(fields, signed)
     }
+
+    /// Whether it signs with this password.
+    pub(crate) fn has_password(&self, password: &Password) -> bool {
+        let sign = |key: &Key| key.sign([(ACCESS_KEY, "")].into_iter(), Signed { version: 0, body: b"" });
+        sign(&self.key) == sign(&Key::new(password))
+    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,12 @@
 //! All users and policies at one moment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::codes::{UserStatus, UserType};
+use crate::files::Change;
 use crate::policy::{Policies, Policy};
 use crate::refusal::Refusal;
 use crate::rights::{Need, Rights};
@@ -17,6 +19,8 @@ pub struct Snapshot {
     accounts: BTreeMap<String, Arc<Account>>,
     /// By the user's name. Java's files may have policies of users that do not exist.
     policies: BTreeMap<String, Arc<Policies>>,
+    /// The names of deleted users that startup must not import again.
+    tombstones: BTreeSet<String>,
 }
 
 /// A user, prepared for checks.
@@ -35,7 +39,7 @@ impl Snapshot {
             let account = Account::new(user, policies.get(&name).map_or(&[], |policies| policies.as_slice()));
             (name, Arc::new(account))
         };
-        Snapshot { accounts: users.into_iter().map(account).collect(), policies }
+        Snapshot { accounts: users.into_iter().map(account).collect(), policies, tombstones: BTreeSet::new() }
     }
 
     /// Finds the sender of a request and checks the signature.
@@ -113,7 +117,49 @@ impl Snapshot {
         self.policies.iter().map(|(name, policies)| (&**name, &**policies))
     }
 
-    pub(crate) fn set_user(&mut self, name: &str, user: Option<User>) {
+    pub(crate) fn has_tombstone(&self, name: &str) -> bool {
+        self.tombstones.contains(name)
+    }
+
+    /// The names that have a user, policies or a tombstone, in order, behind `after`.
+    pub(crate) fn names_after<'a>(&'a self, after: Option<&'a str>) -> impl Iterator<Item = &'a str> {
+        let first_after = |after: Option<&'a str>| {
+            let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+            let firsts = [
+                self.accounts.range::<str, _>(range).next().map(|(name, _)| name),
+                self.policies.range::<str, _>(range).next().map(|(name, _)| name),
+                self.tombstones.range::<str, _>(range).next(),
+            ];
+            firsts.into_iter().flatten().min().map(String::as_str)
+        };
+        std::iter::successors(first_after(after), move |name| first_after(Some(name)))
+    }
+
+    /// Whether a change would have no effect.
+    pub(crate) fn has(&self, change: &Change) -> bool {
+        match change {
+            Change::User(name, user) => self.user(name) == user.as_ref(),
+            Change::Policies(name, policies) => self.policies_of(name) == policies.as_ref(),
+            Change::Tombstone(name, exists) => self.has_tombstone(name) == *exists,
+        }
+    }
+
+    pub(crate) fn apply(&mut self, change: Change) {
+        match change {
+            Change::User(name, user) => self.set_user(&name, user),
+            Change::Policies(name, policies) => self.set_policies(&name, policies),
+            Change::Tombstone(name, true) => _ = self.tombstones.insert(name),
+            Change::Tombstone(name, false) => _ = self.tombstones.remove(&name),
+        }
+    }
+
+    /// Replaces a user and its policies with those of `source`.
+    pub(crate) fn copy_user(&mut self, name: &str, source: &Snapshot) {
+        self.set_policies(name, source.policies_of(name).cloned());
+        self.set_user(name, source.user(name).cloned());
+    }
+
+    fn set_user(&mut self, name: &str, user: Option<User>) {
         match user {
             Some(user) => {
                 let account = Account::new(user, self.policies_of(name).map_or(&[], Vec::as_slice));
@@ -125,7 +171,7 @@ impl Snapshot {
         }
     }
 
-    pub(crate) fn set_policies(&mut self, name: &str, policies: Option<Policies>) {
+    fn set_policies(&mut self, name: &str, policies: Option<Policies>) {
         match policies {
             Some(policies) => self.policies.insert(name.to_owned(), Arc::new(policies)),
             None => self.policies.remove(name),

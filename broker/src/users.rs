@@ -74,13 +74,19 @@ impl Users {
         }
 
         let default_files = || format!("{}/config", setup.store.store_path_root_dir);
-        let directory = Directory::open(Path::new(&setup.auth.auth_config_path.clone().unwrap_or_else(default_files)))?;
+        let files = setup.auth.auth_config_path.clone().unwrap_or_else(default_files);
+        let open = if setup.broker.enable_controller_mode { Directory::open_replicated } else { Directory::open };
+        let directory = open(Path::new(&files))?;
         for user in first_users {
             directory.add(user.clone(), Vec::new())?;
             let current = directory.current();
-            let Some(stored) = current.user(&user.username).filter(|stored| stored.password != user.password) else {
+            let Some(stored) = current.user(&user.username) else {
+                warnings.push(stays_deleted(&user.username));
                 continue;
             };
+            if stored.password == user.password {
+                continue;
+            }
             // Java and earlier releases stored a UTF-8 password as ISO 8859-1, and other brokers expect that one.
             let is_garbled = stored.password.reveal() == text::latin1(user.password.reveal().as_bytes());
             if is_garbled && signer.as_ref().is_some_and(|signer| signer.access_key() == user.username) {
@@ -99,6 +105,9 @@ impl Users {
             && directory.current().users().next().is_none()
         {
             return Err(UsersError::NoAccounts(file));
+        }
+        if let Some(signer) = signer.as_ref().filter(|_| checks.are_on()) {
+            directory.protect_replica_user(signer.clone());
         }
         Ok((Users { checks, directory: Some(directory) }, signer))
     }
@@ -181,9 +190,10 @@ fn set_usual_providers(config: &mut AuthConfig) {
 fn migrate(directory: &Directory, accounts: Vec<(User, Policies)>) -> Result<Vec<String>, FilesError> {
     let (mut added, mut warnings) = (0, Vec::new());
     for (user, policies) in accounts {
+        added += usize::from(directory.add(user.clone(), policies.clone())?);
         let current = directory.current();
         let Some(stored) = current.user(&user.username) else {
-            added += usize::from(directory.add(user, policies)?);
+            warnings.push(stays_deleted(&user.username));
             continue;
         };
         let stored_policies = current.policies_of(&user.username).map_or(&[][..], Vec::as_slice);
@@ -197,7 +207,8 @@ fn migrate(directory: &Directory, accounts: Vec<(User, Policies)>) -> Result<Vec
         if !differences.is_empty() {
             warnings.push(format!(
                 "account {} in the ACL files of version 4 differs from the stored user in: {}. The stored user stays in \
-                 effect; change it with `mqadmin updateUser` and `updateAcl`, or delete it and restart to import it again",
+                 effect; change it with `mqadmin updateUser` and `updateAcl`. Outside controller mode you can also delete \
+                 it and restart to import it again",
                 user.username,
                 differences.join(", ")
             ));
@@ -207,6 +218,13 @@ fn migrate(directory: &Directory, accounts: Vec<(User, Policies)>) -> Result<Vec
         tracing::info!(added, "users were created from the access lists of version 4");
     }
     Ok(warnings)
+}
+
+fn stays_deleted(user: &str) -> String {
+    format!(
+        "user {user} was deleted and is not imported again; remove it from the configuration, or create it with \
+         `mqadmin createUser`"
+    )
 }
 
 /// Whether `policies` has every rule of `other`, in any order.

@@ -36,8 +36,8 @@ impl Directory {
 
     /// Deletes the entry of a resource, or all policies of a subject without one.
     pub fn delete_policies(&self, subject: &str, policy_type: &str, resource: &str) -> Answer {
-        answer(self.change(|current| {
-            let user = user_of(subject).ok_or_else(|| Failure::refused("The subject is null."))?;
+        let Some(user) = user_of(subject) else { return answer(Err(Failure::refused("The subject is null."))) };
+        self.change_repeatably(user, |current| {
             if current.user(user).is_none() {
                 return Err(Failure::refused("The subject is not exist."));
             }
@@ -57,8 +57,8 @@ impl Directory {
                 }
                 Some(policies).filter(|policies| !policies.is_empty())
             };
-            Ok((vec![Change::Policies(user.to_owned(), left)], ()))
-        }))
+            Ok(vec![Change::Policies(user.to_owned(), left)])
+        })
     }
 
     /// Answers with the policies of a subject, or without a body if it has none.

@@ -119,3 +119,96 @@ fn a_slave_has_the_users_of_its_master() {
     assert!(slave.copy_from_master(&without_passwords.body, b"").is_err());
     assert!(slave.copy_from_master(b"[]", b"").is_err());
 }
+
+/// A replicated directory whose configuration has the super users `admin` and `inner`.
+fn replicated(path: &std::path::Path) -> Directory {
+    let directory = Directory::open_replicated(path).unwrap();
+    for name in ["admin", "inner"] {
+        directory.add(User::new(name, Password::new(name), UserType::Super), Vec::new()).unwrap();
+    }
+    directory.protect_replica_user(crate::Signer::new("inner", &Password::new("inner")));
+    directory
+}
+
+/// Copies all pages, and returns their number.
+fn replicate(master: &Directory, replica: &Directory) -> usize {
+    let (mut after, mut pages) = (None::<String>, 0);
+    loop {
+        let body = master.list_page(Some("inner"), after.as_deref()).body;
+        let page = Page::parse(&body, after.as_deref()).unwrap().unwrap();
+        replica.apply_page(&page, || true).unwrap();
+        pages += 1;
+        let Some(next) = page.next() else { return pages };
+        after = Some(next.to_owned());
+    }
+}
+
+const ALLOW_PUB: &[u8] = br#"{"policies":[{"entries":[{"resource":"Topic:T","actions":["Pub"],"decision":"Allow"}]}]}"#;
+
+#[test]
+fn pages_make_a_replica_equal_and_a_deleted_configured_user_stays_deleted() {
+    let [master_path, replica_path] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (master, replica) = (replicated(master_path.path()), replicated(replica_path.path()));
+    let long = format!(r#"{{"password":"{}"}}"#, "p".repeat(600_000));
+    for name in ["b", "d", "f", "h"] {
+        assert_eq!(master.create_user(None, name, long.as_bytes()).code, 0);
+    }
+    for name in ["a", "d", "e", "z"] {
+        assert_eq!(replica.create_user(None, name, br#"{"password":"stale"}"#).code, 0);
+        assert_eq!(replica.set_policies(&format!("User:{name}"), ALLOW_PUB).code, 0);
+    }
+    assert_eq!(master.set_policies("User:f", ALLOW_PUB).code, 0);
+    assert_eq!(master.delete_user(None, "admin").code, 0);
+    assert_eq!(master.list_page(Some("b"), None).code, 16, "only for super users");
+
+    let first = Page::parse(&master.list_page(None, None).body, None).unwrap().unwrap();
+    replica.apply_page(&first, || false).unwrap();
+    assert!(replica.current().user("a").is_some(), "a promoted replica keeps its users");
+    assert!(Page::parse(&master.list_page(None, None).body, Some("d")).is_err());
+
+    assert_eq!(replicate(&master, &replica), 3);
+    let content = |directory: &Directory| (directory.list_users(None, ""), directory.list_policies("", ""));
+    let expected = content(&master);
+    drop((master, replica));
+    for path in [&master_path, &replica_path] {
+        let restarted = replicated(path.path());
+        assert_eq!(content(&restarted), expected);
+        assert_eq!(restarted.create_user(None, "admin", br#"{"password":"new"}"#).code, 0);
+    }
+}
+
+#[test]
+fn only_the_last_change_of_a_replicated_user_may_be_repeated() {
+    let path = tempfile::tempdir().unwrap();
+    let directory = replicated(path.path());
+    let create =
+        |password: &str| directory.create_user(None, "bob", format!(r#"{{"password":"{password}"}}"#).as_bytes()).code;
+    assert_eq!([create("one"), create("one"), create("two"), create("one")], [0, 0, 16, 0]);
+    assert_eq!(directory.set_policies("User:bob", ALLOW_PUB).code, 0);
+    assert_eq!(create("one"), 16);
+    let delete = |resource| directory.delete_policies("User:bob", "", resource).code;
+    assert_eq!([delete("Topic:U"), delete("Topic:T"), delete("Topic:T"), delete("Topic:U")], [16, 0, 0, 16]);
+
+    let [new, other] = [br#"{"password":"new"}"#, br#"{"password":"NEW"}"#].map(|body| Some(&body[..]));
+    assert_eq!(directory.update_user(None, "admin", new.unwrap()).code, 0);
+    let is_repeated = |update, was_allowed| {
+        let had_old_password = |before: &Snapshot| before.user("admin").unwrap().password.reveal() == "admin";
+        directory
+            .answer_repeated_own_change("admin", update, |before| had_old_password(before) && was_allowed)
+            .is_some()
+    };
+    assert!(is_repeated(new, true));
+    assert!(!is_repeated(new, false) && !is_repeated(other, true) && !is_repeated(None, true));
+}
+
+#[test]
+fn the_user_of_the_replicas_stays_usable() {
+    let path = tempfile::tempdir().unwrap();
+    let directory = replicated(path.path());
+    for body in [r#"{"password":"new"}"#, r#"{"userType":"Normal"}"#, r#"{"userStatus":"disable"}"#] {
+        let answer = directory.update_user(None, "inner", body.as_bytes());
+        assert!(answer.code == 16 && answer.remark.contains("innerClientAuthenticationCredentials"), "{answer:?}");
+    }
+    assert_eq!(directory.delete_user(None, "inner").code, 16);
+    assert_eq!(directory.update_user(None, "inner", br#"{"password":"inner"}"#).code, 0);
+}

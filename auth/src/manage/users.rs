@@ -4,6 +4,7 @@ use super::{Answer, Failure, INVALID_PARAMETER, SYSTEM_ERROR, answer, is_super};
 use crate::codes::{UserStatus, UserType};
 use crate::directory::Directory;
 use crate::files::Change;
+use crate::snapshot::Snapshot;
 use crate::user::User;
 use crate::wire::{UserInfo, read_json};
 
@@ -14,7 +15,7 @@ impl Directory {
             Ok(info) => info,
             Err(answer) => return answer,
         };
-        answer(self.change(|current| {
+        self.change_repeatably(name, |current| {
             let user_type = info.user_type().unwrap_or(UserType::Normal);
             if user_type == UserType::Super && !is_super(current, by) {
                 let remark = "The super user can only be create by super user";
@@ -24,14 +25,14 @@ impl Directory {
                 return Err(Failure::refused("username can not be blank"));
             }
             let status = info.status().unwrap_or(UserStatus::Enable);
-            let password = info.password.filter(|password| !password.is_blank());
+            let password = info.password.clone().filter(|password| !password.is_blank());
             let password = password.ok_or_else(|| Failure::refused("password can not be blank"))?;
             if current.user(name).is_some() {
                 return Err(Failure::refused("The user is existed"));
             }
             let user = User { user_status: status, ..User::new(name, password, user_type) };
-            Ok((vec![Change::User(name.to_owned(), Some(user))], ()))
-        }))
+            Ok(vec![Change::User(name.to_owned(), Some(user)), Change::Tombstone(name.to_owned(), false)])
+        })
     }
 
     /// Changes what the body has of a user. Only an administrator changes administrators, or makes one.
@@ -49,14 +50,8 @@ impl Directory {
             if old.user_type == UserType::Super && !is_super(current, by) {
                 return Err(Failure::refused(ONLY_SUPER));
             }
-            let (user_status, user_type) = (info.status(), info.user_type());
-            let password = info.password.filter(|password| !password.is_blank());
-            let user = User {
-                password: password.unwrap_or_else(|| old.password.clone()),
-                user_status: user_status.unwrap_or(old.user_status),
-                user_type: user_type.unwrap_or(old.user_type),
-                ..old.clone()
-            };
+            let user = updated(old, &info);
+            self.check_replica_user(old, Some(&user)).map_err(Failure::refused)?;
             Ok((vec![Change::User(name.to_owned(), Some(user))], ()))
         }))
     }
@@ -71,10 +66,31 @@ impl Directory {
             if user.user_type == UserType::Super && !is_super(current, by) {
                 return Err(Failure::refused("The super user can only be update by super user"));
             }
+            self.check_replica_user(user, None).map_err(Failure::refused)?;
+            let tombstone = self.needs_tombstone(name).then(|| Change::Tombstone(name.to_owned(), true));
             // The policies first: if only one change reaches the disk, a new user of that name does not get them.
             let policies = current.policies_of(name).map(|_| Change::Policies(name.to_owned(), None));
-            Ok((policies.into_iter().chain([Change::User(name.to_owned(), None)]).collect(), ()))
+            Ok((tombstone.into_iter().chain(policies).chain([Change::User(name.to_owned(), None)]).collect(), ()))
         }))
+    }
+
+    /// Recognizes the repetition of a request with which the user `name` has just invalidated its own login, as
+    /// `mqadmin -c` sends it to the other members of a replica group. Returns the answer if there is nothing left to do.
+    ///
+    /// `update` is the body of AUTH_UPDATE_USER, or `None` for AUTH_DELETE_USER. `was_allowed` checks the request
+    /// against the user as it was before the change.
+    pub fn answer_repeated_own_change(
+        &self,
+        name: &str,
+        update: Option<&[u8]>,
+        was_allowed: impl FnOnce(&Snapshot) -> bool,
+    ) -> Option<Answer> {
+        let previous = self.before_last_change(name).filter(|previous| was_allowed(previous))?;
+        let wanted = match update {
+            Some(body) => Some(updated(previous.user(name)?, &user_info(name, body).ok()?)),
+            None => None,
+        };
+        (self.current().user(name) == wanted.as_ref()).then(Answer::success)
     }
 
     /// Answers with a user, or without a body if there is none. Only an administrator gets the password.
@@ -97,6 +113,17 @@ impl Directory {
         let found = current.users().filter(|user| user.username.contains(filter));
         let found: Vec<_> = found.map(|user| UserInfo::new(user, with_passwords)).collect();
         if found.is_empty() { Answer::success() } else { Answer::with(&found) }
+    }
+}
+
+/// A user with the changes of AUTH_UPDATE_USER.
+fn updated(old: &User, info: &UserInfo) -> User {
+    let password = info.password.as_ref().filter(|password| !password.is_blank());
+    User {
+        password: password.unwrap_or(&old.password).clone(),
+        user_status: info.status().unwrap_or(old.user_status),
+        user_type: info.user_type().unwrap_or(old.user_type),
+        ..old.clone()
     }
 }
 
