@@ -35,10 +35,10 @@ pub struct NettyServerConfig {
         "Decode requests in threads apart from those that read.";
     "serverPooledByteBufAllocatorEnable" server_pooled_byte_buf_allocator_enable: bool = true, inert,
         "Take buffers from a pool.";
-    "enableShutdownGracefully" enable_shutdown_gracefully: bool = false, inert,
-        "Respond to new requests with GO_AWAY while shutting down.";
-    "shutdownWaitTimeSeconds" shutdown_wait_time_seconds: i32 = 30, inert,
-        "Seconds that a graceful shutdown waits.";
+    "enableShutdownGracefully" enable_shutdown_gracefully: bool = false, static,
+        "Respond with GO_AWAY for `shutdownWaitTimeSeconds` before the ports close. Clients up to 5.3.1 are served meanwhile.";
+    "shutdownWaitTimeSeconds" shutdown_wait_time_seconds: i32 = 30, static,
+        "Length of a graceful shutdown, in s. In controller mode a stopping master forwards requests for so long and a sixth more: set it to the clients' route refresh interval.";
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, inert,
         "Use Netty's own epoll.";
 }}

@@ -22,6 +22,7 @@ use config::setup::{check_directory, listed};
 use config::{Config, Live, LiveFile, NamesrvSetup, Unsupported, unsupported};
 use program::check::Report;
 use program::listen::{self, BadAddress};
+use program::shutdown::GracePeriod;
 use remoting::client::{Client, ClientOptions};
 use remoting::server::{ConnHandle, Router, Server, ServerOptions};
 use remoting::tls::{Tls, TlsError};
@@ -70,6 +71,7 @@ pub struct Running {
     addr: SocketAddr,
     serialize: SerializeType,
     services: Services,
+    grace_period: GracePeriod,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
     controller: Option<controller::Running>,
@@ -96,8 +98,14 @@ impl Running {
         self.controller.as_ref()
     }
 
-    /// Stops listening, answers the requests in progress, closes the connections and waits for the tasks.
+    /// Stops listening, answers the requests in progress, closes the connections and waits for the tasks. With
+    /// `enableShutdownGracefully` the grace period comes first.
     pub async fn stop(self) {
+        self.grace_period.wait().await;
+        self.stop_now().await;
+    }
+
+    async fn stop_now(self) {
         if let Some(controller) = self.controller {
             controller.stop().await;
         }
@@ -174,6 +182,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let scan = Duration::from_millis(u64::try_from(setup.namesrv.scan_not_active_broker_interval).unwrap_or(0).max(1));
     let file = setup.namesrv.config_store_path.clone();
     let live = Arc::new(Live::new(setup.namesrv));
+    let netty = setup.netty_server.clone();
     let settings = LiveFile::new(Some(file.into()), setup.properties)
         .with(Arc::new(Live::new(setup.netty_server)))
         .with(Arc::clone(&live));
@@ -182,6 +191,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
 
     let mut router = handlers::router(&services, &setup.protection);
     unregister_with_connection(&mut router, &services);
+    let go_away = router.go_away();
     let server = Server::bind(options, Arc::new(router)).map_err(|source| StartError::Listen { address, source })?;
     let addr = server.local_addr();
     let stop = CancellationToken::new();
@@ -193,7 +203,8 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
         tokio::spawn(tls.watch(stop.clone())),
     ];
     tracing::info!(%addr, "name server started");
-    let mut running = Running { addr, serialize, services, stop, tasks, controller: None };
+    let grace_period = GracePeriod::new(&netty, go_away);
+    let mut running = Running { addr, serialize, services, grace_period, stop, tasks, controller: None };
     if let Some(setup) = controller {
         match controller::start_beside(setup, running.services.settings.beside()).await {
             Ok(controller) => {
@@ -205,7 +216,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
                 running.controller = Some(controller);
             }
             Err(error) => {
-                running.stop().await;
+                running.stop_now().await;
                 return Err(error.into());
             }
         }

@@ -13,6 +13,7 @@ pub mod metrics;
 pub mod requests;
 pub mod senders;
 pub mod settings;
+pub mod shutdown;
 mod signals;
 mod threads;
 pub mod tls;

@@ -1,5 +1,5 @@
-//! Request handlers. The file of a handler begins with its [`Route`]: request code, lane, rights of the sender, and
-//! how the handler is made.
+//! Request handlers. The file of a handler begins with its [`Route`]: request code, lane, what a replica does,
+//! rights of the sender, and how the handler is made.
 
 pub mod access;
 mod admin;
@@ -14,6 +14,6 @@ mod route;
 mod router;
 mod topic_route;
 
-pub use route::Route;
+pub use route::{Commit, Condition, OnReplica, Route};
 pub(crate) use router::add_route_queries;
 pub use router::{router, routes};

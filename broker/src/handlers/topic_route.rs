@@ -8,12 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 
 use super::access::{Access, Action, Names};
-use super::route::Route;
+use super::route::{Commit, OnReplica, Route};
 use crate::namesrv_link::NamesrvLink;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ROUTEINFO_BY_TOPIC,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Pub, Action::Sub, Action::Get])],
     create: |parts| Arc::new(TopicRoute { link: parts.link.clone() }),
 };

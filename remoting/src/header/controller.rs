@@ -9,6 +9,13 @@ use crate::header::now_millis;
 /// is told from a new one.
 pub const REQUEST_NUMBER: &str = "requestNumber";
 
+/// A field of [`GetReplicaInfo`] that Java does not have: the epoch of the master that asks whether it should hand over.
+pub const HANDOVER_QUERY: &str = "handoverQuery";
+/// A field of the response to it: `true` if an administrator's election waits for that master.
+pub const HANDOVER_REQUESTED: &str = "handoverRequested";
+/// A field of [`GetReplicaInfo`]: the epoch of the master that is ready for that election. The response follows it.
+pub const HANDOVER_READY: &str = "handoverReady";
+
 header! {
     /// CONTROLLER_ALTER_SYNC_STATE_SET (1001): a master reports its in-sync replicas in the body.
     pub struct AlterSyncStateSet<'a> {

@@ -414,6 +414,9 @@ impl Task {
             return;
         }
         let router = &self.shared.router;
+        if let Some(go_away) = router.go_away.response(request) {
+            return self.answer(request, &go_away, out);
+        }
         if let Some(refusal) = router.gate.as_ref().and_then(|gate| gate(&self.conn, request)) {
             return self.answer_refused(request, refusal, out, later);
         }

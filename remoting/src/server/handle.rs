@@ -90,6 +90,13 @@ impl ConnHandle {
         self.0.is_grpc.store(protocol == Protocol::Grpc, Ordering::Relaxed);
     }
 
+    /// Marks the connection. Returns true the first time, so that a handler can register it without a lookup for each
+    /// request.
+    #[inline]
+    pub fn mark(&self) -> bool {
+        !self.0.is_marked.load(Ordering::Relaxed) && !self.0.is_marked.swap(true, Ordering::Relaxed)
+    }
+
     /// Whether the connection is open.
     pub fn is_open(&self) -> bool {
         self.0.open.load(Ordering::Acquire)
@@ -177,6 +184,7 @@ pub(crate) struct ConnShared {
     /// Takes all frames of an in-process connection.
     pub(super) endpoint: Option<Arc<Endpoint>>,
     is_grpc: AtomicBool,
+    is_marked: AtomicBool,
     outbox: Mutex<Outbox>,
     task: Mutex<Option<Waker>>,
     pending: Mutex<BTreeMap<i32, oneshot::Sender<Command>>>,
@@ -245,6 +253,7 @@ impl ConnShared {
             queue_limit,
             endpoint: None,
             is_grpc: AtomicBool::new(false),
+            is_marked: AtomicBool::new(false),
             outbox: Mutex::new(Outbox { socket: None, backlog: Backlog::new(Held::new(&budget)), session: None }),
             budget,
             task: Mutex::new(None),

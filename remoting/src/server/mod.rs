@@ -5,6 +5,8 @@ mod backlog;
 pub mod budget;
 pub(crate) mod buffers;
 pub(crate) mod conn;
+mod detached;
+mod go_away;
 pub mod handle;
 pub mod http2;
 pub mod in_process;
@@ -31,6 +33,8 @@ use tokio_util::task::TaskTracker;
 
 pub use accept::{Priority, accept, reserve_descriptors};
 pub use budget::{Budget, Held, Limits, Refused};
+pub use detached::Detached;
+pub use go_away::GoAway;
 pub use handle::{CallError, ConnHandle, Protocol};
 pub use listener::listen;
 pub use meter::Meter;

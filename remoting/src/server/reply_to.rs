@@ -62,6 +62,10 @@ impl ReplyTo {
         self.opaque
     }
 
+    pub(crate) fn timing(&self) -> Timing<'_> {
+        self.timing.borrow()
+    }
+
     /// Sends the answer, directly to the socket if that does not block.
     pub fn send(self, reply: &Reply) {
         let mut frame = Vec::new();

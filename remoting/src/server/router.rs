@@ -11,6 +11,7 @@ use crate::fields::FieldError;
 use crate::header::{FieldSpec, Header, WriteHeader};
 use crate::reply::{self, Reply};
 use crate::server::budget::Held;
+use crate::server::go_away::GoAway;
 use crate::server::handle::ConnHandle;
 use crate::server::http2::{Account, Http2Handler, Pipe, Serving};
 use crate::server::meter::{Meter, Timing};
@@ -179,6 +180,7 @@ pub struct Router {
     small: Vec<Option<Entry>>,
     large: HashMap<i32, Entry>,
     timed: bool,
+    pub(crate) go_away: GoAway,
     pub(crate) gate: Option<Arc<Gate>>,
     pub(crate) batch_end: Option<Arc<dyn Fn() + Send + Sync>>,
     pub(crate) opened: Option<Arc<ConnHook>>,
@@ -244,6 +246,11 @@ impl Router {
             }
         }
         router
+    }
+
+    /// Returns the switch for GO_AWAY, which all copies of this table share. In-process connections ignore it.
+    pub fn go_away(&self) -> GoAway {
+        self.go_away.clone()
     }
 
     /// Sets the check that runs before every handler.

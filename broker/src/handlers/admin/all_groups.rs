@@ -11,12 +11,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use super::page::page;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::All, &[Action::List])],
     create: |parts| Arc::new(AllGroups { config: parts.config.clone(), groups: parts.groups.clone() }),
 };

@@ -12,13 +12,15 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use super::page::page;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::TopicTable;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ALL_TOPIC_CONFIG,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::All, &[Action::List])],
     create: |parts| {
         Arc::new(AllTopics {

@@ -11,7 +11,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::lag::ConsumerLag;
 use crate::namesrv_link::NamesrvLink;
@@ -23,6 +23,8 @@ use crate::tables::topics::Topic;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_CONSUME_STATS,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| {
         Arc::new(BrokerConsumeStats {

@@ -8,13 +8,15 @@ use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names::SystemTopics;
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| {
         Arc::new(CleanExpiredConsumeQueue {

@@ -9,7 +9,7 @@ use remoting::{Reply, RequestCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::stats::Stats;
 use crate::tables::topics::TopicTable;
@@ -17,6 +17,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CLEAN_UNUSED_TOPIC,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| {
         Arc::new(CleanUnusedTopic {

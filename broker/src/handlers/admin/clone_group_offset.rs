@@ -8,13 +8,15 @@ use remoting::{Reply, RequestCode};
 
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::TopicTable;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CLONE_GROUP_OFFSET,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[
         Access::Group(Names::Field("destGroup"), &[Action::Update]),
         Access::Topic(Names::Optional("topic"), &[Action::Update]),

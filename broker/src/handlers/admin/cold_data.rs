@@ -9,12 +9,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pull::cold_limits::ColdControl;
 
 pub(super) const SET: Route = Route {
     code: RequestCode::UPDATE_COLD_DATA_FLOW_CTR_CONFIG,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(limited_groups), &[Action::Update])],
     create: |parts| Arc::new(SetLimits(parts.cold.clone())),
 };
@@ -22,6 +24,8 @@ pub(super) const SET: Route = Route {
 pub(super) const REMOVE: Route = Route {
     code: RequestCode::REMOVE_COLD_DATA_FLOW_CTR_CONFIG,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(group), &[Action::Update])],
     create: |parts| Arc::new(RemoveLimit(parts.cold.clone())),
 };
@@ -29,6 +33,8 @@ pub(super) const REMOVE: Route = Route {
 pub(super) const GET: Route = Route {
     code: RequestCode::GET_COLD_DATA_FLOW_CTR_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::All, &[Action::List])],
     create: |parts| Arc::new(ColdReads(parts.cold.clone())),
 };

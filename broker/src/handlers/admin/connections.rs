@@ -11,11 +11,13 @@ use remoting::{Reply, RequestCode, ResponseCode};
 use crate::clients::{Consumers, Member, Producers};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const CONSUMERS: Route = Route {
     code: RequestCode::GET_CONSUMER_CONNECTION_LIST,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Get])],
     create: |parts| Arc::new(ConsumerConnections { consumers: parts.clients.consumers.clone() }),
 };
@@ -23,6 +25,8 @@ pub(super) const CONSUMERS: Route = Route {
 pub(super) const PRODUCERS: Route = Route {
     code: RequestCode::GET_PRODUCER_CONNECTION_LIST,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(ProducerConnections { producers: parts.clients.producers.clone() }),
 };
@@ -30,6 +34,8 @@ pub(super) const PRODUCERS: Route = Route {
 pub(super) const ALL_PRODUCERS: Route = Route {
     code: RequestCode::GET_ALL_PRODUCER_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(AllProducers { producers: parts.clients.producers.clone() }),
 };

@@ -11,7 +11,7 @@ use store::Store;
 use super::ask_consumer;
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::push;
 use crate::tables::groups::Groups;
@@ -20,6 +20,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONSUME_MESSAGE_DIRECTLY,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::OfMessage(position), &[Action::Sub]),

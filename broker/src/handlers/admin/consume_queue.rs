@@ -14,11 +14,13 @@ use crate::clients::Consumers;
 use crate::filter::{ConsumerFilters, Filter, SqlFilter, TagFilter};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::{NOT_SET, json};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CONSUME_QUEUE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Get]),
         Access::Group(Names::Optional("consumerGroup"), &[Action::Get]),

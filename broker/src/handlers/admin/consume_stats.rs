@@ -12,7 +12,7 @@ use remoting::{Request, RequestCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::lag::ConsumerLag;
 use crate::stats::Stats;
@@ -24,6 +24,8 @@ use crate::tables::topics::{Topic, TopicTable};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUME_STATS,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Get]),
         Access::Topic(Names::Read(topics), &[Action::Get]),

@@ -7,12 +7,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ALL_CONSUMER_OFFSET,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(ConsumerOffsets { offsets: parts.offsets.clone() }),
 };

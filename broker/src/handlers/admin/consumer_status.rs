@@ -11,12 +11,14 @@ use super::ask_consumer;
 use crate::clients::{Client, Consumers};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::{NOT_SET, json};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::push;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Get]),
         Access::Group(Names::Field("group"), &[Action::Get]),

@@ -11,12 +11,14 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CORRECTION_OFFSET,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(groups), &[Action::Get]), Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| Arc::new(CorrectionOffset { offsets: parts.offsets.clone(), store: parts.store.clone() }),
 };

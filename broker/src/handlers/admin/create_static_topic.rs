@@ -12,7 +12,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{NOT_SET, bad_body};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::tables::queue_limit;
@@ -22,6 +22,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_STATIC_TOPIC,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::Read(topics), &[Action::Create])],
     create: |parts| {
         Arc::new(CreateStaticTopic {

@@ -13,7 +13,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{NOT_SET, bad_body};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::parts::Parts;
@@ -24,6 +24,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_TOPIC,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Create])],
     create: |parts| Arc::new(CreateTopic(Setter::new(parts))),
 };
@@ -31,6 +33,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LIST: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_TOPIC_LIST,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::Read(topics), &[Action::Create])],
     create: |parts| Arc::new(CreateTopicList(Setter::new(parts))),
 };

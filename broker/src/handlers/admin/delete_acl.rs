@@ -8,12 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use super::user_requests::answer;
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::AUTH_DELETE_ACL,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Delete(parts.users.clone())),
 };

@@ -8,11 +8,13 @@ use remoting::{Reply, RequestCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::DELETE_EXPIRED_COMMITLOG,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(DeleteExpiredCommitlog { store: parts.store.clone() }),
 };

@@ -10,12 +10,14 @@ use serde::Deserialize;
 use crate::deletion::Deleter;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::DELETE_SUBSCRIPTIONGROUP,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Group(Names::Field("groupName"), &[Action::Delete])],
     create: |parts| Arc::new(DeleteGroup { deleter: parts.deleter() }),
 };
@@ -23,6 +25,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LIST: Route = Route {
     code: RequestCode::DELETE_SUBSCRIPTION_GROUP_LIST,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Group(Names::Read(groups), &[Action::Delete])],
     create: |parts| Arc::new(DeleteGroupList(DeleteGroup { deleter: parts.deleter() })),
 };

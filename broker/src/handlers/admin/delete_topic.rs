@@ -11,7 +11,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use crate::deletion::Deleter;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
 use crate::parts::Parts;
 use crate::tables::topics::TopicTable;
@@ -19,6 +19,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::DELETE_TOPIC_IN_BROKER,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Delete])],
     create: |parts| Arc::new(DeleteTopic::new(parts)),
 };
@@ -26,6 +28,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LIST: Route = Route {
     code: RequestCode::DELETE_TOPIC_IN_BROKER_LIST,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::Read(topics), &[Action::Delete])],
     create: |parts| Arc::new(DeleteTopicList(DeleteTopic::new(parts))),
 };

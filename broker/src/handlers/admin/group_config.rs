@@ -8,12 +8,14 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupConfig { groups: parts.groups.clone() }),
 };

@@ -9,12 +9,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_AND_GET_GROUP_FORBIDDEN,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Update]),
         Access::Topic(Names::Field("topic"), &[Action::Update]),

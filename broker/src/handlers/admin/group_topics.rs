@@ -9,13 +9,15 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::namesrv_link::NamesrvLink;
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_TOPICS_BY_CONSUMER,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupTopics { link: parts.link.clone(), offsets: parts.offsets.clone() }),
 };

@@ -13,7 +13,7 @@ use store::epochs::Epoch;
 
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::namesrv_link::NamesrvLink;
 use crate::parts::Parts;
@@ -22,6 +22,8 @@ use crate::replication::Ha;
 pub(super) const EXCHANGE: Route = Route {
     code: RequestCode::EXCHANGE_BROKER_HA_INFO,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(HaInfo::new(parts)),
 };
@@ -29,6 +31,8 @@ pub(super) const EXCHANGE: Route = Route {
 pub(super) const STATUS: Route = Route {
     code: RequestCode::GET_BROKER_HA_STATUS,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(HaState { ha: parts.ha.clone() }),
 };
@@ -36,6 +40,8 @@ pub(super) const STATUS: Route = Route {
 pub(super) const RESET_FLUSH_OFFSET: Route = Route {
     code: RequestCode::RESET_MASTER_FLUSH_OFFSET,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(ResetFlushOffset { identity: parts.identity.clone(), store: parts.store.clone() }),
 };
@@ -43,6 +49,8 @@ pub(super) const RESET_FLUSH_OFFSET: Route = Route {
 pub(super) const EPOCHS: Route = Route {
     code: RequestCode::GET_BROKER_EPOCH_CACHE,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| {
         let (identity, store, ha) = (parts.identity.clone(), parts.store.clone(), parts.ha.clone());

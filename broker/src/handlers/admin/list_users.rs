@@ -8,12 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use super::user_requests::answer;
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::users::Users;
 
 pub(super) const GET: Route = Route {
     code: RequestCode::AUTH_GET_USER,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(Get(parts.users.clone())),
 };
@@ -21,6 +23,8 @@ pub(super) const GET: Route = Route {
 pub(super) const LIST: Route = Route {
     code: RequestCode::AUTH_LIST_USER,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(List(parts.users.clone())),
 };

@@ -8,11 +8,13 @@ use remoting::{Reply, RequestCode};
 
 use crate::failover::{ActingMaster, MinBrokerChanged};
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::NOTIFY_MIN_BROKER_ID_CHANGE,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(MinBrokerIdChange(parts.acting_master.clone())),
 };

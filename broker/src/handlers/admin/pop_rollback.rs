@@ -8,12 +8,14 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::NOT_SET;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pop::Popper;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::POP_ROLLBACK,
     lane: Lane::Blocking,
+    replica: OnReplica::Reject,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(MoveRecords { popper: parts.popper.clone() }),
 };

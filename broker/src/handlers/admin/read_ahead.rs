@@ -7,11 +7,13 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SET_COMMITLOG_READ_MODE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(SetReadMode { store_config: parts.store_config.clone() }),
 };

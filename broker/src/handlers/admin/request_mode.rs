@@ -10,7 +10,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::tables::groups::Groups;
 use crate::tables::request_modes::RequestModes;
@@ -19,6 +19,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const SET: Route = Route {
     code: RequestCode::SET_MESSAGE_REQUEST_MODE,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Group(Names::Read(group), &[Action::Update]), Access::Topic(Names::Read(topic), &[Action::Sub])],
     create: |parts| {
         Arc::new(SetMode {
@@ -32,6 +34,8 @@ pub(super) const SET: Route = Route {
 pub(super) const GET_ALL: Route = Route {
     code: RequestCode::GET_ALL_MESSAGE_REQUEST_MODE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::All, &[Action::List]), Access::Group(Names::All, &[Action::List])],
     create: |parts| Arc::new(AllModes(parts.request_modes.clone())),
 };

@@ -18,7 +18,7 @@ use super::ask_consumer;
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::{NOT_SET, json};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::lite::LiteTopics;
 use crate::pop::Popper;
@@ -30,6 +30,8 @@ use crate::tables::topics::{Topic, TopicTable};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::INVOKE_BROKER_TO_RESET_OFFSET,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Update]),
         Access::Topic(Names::Field("topic"), &[Action::Update]),

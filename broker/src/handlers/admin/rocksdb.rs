@@ -9,11 +9,13 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::NOT_SET;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const CHECK_QUEUES: Route = Route {
     code: RequestCode::CHECK_ROCKSDB_CQ_WRITE_PROGRESS,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |_| Arc::new(CheckQueues),
 };
@@ -21,6 +23,8 @@ pub(super) const CHECK_QUEUES: Route = Route {
 pub(super) const EXPORT: Route = Route {
     code: RequestCode::EXPORT_ROCKSDB_CONFIG_TO_JSON,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |_| Arc::new(ExportSettings),
 };

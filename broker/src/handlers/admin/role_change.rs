@@ -8,11 +8,13 @@ use remoting::{Reply, RequestCode};
 
 use crate::controller_link::ControllerLink;
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::NOTIFY_BROKER_ROLE_CHANGED,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(RoleChange(parts.controller_link.clone())),
 };

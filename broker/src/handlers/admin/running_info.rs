@@ -9,12 +9,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use super::ask_consumer;
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::push;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUMER_RUNNING_INFO,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Get])],
     create: |parts| Arc::new(RunningInfo { consumers: parts.clients.consumers.clone() }),
 };

@@ -16,7 +16,7 @@ use store::{Store, disk};
 use crate::failover::master_services::MasterServices;
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::namesrv_link::NamesrvLink;
 use crate::schedule::Schedule;
 use crate::stats::{BYTES, DayTotals, MESSAGES, Stats, Traffic, now_millis};
@@ -25,6 +25,8 @@ use crate::timer::Timer;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_RUNTIME_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| {
         Arc::new(RuntimeInfo {

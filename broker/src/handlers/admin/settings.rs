@@ -13,7 +13,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::namesrv_link::NamesrvLink;
 use crate::tables::topics::TopicTable;
@@ -21,6 +21,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const GET: Route = Route {
     code: RequestCode::GET_BROKER_CONFIG,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(GetSettings { settings: parts.settings.clone(), version: parts.settings_version }),
 };
@@ -28,6 +30,8 @@ pub(super) const GET: Route = Route {
 pub(super) const UPDATE: Route = Route {
     code: RequestCode::UPDATE_BROKER_CONFIG,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update]), Access::Super(|request| remote_update::changes_trust(request.body))],
     create: |parts| {
         Arc::new(UpdateSettings {

@@ -10,11 +10,13 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_SUBSCRIPTION_BY_CONSUMER,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Get]),
         Access::Topic(Names::Optional("topic"), &[Action::Get]),

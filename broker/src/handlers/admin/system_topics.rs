@@ -9,12 +9,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names::SystemTopics;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::All, &[Action::List])],
     create: |parts| Arc::new(ListSystemTopics { system: parts.topics.system.clone() }),
 };

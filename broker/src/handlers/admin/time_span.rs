@@ -12,7 +12,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::stats::now_millis;
 use crate::tables::offsets::Offsets;
@@ -21,6 +21,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CONSUME_TIME_SPAN,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Get]),
         Access::Group(Names::Field("group"), &[Action::Get]),

@@ -7,12 +7,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::timer::Timer;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TIMER_CHECK_POINT,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(TimerCheckPoint { timer: parts.timer.clone() }),
 };

@@ -9,12 +9,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::timer::Timer;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SWITCH_TIMER_ENGINE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| {
         Arc::new(SwitchTimerEngine {

@@ -7,12 +7,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::timer::Timer;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TIMER_METRICS,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::All, &[Action::List])],
     create: |parts| Arc::new(TimerMetrics { timer: parts.timer.clone() }),
 };

@@ -9,13 +9,15 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::TopicTable;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TOPIC_CONFIG,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {
         Arc::new(TopicSettings { topics: parts.topics.clone(), static_topics: parts.static_topics.clone() })

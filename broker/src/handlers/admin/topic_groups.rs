@@ -10,12 +10,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::offsets::Offsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_TOPIC_CONSUME_BY_WHO,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {
         Arc::new(TopicGroups { consumers: parts.clients.consumers.clone(), offsets: parts.offsets.clone() })

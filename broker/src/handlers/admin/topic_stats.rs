@@ -12,7 +12,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::stats::Stats;
 use crate::tables::topics::TopicTable;
@@ -20,6 +20,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TOPIC_STATS_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {
         Arc::new(TopicStatsInfo {

@@ -8,12 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use super::user_requests::answer;
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::users::Users;
 
 pub(super) const CREATE: Route = Route {
     code: RequestCode::AUTH_CREATE_ACL,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Create(parts.users.clone())),
 };
@@ -21,6 +23,8 @@ pub(super) const CREATE: Route = Route {
 pub(super) const UPDATE: Route = Route {
     code: RequestCode::AUTH_UPDATE_ACL,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Update(parts.users.clone())),
 };

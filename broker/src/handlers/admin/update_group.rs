@@ -10,7 +10,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
@@ -18,6 +18,8 @@ use crate::tables::queue_limit;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Group(Names::Read(group), &[Action::Create])],
     create: |parts| Arc::new(UpdateGroup { groups: parts.groups.clone() }),
 };
@@ -25,6 +27,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LIST: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[Access::Group(Names::Read(groups), &[Action::Create])],
     create: |parts| Arc::new(UpdateGroupList { groups: parts.groups.clone() }),
 };

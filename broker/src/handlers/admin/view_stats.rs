@@ -9,13 +9,15 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::stats::{Figure, Rate, Stats, Window};
 use crate::tables::topics::TopicTable;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::VIEW_BROKER_STATS_DATA,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(ViewStats { topics: parts.topics.clone(), stats: parts.stats.clone() }),
 };

@@ -12,13 +12,15 @@ use crate::filter::SQL92;
 use crate::filter::sql::{CompileError, Expression};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
 use crate::message::refusal::Refusal;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CHECK_CLIENT_CONFIG,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(group), &[Action::Sub]), Access::Topic(Names::Read(topic), &[Action::Sub])],
     create: |parts| Arc::new(CheckClientConfig { config: parts.config.clone() }),
 };

@@ -10,11 +10,13 @@ use remoting::{Reply, RequestCode, ResponseCode};
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUMER_LIST_BY_GROUP,
     lane: Lane::Inline,
+    replica: OnReplica::PreferMaster,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(ListConsumers { consumers: parts.clients.consumers.clone() }),
 };

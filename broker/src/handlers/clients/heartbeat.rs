@@ -17,7 +17,7 @@ use crate::authorization::{Authorizer, Principal};
 use crate::clients::{Client, Clients, Subscriptions};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
 use crate::message::refusal::Refusal;
 use crate::names;
@@ -29,6 +29,8 @@ use crate::users::Users;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::HEART_BEAT,
     lane: Lane::Inline,
+    replica: OnReplica::Mirror,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(groups), &[Action::Sub]), Access::Topic(Names::Read(topics), &[Action::Sub])],
     create: |parts| {
         Arc::new(Heartbeat {

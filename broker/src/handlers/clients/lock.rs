@@ -12,7 +12,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use crate::clients::QueueLocks;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::{self, CLIENT_ID, decode_body};
 use crate::message::refusal::{Refusal, no_group};
 use crate::stats::now_millis;
@@ -23,6 +23,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::LOCK_BATCH_MQ,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(group), &[Action::Sub]), Access::Topic(Names::Read(topics), &[Action::Sub])],
     create: |parts| {
         Arc::new(Lock {

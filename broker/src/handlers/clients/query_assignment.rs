@@ -19,7 +19,7 @@ use crate::clients::Consumers;
 use crate::clients::assignment::{self, Queue, Strategy};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::names;
 use crate::namesrv_link::routes::TopicRoutes;
@@ -30,6 +30,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_ASSIGNMENT,
     lane: Lane::Inline,
+    replica: OnReplica::PreferMaster,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Read(group), &[Action::Sub, Action::Get]),
         Access::Topic(Names::Read(topic), &[Action::Sub, Action::Get]),

@@ -11,12 +11,14 @@ use super::lock;
 use crate::clients::QueueLocks;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UNLOCK_BATCH_MQ,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
     access: &[
         Access::Group(Names::Read(lock::group), &[Action::Sub]),
         Access::Topic(Names::Read(lock::topics), &[Action::Sub]),

@@ -8,12 +8,14 @@ use remoting::{Reply, RequestCode};
 
 use crate::clients::Clients;
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UNREGISTER_CLIENT,
     lane: Lane::Inline,
+    replica: OnReplica::Mirror,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Optional("consumerGroup"), &[Action::Sub])],
     create: |parts| Arc::new(Unregister { clients: parts.clients.clone(), groups: parts.groups.clone() }),
 };

@@ -11,13 +11,15 @@ use serde::Serialize;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::LiteTopics;
 use crate::message::refusal::Refusal;
 
 pub(super) const BROKER_INFO: Route = Route {
     code: RequestCode::GET_BROKER_LITE_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(BrokerInfo(parts.lite.clone())),
 };
@@ -25,6 +27,8 @@ pub(super) const BROKER_INFO: Route = Route {
 pub(super) const PARENT_INFO: Route = Route {
     code: RequestCode::GET_PARENT_TOPIC_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| Arc::new(ParentInfo(parts.lite.clone())),
 };
@@ -32,6 +36,8 @@ pub(super) const PARENT_INFO: Route = Route {
 pub(super) const TOPIC_INFO: Route = Route {
     code: RequestCode::GET_LITE_TOPIC_INFO,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("parentTopic"), &[Action::Get])],
     create: |parts| Arc::new(TopicInfo(parts.lite.clone())),
 };
@@ -39,6 +45,8 @@ pub(super) const TOPIC_INFO: Route = Route {
 pub(super) const CLIENT_INFO: Route = Route {
     code: RequestCode::GET_LITE_CLIENT_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Get]),
         Access::Topic(Names::Field("parentTopic"), &[Action::Get]),
@@ -49,6 +57,8 @@ pub(super) const CLIENT_INFO: Route = Route {
 pub(super) const GROUP_INFO: Route = Route {
     code: RequestCode::GET_LITE_GROUP_INFO,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupInfo(parts.lite.clone())),
 };
@@ -56,6 +66,8 @@ pub(super) const GROUP_INFO: Route = Route {
 pub(super) const DISPATCH: Route = Route {
     code: RequestCode::TRIGGER_LITE_DISPATCH,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Update])],
     create: |parts| Arc::new(Dispatch(parts.lite.clone())),
 };

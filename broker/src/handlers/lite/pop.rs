@@ -8,7 +8,7 @@ use remoting::{RequestCode, ResponseCode};
 use store::clock::now_millis;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::{Completion, Consumer, LiteTopics, Pop, Responder};
 use crate::message::refusal::Refusal;
 use crate::pop::ORDERED;
@@ -19,6 +19,8 @@ use crate::users::Users;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::POP_LITE_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),

@@ -9,13 +9,15 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
 use crate::lite::LiteTopics;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::LITE_SUBSCRIPTION_CTL,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Read(|request| names(request, |entry| entry.group)), &[Action::Sub]),
         Access::Topic(Names::Read(|request| names(request, |entry| entry.topic)), &[Action::Sub]),

@@ -8,7 +8,7 @@ use remoting::{Reply, RequestCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::lite;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::LiteTopics;
 use crate::pop::Popper;
 use crate::send::Durable;
@@ -16,6 +16,8 @@ use crate::send::Durable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::ACK_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),

@@ -11,12 +11,14 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use super::ack_message::confirm;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pop::Popper;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::BATCH_ACK_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(groups), &[Action::Sub]), Access::Topic(Names::Read(topics), &[Action::Sub])],
     create: |parts| Arc::new(BatchAck { popper: parts.popper.clone() }),
 };

@@ -9,13 +9,15 @@ use remoting::{Reply, RequestCode};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::NOT_SET;
 use crate::handlers::lite;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::LiteTopics;
 use crate::pop::Popper;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CHANGE_MESSAGE_INVISIBLETIME,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),

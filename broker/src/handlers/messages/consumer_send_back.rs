@@ -15,7 +15,7 @@ use store::record::{MessageId, RecordView};
 
 use crate::forward::marks_pop_retry;
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
@@ -28,6 +28,8 @@ use crate::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONSUMER_SEND_MSG_BACK,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Sub]),
         Access::Topic(Names::OfMessage(position), &[Action::Sub]),

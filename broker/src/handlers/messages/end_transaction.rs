@@ -7,12 +7,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Request, RequestCode, header};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::transaction::Ending;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::END_TRANSACTION,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Pub])],
     create: |parts| Arc::new(EndTransaction { ending: parts.ending.clone() }),
 };

@@ -8,12 +8,14 @@ use remoting::{RequestCode, ResponseCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::static_topics::LogicalOffsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_MIN_OFFSET,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(MinOffset { store: parts.store.clone(), logical: parts.logical.clone() }),
 };

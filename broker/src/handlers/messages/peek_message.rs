@@ -8,12 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pop::Popper;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PEEK_MESSAGE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),

@@ -8,12 +8,14 @@ use remoting::{RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::NOT_SET;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pop::{ALL_QUEUES, Popper};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::POLLING_INFO,
     lane: Lane::Inline,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Get]),
         Access::Topic(Names::Field("topic"), &[Action::Get]),

@@ -7,13 +7,15 @@ use remoting::header::PullMessage;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pull::Puller;
 use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PULL_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::PreferMaster,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
@@ -24,6 +26,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LITE: Route = Route {
     code: RequestCode::LITE_PULL_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::PreferMaster,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),

@@ -8,7 +8,7 @@ use remoting::{RequestCode, ResponseCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::pull::starts_in_memory;
 use crate::static_topics::LogicalOffsets;
 use crate::tables::offsets::Offsets;
@@ -16,6 +16,8 @@ use crate::tables::offsets::Offsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CONSUMER_OFFSET,
     lane: Lane::Inline,
+    replica: OnReplica::PreferMaster,
+    commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub, Action::Get]),
         Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get]),

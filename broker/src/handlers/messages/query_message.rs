@@ -9,11 +9,13 @@ use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_MESSAGE,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(QueryMessage { config: parts.store_config.clone(), store: parts.store.clone() }),
 };

@@ -12,7 +12,7 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::NOT_SET;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::Refusal;
@@ -24,6 +24,8 @@ use crate::timer::RecallHandle;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::RECALL_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Pub])],
     create: |parts| {
         Arc::new(Recall {

@@ -10,13 +10,15 @@ use remoting::{Request, RequestCode};
 use crate::clients::Producers;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::light_queues;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::names;
 use crate::send::Sender;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SEND_REPLY_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Read(|request| reply_topic(request, "topic")), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_message(request, "topic", "properties")),
@@ -27,6 +29,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const ROUTE_V2: Route = Route {
     code: RequestCode::SEND_REPLY_MESSAGE_V2,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Read(|request| reply_topic(request, "b")), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_message(request, "b", "i")),

@@ -10,7 +10,7 @@ use store::record::{MessageId, RecordView};
 
 use crate::forward::{Destination, Forwarded, Forwarder};
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::properties::{Known, Properties};
 use crate::names;
 use crate::transaction::Half;
@@ -18,6 +18,8 @@ use crate::transaction::Half;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::RESUME_CHECK_HALF_MESSAGE,
     lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Update])],
     create: |parts| Arc::new(ResumeCheckHalfMessage { store: parts.store.clone(), forwarder: parts.forwarder.clone() }),
 };

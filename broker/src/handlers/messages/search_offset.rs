@@ -8,12 +8,14 @@ use remoting::{BoundaryType, Reply, RequestCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::static_topics::LogicalOffsets;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SEARCH_OFFSET_BY_TIMESTAMP,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(SearchOffset { store: parts.store.clone(), logical: parts.logical.clone() }),
 };

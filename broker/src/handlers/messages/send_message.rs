@@ -9,13 +9,15 @@ use remoting::server::{AnyHandler, Cx, Handler, Lane, Outcome};
 use crate::failover::SendRelay;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::light_queues;
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::parts::Parts;
 use crate::send::Sender;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SEND_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "topic", "properties", "batch")),
@@ -26,6 +28,8 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const ROUTE_V2: Route = Route {
     code: RequestCode::SEND_MESSAGE_V2,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("b"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "b", "i", "m")),
@@ -36,6 +40,8 @@ pub(super) const ROUTE_V2: Route = Route {
 pub(super) const BATCH: Route = Route {
     code: RequestCode::SEND_BATCH_MESSAGE,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: Commit::NoWait,
     access: ROUTE_V2.access,
     create: ROUTE_V2.create,
 };

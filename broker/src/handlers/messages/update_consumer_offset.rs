@@ -9,7 +9,7 @@ use remoting::{RequestCode, ResponseCode};
 use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{self, OnReplica, Route};
 use crate::static_topics::{Commit, LogicalOffsets};
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
@@ -18,6 +18,8 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_CONSUMER_OFFSET,
     lane: Lane::Inline,
+    replica: OnReplica::Forward,
+    commit: route::Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub, Action::Update]),
         Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Update]),

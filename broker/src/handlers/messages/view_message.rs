@@ -9,13 +9,15 @@ use store::record::RecordView;
 use store::{Store, lmq};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::Route;
+use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::properties::Known;
 use crate::names;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::VIEW_MESSAGE_BY_ID,
     lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(ViewMessage { store: parts.store.clone() }),
 };
