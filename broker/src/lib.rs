@@ -38,6 +38,7 @@ pub mod role;
 pub mod schedule;
 pub mod send;
 pub mod start_error;
+mod state_log;
 pub mod static_topics;
 pub mod stats;
 pub mod tables;

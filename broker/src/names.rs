@@ -43,6 +43,8 @@ pub const TRANS_CHECK_MAX_TIME_TOPIC: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
 pub const OFFSET_MOVED_TOPIC: &str = "OFFSET_MOVED_EVENT";
 /// For tests of the broker itself.
 pub const SELF_TEST_TOPIC: &str = "SELF_TEST_TOPIC";
+/// The queue of [`SELF_TEST_TOPIC`] that holds state records. No topic can have so many queues.
+pub(crate) const STATE_QUEUE: i32 = 100_000;
 /// For load generators.
 pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
 /// Traces of messages.

@@ -41,6 +41,7 @@ use crate::replication::{ControllerMode, Ha, HaParts};
 use crate::schedule::{Schedule, ScheduleParts};
 use crate::send::{Sender, SenderParts};
 use crate::start_error::StartError;
+use crate::state_log::StateLog;
 use crate::static_topics::{Cleaner, LogicalOffsets};
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
@@ -144,6 +145,8 @@ pub struct Parts {
     pub controller_link: Option<Arc<ControllerLink>>,
     /// Takes the sends that reach this broker while it is a slave; `None` without `enableControllerMode`.
     pub send_relay: Option<Arc<SendRelay>>,
+    /// Replicates the tables; `None` without `enableControllerMode`.
+    pub(crate) state_log: Option<Arc<StateLog>>,
 }
 
 impl Parts {
@@ -261,6 +264,7 @@ impl Parts {
             ha: ha.clone(),
             link: link.clone(),
         }));
+        let state_log = failover::open_state_log(&dir, &store, &store_config, &ha, &sender)?;
         let cold = Arc::new(ColdControl::new(config.clone(), store_config.clone()));
         let members = Arc::new(Members::default());
         let puller = Arc::new(Puller::new(PullerParts {
@@ -391,7 +395,7 @@ impl Parts {
             ha: ha.clone(),
         };
         let Failover { slave, acting_master, role_switch, controller_link, send_relay } =
-            failover::create(sync, &link, &members, &master_services, &puller, &popper)?;
+            failover::create(sync, &link, &members, &master_services, &puller, &popper, state_log.clone())?;
         let logical = Arc::new(LogicalOffsets {
             topics: static_topics.clone(),
             other_masters: other_masters.clone(),
@@ -461,7 +465,9 @@ impl Parts {
             role_switch,
             controller_link,
             send_relay,
+            state_log,
         };
+        failover::register_sections(&parts);
         parts.deleter().reconcile();
         Ok(parts)
     }

@@ -83,6 +83,9 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
         let (slave, token) = (parts.slave.clone(), stop.clone());
         workers.spawn(async move { _ = token.run_until_cancelled(slave.find_elected()).await });
     }
+    if let Some(state_log) = parts.state_log.clone() {
+        workers.spawn(state_log.run(stop.clone()));
+    }
     let (ha, token) = (parts.ha.clone(), stop.clone());
     workers.spawn(async move { ha.follow(token).await });
     let (slave, token) = (parts.slave.clone(), stop.clone());

@@ -92,7 +92,7 @@ pub(crate) struct Core {
     pub(crate) checkpoint: Arc<Checkpoint>,
     abort: AbortFile,
     failure_note: Mutex<FailureNote>,
-    lock: Mutex<Option<StoreLock>>,
+    pub(crate) lock: Mutex<Option<StoreLock>>,
     sync_flush: bool,
     /// A sync of queues or index has failed. Later syncs do not repair that, so the checkpoint stays unchanged
     /// until the next start, which rebuilds queues and index from there.

@@ -84,6 +84,12 @@ impl Deletions {
         self.table.read().groups.get(name).map(Entry::deletion)
     }
 
+    /// The names that have a deletion.
+    pub fn names(&self) -> Targets {
+        let table = self.table.read();
+        Targets { topics: table.topics.keys().cloned().collect(), groups: table.groups.keys().cloned().collect() }
+    }
+
     /// Whether the topic was deleted after the record at `log_offset` was stored.
     #[inline]
     pub fn topic_deleted_after(&self, topic: &str, log_offset: u64) -> bool {

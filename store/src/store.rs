@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::background::Core;
 pub use crate::background::Health;
 use crate::commitlog::CommitLog;
-use crate::deletions::{Deletions, Targets};
+use crate::deletions::{Deletion, Deletions, Targets};
 use crate::disk;
 pub use crate::disk::{Gauge, Partition};
 pub use crate::dispatch::{Arrival, FilterBits};
@@ -335,6 +335,15 @@ impl Store {
         self.core.delete(targets, time);
     }
 
+    /// Applies the master's deletion on a replica: records it, and deletes the queues of its topics that have no record
+    /// after it. The others belong to a new topic of the same name.
+    ///
+    /// # Errors
+    /// A file could not be deleted; the queues are removed nevertheless.
+    pub fn apply_deletion(&self, targets: &Targets, deletion: Deletion) -> Result<(), StoreError> {
+        self.core.apply_deletion(targets, deletion)
+    }
+
     /// Deletes the light queues that still end at their given offset, and records that in [`Store::deletions`].
     /// `forget` is called with each of them before its name can get a new message; it must not append or dispatch.
     ///
@@ -367,6 +376,20 @@ impl Store {
     /// A file could not be deleted; the queues are removed nevertheless.
     pub fn delete_dead_queues(&self, keep: impl Fn(&str) -> bool) -> Result<usize, StoreError> {
         self.core.delete_dead_queues(keep)
+    }
+
+    /// Whether the store still has the mark of [`Store::set_marked`].
+    pub fn is_marked(&self) -> bool {
+        self.core.lock.lock().as_ref().is_some_and(|lock| lock.is_marked())
+    }
+
+    /// Durably sets or removes a mark that survives restarts, until Java or a release without marks opens the store. It
+    /// tells whether files that those do not maintain are still valid.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn set_marked(&self, marked: bool) -> Result<(), StoreError> {
+        self.core.lock.lock().as_mut().map_or(Ok(()), |lock| lock.set_marked(marked))
     }
 
     /// Stops the threads, dispatches and flushes everything, writes the checkpoint, deletes `abort`, and unlocks

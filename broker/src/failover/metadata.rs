@@ -28,6 +28,7 @@ use crate::identity::Identity;
 use crate::replication::Ha;
 use crate::schedule::Schedule;
 use crate::send::is_batch;
+use crate::state_log::StateLog;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::{OffsetTables, Offsets};
 use crate::tables::request_modes::RequestModes;
@@ -82,6 +83,8 @@ pub struct SyncParts {
 pub struct MetadataSync {
     pub(super) parts: SyncParts,
     pub(super) client: MasterClient,
+    /// `None` outside controller mode.
+    pub(super) state_log: Option<Arc<StateLog>>,
     master: watch::Sender<Option<String>>,
     /// Held while tables are copied.
     copying: tokio::sync::Mutex<()>,
@@ -102,6 +105,7 @@ impl MetadataSync {
         MetadataSync {
             parts,
             client,
+            state_log: None,
             master: watch::Sender::new(None),
             copying: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
@@ -109,6 +113,11 @@ impl MetadataSync {
             to_compare: Mutex::default(),
             versions: Mutex::default(),
         }
+    }
+
+    /// Sets the state log, which replaces polling if the master writes it.
+    pub(crate) fn with_state_log(self, state_log: Option<Arc<StateLog>>) -> MetadataSync {
+        MetadataSync { state_log, ..self }
     }
 
     /// Sets the address of the master to copy from; `None`: the group has no master. On a master it stays `None`.

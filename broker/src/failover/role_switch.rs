@@ -165,7 +165,9 @@ impl RoleSwitch {
         off_worker(|| {
             parts.store.set_copied_after(false, || match (elected, parts.ha.controller_mode()) {
                 (Some((id, set)), Some(controller_mode)) => {
-                    controller_mode.become_master(id, epoch, set).map_err(ChangeError::Epoch)
+                    controller_mode.become_master(id, epoch, set).map_err(ChangeError::Epoch)?;
+                    parts.slave.sync.state_log.iter().for_each(|state_log| state_log.promote());
+                    Ok::<_, ChangeError>(())
                 }
                 _ => Ok(()),
             })?;
@@ -210,6 +212,7 @@ impl RoleSwitch {
             if let Some(controller_mode) = controller_mode {
                 // The log of the elected master does not have what this broker would add now.
                 parts.store.set_copied(true)?;
+                parts.slave.sync.state_log.iter().for_each(|state_log| state_log.demote());
                 controller_mode.become_slave(epoch).map_err(ChangeError::Epoch)?;
             }
             // The services record their progress in the log.

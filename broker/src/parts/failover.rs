@@ -1,7 +1,12 @@
 //! Creates what changes the role of a broker and what a slave does.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use config::{Live, MessageStoreConfig};
+use store::{Store, StoreError};
+
+use super::Parts;
 use crate::controller_link::{ControllerLink, ControllerLinkParts, IdentityError};
 use crate::failover::master_services::MasterServices;
 use crate::failover::{
@@ -11,6 +16,9 @@ use crate::identity::Members;
 use crate::namesrv_link::NamesrvLink;
 use crate::pop::Popper;
 use crate::pull::Puller;
+use crate::replication::Ha;
+use crate::send::Sender;
+use crate::state_log::StateLog;
 
 /// These parts; see the fields of [`super::Parts`].
 pub(super) struct Failover {
@@ -21,6 +29,30 @@ pub(super) struct Failover {
     pub(super) send_relay: Option<Arc<SendRelay>>,
 }
 
+/// Opens the state log in controller mode.
+pub(super) fn open_state_log(
+    dir: &Path,
+    store: &Arc<Store>,
+    config: &Arc<Live<MessageStoreConfig>>,
+    ha: &Ha,
+    sender: &Arc<Sender>,
+) -> Result<Option<Arc<StateLog>>, StoreError> {
+    if ha.controller_mode().is_none() {
+        // The tables are about to change without state records.
+        return store.set_marked(false).map(|()| None);
+    }
+    let sender = sender.clone();
+    let state_log = StateLog::open(dir, store.clone(), config.clone(), Box::new(move |end| sender.durable_state(end)))?;
+    Ok(Some(Arc::new(state_log)))
+}
+
+/// Registers the sections of the state log, and replays the records that their files lack.
+pub(super) fn register_sections(parts: &Parts) {
+    let Some(state_log) = &parts.state_log else { return };
+
+    state_log.catch_up();
+}
+
 /// Creates them. `sync` has the tables that a slave copies.
 pub(super) fn create(
     sync: SyncParts,
@@ -29,9 +61,11 @@ pub(super) fn create(
     master_services: &Arc<MasterServices>,
     puller: &Arc<Puller>,
     popper: &Arc<Popper>,
+    state_log: Option<Arc<StateLog>>,
 ) -> Result<Failover, IdentityError> {
     let SyncParts { identity, config, store_config, store, topics, offsets, schedule, timer, ha, .. } = sync.clone();
-    let slave = Arc::new(Slave::new(identity.clone(), Arc::new(MetadataSync::new(sync)), ha.clone()));
+    let slave =
+        Arc::new(Slave::new(identity.clone(), Arc::new(MetadataSync::new(sync).with_state_log(state_log)), ha.clone()));
     let weak_slave = Arc::downgrade(&slave);
     link.set_registered(Box::new(move |master| {
         if let Some(slave) = weak_slave.upgrade() {

@@ -72,6 +72,12 @@ impl Sender {
         self.need(true) != Ok(Need::NOTHING)
     }
 
+    /// What the response to a change of state waits for, whose records end at `end`: the replicas, as a send does, and
+    /// the disk.
+    pub(crate) fn durable_state(&self, end: u64) -> Result<Option<Durable>, Refusal> {
+        Ok(self.durable(Need { flush: true, ..self.need(true)? }, end))
+    }
+
     /// The end of the commit log.
     pub(crate) fn log_end(&self) -> u64 {
         self.parts.store.wrote().get()

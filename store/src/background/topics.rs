@@ -53,6 +53,20 @@ impl Core {
         targets.topics.iter().for_each(|topic| self.remove_queues(topic));
     }
 
+    /// See [`crate::Store::apply_deletion`].
+    pub(crate) fn apply_deletion(&self, targets: &Targets, deletion: Deletion) -> Result<(), StoreError> {
+        let Some(_change) = self.begin_change() else { return Ok(()) };
+        let is_old = |queue: &Arc<Queue>| u64::try_from(queue.max_phys()).is_ok_and(|end| end <= deletion.log_offset);
+        let result = self.dispatcher.paused(|| {
+            self.deletions.record(targets, deletion, &self.log);
+            let queues = targets.topics.iter().flat_map(|topic| self.queues.of_topic(topic)).filter(is_old);
+            queues.map(|queue| self.queues.delete_queue(&queue).map(drop)).fold(Ok(()), Result::and)
+        });
+        self.note_files();
+        self.dispatch();
+        result
+    }
+
     /// See [`crate::Store::expire_queues`].
     pub(crate) fn expire_queues(
         &self,

@@ -1,0 +1,356 @@
+//! The state log of controller mode: a master writes the changes of its tables into the commit log, and replicas, crash
+//! recovery and promotion apply them.
+//!
+//! Invariant: the state of a broker is its files plus the state records after the saved [`position`]. Each table is a
+//! [`Section`], and each [`record`] has entries of one section. The last writer wins, so a replay may begin too early.
+//!
+//! Threads: each section has a lock that orders its records. There is none for all of them, so a thread may flush one
+//! section while it holds the locks of another table.
+
+mod position;
+mod record;
+mod replay;
+mod section;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+use config::{Live, MessageStoreConfig};
+use parking_lot::Mutex;
+use program::off_worker;
+use remoting::ResponseCode;
+use store::{AppendError, NewMessage, Store, StoreError};
+use thiserror::Error;
+use tokio_util::sync::CancellationToken;
+
+use self::position::PositionFile;
+pub(crate) use self::record::Entries;
+use self::record::Header;
+use self::replay::Replay;
+pub(crate) use self::section::{ApplyError, Collected, Section, SectionId, Value};
+use crate::message::refusal::Refusal;
+use crate::names::{SELF_TEST_TOPIC, STATE_QUEUE};
+use crate::send::Durable;
+use crate::stats::now_millis;
+
+/// How often a master appends batched changes, and a replica applies records.
+const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the sections are saved and the replay position advances, if there were records.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest pause after a checkpoint, as a multiple of its duration.
+const CHECKPOINT_PAUSE_FACTOR: u32 = 20;
+/// The size of a record's entries, unless a single one is larger.
+const MAX_RECORD_BYTES: usize = 64 << 10;
+
+/// Why a change is not known to be replicated. It stays in effect on this broker, and may survive a failover.
+#[derive(Debug, Error)]
+pub(crate) enum CommitError {
+    #[error("the broker is not the master")]
+    NotMaster,
+    #[error("cannot append the change to the commit log: {0}")]
+    Append(#[from] AppendError),
+    #[error("the change is not replicated: {}", .0.remark)]
+    Rejected(Refusal),
+    #[error("timeout while waiting for the replicas to confirm the change")]
+    ReplicaTimeout,
+    #[error("timeout while flushing the change to disk")]
+    DiskTimeout,
+}
+
+impl From<CommitError> for Refusal {
+    fn from(error: CommitError) -> Refusal {
+        Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string())
+    }
+}
+
+/// Returns what a response waits for, given the end of its records in the commit log.
+type Durability = dyn Fn(u64) -> Result<Option<Durable>, Refusal> + Send + Sync;
+
+type Sections = BTreeMap<SectionId, Arc<Registered>>;
+
+struct Registered {
+    section: Arc<dyn Section>,
+    /// Records that the store has rejected. No more changes are collected while there are any.
+    unwritten: Mutex<VecDeque<Vec<u8>>>,
+}
+
+/// What the broker does with state records.
+enum Mode {
+    Write,
+    Apply(Replay),
+    /// The master writes none, so those in the log are older than the polled tables.
+    Skip,
+}
+
+/// See the module documentation.
+pub(crate) struct StateLog {
+    store: Arc<Store>,
+    config: Arc<Live<MessageStoreConfig>>,
+    durability: Box<Durability>,
+    sections: ArcSwap<Sections>,
+    /// Locked while records are applied.
+    mode: Mutex<Mode>,
+    /// Whether the mode is [`Mode::Write`].
+    is_master: AtomicBool,
+    /// On a master: the end of the last state record.
+    written: AtomicU64,
+    /// Locked during a checkpoint, before `mode`.
+    position: Mutex<PositionFile>,
+}
+
+impl StateLog {
+    /// Opens the state log of a replica. `dir` is `config/` of the store.
+    pub(crate) fn open(
+        dir: &Path,
+        store: Arc<Store>,
+        config: Arc<Live<MessageStoreConfig>>,
+        durability: Box<Durability>,
+    ) -> Result<StateLog, StoreError> {
+        let mut position = PositionFile::load(dir, store.clone())?;
+        // The log may have been truncated.
+        let start = position.get().unwrap_or(u64::MAX).min(store.log_range().end);
+        // A full disk must not prevent the startup.
+        if let Err(error) = position.set(Some(start)) {
+            tracing::error!(%error, "cannot save the position of the state log, trying again");
+        }
+        Ok(StateLog {
+            store,
+            config,
+            durability,
+            sections: ArcSwap::default(),
+            mode: Mutex::new(Mode::Apply(Replay::new(start))),
+            is_master: AtomicBool::new(false),
+            written: AtomicU64::new(0),
+            position: Mutex::new(position),
+        })
+    }
+
+    /// Adds a section, before the first [`StateLog::catch_up`].
+    pub(crate) fn register(&self, id: SectionId, section: Arc<dyn Section>) {
+        let mut sections = Sections::clone(&self.sections.load());
+        sections.insert(id, Arc::new(Registered { section, unwritten: Mutex::default() }));
+        self.sections.store(Arc::new(sections));
+    }
+
+    /// Appends the changes of all sections, and sends them to the replicas. The caller holds no lock of any table.
+    pub(crate) fn flush(&self) -> Result<(), CommitError> {
+        let flushed = self.sections.load_full().iter().try_for_each(|(id, it)| self.append_changes(*id, it));
+        if self.written.load(Ordering::SeqCst) > self.store.dispatched() {
+            self.store.dispatch();
+        }
+        flushed
+    }
+
+    /// Appends the changes of some sections. The caller holds no lock of their tables. The records are dispatched with
+    /// the next message, or by [`StateLog::confirm`].
+    pub(crate) fn flush_only(&self, ids: &[SectionId]) -> Result<(), CommitError> {
+        let sections = self.sections.load_full();
+        ids.iter().filter_map(|id| sections.get_key_value(id)).try_for_each(|(id, it)| self.append_changes(*id, it))
+    }
+
+    /// Waits until the records appended so far are on disk, and replicated as a message would be.
+    pub(crate) fn confirm(&self) -> impl Future<Output = Result<(), CommitError>> + Send + use<> {
+        self.store.dispatch();
+        let durable = match self.is_master.load(Ordering::SeqCst) {
+            true => (self.durability)(self.written.load(Ordering::SeqCst)).map_err(CommitError::Rejected),
+            false => Err(CommitError::NotMaster),
+        };
+        async move {
+            let Some(durable) = durable? else { return Ok(()) };
+            match durable.reached().await {
+                ResponseCode::SUCCESS => Ok(()),
+                ResponseCode::FLUSH_DISK_TIMEOUT => Err(CommitError::DiskTimeout),
+                _ => Err(CommitError::ReplicaTimeout),
+            }
+        }
+    }
+
+    /// [`StateLog::flush`] at once, then [`StateLog::confirm`].
+    pub(crate) fn commit(&self) -> impl Future<Output = Result<(), CommitError>> + Send + use<> {
+        let confirmed = self.flush().map(|()| self.confirm());
+        async move { confirmed?.await }
+    }
+
+    /// As [`StateLog::commit`], for threads that may block. They must be in the context of the runtime.
+    pub(crate) fn commit_blocking(&self) -> Result<(), CommitError> {
+        off_worker(|| tokio::runtime::Handle::current().block_on(self.commit()))
+    }
+
+    /// Applies the readable records that are not applied yet. Does nothing on a master.
+    pub(crate) fn catch_up(&self) {
+        self.catch_up_in(&mut self.mode.lock());
+    }
+
+    fn catch_up_in(&self, mode: &mut Mode) {
+        if let Mode::Apply(replay) = mode
+            && let Some(queue) = self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE)
+        {
+            replay.run(&self.store, &queue, &self.sections.load_full());
+        }
+    }
+
+    /// Whether the tables follow the state log, rather than a master that is polled.
+    pub(crate) fn is_in_use(&self) -> bool {
+        !matches!(*self.mode.lock(), Mode::Skip)
+    }
+
+    /// Applies the remaining records and begins to write. The whole log must be readable, and take no appends.
+    pub(crate) fn promote(&self) {
+        let mut mode = self.mode.lock();
+        if matches!(*mode, Mode::Write) {
+            return;
+        }
+        self.catch_up_in(&mut mode);
+        let was_polling = matches!(std::mem::replace(&mut *mode, Mode::Write), Mode::Skip);
+        self.written.store(self.store.log_range().end, Ordering::SeqCst);
+        drop(mode);
+        self.sections.load_full().values().for_each(|registered| registered.section.promoted());
+        if was_polling {
+            self.checkpoint_or_log();
+        }
+        self.is_master.store(true, Ordering::SeqCst);
+    }
+
+    /// Stops writing, once the log takes no more appends. The next master's snapshot undoes changes that are not in it.
+    pub(crate) fn demote(&self) {
+        let mut mode = self.mode.lock();
+        if matches!(*mode, Mode::Write) {
+            self.is_master.store(false, Ordering::SeqCst);
+            *mode = Mode::Apply(Replay::new(self.store.log_range().end));
+            drop(mode);
+            self.sections.load().values().for_each(|registered| registered.unwritten.lock().clear());
+        }
+    }
+
+    /// Flushes or applies changes, and saves the sections, until `stop`.
+    pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
+        let state_log = self.clone();
+        let checkpoints = async {
+            let mut pause = CHECKPOINT_INTERVAL;
+            while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
+                let (state_log, start) = (state_log.clone(), Instant::now());
+                _ = tokio::task::spawn_blocking(move || state_log.checkpoint_or_log()).await;
+                pause = CHECKPOINT_INTERVAL.max(start.elapsed() * CHECKPOINT_PAUSE_FACTOR);
+            }
+        };
+        let changes = async {
+            let mut is_failing = false;
+            while stop.run_until_cancelled(tokio::time::sleep(FLUSH_INTERVAL)).await.is_some() {
+                match off_worker(|| self.flush().inspect_err(|_| self.catch_up())) {
+                    Err(CommitError::Append(error)) if !is_failing => {
+                        tracing::warn!(%error, "cannot append to the state log, trying again");
+                        is_failing = true;
+                    }
+                    Ok(()) => is_failing = false,
+                    Err(_) => {}
+                }
+            }
+        };
+        tokio::join!(checkpoints, changes);
+    }
+
+    /// Writes or applies the last changes, saves the sections, and releases them.
+    pub(crate) fn close(&self) {
+        _ = self.flush();
+        self.catch_up();
+        self.checkpoint_or_log();
+        self.is_master.store(false, Ordering::SeqCst);
+        *self.mode.lock() = Mode::Skip;
+        self.sections.store(Arc::default());
+    }
+
+    /// Saves the sections and advances the replay position, if there were records since the last time.
+    fn checkpoint(&self) -> Result<(), StoreError> {
+        let mut position = self.position.lock();
+        let offset = match &*self.mode.lock() {
+            Mode::Write => self.written.load(Ordering::SeqCst),
+            Mode::Apply(replay) => replay.restart_offset(),
+            Mode::Skip => return Ok(()),
+        };
+        if position.get() == Some(offset) {
+            return Ok(());
+        }
+        self.sections.load_full().values().try_for_each(|registered| registered.section.save())?;
+        position.set(Some(offset))
+    }
+
+    fn checkpoint_or_log(&self) {
+        if let Err(error) = self.checkpoint() {
+            tracing::warn!(%error, "cannot save the replicated tables; recovery replays them from the commit log");
+        }
+    }
+
+    fn append_changes(&self, id: SectionId, registered: &Registered) -> Result<(), CommitError> {
+        if !self.is_master.load(Ordering::SeqCst) {
+            return Err(CommitError::NotMaster);
+        }
+        let mut unwritten =
+            registered.unwritten.try_lock().unwrap_or_else(|| off_worker(|| registered.unwritten.lock()));
+        self.append_all(&mut unwritten)?;
+        self.collect(id, None, |out| registered.section.changes(out), &mut |body| unwritten.push_back(body));
+        Ok(self.append_all(&mut unwritten)?)
+    }
+
+    fn collect(
+        &self,
+        section: SectionId,
+        part: Option<u32>,
+        entries: impl FnOnce(&mut Entries<'_>),
+        write: &mut dyn FnMut(Vec<u8>),
+    ) {
+        let header = Header { section, at: Collected(self.store.wrote().get()), part, last: false };
+        let config = self.config.load();
+        let limit = usize::try_from(config.max_message_size.min(config.mapped_file_size_commit_log) / 4).unwrap_or(0);
+        let mut out = Entries::new(header, limit.min(MAX_RECORD_BYTES), write);
+        entries(&mut out);
+        out.finish();
+    }
+
+    fn append_all(&self, bodies: &mut VecDeque<Vec<u8>>) -> Result<(), AppendError> {
+        while let Some(body) = bodies.front() {
+            let appended = self.append(body);
+            // A record that can never be stored must not block the later ones.
+            if appended.as_ref().err().is_none_or(AppendError::is_final) {
+                bodies.pop_front();
+            }
+            appended?;
+        }
+        Ok(())
+    }
+
+    fn append(&self, body: &[u8]) -> Result<(), AppendError> {
+        let message = NewMessage {
+            flag: 0,
+            sys_flag: 0,
+            born_timestamp: now_millis(),
+            born_host: self.store.store_host(),
+            reconsume_times: 0,
+            prepared_transaction_offset: 0,
+            properties: &[],
+            body,
+        };
+        let appended = self.store.append_again(&self.store.queue_or_create(SELF_TEST_TOPIC, STATE_QUEUE), &message)?;
+        self.written.fetch_max(appended.end, Ordering::SeqCst);
+        Ok(())
+    }
+}
+
+/// Applies what `collect` reports to a section, as a replica would.
+#[cfg(test)]
+pub(crate) fn replicate(collect: impl FnOnce(&mut Entries<'_>), to: &dyn Section, at: Collected) {
+    let mut write = |body: Vec<u8>| {
+        for entry in record::decode(&body).unwrap().1 {
+            let (key, value) = entry.unwrap();
+            to.apply(&key, value, at).unwrap();
+        }
+    };
+    let header = Header { section: SectionId::Topics, at, part: None, last: false };
+    let mut out = Entries::new(header, MAX_RECORD_BYTES, &mut write);
+    collect(&mut out);
+    out.finish();
+    to.applied();
+}

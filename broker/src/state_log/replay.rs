@@ -1,0 +1,124 @@
+//! Applies state records to the sections.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::hash::{BuildHasher, RandomState};
+
+use store::record::RecordView;
+use store::{Queue, Store};
+
+use super::Sections;
+use super::record::{self, Header};
+use super::section::{Collected, Section, SectionId};
+
+/// The progress of a replica or a recovery.
+pub(super) struct Replay {
+    /// All records before this offset of the commit log are applied.
+    applied: u64,
+    snapshots: BTreeMap<SectionId, OpenSnapshot>,
+    hasher: RandomState,
+}
+
+/// A snapshot whose last record has not arrived.
+struct OpenSnapshot {
+    /// The offset of its first record.
+    start: u64,
+    at: Collected,
+    next_part: u32,
+    /// The hashes of its keys so far.
+    keys: HashSet<u64>,
+}
+
+impl Replay {
+    pub(super) fn new(applied: u64) -> Replay {
+        Replay { applied, snapshots: BTreeMap::new(), hasher: RandomState::new() }
+    }
+
+    /// The offset from which a replay must begin to continue this one.
+    pub(super) fn restart_offset(&self) -> u64 {
+        self.snapshots.values().map(|snapshot| snapshot.start).fold(self.applied, u64::min)
+    }
+
+    /// Applies the records that `queue` has now.
+    pub(super) fn run(&mut self, store: &Store, queue: &Queue, sections: &Sections) {
+        if !u64::try_from(queue.max_phys()).is_ok_and(|end| end > self.applied) {
+            return;
+        }
+        let mut touched = BTreeSet::new();
+        let end = queue.max_offset();
+        for offset in first_offset_from(queue, self.applied)..end {
+            let Some(start) = log_offset(queue, offset) else { continue };
+            // Retention may have removed the record. The snapshot that follows each connection replaces it.
+            let Some(bytes) = store.record_at(start) else { continue };
+            self.applied = start + bytes.len() as u64;
+            let Some(view) = RecordView::parse(&bytes).ok().filter(RecordView::body_crc_fits) else {
+                tracing::error!(offset = start, "a state record is corrupt and is skipped");
+                continue;
+            };
+            if let Some((header, entries)) = record::decode(view.body())
+                && let Some(registered) = sections.get(&header.section)
+            {
+                self.apply(&*registered.section, header, entries, start);
+                touched.insert(header.section);
+            }
+        }
+        touched.iter().filter_map(|id| sections.get(id)).for_each(|registered| registered.section.applied());
+    }
+
+    fn apply<'a>(
+        &mut self,
+        section: &dyn Section,
+        header: Header,
+        entries: impl Iterator<Item = serde_json::Result<record::Entry<'a>>>,
+        start: u64,
+    ) {
+        let Header { section: id, at, part, last } = header;
+        let apply = |key: &str, value| {
+            if let Err(error) = section.apply(key, value, at) {
+                tracing::error!(section = ?id, key, %error, "cannot apply an entry of the state log");
+            }
+        };
+        // Any other record of the section abandons its open snapshot.
+        let open = self.snapshots.remove(&id).filter(|open| (open.at, Some(open.next_part)) == (at, part));
+        let mut snapshot = match part {
+            Some(0) => Some(OpenSnapshot { start, at, next_part: 0, keys: HashSet::new() }),
+            _ => open,
+        };
+        for entry in entries {
+            match entry {
+                Ok((key, value)) => {
+                    apply(&key, value);
+                    snapshot.iter_mut().for_each(|open| _ = open.keys.insert(self.hasher.hash_one(&key)));
+                }
+                Err(error) => {
+                    tracing::error!(section = ?id, offset = start, %error, "a state record has an invalid entry");
+                    snapshot = None;
+                }
+            }
+        }
+        match snapshot {
+            Some(complete) if last => {
+                let is_stale = |key: &String| !complete.keys.contains(&self.hasher.hash_one(key));
+                section.keys().into_iter().filter(is_stale).for_each(|key| apply(&key, None));
+            }
+            Some(open) => _ = self.snapshots.insert(id, OpenSnapshot { next_part: open.next_part + 1, ..open }),
+            None => {}
+        }
+    }
+}
+
+fn log_offset(queue: &Queue, offset: i64) -> Option<u64> {
+    u64::try_from(queue.entry(offset)?.unit.phys).ok()
+}
+
+/// The queue offset of the first record at or after an offset of the commit log.
+fn first_offset_from(queue: &Queue, start: u64) -> i64 {
+    let (mut low, mut high) = (queue.min_offset(), queue.max_offset());
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match log_offset(queue, middle) {
+            Some(found) if found >= start => high = middle,
+            _ => low = middle + 1,
+        }
+    }
+    low
+}
