@@ -265,6 +265,9 @@ impl Parts {
             link: link.clone(),
         }));
         let state_log = failover::open_state_log(&dir, &store, &store_config, &ha, &sender)?;
+        if let Some(state_log) = &state_log {
+            failover::replicate_locks(&dir, &clients, state_log)?;
+        }
         let cold = Arc::new(ColdControl::new(config.clone(), store_config.clone()));
         let members = Arc::new(Members::default());
         let puller = Arc::new(Puller::new(PullerParts {

@@ -12,6 +12,13 @@ use config::{AuthConfig, BrokerRole, BrokerSetup, text};
 use remoting::{Request, RequestCode, Text};
 use thiserror::Error;
 
+/// The field of AUTH_LIST_USER with which a replica asks for a [page](auth::Page).
+pub(crate) const PAGED: &str = "replicaPage";
+/// The field with the name behind which that page begins.
+pub(crate) const PAGE_AFTER: &str = "replicaPageAfter";
+/// Java's remark for a request about users at a broker that stores none.
+pub(crate) const NO_DIRECTORY: &str = "An system error occurred, please try again later.";
+
 /// Why a broker that should check its clients does not start.
 #[derive(Debug, Error)]
 pub enum UsersError {

@@ -193,9 +193,7 @@ fn only_the_last_change_of_a_replicated_user_may_be_repeated() {
     assert_eq!(directory.update_user(None, "admin", new.unwrap()).code, 0);
     let is_repeated = |update, was_allowed| {
         let had_old_password = |before: &Snapshot| before.user("admin").unwrap().password.reveal() == "admin";
-        directory
-            .answer_repeated_own_change("admin", update, |before| had_old_password(before) && was_allowed)
-            .is_some()
+        directory.is_repeated_own_change("admin", update, |before| had_old_password(before) && was_allowed)
     };
     assert!(is_repeated(new, true));
     assert!(!is_repeated(new, false) && !is_repeated(other, true) && !is_repeated(None, true));

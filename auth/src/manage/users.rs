@@ -74,23 +74,23 @@ impl Directory {
         }))
     }
 
-    /// Recognizes the repetition of a request with which the user `name` has just invalidated its own login, as
-    /// `mqadmin -c` sends it to the other members of a replica group. Returns the answer if there is nothing left to do.
+    /// Whether a request repeats the one with which the user `name` has just changed itself, and so has no effect.
     ///
     /// `update` is the body of AUTH_UPDATE_USER, or `None` for AUTH_DELETE_USER. `was_allowed` checks the request
     /// against the user as it was before the change.
-    pub fn answer_repeated_own_change(
+    pub fn is_repeated_own_change(
         &self,
         name: &str,
         update: Option<&[u8]>,
         was_allowed: impl FnOnce(&Snapshot) -> bool,
-    ) -> Option<Answer> {
-        let previous = self.before_last_change(name).filter(|previous| was_allowed(previous))?;
-        let wanted = match update {
-            Some(body) => Some(updated(previous.user(name)?, &user_info(name, body).ok()?)),
-            None => None,
-        };
-        (self.current().user(name) == wanted.as_ref()).then(Answer::success)
+    ) -> bool {
+        let Some(before) = self.before_last_change(name).filter(|before| was_allowed(before)) else { return false };
+        let (Some(old), current) = (before.user(name), self.current()) else { return false };
+        let new = current.user(name).filter(|new| *new != old);
+        match update {
+            Some(body) => user_info(name, body).is_ok_and(|info| new == Some(&updated(old, &info))),
+            None => current.user(name).is_none(),
+        }
     }
 
     /// Answers with a user, or without a body if there is none. Only an administrator gets the password.

@@ -1,7 +1,10 @@
 //! Queue locks for ordered consumption: LOCK_BATCH_MQ and UNLOCK_BATCH_MQ.
+//!
+//! In controller mode the owners are replicated, but renewals and times are not. So only the master expires locks, and a
+//! new master begins their lifetime anew, by its own clock.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use remoting::body::message_queue::MessageQueue;
@@ -21,20 +24,57 @@ pub struct QueueLocks {
     table: Mutex<Table>,
     /// The number of locks from which on there are no new ones until some expire.
     most: usize,
+    role: OnceLock<Box<dyn Fn() -> LockRole + Send + Sync>>,
 }
+
+/// Who decides about the locks of a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LockRole {
+    /// This broker, for itself alone.
+    Standalone,
+    /// This broker, and its changes are replicated.
+    Master,
+    /// The master, whose changes this broker applies.
+    Replica,
+}
+
+/// The number of a grant, which gives a lock a new owner. Later grants have higher numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Grant(u64);
+
+/// The result of a request for locks.
+#[derive(Default)]
+pub(crate) struct Locked {
+    /// The queues that the client holds.
+    pub(crate) held: BTreeSet<MessageQueue>,
+    /// On a master: further ones that it holds once the changes up to `last_grant` are replicated.
+    pub(crate) pending: BTreeSet<MessageQueue>,
+    pub(crate) last_grant: Grant,
+    /// The memory limit, if it kept a queue from being locked.
+    pub(crate) exceeded: Option<LimitExceeded>,
+}
+
+/// A lock: the group, and the queue without its broker.
+pub(crate) type LockId = (String, MessageQueue);
 
 #[derive(Default)]
 struct Table {
     groups: HashMap<String, HashMap<MessageQueue, Holder>>,
     /// The number of locks.
     len: usize,
+    /// On a master: the locks whose owner has changed since [`QueueLocks::take_changes`]. A removed lock keeps its
+    /// memory until then.
+    changed: HashMap<LockId, Option<Reservation>>,
+    last_grant: Grant,
+    last_replicated: Grant,
 }
 
 struct Holder {
     client: Arc<str>,
     /// The time of the last renewal (ms since the epoch).
     at: i64,
-    _memory: Reservation,
+    grant: Grant,
+    memory: Reservation,
 }
 
 impl Holder {
@@ -46,78 +86,86 @@ impl Holder {
 impl QueueLocks {
     /// An empty table with a limit.
     pub fn new(most: usize) -> QueueLocks {
-        QueueLocks { table: Mutex::default(), most }
+        QueueLocks { table: Mutex::default(), most, role: OnceLock::new() }
     }
 
     /// Locks free queues and renews the client's own locks. Returns the queues that the client holds now.
     pub fn lock(&self, group: &str, client: &str, queues: BTreeSet<MessageQueue>, now: i64) -> BTreeSet<MessageQueue> {
-        self.try_lock(group, client, queues, now).0
+        let Locked { mut held, mut pending, .. } = self.try_lock(group, client, queues, now).unwrap_or_default();
+        held.append(&mut pending);
+        held
     }
 
-    /// As [`QueueLocks::lock`]; also returns the memory limit if it kept a queue from being locked.
+    /// As [`QueueLocks::lock`], with all details. `None` on a replica, which does not decide.
     pub(crate) fn try_lock(
         &self,
         group: &str,
         client: &str,
         queues: BTreeSet<MessageQueue>,
         now: i64,
-    ) -> (BTreeSet<MessageQueue>, Option<LimitExceeded>) {
+    ) -> Option<Locked> {
+        let (role, mut locked) = (self.role(), Locked::default());
+        if role == LockRole::Replica {
+            return None;
+        }
         let mut table = self.table.lock();
-        let Table { groups, len } = &mut *table;
+        let Table { groups, len, changed, last_grant, last_replicated } = &mut *table;
         let holders = groups.entry(group.to_owned()).or_default();
         let client: Arc<str> = client.into();
-        let (mut held, mut exceeded) = (BTreeSet::new(), None);
         let requested = queues.len();
         for queue in queues {
-            match holders.get_mut(&key(&queue)) {
+            let key = key(&queue);
+            let grant = match holders.get_mut(&key) {
                 Some(holder) if holder.client != client && !holder.is_expired(now) => {
                     tracing::debug!(group, %client, ?queue, %holder.client, "the queue is locked by another client");
                     continue;
                 }
-                Some(holder) if holder.client == client => holder.at = now,
+                Some(holder) if holder.client == client => {
+                    holder.at = now;
+                    holder.grant
+                }
                 None if *len >= self.most => {
                     tracing::warn!(group, %client, ?queue, locks = *len, "the queue was not locked: there are too many locks");
                     continue;
                 }
                 _ => {
-                    let key = key(&queue);
                     // An expired lock gives its memory to the new one.
                     let expired = holders.remove(&key).is_some();
                     *len -= usize::from(expired);
-                    let bytes = LOCK_BYTES + group.len() + client.len() + queue.topic.as_ref().map_or(0, String::len);
+                    let bytes = size(group, &key, &client);
                     let priority = if expired { Priority::Normal } else { Priority::of_size(bytes * requested) };
-                    match QUEUE_LOCKS.try_reserve(bytes, priority) {
-                        Ok(memory) => holders.insert(key, Holder { client: client.clone(), at: now, _memory: memory }),
-                        Err(error) => {
-                            exceeded = Some(error);
-                            continue;
-                        }
-                    };
+                    let memory = QUEUE_LOCKS.try_reserve(bytes, priority);
+                    if role == LockRole::Master && (expired || memory.is_ok()) {
+                        changed.insert((group.to_owned(), key.clone()), None);
+                    }
+                    let Ok(memory) = memory.inspect_err(|error| locked.exceeded = Some(*error)) else { continue };
+                    last_grant.0 += 1;
+                    holders.insert(key, Holder { client: client.clone(), at: now, grant: *last_grant, memory });
                     *len += 1;
+                    *last_grant
                 }
-            }
-            held.insert(queue);
+            };
+            let is_pending = role == LockRole::Master && grant > *last_replicated;
+            let queues = if is_pending { &mut locked.pending } else { &mut locked.held };
+            queues.insert(queue);
         }
         if holders.is_empty() {
             groups.remove(group);
         }
-        (held, exceeded)
+        Some(Locked { last_grant: *last_grant, ..locked })
     }
 
     /// Releases the client's locks on these queues.
     pub fn unlock(&self, group: &str, client: &str, queues: &BTreeSet<MessageQueue>) {
+        let role = self.role();
         let mut table = self.table.lock();
-        let Table { groups, len } = &mut *table;
-        let Some(holders) = groups.get_mut(group) else { return };
-        for key in queues.iter().map(key) {
-            if holders.get(&key).is_some_and(|holder| &*holder.client == client) {
-                holders.remove(&key);
-                *len -= 1;
+        for key in queues.iter().map(key).filter(|_| role != LockRole::Replica) {
+            if table.holder(group, &key).is_some_and(|holder| &*holder.client == client)
+                && let Some(holder) = table.remove(group, &key)
+                && role == LockRole::Master
+            {
+                table.changed.insert((group.to_owned(), key), Some(holder.memory));
             }
-        }
-        limits::shrink_if_sparse(holders);
-        if holders.is_empty() {
-            groups.remove(group);
         }
     }
 
@@ -129,18 +177,107 @@ impl QueueLocks {
 
     /// Removes expired locks, so that the table does not grow with deleted queues and groups.
     pub fn sweep(&self, now: i64) {
+        let role = self.role();
         let mut table = self.table.lock();
-        for holders in table.groups.values_mut() {
-            holders.retain(|_, holder| {
+        let Table { groups, len, changed, .. } = &mut *table;
+        if role != LockRole::Master {
+            *changed = HashMap::new();
+        }
+        if role == LockRole::Replica {
+            return;
+        }
+        for (group, holders) in groups.iter_mut() {
+            let expired = holders.extract_if(|_, holder| {
                 // The clock may have been set back since.
                 holder.at = holder.at.min(now);
-                !holder.is_expired(now)
+                holder.is_expired(now)
             });
+            for (key, holder) in expired.filter(|_| role == LockRole::Master) {
+                changed.insert((group.clone(), key), Some(holder.memory));
+            }
             limits::shrink_if_sparse(holders);
         }
-        table.groups.retain(|_, holders| !holders.is_empty());
-        table.len = table.groups.values().map(HashMap::len).sum();
+        groups.retain(|_, holders| !holders.is_empty());
+        *len = groups.values().map(HashMap::len).sum();
     }
+}
+
+/// Replication.
+impl QueueLocks {
+    /// Sets how the table learns its role, which is [`LockRole::Standalone`] otherwise. Later calls are ignored.
+    pub(crate) fn set_role_source(&self, role: impl Fn() -> LockRole + Send + Sync + 'static) {
+        self.role.get_or_init(|| Box::new(role));
+    }
+
+    pub(crate) fn role(&self) -> LockRole {
+        self.role.get().map_or(LockRole::Standalone, |role| role())
+    }
+
+    /// The replicas have this grant and all earlier ones.
+    pub(crate) fn set_replicated(&self, grant: Grant) {
+        let mut table = self.table.lock();
+        table.last_replicated = table.last_replicated.max(grant);
+    }
+
+    /// The locks whose owner has changed since the last call, with the current one.
+    pub(crate) fn take_changes(&self) -> Vec<(LockId, Option<Arc<str>>)> {
+        let mut table = self.table.lock();
+        let changed = std::mem::take(&mut table.changed);
+        let with_owner = |id: LockId| {
+            let owner = table.holder(&id.0, &id.1).map(|holder| holder.client.clone());
+            (id, owner)
+        };
+        changed.into_keys().map(with_owner).collect()
+    }
+
+    /// All locks with their owners. The table is locked for one group at a time.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = (LockId, Arc<str>)> + '_ {
+        let groups: Vec<_> = self.table.lock().groups.keys().cloned().collect();
+        groups.into_iter().flat_map(|group| {
+            let table = self.table.lock();
+            let holders = table.groups.get(&group).into_iter().flatten();
+            holders.map(|(key, holder)| ((group.clone(), key.clone()), holder.client.clone())).collect::<Vec<_>>()
+        })
+    }
+
+    /// Sets or removes the owner of a lock as the master has decided, even beyond the limits of this broker.
+    pub(crate) fn set_owner(&self, (group, key): LockId, owner: Option<&str>, now: i64) {
+        let mut table = self.table.lock();
+        table.remove(&group, &key);
+        if let Some(client) = owner {
+            let memory = QUEUE_LOCKS.reserve(size(&group, &key, client));
+            let holder = Holder { client: client.into(), at: now, grant: Grant::default(), memory };
+            table.groups.entry(group).or_default().insert(key, holder);
+            table.len += 1;
+        }
+    }
+
+    /// Gives all locks a full lifetime.
+    pub(crate) fn renew_all(&self, now: i64) {
+        self.table.lock().groups.values_mut().flat_map(HashMap::values_mut).for_each(|holder| holder.at = now);
+    }
+}
+
+impl Table {
+    fn holder(&self, group: &str, key: &MessageQueue) -> Option<&Holder> {
+        self.groups.get(group)?.get(key)
+    }
+
+    fn remove(&mut self, group: &str, key: &MessageQueue) -> Option<Holder> {
+        let holders = self.groups.get_mut(group)?;
+        let holder = holders.remove(key)?;
+        self.len -= 1;
+        limits::shrink_if_sparse(holders);
+        if holders.is_empty() {
+            self.groups.remove(group);
+        }
+        Some(holder)
+    }
+}
+
+/// Bytes of a lock.
+fn size(group: &str, key: &MessageQueue, client: &str) -> usize {
+    LOCK_BYTES + group.len() + client.len() + key.topic.as_ref().map_or(0, String::len)
 }
 
 fn key(queue: &MessageQueue) -> MessageQueue {

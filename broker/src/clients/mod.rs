@@ -16,6 +16,7 @@ pub(crate) use consumers::Departure;
 pub use consumers::{Consumers, Found, Membership, Subscriptions};
 pub use housekeeping::{Clients, ScanClock};
 pub use locks::QueueLocks;
+pub(crate) use locks::{LockId, LockRole, Locked};
 pub use producers::Producers;
 
 /// A connected client.

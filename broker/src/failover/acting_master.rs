@@ -174,7 +174,7 @@ impl ActingMaster {
 
     /// Addresses of the group's brokers by id, as all name servers together know them. A name server
     /// that was restarted does not know every broker yet.
-    async fn member_group(&self) -> Result<BTreeMap<i64, String>, SyncError> {
+    pub(super) async fn member_group(&self) -> Result<BTreeMap<i64, String>, SyncError> {
         let who = &self.parts.identity;
         let by_topic = self.parts.config.load().compatible_with_old_name_srv;
         let request = if by_topic {

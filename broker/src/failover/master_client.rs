@@ -22,6 +22,7 @@ use crate::identity::{Identity, VIP_DISTANCE};
 use crate::schedule::DelayOffsets;
 use crate::tables::offsets::OffsetTables;
 use crate::tables::timer_counts::TimerMetricsBody;
+use crate::users::{PAGE_AFTER, PAGED};
 
 /// Entries of a page.
 const PAGE: i32 = 2000;
@@ -266,8 +267,21 @@ impl MasterClient {
     /// See [`SyncError`].
     pub async fn users_and_policies(&self, addr: &str) -> Result<(Bytes, Bytes), SyncError> {
         let users = self.call(addr, Command::request(RequestCode::AUTH_LIST_USER), TIMEOUT).await?;
-        let policies = self.call(addr, Command::request(RequestCode::AUTH_LIST_ACL), TIMEOUT).await?;
-        Ok((users.body, policies.body))
+        Ok((users.body, self.policies(addr).await?))
+    }
+
+    /// The body of the policies (3010).
+    pub(super) async fn policies(&self, addr: &str) -> Result<Bytes, SyncError> {
+        Ok(self.call(addr, Command::request(RequestCode::AUTH_LIST_ACL), TIMEOUT).await?.body)
+    }
+
+    /// The body of the [page](auth::Page) of users behind a name (3005). A broker without pages sends its list of users.
+    pub(super) async fn user_page(&self, addr: &str, after: Option<&str>) -> Result<Bytes, SyncError> {
+        let mut request = Command::request(RequestCode::AUTH_LIST_USER).field(PAGED, true);
+        if let Some(after) = after {
+            request = request.field(PAGE_AFTER, after);
+        }
+        Ok(self.call(addr, request, TIMEOUT).await?.body)
     }
 
     /// Sends our addresses to a slave, or asks a master for its own (906).

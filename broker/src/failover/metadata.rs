@@ -88,6 +88,8 @@ pub struct MetadataSync {
     master: watch::Sender<Option<String>>,
     /// Held while tables are copied.
     copying: tokio::sync::Mutex<()>,
+    /// Held while users are copied, so that an older copy never replaces a newer one.
+    pub(super) copying_users: tokio::sync::Mutex<()>,
     /// Whether the last copy failed; only the first failure in a row is a warning.
     failing: AtomicBool,
     /// Offsets of consumers that are ahead of the own log, and the end of the master's log at that time.
@@ -108,6 +110,7 @@ impl MetadataSync {
             state_log: None,
             master: watch::Sender::new(None),
             copying: tokio::sync::Mutex::new(()),
+            copying_users: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
             offsets_ahead: Mutex::default(),
             to_compare: Mutex::default(),
@@ -379,16 +382,6 @@ impl MetadataSync {
         let Some(timer) = self.parts.timer.as_ref().filter(|timer| !timer.delivers()) else { return Ok(()) };
         let of_master = self.client.timer_counts(master).await?;
         program::off_worker(|| timer.counts().take_over(&of_master));
-        Ok(())
-    }
-
-    /// Copies users and policies. A master without users has none to copy.
-    async fn copy_users(&self, master: &str) -> Result<(), SyncError> {
-        let Some(directory) = &self.parts.users.directory else { return Ok(()) };
-        let (users, policies) = self.client.users_and_policies(master).await?;
-        if !users.is_empty() {
-            program::off_worker(|| directory.copy_from_master(&users, &policies))?;
-        }
         Ok(())
     }
 

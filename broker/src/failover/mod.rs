@@ -4,11 +4,14 @@
 mod acting_master;
 mod copied_counter;
 mod deleted_queues;
+mod lock_owners;
+mod lock_quorum;
 mod master_client;
 pub mod master_services;
 mod metadata;
 mod role_switch;
 mod send_relay;
+mod users;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +21,13 @@ use tokio_util::sync::CancellationToken;
 
 pub use acting_master::{ActingMaster, ActingMasterParts, MinBrokerChanged};
 pub use copied_counter::CopiedCounter;
+pub(crate) use lock_owners::LockOwners;
+pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
 pub use master_client::{HaInfo, MasterClient, SyncError};
 pub use metadata::{MetadataSync, SyncParts};
 pub use role_switch::{ChangeError, NewRole, RoleSwitch, RoleSwitchParts};
 pub use send_relay::{SendRelay, is_passed_on};
+pub(crate) use users::UserMarkers;
 
 use crate::identity::Identity;
 use crate::namesrv_link::MasterInfo;

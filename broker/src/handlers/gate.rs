@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use auth::{FieldValue, Need, SIGNATURE, Signed};
+use auth::{Account, FieldValue, Need, SIGNATURE, Signed, Snapshot};
 use config::Addresses;
 use program::off_worker;
 use remoting::body::heartbeat::HeartbeatData;
@@ -51,6 +51,7 @@ const UNFILTERED_READS: [RequestCode; 4] = [
 /// See the module documentation.
 pub(super) struct Gate {
     authorizer: Authorizer,
+    cluster: String,
     users: Arc<Users>,
     quotas: Arc<Quotas>,
     store: Arc<Store>,
@@ -67,6 +68,7 @@ impl Gate {
         let is_needed = |access: &&Access| has_light_queues || !matches!(access, Access::LightQueues(_));
         Gate {
             authorizer: Authorizer::new(&parts.identity.cluster, parts.quotas.clone(), parts.topics.clone()),
+            cluster: parts.identity.cluster.clone(),
             users: parts.users.clone(),
             quotas: parts.quotas.clone(),
             store: parts.store.clone(),
@@ -83,6 +85,9 @@ impl Gate {
     /// Checks a request. Only the parts of it that a check needs are read.
     pub(super) fn check(&self, conn: &ConnHandle, request: &Request<'_>) -> Result<(), Rejection> {
         if !self.users.checks.are_on() && !self.quotas.are_on() {
+            return Ok(());
+        }
+        if self.repeats_own_change(conn, request) {
             return Ok(());
         }
         let principal = self.users.principal(conn, request);
@@ -115,6 +120,22 @@ impl Gate {
             }
         }
         self.authorizer.check(&principal, &operation)
+    }
+
+    /// Whether a user repeats the request that has just invalidated its login, which then has no further effect.
+    /// `mqadmin -c` does so with each member of a replica group.
+    fn repeats_own_change(&self, conn: &ConnHandle, request: &Request<'_>) -> bool {
+        let update = match RequestCode(request.code) {
+            RequestCode::AUTH_UPDATE_USER => Some(request.body),
+            RequestCode::AUTH_DELETE_USER => None,
+            _ => return false,
+        };
+        let (Some(directory), Some(user)) = (&self.users.directory, self.users.sender(request)) else { return false };
+        let was_allowed = |before: &Snapshot| {
+            let need = Need { kind: ResourceKind::Cluster, name: Some(&self.cluster), actions: &[Action::Update] };
+            verify(before, &user, request).and_then(|account| account.authorize(conn.peer().ip(), [need])).is_ok()
+        };
+        field(request, "username") == user && directory.is_repeated_own_change(&user, update, was_allowed)
     }
 
     fn resources<'a>(
@@ -183,12 +204,19 @@ impl Users {
             return Principal::clone(&principal);
         }
         let user = self.sender(request).unwrap_or_default();
-        self.authenticate(&user, conn.peer().ip(), RequestCode(request.code), |current| {
-            let fields = request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
-            let signed = Signed { version: request.version, body: request.body };
-            current.authenticate(&user, &field(request, SIGNATURE), fields, signed)
-        })
+        self.authenticate(&user, conn.peer().ip(), RequestCode(request.code), |current| verify(current, &user, request))
     }
+}
+
+/// Checks the signature of a request that claims to come from `user`.
+fn verify<'s>(users: &'s Snapshot, user: &str, request: &Request<'_>) -> Result<&'s Arc<Account>, auth::Refusal> {
+    let fields = request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
+    users.authenticate(
+        user,
+        &field(request, SIGNATURE),
+        fields,
+        Signed { version: request.version, body: request.body },
+    )
 }
 
 fn field<'a>(request: &Request<'a>, name: &str) -> Cow<'a, str> {

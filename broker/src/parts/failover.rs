@@ -7,10 +7,12 @@ use config::{Live, MessageStoreConfig};
 use store::{Store, StoreError};
 
 use super::Parts;
+use crate::clients::Clients;
 use crate::controller_link::{ControllerLink, ControllerLinkParts, IdentityError};
 use crate::failover::master_services::MasterServices;
 use crate::failover::{
-    ActingMaster, ActingMasterParts, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave, SyncParts,
+    ActingMaster, ActingMasterParts, LockOwners, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave,
+    SyncParts, UserMarkers,
 };
 use crate::identity::Members;
 use crate::namesrv_link::NamesrvLink;
@@ -18,7 +20,7 @@ use crate::pop::Popper;
 use crate::pull::Puller;
 use crate::replication::Ha;
 use crate::send::Sender;
-use crate::state_log::StateLog;
+use crate::state_log::{SectionId, StateLog};
 
 /// These parts; see the fields of [`super::Parts`].
 pub(super) struct Failover {
@@ -46,10 +48,22 @@ pub(super) fn open_state_log(
     Ok(Some(Arc::new(state_log)))
 }
 
+/// Loads the owners of queue locks, and registers their section.
+pub(super) fn replicate_locks(dir: &Path, clients: &Clients, state_log: &Arc<StateLog>) -> Result<(), StoreError> {
+    let owners = LockOwners::load(dir, clients.locks.clone())?;
+    owners.follow_role(state_log);
+    state_log.register(SectionId::Locks, Arc::new(owners));
+    Ok(())
+}
+
 /// Registers the sections of the state log, and replays the records that their files lack.
 pub(super) fn register_sections(parts: &Parts) {
     let Some(state_log) = &parts.state_log else { return };
 
+    if let Some(directory) = &parts.users.directory {
+        state_log.register(SectionId::Users, Arc::new(UserMarkers::new(directory)));
+        parts.ha.set_prerequisite(Arc::<MetadataSync>::downgrade(&parts.slave.sync));
+    }
     state_log.catch_up();
 }
 

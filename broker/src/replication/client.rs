@@ -7,8 +7,8 @@
 //! slave whose messages the master has deleted starts over.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use store::Store;
@@ -22,6 +22,7 @@ use super::controller_mode::ControllerMode;
 use super::divergence::{Apart, Begin};
 use super::flow::Flow;
 use super::follower::{self, Close, Follower};
+use super::prerequisite::Gated;
 use super::wire::Format;
 use super::{Ha, clock, encryption, handshake};
 use crate::stats::now_millis;
@@ -195,6 +196,7 @@ async fn run(
     let mut buffer = vec![0; READ_SIZE];
     let mut flow = Flow::default();
     let mut warned = false;
+    let prerequisite = ha.prerequisite.get().and_then(Weak::upgrade);
     loop {
         let (heartbeat, housekeeping) = intervals(ha);
         let now = clock::now();
@@ -231,7 +233,10 @@ async fn run(
             client.last_read_timestamp = now_millis();
             client.transferred_byte_in_second = flow.per_second(now) as i64;
         }
-        let received = follower.received(buffer.get(..len).unwrap_or_default(), log, now);
+        let mut gated = Gated::new(log, prerequisite.as_ref());
+        let received = follower.received(buffer.get(..len).unwrap_or_default(), &mut gated, now);
+        let released = gated.release().await.map_err(|why| Close::Refused(log.sink.range().end, why));
+        let received = released.and(received);
         if received.is_err() {
             log.sink.dispatch();
         }

@@ -18,13 +18,14 @@ pub mod feeder;
 mod flow;
 pub mod follower;
 pub mod handshake;
+mod prerequisite;
 mod pump;
 mod server;
 pub mod sync_set;
 pub mod wire;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
 use config::{Live, MessageStoreConfig};
 use remoting::body::ha::{HaClientInfo, HaConnectionInfo, HaStatus};
@@ -36,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use acks::{Acks, is_near};
 pub use controller_mode::ControllerMode;
 use encryption::Encrypted;
+pub(crate) use prerequisite::Prerequisite;
 use server::Slaves;
 
 use crate::identity::Identity;
@@ -71,6 +73,7 @@ pub struct Ha {
     /// Whether the comparison over this connection is complete: the own log is a part of the master's.
     compared: AtomicBool,
     encrypted: Encrypted,
+    prerequisite: OnceLock<Weak<dyn Prerequisite>>,
 }
 
 impl Ha {
@@ -92,6 +95,7 @@ impl Ha {
             client: Default::default(),
             compared: AtomicBool::new(false),
             encrypted: Encrypted::default(),
+            prerequisite: OnceLock::new(),
             parts,
         }
     }
@@ -110,6 +114,11 @@ impl Ha {
     #[inline]
     pub fn controller_mode(&self) -> Option<&Arc<ControllerMode>> {
         self.parts.controller_mode.as_ref()
+    }
+
+    /// Sets what a slave must fetch before it appends certain records. Later calls are ignored.
+    pub(crate) fn set_prerequisite(&self, prerequisite: Weak<dyn Prerequisite>) {
+        self.prerequisite.get_or_init(|| prerequisite);
     }
 
     /// Copies the master's log until `stop`. Idle while there is no master.

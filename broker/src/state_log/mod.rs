@@ -28,8 +28,8 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use self::position::PositionFile;
-pub(crate) use self::record::Entries;
 use self::record::Header;
+pub(crate) use self::record::{Entries, has_section};
 use self::replay::Replay;
 pub(crate) use self::section::{ApplyError, Collected, Section, SectionId, Value};
 use crate::message::refusal::Refusal;
@@ -191,6 +191,11 @@ impl StateLog {
         {
             replay.run(&self.store, &queue, &self.sections.load_full());
         }
+    }
+
+    /// Whether the broker writes the state log.
+    pub(crate) fn is_master(&self) -> bool {
+        self.is_master.load(Ordering::SeqCst)
     }
 
     /// Whether the tables follow the state log, rather than a master that is polled.

@@ -8,8 +8,10 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use store::record::Entry as LogEntry;
 
 use super::section::{Collected, SectionId, Value};
+use crate::names::{SELF_TEST_TOPIC, STATE_QUEUE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Header {
@@ -82,4 +84,22 @@ pub(super) fn decode(body: &[u8]) -> Option<(Header, impl Iterator<Item = serde_
         serde_json::from_slice::<(String, Option<&RawValue>)>(line).map(|(key, value)| (key, value.map(Value)))
     });
     Some((header, entries))
+}
+
+/// Whether whole records of the commit log contain a state record of a section.
+pub(crate) fn has_section(mut records: &[u8], section: SectionId) -> bool {
+    while let Ok(entry) = LogEntry::read(records) {
+        let size = match entry {
+            LogEntry::Blank(size) => size as usize,
+            LogEntry::Record(record) => {
+                let is_state = record.queue_id() == STATE_QUEUE && record.topic() == SELF_TEST_TOPIC;
+                if is_state && decode(record.body()).is_some_and(|(header, _)| header.section == section) {
+                    return true;
+                }
+                record.size()
+            }
+        };
+        records = records.get(size.max(1)..).unwrap_or_default();
+    }
+    false
 }

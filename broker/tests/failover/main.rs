@@ -7,4 +7,6 @@ mod common;
 
 mod cluster;
 
+mod locks;
 mod messages;
+mod users;

@@ -6,15 +6,15 @@ use remoting::RequestCode;
 use remoting::header::DeleteAcl;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 
-use super::user_requests::answer;
+use super::user_requests::{CHANGE_ON_REPLICA, answer};
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::handlers::route::{Commit, Route};
 use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::AUTH_DELETE_ACL,
     lane: Lane::Blocking,
-    replica: OnReplica::Forward,
+    replica: CHANGE_ON_REPLICA,
     commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Delete(parts.users.clone())),

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use remoting::RequestCode;
+use auth::Page;
 use remoting::header::{GetUser, ListUsers};
 use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::{Reply, RequestCode, Text};
 
 use super::user_requests::answer;
 use crate::handlers::access::{Access, Action};
 use crate::handlers::route::{Commit, OnReplica, Route};
-use crate::users::Users;
+use crate::users::{PAGE_AFTER, PAGED, Users};
 
 pub(super) const GET: Route = Route {
     code: RequestCode::AUTH_GET_USER,
@@ -41,13 +42,20 @@ impl Handler for Get {
     }
 }
 
-/// Answers with users.
+/// Answers with users, or a replica with a page of them.
 struct List(Arc<Users>);
 
 impl Handler for List {
     type Request<'a> = ListUsers<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        let field = |name| cx.request().fields.get(name).map(Text::to_cow);
+        if field(PAGED).is_some() {
+            if self.0.directory.is_none() {
+                return Reply::ok().body(Page::empty_answer().body).into();
+            }
+            return answer(&self.0, cx, |users, by| users.list_page(by, field(PAGE_AFTER).as_deref()));
+        }
         let filter = request.filter.as_deref().unwrap_or_default();
         answer(&self.0, cx, |users, by| users.list_users(by, filter))
     }

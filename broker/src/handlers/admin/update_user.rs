@@ -6,15 +6,15 @@ use remoting::RequestCode;
 use remoting::header::{CreateUser, UpdateUser};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 
-use super::user_requests::answer;
+use super::user_requests::{CHANGE_ON_REPLICA, answer};
 use crate::handlers::access::{Access, Action};
-use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::handlers::route::{Commit, Route};
 use crate::users::Users;
 
 pub(super) const CREATE: Route = Route {
     code: RequestCode::AUTH_CREATE_USER,
     lane: Lane::Blocking,
-    replica: OnReplica::Forward,
+    replica: CHANGE_ON_REPLICA,
     commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Create(parts.users.clone())),
@@ -23,7 +23,7 @@ pub(super) const CREATE: Route = Route {
 pub(super) const UPDATE: Route = Route {
     code: RequestCode::AUTH_UPDATE_USER,
     lane: Lane::Blocking,
-    replica: OnReplica::Forward,
+    replica: CHANGE_ON_REPLICA,
     commit: Commit::Wait,
     access: &[Access::Cluster(&[Action::Update])],
     create: |parts| Arc::new(Update(parts.users.clone())),

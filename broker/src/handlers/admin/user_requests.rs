@@ -4,7 +4,15 @@ use auth::{Answer, Directory};
 use remoting::server::{Cx, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
-use crate::users::Users;
+use crate::handlers::route::OnReplica;
+use crate::users::{NO_DIRECTORY, Users};
+
+/// What a replica does with a change. `mqadmin -c` sends it to every broker, and a master without a state log would reject
+/// the repetition, so under such a master the replica changes its own users.
+pub(super) const CHANGE_ON_REPLICA: OnReplica = OnReplica::ForwardIf(|parts| {
+    let state_log = parts.state_log.clone();
+    Box::new(move |_| state_log.as_ref().is_some_and(|state_log| state_log.is_in_use()))
+});
 
 /// Answers with what `ask` returns. It gets the name of the sender, or `None` if senders are not checked.
 pub(super) fn answer(users: &Users, cx: &Cx<'_>, ask: impl FnOnce(&Directory, Option<&str>) -> Answer) -> Outcome {
@@ -14,7 +22,7 @@ pub(super) fn answer(users: &Users, cx: &Cx<'_>, ask: impl FnOnce(&Directory, Op
             RequestCode::AUTH_LIST_ACL => {
                 "java.lang.IllegalStateException: The authorizationMetadataProvider is not configured."
             }
-            _ => "An system error occurred, please try again later.",
+            _ => NO_DIRECTORY,
         };
         return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into();
     };

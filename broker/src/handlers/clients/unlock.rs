@@ -9,38 +9,47 @@ use remoting::{Reply, RequestCode};
 
 use super::lock;
 use crate::clients::QueueLocks;
+use crate::failover::LockQuorum;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::bad_body;
-use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::handlers::route::{Commit, Route};
 use crate::limits::decode_body;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UNLOCK_BATCH_MQ,
     lane: Lane::Inline,
-    replica: OnReplica::Forward,
+    replica: lock::ON_REPLICA,
     commit: Commit::Wait,
     access: &[
         Access::Group(Names::Read(lock::group), &[Action::Sub]),
         Access::Topic(Names::Read(lock::topics), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Unlock { locks: parts.clients.locks.clone() }),
+    create: |parts| Arc::new(Unlock { locks: parts.clients.locks.clone(), quorum: lock::quorum(parts) }),
 };
 
 /// Releases the client's locks on the named queues.
 struct Unlock {
     locks: Arc<QueueLocks>,
+    quorum: Option<Arc<LockQuorum>>,
 }
 
 impl Handler for Unlock {
     type Request<'a> = UnlockBatchMq<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Self::Request<'_>) -> Outcome {
-        let (body, _memory) = match decode_body::<LockBatch>(cx.body()) {
+        let (body, memory) = match decode_body::<LockBatch>(cx.body()) {
             Ok(body) => body,
             Err(error) => return bad_body(&error).into(),
         };
-        let (group, client) = (body.consumer_group.unwrap_or_default(), body.client_id.unwrap_or_default());
-        self.locks.unlock(&group, &client, &body.mq_set);
-        Reply::ok().into()
+        let group = body.consumer_group.as_deref().unwrap_or_default();
+        self.locks.unlock(group, body.client_id.as_deref().unwrap_or_default(), &body.mq_set);
+        let Some(quorum) = self.quorum.clone().filter(|quorum| quorum.is_needed_for(&body)) else {
+            return Reply::ok().into();
+        };
+        Outcome::Later(Box::pin(async move {
+            let _memory = memory;
+            quorum.unlock(body).await;
+            Reply::ok()
+        }))
     }
 }

@@ -1,0 +1,122 @@
+//! Queue locks in a replica group.
+
+use config::BrokerRole;
+use remoting::{Command, RequestCode};
+
+use crate::cluster::{Client, Cluster, Fault};
+use crate::common::client::{json, until};
+use crate::common::{name_server, setup};
+
+fn request(code: RequestCode, client: &str, queues: &[i64], only_this_broker: bool) -> Command {
+    let queues: Vec<_> =
+        queues.iter().map(|id| format!(r#"{{"brokerName":"bk1","queueId":{id},"topic":"T"}}"#)).collect();
+    let body = format!(
+        r#"{{"clientId":"{client}","consumerGroup":"G","mqSet":[{}],"onlyThisBroker":{only_this_broker}}}"#,
+        queues.join(",")
+    );
+    Command::request(code).body(body.into_bytes())
+}
+
+async fn granted(broker: &Client, request: Command) -> Vec<i64> {
+    let response = json(&broker.ok(request).await);
+    response["lockOKMQSet"].as_array().unwrap().iter().map(|queue| queue["queueId"].as_i64().unwrap()).collect()
+}
+
+/// Returns the queues that the client holds.
+async fn lock(broker: &Client, client: &str, queues: &[i64]) -> Vec<i64> {
+    granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, false)).await
+}
+
+async fn unlock(broker: &Client, client: &str, queues: &[i64]) {
+    broker.ok(request(RequestCode::UNLOCK_BATCH_MQ, client, queues, false)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_and_unlocks_survive_elections_and_restarts() {
+    let mut cluster = Cluster::builder().authentication().key("lockInStrictMode", true).start().await;
+    let admin = cluster.master_client().await;
+    admin.create_topic("T", 8).await;
+    admin.create_group("G").await;
+    let user = br#"{"password":"secret"}"#.to_vec();
+    admin.ok(Command::request(RequestCode::AUTH_CREATE_USER).field("username", "reader").body(user)).await;
+    let entries =
+        ["Topic:T", "Group:G"].map(|it| format!(r#"{{"resource":"{it}","actions":["Sub"],"decision":"Allow"}}"#));
+    let acl = format!(r#"{{"policies":[{{"entries":[{}]}}]}}"#, entries.join(",")).into_bytes();
+    admin.ok(Command::request(RequestCode::AUTH_CREATE_ACL).field("subject", "User:reader").body(acl)).await;
+    let reader = |cluster: &Cluster, broker| cluster.client(broker).as_user("reader", "secret");
+
+    for (fault, kept, released) in [(Fault::Kill, 0, 1), (Fault::Stop, 2, 3), (Fault::Elect, 4, 5)] {
+        let master = reader(&cluster, cluster.master().await);
+        assert_eq!(lock(&master, "A", &[released]).await, [released]);
+        unlock(&master, "A", &[released]).await;
+        assert_eq!(lock(&master, "A", &[kept]).await, [kept]);
+        let failover = cluster.fail_over(fault).await;
+        let master = reader(&cluster, failover.new);
+        assert_eq!(lock(&master, "B", &[kept, released]).await, [released], "after {fault:?}");
+        assert_eq!(lock(&master, "A", &[kept, released]).await, [kept], "after {fault:?}");
+        cluster.recover(failover.old).await;
+    }
+
+    // A replica does not decide by itself, whatever the request says.
+    let master = cluster.master().await;
+    let replica = cluster.others(master)[0];
+    let alone = request(RequestCode::LOCK_BATCH_MQ, "A", &[1, 6], true);
+    assert_eq!(granted(&reader(&cluster, replica), alone).await, [6]);
+    assert_eq!(lock(&reader(&cluster, master), "B", &[6]).await, [0; 0]);
+
+    // Without enough replicas a renewal succeeds, and a new lock does not.
+    for replica in cluster.others(master) {
+        cluster.stop(replica).await;
+    }
+    cluster.client(master).update_config("slaveTimeout", 100).await;
+    for _ in 0..2 {
+        assert_eq!(lock(&reader(&cluster, master), "A", &[0, 7]).await, [0]);
+    }
+
+    cluster.client(master).update_config("slaveTimeout", 10_000).await;
+    cluster.kill(master);
+    cluster.all().for_each(|broker| cluster.spawn(broker));
+    let master = reader(&cluster, cluster.wait_until_all_in_sync().await);
+    assert_eq!(lock(&master, "C", &[0, 1, 2, 3, 4, 5, 6]).await, [0; 0]);
+    assert_eq!(lock(&master, "A", &[0, 1, 2, 3, 4, 5, 6]).await, [0, 2, 4, 6]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_strict_mode_a_lock_needs_a_majority_of_a_group_without_a_controller() {
+    let dir = tempfile::tempdir().unwrap();
+    let names = name_server(dir.path()).await;
+    let mut brokers = Vec::new();
+    for id in 0..3 {
+        let member = setup(&dir.path().join(format!("store-{id}")), |setup| {
+            (setup.broker.broker_id, setup.broker.lock_in_strict_mode, setup.store.total_replicas) = (id, true, 3);
+            setup.broker.namesrv_addr = Some(names.addr().to_string());
+            setup.store.broker_role = if id > 0 { BrokerRole::Slave } else { BrokerRole::AsyncMaster };
+        });
+        brokers.push(broker::start(member).await.unwrap());
+    }
+    let who = brokers[0].parts().identity.clone();
+    until(|| names.routes().member_group(Some(&who.cluster), Some(&who.name)).broker_addrs.len() == 3).await;
+    let [master, first, second] = [0, 1, 2].map(|id| Client::new(brokers[id].addr(), None));
+    master.create_topic("T", 8).await;
+    let vote = async |broker, client, queues: &[i64]| {
+        granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, true)).await
+    };
+
+    // One slave has given queue 1 to another client, and both have given it queue 2.
+    assert_eq!(vote(&first, "B", &[1, 2]).await, [1, 2]);
+    assert_eq!(vote(&second, "B", &[2]).await, [2]);
+    assert_eq!(lock(&master, "A", &[0, 1, 2]).await, [0, 1]);
+    assert_eq!(vote(&second, "B", &[0, 1]).await, [0; 0]);
+
+    brokers.pop().unwrap().stop().await;
+    assert_eq!(lock(&master, "A", &[0, 1, 3]).await, [0, 3]);
+    unlock(&master, "A", &[3]).await;
+    assert_eq!(lock(&master, "B", &[0, 3]).await, [3]);
+
+    brokers.pop().unwrap().stop().await;
+    assert_eq!(lock(&master, "A", &[0, 4]).await, [0; 0]);
+    master.update_config("lockInStrictMode", false).await;
+    assert_eq!(lock(&master, "A", &[0, 4]).await, [0, 4]);
+    brokers.pop().unwrap().stop().await;
+    names.stop().await;
+}
