@@ -3,11 +3,14 @@
 //! A deletion is saved as pending first, and commits when its names are gone from `topics.json` or
 //! `subscriptionGroup.json`. After a crash, [`Deleter::reconcile`] finishes it for the names that are gone and forgets it
 //! for the others. So it never removes a topic that another broker has used on this store in between.
+//!
+//! In controller mode the replicas first confirm the intent, so a failover cannot undo a deletion that has begun.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
+use program::off_worker;
 use store::{Store, StoreError};
 use thiserror::Error;
 
@@ -17,6 +20,7 @@ use crate::lite::{self, LiteTopics};
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::pop::Popper;
+use crate::state_log::{CommitError, SectionId, StateLog};
 use crate::stats::Stats;
 use crate::tables::deletions::Targets;
 use crate::tables::groups::Groups;
@@ -26,13 +30,17 @@ use crate::tables::topics::{Ownership, RetryOwner, TopicTable};
 use crate::tables::transaction_counts::TransactionCounts;
 use crate::timer::Timer;
 
-/// Why a topic was not deleted.
+/// Why a topic or group was not deleted.
 #[derive(Debug, Error)]
 pub(crate) enum DeleteError {
     #[error("cannot save the deletion: {0}")]
     Store(#[from] StoreError),
     #[error("the topic also holds pop retries of the group {0}: delete it again when they are consumed")]
     InUse(String),
+    #[error("the deletion is cancelled: {0}")]
+    NotReplicated(#[from] CommitError),
+    #[error("the topic holds the state log of controller mode")]
+    StateLog,
 }
 
 /// Deletes topics and groups. Its methods block on the disk.
@@ -51,11 +59,15 @@ pub(crate) struct Deleter {
     pub(crate) timer: Option<Arc<Timer>>,
     pub(crate) link: Arc<NamesrvLink>,
     pub(crate) retries: RetryTopics,
+    pub(crate) state_log: Option<Arc<StateLog>>,
 }
 
 impl Deleter {
     /// Deletes a topic with its messages, offsets, lite topics and pop retry topics.
     pub(crate) fn delete_topic(&self, topic: &str) -> Result<(), DeleteError> {
+        if topic == names::SELF_TEST_TOPIC && self.state_log.is_some() {
+            return Err(DeleteError::StateLog);
+        }
         if self.topics.retry_owners.get(topic) == Some(Ownership::Shared) {
             // `mqadmin deleteSubGroup` deletes the group's retry topic by name.
             self.split_shared_retry_topics();
@@ -75,7 +87,7 @@ impl Deleter {
     }
 
     /// Deletes a group with its offsets and retries. Its dead letters stay.
-    pub(crate) fn delete_group(&self, group: &str) -> Result<(), StoreError> {
+    pub(crate) fn delete_group(&self, group: &str) -> Result<(), DeleteError> {
         let deleted = self.delete(|| {
             let mut topics = self.retry_topics(|owner| *owner.group == *group);
             let own = names::retry_topic(group);
@@ -90,7 +102,7 @@ impl Deleter {
 
     /// Deletes only the settings of a group. If it is created again, it continues where it was. As in Java, a lite group
     /// always loses its offsets.
-    pub(crate) fn delete_group_settings(&self, group: &str) -> Result<(), StoreError> {
+    pub(crate) fn delete_group_settings(&self, group: &str) -> Result<(), DeleteError> {
         if self.groups.get(group).is_some_and(|settings| lite::bound_topic(&settings).is_some()) {
             return self.delete_group(group);
         }
@@ -101,7 +113,27 @@ impl Deleter {
         }
         self.groups.delete(group);
         self.remove_group_stats(group);
-        self.groups.save()
+        Ok(self.groups.save()?)
+    }
+
+    /// Finishes the deletion that the previous master has announced, before this one takes requests.
+    pub(crate) fn finish_intent(&self, targets: Targets) {
+        tracing::info!(?targets, "finishing a deletion of the previous master");
+        let _running = self.topics.deletion_lock.running.lock();
+        let deletion = self.topics.deletion_lock.exclusive(|| targets);
+        let saved = self.store.deletions().set_pending(deletion.targets.clone());
+        if let Err(error) = saved.and(self.remove_and_record(&deletion.targets)) {
+            tracing::error!(%error, "cannot save a deletion, trying again");
+        }
+        self.end_intent();
+    }
+
+    /// Removes what a replica has of deleted names besides queues and the tables of the state log.
+    pub(crate) fn forget_on_replica(&self, targets: &Targets) -> Result<(), StoreError> {
+        self.popper.forget(targets);
+        self.forget_progress(targets);
+        // Lite topics may already belong to a new parent of the same name.
+        self.lite.forget(&Targets { topics: BTreeSet::new(), groups: targets.groups.clone() })
     }
 
     /// Finishes the deletions that a crash or a disk error has interrupted, and finds missing owners of retry topics.
@@ -148,7 +180,7 @@ impl Deleter {
         Ok(())
     }
 
-    fn delete(&self, select: impl FnOnce() -> Targets) -> Result<Targets, StoreError> {
+    fn delete(&self, select: impl FnOnce() -> Targets) -> Result<Targets, DeleteError> {
         let _running = self.topics.deletion_lock.running.lock();
         self.finish_pending()?;
         self.retries.assign_owners()?;
@@ -159,13 +191,37 @@ impl Deleter {
             self.remove(targets, || targets.topics.iter().for_each(|topic| self.store.delete_topic(topic)))?;
             return Ok(Targets::default());
         }
-        self.store.deletions().set_pending(targets.clone())?;
-        self.remove_and_record(targets)?;
-        Ok(targets.clone())
+        let deleted = self.announce(targets).and_then(|()| {
+            self.store.deletions().set_pending(targets.clone())?;
+            Ok(self.remove_and_record(targets)?)
+        });
+        self.end_intent();
+        deleted.map(|()| targets.clone())
+    }
+
+    /// Waits until the replicas know the intent to delete.
+    fn announce(&self, targets: &Targets) -> Result<(), DeleteError> {
+        let Some(state_log) = &self.state_log else { return Ok(()) };
+        // Fails early if too few replicas are in sync: an intent in the log may be carried out.
+        state_log.check_replicas()?;
+        self.topics.deletion_log.set_intent(Some(targets.clone()));
+        state_log.flush_only(&[SectionId::Deletions])?;
+        Ok(off_worker(|| tokio::runtime::Handle::current().block_on(state_log.confirm()))?)
+    }
+
+    fn end_intent(&self) {
+        if let Some(state_log) = &self.state_log {
+            self.topics.deletion_log.set_intent(None);
+            // After an error the periodic flush appends it.
+            _ = state_log.flush_only(&[SectionId::Deletions]);
+        }
     }
 
     fn remove_and_record(&self, targets: &Targets) -> Result<(), StoreError> {
-        self.remove(targets, || self.store.delete(targets, self.popper.fence()))?;
+        self.remove(targets, || {
+            self.store.delete(targets, self.popper.fence());
+            self.topics.deletion_log.recorded(targets);
+        })?;
         self.store.deletions().set_pending(Targets::default())
     }
 
@@ -181,8 +237,15 @@ impl Deleter {
         self.popper.forget(targets);
         delete_queues();
         saved = saved.and(self.lite.forget(targets));
+        targets.topics.iter().for_each(|topic| _ = self.static_topics.delete(topic));
+        self.forget_progress(targets);
+        self.transactions.persist();
+        saved.and(self.offsets.persist())
+    }
+
+    /// Removes offsets and statistics from memory.
+    fn forget_progress(&self, targets: &Targets) {
         for topic in &targets.topics {
-            self.static_topics.delete(topic);
             self.offsets.remove_topic(topic);
             self.stats.remove_topic(topic);
             self.transactions.remove(topic);
@@ -194,8 +257,6 @@ impl Deleter {
             self.offsets.remove_group(group);
             self.remove_group_stats(group);
         }
-        self.transactions.persist();
-        saved.and(self.offsets.persist())
     }
 
     fn remove_group_stats(&self, group: &str) {

@@ -179,6 +179,11 @@ pub(crate) fn holds_half_messages(topic: &str) -> bool {
     matches!(topic, HALF_TOPIC | ROCKSDB_HALF_TOPIC | TRANS_CHECK_MAX_TIME_TOPIC)
 }
 
+/// Whether a record belongs to the state log, and is no message.
+pub(crate) fn is_state_record(record: &store::record::RecordView<'_>) -> bool {
+    record.queue_id() == STATE_QUEUE && record.topic_bytes() == SELF_TEST_TOPIC.as_bytes()
+}
+
 /// Topics that a client may never send to.
 pub fn is_send_forbidden(topic: &str) -> bool {
     matches!(

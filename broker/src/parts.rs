@@ -491,6 +491,7 @@ impl Parts {
             transactions: self.transactions.clone(),
             timer: self.timer.clone(),
             link: self.link.clone(),
+            state_log: self.state_log.clone(),
             retries: RetryTopics {
                 store: self.store.clone(),
                 topics: self.topics.clone(),

@@ -84,6 +84,7 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
         workers.spawn(async move { _ = token.run_until_cancelled(slave.find_elected()).await });
     }
     if let Some(state_log) = parts.state_log.clone() {
+        workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));
         workers.spawn(state_log.run(stop.clone()));
     }
     let (ha, token) = (parts.ha.clone(), stop.clone());

@@ -8,6 +8,7 @@ use store::record::{RecordView, sys_flag};
 
 use crate::identity::Identity;
 use crate::message::properties::Known;
+use crate::names;
 use crate::stats::Stats;
 
 /// Reads the records that were copied since the last second. They are still in the page cache.
@@ -40,8 +41,10 @@ impl CopiedCounter {
             if at >= end {
                 break;
             }
-            messages += inner(&view);
-            bytes += view.size() as u64;
+            if !names::is_state_record(&view) {
+                messages += inner(&view);
+                bytes += view.size() as u64;
+            }
             self.at = at + view.size() as u64;
         }
         // The log may end with the blank end of a file, or with a gap that was skipped.

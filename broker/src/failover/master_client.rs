@@ -20,9 +20,13 @@ use thiserror::Error;
 
 use crate::identity::{Identity, VIP_DISTANCE};
 use crate::schedule::DelayOffsets;
+use crate::state_log::Source;
 use crate::tables::offsets::OffsetTables;
 use crate::tables::timer_counts::TimerMetricsBody;
 use crate::users::{PAGE_AFTER, PAGED};
+
+/// The field of a response to 906 by which a master says that it writes the state log.
+pub(crate) const STATE_LOG_FIELD: &str = "stateLog";
 
 /// Entries of a page.
 const PAGE: i32 = 2000;
@@ -289,6 +293,11 @@ impl MasterClient {
     /// # Errors
     /// See [`SyncError`].
     pub async fn exchange_ha_info(&self, addr: &str, ours: &HaInfo) -> Result<HaInfo, SyncError> {
+        Ok(self.ha_info_and_source(addr, ours).await?.0)
+    }
+
+    /// As [`MasterClient::exchange_ha_info`], with the way in which the broker's replicas get its tables.
+    pub(super) async fn ha_info_and_source(&self, addr: &str, ours: &HaInfo) -> Result<(HaInfo, Source), SyncError> {
         let header = ExchangeHAInfo {
             master_ha_address: ours.ha_addr.as_deref().map(Into::into),
             master_flush_offset: ours.flush_offset,
@@ -297,11 +306,12 @@ impl MasterClient {
         let request = Command::request(RequestCode::EXCHANGE_BROKER_HA_INFO).header(&header);
         let answer = self.call(addr, request, TIMEOUT).await?;
         let field = |name| answer.get(name).filter(|value| !value.is_empty()).map(str::to_owned);
-        Ok(HaInfo {
+        let info = HaInfo {
             ha_addr: field("masterHaAddress"),
             flush_offset: answer.get("masterFlushOffset").and_then(|offset| offset.parse().ok()),
             addr: field("masterAddress"),
-        })
+        };
+        Ok((info, if answer.get(STATE_LOG_FIELD) == Some("true") { Source::StateLog } else { Source::Polling }))
     }
 
     /// The maximum offset of a queue (30); 0 when there is no such queue.

@@ -1,5 +1,5 @@
 //! Copies the tables that are not in the log from the master: topics, groups, offsets, and the progress of
-//! delivery.
+//! delivery. Nothing is copied from a master that writes the state log.
 //!
 //! All tables are copied when a master is found and every [`ALL_PERIOD`]. Topics and groups are also copied
 //! when a message of an unknown or recreated topic arrives. The timer's checkpoint is copied every [`PERIOD`]
@@ -28,7 +28,7 @@ use crate::identity::Identity;
 use crate::replication::Ha;
 use crate::schedule::Schedule;
 use crate::send::is_batch;
-use crate::state_log::StateLog;
+use crate::state_log::{Source, StateLog};
 use crate::tables::groups::Groups;
 use crate::tables::offsets::{OffsetTables, Offsets};
 use crate::tables::request_modes::RequestModes;
@@ -86,6 +86,8 @@ pub struct MetadataSync {
     /// `None` outside controller mode.
     pub(super) state_log: Option<Arc<StateLog>>,
     master: watch::Sender<Option<String>>,
+    /// Whether the current master is known to write no state log.
+    is_polled: AtomicBool,
     /// Held while tables are copied.
     copying: tokio::sync::Mutex<()>,
     /// Held while users are copied, so that an older copy never replaces a newer one.
@@ -109,6 +111,7 @@ impl MetadataSync {
             client,
             state_log: None,
             master: watch::Sender::new(None),
+            is_polled: AtomicBool::new(false),
             copying: tokio::sync::Mutex::new(()),
             copying_users: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
@@ -132,6 +135,7 @@ impl MetadataSync {
             let other = *master != addr;
             if other {
                 tracing::info!(from = ?*master, to = ?addr, "the master has changed");
+                self.is_polled.store(false, Ordering::SeqCst);
                 *master = addr;
             }
             other
@@ -139,6 +143,19 @@ impl MetadataSync {
         if gone {
             self.client.close();
         }
+    }
+
+    /// Sets how the current master replicates its tables. Has an effect in controller mode only.
+    pub(super) fn set_source(&self, source: Source) {
+        let Some(state_log) = &self.state_log else { return };
+        program::off_worker(|| state_log.follow(source));
+        let is_polled = source == Source::Polling;
+        self.master.send_if_modified(|_| self.is_polled.swap(is_polled, Ordering::SeqCst) != is_polled);
+    }
+
+    /// Whether the tables of the current master are polled.
+    pub(super) fn polls(&self) -> bool {
+        self.state_log.is_none() || self.is_polled.load(Ordering::SeqCst)
     }
 
     /// The address of the master.
@@ -172,13 +189,13 @@ impl MetadataSync {
                 _ = master.changed() => true,
                 () = tokio::time::sleep(pause) => false,
             };
-            let Some(from) = self.master() else { continue };
+            let Some(from) = self.master().filter(|_| self.polls()) else { continue };
             let mut current = self.master.subscribe();
             let start = Instant::now();
             let work = async {
                 let _copying = self.copying.lock().await;
                 // This broker may have become the master. Then its consumers have newer offsets than the last copy.
-                if self.master().as_ref() != Some(&from) {
+                if self.master().as_ref() != Some(&from) || !self.polls() {
                     return Ok(());
                 }
                 if changed {

@@ -10,6 +10,7 @@ mod master_client;
 pub mod master_services;
 mod metadata;
 mod role_switch;
+pub(crate) mod sections;
 mod send_relay;
 mod users;
 
@@ -23,6 +24,7 @@ pub use acting_master::{ActingMaster, ActingMasterParts, MinBrokerChanged};
 pub use copied_counter::CopiedCounter;
 pub(crate) use lock_owners::LockOwners;
 pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
+pub(crate) use master_client::STATE_LOG_FIELD;
 pub use master_client::{HaInfo, MasterClient, SyncError};
 pub use metadata::{MetadataSync, SyncParts};
 pub use role_switch::{ChangeError, NewRole, RoleSwitch, RoleSwitchParts};
@@ -32,6 +34,7 @@ pub(crate) use users::UserMarkers;
 use crate::identity::Identity;
 use crate::namesrv_link::MasterInfo;
 use crate::replication::Ha;
+use crate::state_log::Source;
 
 /// How often an elected master is asked for its replication address until it reports it.
 const FIND_LOG: Duration = Duration::from_millis(200);
@@ -85,11 +88,17 @@ impl Slave {
     /// The master does not answer.
     pub async fn find_log(&self) -> Result<bool, SyncError> {
         let Some(master) = self.sync.master() else { return Ok(false) };
-        let HaInfo { ha_addr, .. } = self.sync.client().exchange_ha_info(&master, &HaInfo::default()).await?;
+        let (HaInfo { ha_addr, .. }, source) =
+            self.sync.client().ha_info_and_source(&master, &HaInfo::default()).await?;
+        if source == Source::StateLog && !self.sync.polls() {
+            // A poll of the previous master may still be replacing a table.
+            self.sync.stopped().await;
+        }
         let is_known = ha_addr.is_some();
         let mut log_from = self.log_from.lock();
         // There may be another master meanwhile.
         if is_known && self.sync.master().as_ref() == Some(&master) {
+            self.sync.set_source(source);
             *log_from = ha_addr;
             self.ha.set_master(log_from.clone());
         }

@@ -154,7 +154,7 @@ impl RoleSwitch {
 
     async fn become_master(&self, epoch: i32, elected: Option<(i64, SyncStateSet)>) -> Result<(), ChangeError> {
         let parts = &self.parts;
-        if parts.ha.is_compared() {
+        if parts.ha.is_compared() && parts.slave.sync.polls() {
             let _ = tokio::time::timeout(LAST_TABLES_LIMIT, parts.slave.sync.copy_progress()).await;
         }
         parts.identity.role.set(0, epoch);
@@ -162,6 +162,7 @@ impl RoleSwitch {
         parts.slave.stop().await;
         parts.members.set_min_id(0);
         parts.topics.set_epoch(epoch);
+        let was_polling = parts.slave.sync.state_log.as_ref().is_none_or(|state_log| !state_log.is_in_use());
         off_worker(|| {
             parts.store.set_copied_after(false, || match (elected, parts.ha.controller_mode()) {
                 (Some((id, set)), Some(controller_mode)) => {
@@ -171,7 +172,9 @@ impl RoleSwitch {
                 }
                 _ => Ok(()),
             })?;
-            self.create_unknown_topics();
+            if was_polling {
+                self.create_unknown_topics();
+            }
             parts.popper.restore_offsets();
             if let Err(error) = parts.popper.take_over_used_kv_store() {
                 tracing::error!(%error, "popped messages cannot be taken over from RocksDB");

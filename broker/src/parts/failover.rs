@@ -10,6 +10,8 @@ use super::Parts;
 use crate::clients::Clients;
 use crate::controller_link::{ControllerLink, ControllerLinkParts, IdentityError};
 use crate::failover::master_services::MasterServices;
+use crate::failover::sections::deletions::DeletionsSection;
+use crate::failover::sections::settings::{SettingsSection, TopicsSection};
 use crate::failover::{
     ActingMaster, ActingMasterParts, LockOwners, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave,
     SyncParts, UserMarkers,
@@ -59,6 +61,18 @@ pub(super) fn replicate_locks(dir: &Path, clients: &Clients, state_log: &Arc<Sta
 /// Registers the sections of the state log, and replays the records that their files lack.
 pub(super) fn register_sections(parts: &Parts) {
     let Some(state_log) = &parts.state_log else { return };
+    state_log.register(SectionId::Deletions, Arc::new(DeletionsSection::new(parts.deleter())));
+    state_log.register(SectionId::Groups, Arc::new(SettingsSection::new(parts.groups.clone())));
+    state_log.register(SectionId::RetryOwners, Arc::new(SettingsSection::new(parts.topics.retry_owners.clone())));
+    state_log.register(SectionId::Topics, Arc::new(TopicsSection::new(parts.topics.clone(), parts.store.clone())));
+    state_log.register(SectionId::StaticTopics, Arc::new(SettingsSection::new(parts.static_topics.clone())));
+    state_log.register(SectionId::RequestModes, Arc::new(SettingsSection::new(parts.request_modes.clone())));
+    let weak = Arc::downgrade(state_log);
+    parts.topics.set_write_ahead(move || {
+        let ids = [SectionId::Deletions, SectionId::Groups, SectionId::RetryOwners, SectionId::Topics];
+        // A log that rejects these records rejects messages, too. The periodic flush tries again.
+        _ = weak.upgrade().map(|state_log| state_log.flush_only(&ids));
+    });
 
     if let Some(directory) = &parts.users.directory {
         state_log.register(SectionId::Users, Arc::new(UserMarkers::new(directory)));

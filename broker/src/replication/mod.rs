@@ -21,6 +21,7 @@ pub mod handshake;
 mod prerequisite;
 mod pump;
 mod server;
+mod snapshots;
 pub mod sync_set;
 pub mod wire;
 
@@ -39,6 +40,7 @@ pub use controller_mode::ControllerMode;
 use encryption::Encrypted;
 pub(crate) use prerequisite::Prerequisite;
 use server::Slaves;
+pub(crate) use snapshots::Snapshots;
 
 use crate::identity::Identity;
 
@@ -119,6 +121,11 @@ impl Ha {
     /// Sets what a slave must fetch before it appends certain records. Later calls are ignored.
     pub(crate) fn set_prerequisite(&self, prerequisite: Weak<dyn Prerequisite>) {
         self.prerequisite.get_or_init(|| prerequisite);
+    }
+
+    /// The snapshots that connecting replicas ask for.
+    pub(crate) fn snapshots(&self) -> Arc<Snapshots> {
+        self.slaves.snapshots.clone()
     }
 
     /// Copies the master's log until `stop`. Idle while there is no master.

@@ -14,7 +14,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -59,6 +59,7 @@ pub struct Slaves {
     connections: ArcSwap<Vec<Arc<Connection>>>,
     /// The number of connected slaves.
     connected: Arc<AtomicUsize>,
+    pub(super) snapshots: Arc<super::Snapshots>,
 }
 
 /// The connection of one slave.
@@ -66,6 +67,8 @@ struct Connection {
     slave: Arc<Slave>,
     /// Whether the slave counts as a replica.
     counts: AtomicBool,
+    /// In controller mode: the end of the slave's snapshot. It is not in sync before it has that.
+    snapshot_end: AtomicU64,
     /// In controller mode, see [`ControllerMode::generation`].
     generation: u32,
     stream: TcpStream,
@@ -85,8 +88,15 @@ impl Slaves {
         acks: Arc<Acks>,
         controller_mode: Option<Arc<ControllerMode>>,
     ) -> Slaves {
-        let (connections, connected) = Default::default();
-        Slaves { identity, log: MasterSource { source, config, controller_mode }, acks, connections, connected }
+        let (connections, connected, snapshots) = Default::default();
+        Slaves {
+            identity,
+            log: MasterSource { source, config, controller_mode },
+            acks,
+            connections,
+            connected,
+            snapshots,
+        }
     }
 
     /// The number of connected slaves.
@@ -134,6 +144,7 @@ impl Slaves {
         let connection = Arc::new(Connection {
             slave: Arc::new(Slave::new(addr, hello.id)),
             counts: AtomicBool::new(controller_mode.is_none()),
+            snapshot_end: AtomicU64::new(u64::MAX),
             generation,
             stream,
             pump: Mutex::new(Pump::new(feeder)),
@@ -165,17 +176,18 @@ impl Slaves {
     /// it counts as a replica from then on.
     async fn confirm(&self, connection: &Arc<Connection>, is_learner: bool) -> Infallible {
         if let Some(controller_mode) = &self.log.controller_mode {
-            let slave = &connection.slave;
+            let (slave, log_end) = (&connection.slave, self.log.source.range().end);
             controller_mode.claims().counts(slave.id, slave.addr).await;
             self.close_older(connection);
             if !is_learner {
                 connection.counts.store(true, Ordering::Relaxed);
                 controller_mode.joined(slave, connection.generation);
-                let pump = connection.pump.lock();
-                let (acked, copied) = (pump.feeder.acked(), pump.feeder.copied());
-                drop(pump);
-                connection.reported(self, acked, copied);
             }
+            connection.snapshot_end.store(self.snapshots.since(log_end).await, Ordering::Relaxed);
+            let pump = connection.pump.lock();
+            let (acked, copied) = (pump.feeder.acked(), pump.feeder.copied());
+            drop(pump);
+            connection.reported(self, acked, copied);
         }
         std::future::pending().await
     }
@@ -349,7 +361,8 @@ impl Connection {
     fn reported(&self, slaves: &Slaves, acked: i64, copied: u64) {
         let counts = self.counts.load(Ordering::Relaxed);
         slaves.acks.reported(&self.slave, acked, if counts { copied } else { 0 });
-        if let Some(controller_mode) = slaves.log.controller_mode.as_ref().filter(|_| counts) {
+        let has_snapshot = copied >= self.snapshot_end.load(Ordering::Relaxed);
+        if let Some(controller_mode) = slaves.log.controller_mode.as_ref().filter(|_| counts && has_snapshot) {
             controller_mode.reported(&self.slave, copied);
         }
     }

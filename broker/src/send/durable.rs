@@ -72,10 +72,11 @@ impl Sender {
         self.need(true) != Ok(Need::NOTHING)
     }
 
-    /// What the response to a change of state waits for, whose records end at `end`: the replicas, as a send does, and
-    /// the disk.
+    /// What the response to a change of state waits for, whose records end at `end`: the disk and all in-sync replicas,
+    /// whatever sends wait for.
     pub(crate) fn durable_state(&self, end: u64) -> Result<Option<Durable>, Refusal> {
-        Ok(self.durable(Need { flush: true, ..self.need(true)? }, end))
+        let copies = Copies::AllInSync(self.parts.store_config.load().min_in_sync_replicas);
+        self.need(true).map(|_| self.durable(Need { flush: true, copies }, end))
     }
 
     /// The end of the commit log.

@@ -11,6 +11,9 @@ mod position;
 mod record;
 mod replay;
 mod section;
+mod snapshot;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -23,7 +26,8 @@ use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use program::off_worker;
 use remoting::ResponseCode;
-use store::{AppendError, NewMessage, Store, StoreError};
+use store::record::RecordView;
+use store::{AppendError, NewMessage, RecordSlice, Store, StoreError};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -32,8 +36,9 @@ use self::record::Header;
 pub(crate) use self::record::{Entries, has_section};
 use self::replay::Replay;
 pub(crate) use self::section::{ApplyError, Collected, Section, SectionId, Value};
+use self::snapshot::Throttle;
 use crate::message::refusal::Refusal;
-use crate::names::{SELF_TEST_TOPIC, STATE_QUEUE};
+use crate::names::{self, SELF_TEST_TOPIC, STATE_QUEUE};
 use crate::send::Durable;
 use crate::stats::now_millis;
 
@@ -43,6 +48,8 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 /// The shortest pause after a checkpoint, as a multiple of its duration.
 const CHECKPOINT_PAUSE_FACTOR: u32 = 20;
+/// A section may refuse to be saved for a moment.
+const CHECKPOINT_FAILURES_TO_WARN: u64 = 3;
 /// The size of a record's entries, unless a single one is larger.
 const MAX_RECORD_BYTES: usize = 64 << 10;
 
@@ -78,11 +85,19 @@ struct Registered {
     unwritten: Mutex<VecDeque<Vec<u8>>>,
 }
 
+/// How a replica gets the tables of its master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Source {
+    StateLog,
+    /// The master writes no state records.
+    Polling,
+}
+
 /// What the broker does with state records.
 enum Mode {
     Write,
     Apply(Replay),
-    /// The master writes none, so those in the log are older than the polled tables.
+    /// The tables are newer than the records in the log: they are polled, or another broker has written their files.
     Skip,
 }
 
@@ -96,6 +111,9 @@ pub(crate) struct StateLog {
     mode: Mutex<Mode>,
     /// Whether the mode is [`Mode::Write`].
     is_master: AtomicBool,
+    /// Whether the mode is not [`Mode::Skip`].
+    is_in_use: AtomicBool,
+    throttle: Mutex<Throttle>,
     /// On a master: the end of the last state record.
     written: AtomicU64,
     /// Locked during a checkpoint, before `mode`.
@@ -112,9 +130,9 @@ impl StateLog {
     ) -> Result<StateLog, StoreError> {
         let mut position = PositionFile::load(dir, store.clone())?;
         // The log may have been truncated.
-        let start = position.get().unwrap_or(u64::MAX).min(store.log_range().end);
+        let start = position.get().map(|saved| saved.min(store.log_range().end));
         // A full disk must not prevent the startup.
-        if let Err(error) = position.set(Some(start)) {
+        if let Err(error) = position.set(start) {
             tracing::error!(%error, "cannot save the position of the state log, trying again");
         }
         Ok(StateLog {
@@ -122,7 +140,9 @@ impl StateLog {
             config,
             durability,
             sections: ArcSwap::default(),
-            mode: Mutex::new(Mode::Apply(Replay::new(start))),
+            mode: Mutex::new(start.map_or(Mode::Skip, |start| Mode::Apply(Replay::new(start)))),
+            is_in_use: AtomicBool::new(start.is_some()),
+            throttle: Mutex::default(),
             is_master: AtomicBool::new(false),
             written: AtomicU64::new(0),
             position: Mutex::new(position),
@@ -152,13 +172,22 @@ impl StateLog {
         ids.iter().filter_map(|id| sections.get_key_value(id)).try_for_each(|(id, it)| self.append_changes(*id, it))
     }
 
-    /// Waits until the records appended so far are on disk, and replicated as a message would be.
+    /// Fails if a commit would be rejected without waiting.
+    pub(crate) fn check_replicas(&self) -> Result<(), CommitError> {
+        self.durable().map(drop)
+    }
+
+    fn durable(&self) -> Result<Option<Durable>, CommitError> {
+        if !self.is_master.load(Ordering::SeqCst) {
+            return Err(CommitError::NotMaster);
+        }
+        (self.durability)(self.store.log_range().end).map_err(CommitError::Rejected)
+    }
+
+    /// Waits until the commit log up to its current end is on disk, and on all in-sync replicas.
     pub(crate) fn confirm(&self) -> impl Future<Output = Result<(), CommitError>> + Send + use<> {
         self.store.dispatch();
-        let durable = match self.is_master.load(Ordering::SeqCst) {
-            true => (self.durability)(self.written.load(Ordering::SeqCst)).map_err(CommitError::Rejected),
-            false => Err(CommitError::NotMaster),
-        };
+        let durable = self.durable();
         async move {
             let Some(durable) = durable? else { return Ok(()) };
             match durable.reached().await {
@@ -198,9 +227,36 @@ impl StateLog {
         self.is_master.load(Ordering::SeqCst)
     }
 
-    /// Whether the tables follow the state log, rather than a master that is polled.
+    /// Whether the tables follow the state log. False if the last master was polled, or if the store has had none since
+    /// it was created or used by another broker.
     pub(crate) fn is_in_use(&self) -> bool {
-        !matches!(*self.mode.lock(), Mode::Skip)
+        self.is_in_use.load(Ordering::SeqCst)
+    }
+
+    /// Sets how a replica gets the tables of its master. Must be called before it copies that master's log.
+    pub(crate) fn follow(&self, source: Source) {
+        let mut position = self.position.lock();
+        let mut mode = self.mode.lock();
+        match (&*mode, source) {
+            (Mode::Skip, Source::StateLog) => {
+                *mode = Mode::Apply(Replay::new(self.store.log_range().end));
+                self.is_in_use.store(true, Ordering::SeqCst);
+                drop((mode, position));
+                self.checkpoint_or_log();
+            }
+            (Mode::Apply(_), Source::Polling) => {
+                self.catch_up_in(&mut mode);
+                *mode = Mode::Skip;
+                self.is_in_use.store(false, Ordering::SeqCst);
+                let sections = self.sections.load_full();
+                sections.values().for_each(|registered| registered.section.superseded());
+                let saved = sections.values().try_for_each(|registered| registered.section.save());
+                if let Err(error) = position.set(None).and(saved) {
+                    tracing::error!(%error, "cannot save the replicated tables");
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Applies the remaining records and begins to write. The whole log must be readable, and take no appends.
@@ -212,7 +268,9 @@ impl StateLog {
         self.catch_up_in(&mut mode);
         let was_polling = matches!(std::mem::replace(&mut *mode, Mode::Write), Mode::Skip);
         self.written.store(self.store.log_range().end, Ordering::SeqCst);
+        self.is_in_use.store(true, Ordering::SeqCst);
         drop(mode);
+        *self.throttle.lock() = Throttle::default();
         self.sections.load_full().values().for_each(|registered| registered.section.promoted());
         if was_polling {
             self.checkpoint_or_log();
@@ -235,10 +293,17 @@ impl StateLog {
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         let state_log = self.clone();
         let checkpoints = async {
-            let mut pause = CHECKPOINT_INTERVAL;
+            let (mut pause, mut failures) = (CHECKPOINT_INTERVAL, 0);
             while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
                 let (state_log, start) = (state_log.clone(), Instant::now());
-                _ = tokio::task::spawn_blocking(move || state_log.checkpoint_or_log()).await;
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || state_log.checkpoint()).await {
+                    failures += 1;
+                    if failures == CHECKPOINT_FAILURES_TO_WARN {
+                        tracing::warn!(%error, "cannot save the replicated tables, trying again");
+                    }
+                } else {
+                    failures = 0;
+                }
                 pause = CHECKPOINT_INTERVAL.max(start.elapsed() * CHECKPOINT_PAUSE_FACTOR);
             }
         };
@@ -279,7 +344,8 @@ impl StateLog {
         if position.get() == Some(offset) {
             return Ok(());
         }
-        self.sections.load_full().values().try_for_each(|registered| registered.section.save())?;
+        // One section's error does not keep the others from being saved.
+        self.sections.load_full().values().map(|registered| registered.section.save()).fold(Ok(()), Result::and)?;
         position.set(Some(offset))
     }
 
@@ -342,6 +408,11 @@ impl StateLog {
         self.written.fetch_max(appended.end, Ordering::SeqCst);
         Ok(())
     }
+}
+
+/// The message at an offset of the commit log that a client has named. State records are not messages.
+pub(crate) fn message_at(store: &Store, offset: u64) -> Option<RecordSlice> {
+    store.record_at(offset).filter(|record| !RecordView::parse(record).is_ok_and(|it| names::is_state_record(&it)))
 }
 
 /// Applies what `collect` reports to a section, as a replica would.

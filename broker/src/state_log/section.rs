@@ -48,6 +48,10 @@ pub(crate) trait Section: Send + Sync {
     /// Called after a run of records, if any belonged to this section.
     fn applied(&self) {}
 
+    /// Called when the broker begins to poll a master that writes no state records. What polling does not refresh is
+    /// outdated from then on.
+    fn superseded(&self) {}
+
     /// Called when the broker becomes the master: all records are applied, and the log takes no appends yet.
     fn promoted(&self) {}
 

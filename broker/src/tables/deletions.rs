@@ -9,6 +9,61 @@ use program::off_worker;
 pub(crate) use store::deletions::{Deletion, Deletions, Targets};
 
 use crate::names;
+use crate::tables::replicated::ChangedKeys;
+
+/// What the state log has to tell replicas about deletions.
+#[derive(Default)]
+pub(crate) struct DeletionLog {
+    /// The names that the master is about to delete. Locked before `changed_keys`.
+    pub(crate) intent: Mutex<Option<Targets>>,
+    pub(crate) changed_keys: ChangedKeys,
+}
+
+impl DeletionLog {
+    pub(crate) fn set_intent(&self, targets: Option<Targets>) {
+        let mut intent = self.intent.lock();
+        *intent = targets;
+        self.changed_keys.insert(INTENT_KEY);
+    }
+
+    /// Notes that the store has recorded a deletion.
+    pub(crate) fn recorded(&self, targets: &Targets) {
+        let topics = targets.topics.iter().map(|topic| DeletedName::Topic(topic));
+        let names = topics.chain(targets.groups.iter().map(|group| DeletedName::Group(group)));
+        names.for_each(|name| self.changed_keys.insert(&name.key()));
+    }
+}
+
+/// The key of [`DeletionLog::intent`] in the state log.
+pub(crate) const INTENT_KEY: &str = "intent";
+
+/// A deleted topic or group.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DeletedName<'a> {
+    Topic(&'a str),
+    Group(&'a str),
+}
+
+impl<'a> DeletedName<'a> {
+    /// Its key in the state log.
+    pub(crate) fn key(self) -> String {
+        match self {
+            DeletedName::Topic(topic) => format!("topic/{topic}"),
+            DeletedName::Group(group) => format!("group/{group}"),
+        }
+    }
+
+    pub(crate) fn parse(key: &'a str) -> Option<DeletedName<'a>> {
+        key.strip_prefix("topic/").map(DeletedName::Topic).or(key.strip_prefix("group/").map(DeletedName::Group))
+    }
+
+    pub(crate) fn targets(self) -> Targets {
+        match self {
+            DeletedName::Topic(topic) => Targets { topics: [topic.to_owned()].into(), groups: BTreeSet::new() },
+            DeletedName::Group(group) => Targets { topics: BTreeSet::new(), groups: [group.to_owned()].into() },
+        }
+    }
+}
 
 /// Makes work on a topic run entirely before or entirely after its deletion. Work on other topics does not wait for the
 /// deletion. A group is represented by its retry topic, `%RETRY%group`.

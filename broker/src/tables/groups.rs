@@ -12,6 +12,7 @@ use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
+use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::is_lmq;
 
@@ -20,6 +21,7 @@ use crate::names;
 use crate::tables::attributes::{self, AttributeError};
 use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
+use crate::tables::replicated::{ChangedKeys, Replicated};
 use crate::tables::saved_table::{SavedTable, encode};
 
 /// All consumer groups of the broker.
@@ -32,6 +34,7 @@ pub struct Groups {
     /// The number of groups from which on clients create no more.
     most_created: usize,
     deletions: OnceLock<Arc<Deletions>>,
+    changed_keys: ChangedKeys,
 }
 
 #[derive(Default)]
@@ -66,6 +69,7 @@ impl Groups {
             light: false,
             most_created: limits::CREATED_GROUPS,
             deletions: OnceLock::new(),
+            changed_keys: ChangedKeys::default(),
         })
     }
 
@@ -132,7 +136,7 @@ impl Groups {
             }
             let group = Arc::new(SubscriptionGroupConfig::named(name));
             table.groups.insert(name.to_owned(), group.clone());
-            self.count(&mut table);
+            self.count(&mut table, name);
             group
         };
         // The periodic save writes it together with other new groups. After a crash the next use creates it
@@ -166,8 +170,8 @@ impl Groups {
             }
             for group in ready.into_iter().filter(|group| !self.is_light(group.name())) {
                 tracing::info!(group = group.name(), settings = ?group, "an administrator has set a consumer group");
+                self.count(&mut table, group.name());
                 table.groups.insert(group.name().to_owned(), Arc::new(group));
-                self.count(&mut table);
             }
         }
         self.persist();
@@ -195,11 +199,13 @@ impl Groups {
     pub fn delete(&self, name: &str) -> bool {
         {
             let mut table = self.table.write();
-            table.forbidden.remove(name);
-            if table.groups.remove(name).is_none() {
+            let (forbidden, group) = (table.forbidden.remove(name), table.groups.remove(name));
+            if forbidden.is_some() || group.is_some() {
+                self.count(&mut table, name);
+            }
+            if group.is_none() {
                 return false;
             }
-            self.count(&mut table);
         }
         tracing::info!(group = name, "a consumer group was deleted");
         self.persist();
@@ -235,7 +241,7 @@ impl Groups {
             } else {
                 table.forbidden.entry(group.to_owned()).or_default().insert(topic.to_owned(), bits);
             }
-            self.count(&mut table);
+            self.count(&mut table, group);
         }
         self.persist();
     }
@@ -285,9 +291,72 @@ impl Groups {
     }
 
     /// Must be called under the table's lock, so that a later save contains the change.
-    fn count(&self, table: &mut Table) {
+    fn count(&self, table: &mut Table, group: &str) {
         table.version = table.version.next(0);
+        self.changed_keys.insert(group);
         self.file.changed();
+    }
+}
+
+/// What the table has under a name. Topics can be forbidden to a group that does not exist.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct GroupEntry {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    settings: Option<SubscriptionGroupConfig>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    forbidden: Option<BTreeMap<String, i32>>,
+}
+
+impl Replicated for Groups {
+    type Entry = GroupEntry;
+
+    fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    fn keys(&self) -> Vec<String> {
+        let table = self.table.read();
+        let without_settings = table.forbidden.keys().filter(|name| !table.groups.contains_key(*name));
+        table.groups.keys().chain(without_settings).cloned().collect()
+    }
+
+    fn entry(&self, name: &str) -> Option<GroupEntry> {
+        let table = self.table.read();
+        let settings = table.groups.get(name).map(|group| (**group).clone());
+        Some(GroupEntry { settings, forbidden: table.forbidden.get(name).cloned() })
+            .filter(|entry| *entry != GroupEntry::default())
+    }
+
+    fn set_entry(&self, name: &str, entry: Option<GroupEntry>) {
+        if self.entry(name) == entry {
+            return;
+        }
+        let GroupEntry { settings, forbidden } = entry.unwrap_or_default();
+        let mut table = self.table.write();
+        match settings {
+            Some(group) => table.groups.insert(name.to_owned(), known(name.to_owned(), group)),
+            None => table.groups.remove(name),
+        };
+        match forbidden {
+            Some(topics) => table.forbidden.insert(name.to_owned(), topics),
+            None => table.forbidden.remove(name),
+        };
+        self.file.changed();
+    }
+
+    fn version(&self) -> Option<DataVersion> {
+        Some(self.data_version())
+    }
+
+    fn set_version(&self, version: DataVersion) {
+        if std::mem::replace(&mut self.table.write().version, version) != version {
+            self.file.changed();
+        }
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        Groups::save(self)
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod deletions;
 pub mod groups;
 pub mod offsets;
 pub mod queue_limit;
+pub(crate) mod replicated;
 pub mod request_modes;
 pub mod saved_table;
 pub mod static_topics;

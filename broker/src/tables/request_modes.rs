@@ -1,18 +1,21 @@
 //! Request modes: whether a group gets the messages of a topic by pull or by pop. The table is
 //! `config/messageRequestMode.json`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use parking_lot::RwLock;
 use remoting::body::request_mode::{MessageRequestMode, MessageRequestModes};
 use store::StoreError;
 
+use crate::tables::replicated::{ChangedKeys, Replicated};
 use crate::tables::saved_table::{SavedTable, encode};
 
 /// The modes that an administrator has set. Without an entry `defaultMessageRequestMode` applies.
 pub struct RequestModes {
     table: RwLock<MessageRequestModes>,
     file: SavedTable,
+    changed_keys: ChangedKeys,
 }
 
 impl RequestModes {
@@ -23,7 +26,7 @@ impl RequestModes {
     pub fn load(dir: &Path) -> Result<RequestModes, StoreError> {
         let file = SavedTable::new(dir.join("messageRequestMode.json"));
         let table = file.load::<MessageRequestModes>()?;
-        Ok(RequestModes { table: RwLock::new(table.unwrap_or_default()), file })
+        Ok(RequestModes { table: RwLock::new(table.unwrap_or_default()), file, changed_keys: ChangedKeys::default() })
     }
 
     /// The mode of a group for a topic, if one was set.
@@ -37,6 +40,7 @@ impl RequestModes {
     /// The file cannot be written; the mode is lost at the next restart.
     pub fn set(&self, topic: &str, group: &str, mode: MessageRequestMode) -> Result<(), StoreError> {
         self.table.write().message_request_mode_map.entry(topic.to_owned()).or_default().insert(group.to_owned(), mode);
+        self.changed_keys.insert(topic);
         self.file.changed();
         self.persist()
     }
@@ -68,6 +72,38 @@ impl RequestModes {
     /// The file cannot be written.
     pub fn persist(&self) -> Result<(), StoreError> {
         self.file.save(|| encode(&*self.table.read(), true))
+    }
+}
+
+/// An entry has the modes of all groups for a topic.
+impl Replicated for RequestModes {
+    type Entry = BTreeMap<String, MessageRequestMode>;
+
+    fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.table.read().message_request_mode_map.keys().cloned().collect()
+    }
+
+    fn entry(&self, topic: &str) -> Option<Self::Entry> {
+        self.table.read().message_request_mode_map.get(topic).cloned()
+    }
+
+    fn set_entry(&self, topic: &str, modes: Option<Self::Entry>) {
+        let by_topic = &mut self.table.write().message_request_mode_map;
+        if by_topic.get(topic) != modes.as_ref() {
+            match modes {
+                Some(modes) => by_topic.insert(topic.to_owned(), modes),
+                None => by_topic.remove(topic),
+            };
+            self.file.changed();
+        }
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        if self.file.is_behind() { self.persist() } else { Ok(()) }
     }
 }
 

@@ -8,6 +8,7 @@
 mod create;
 mod initial;
 mod pull_cache;
+mod replicated;
 mod retry_owners;
 mod send_cache;
 
@@ -29,9 +30,10 @@ use crate::limits;
 use crate::names::{self, SystemTopics};
 use crate::stats::TopicStats;
 use crate::tables::attributes::{self, AttributeError};
-use crate::tables::deletions::{Deletion, DeletionLock, Deletions};
+use crate::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
+use crate::tables::replicated::{ChangedKeys, VERSION_KEY};
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 pub use create::CreateError;
@@ -135,8 +137,12 @@ pub struct TopicTable {
     light: Option<Arc<TopicStats>>,
     /// The number of topics from which on sends create no more.
     most_created: usize,
-    pub(crate) retry_owners: RetryOwners,
+    pub(crate) retry_owners: Arc<RetryOwners>,
     pub(crate) deletion_lock: DeletionLock,
+    pub(crate) deletion_log: DeletionLog,
+    changed_keys: ChangedKeys,
+    /// See [`TopicTable::set_write_ahead`].
+    write_ahead: OnceLock<Box<dyn Fn() + Send + Sync>>,
     deletions: OnceLock<Arc<Deletions>>,
     groups: OnceLock<Arc<Groups>>,
 }
@@ -188,8 +194,11 @@ impl TopicTable {
             settings_listener: OnceLock::new(),
             light: store.enable_lmq.then(Arc::default),
             most_created: limits::CREATED_TOPICS,
-            retry_owners,
+            retry_owners: Arc::new(retry_owners),
             deletion_lock: DeletionLock::default(),
+            deletion_log: DeletionLog::default(),
+            changed_keys: ChangedKeys::default(),
+            write_ahead: OnceLock::new(),
             deletions: OnceLock::new(),
             groups: OnceLock::new(),
         })
@@ -220,6 +229,12 @@ impl TopicTable {
     /// Sets the function that is called when an administrator sets a topic; later calls have no effect.
     pub fn set_settings_listener(&self, listener: Box<SettingsListener>) {
         let _ = self.settings_listener.set(listener);
+    }
+
+    /// Sets the function that appends the changes to the state log before each save. So a topic that is on disk is in
+    /// the log before its first message. Later calls have no effect.
+    pub(crate) fn set_write_ahead(&self, append: impl Fn() + Send + Sync + 'static) {
+        let _ = self.write_ahead.set(Box::new(append));
     }
 
     /// The topic with a name.
@@ -373,6 +388,7 @@ impl TopicTable {
                 let mut ordered = topic.config.clone();
                 ordered.order = true;
                 insert(&mut topics.by_name, ordered, &self.system, Change::default());
+                self.changed_keys.insert(name);
                 any = true;
             }
             if any {
@@ -390,6 +406,7 @@ impl TopicTable {
     pub fn touch(&self) {
         let mut topics = self.topics.write();
         topics.version = topics.version.next(topics.version.state_version);
+        self.changed_keys.insert(VERSION_KEY);
         self.count();
     }
 
@@ -397,6 +414,7 @@ impl TopicTable {
     pub fn set_epoch(&self, epoch: i32) {
         let mut topics = self.topics.write();
         topics.version = topics.version.next(epoch.into());
+        self.changed_keys.insert(VERSION_KEY);
         self.count();
     }
 
@@ -410,7 +428,7 @@ impl TopicTable {
     /// Deletes topics with one write of the file.
     pub(crate) fn delete_all(&self, names: &BTreeSet<String>) -> Result<(), StoreError> {
         names.iter().for_each(|name| _ = self.remove(name));
-        self.file.save(|| self.encode(true))?;
+        self.file.save(|| self.encode_file())?;
         self.retry_owners.persist()
     }
 
@@ -421,6 +439,7 @@ impl TopicTable {
             if topics.by_name.remove(name).is_none() {
                 return false;
             }
+            self.changed_keys.insert(name);
             topics.version = topics.version.next(topics.version.state_version);
             self.count();
         }
@@ -430,7 +449,7 @@ impl TopicTable {
 
     /// Saves the table if it has changed. An error is logged, and the save is retried.
     pub fn persist(&self) {
-        self.file.save_or_log(|| self.encode(true));
+        self.file.save_or_log(|| self.encode_file());
     }
 
     /// Repeats a save that has failed.
@@ -448,6 +467,13 @@ impl TopicTable {
         encode(&shape, pretty)
     }
 
+    fn encode_file(&self) -> Vec<u8> {
+        if let Some(append) = self.write_ahead.get() {
+            append();
+        }
+        self.encode(true)
+    }
+
     /// Counts a change, under the lock of the topics.
     fn count(&self) -> Change {
         self.generation.fetch_add(1, Ordering::SeqCst);
@@ -459,6 +485,7 @@ impl TopicTable {
             return light;
         }
         topics.version = topics.version.next(topics.version.state_version);
+        self.changed_keys.insert(&topic.topic_name);
         insert(&mut topics.by_name, topic, &self.system, self.count())
     }
 

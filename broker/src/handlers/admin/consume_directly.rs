@@ -14,6 +14,7 @@ use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::push;
+use crate::state_log::message_at;
 use crate::tables::groups::Groups;
 use crate::tables::topics::TopicTable;
 
@@ -66,7 +67,7 @@ impl Handler for ConsumeDirectly {
             fields.push(("groupSysFlag".to_owned(), settings.group_sys_flag.to_string()));
         }
         let id = request.msg_id.as_deref().unwrap_or_default();
-        let Some(record) = physical_offset(id).and_then(|offset| self.store.record_at(offset)) else {
+        let Some(record) = physical_offset(id).and_then(|offset| message_at(&self.store, offset)) else {
             return Reply::error(ResponseCode::SYSTEM_ERROR, format!("there is no message {id}")).into();
         };
         let record = Bytes::copy_from_slice(&record);

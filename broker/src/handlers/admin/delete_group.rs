@@ -86,7 +86,7 @@ impl DeleteGroup {
                 false => self.deleter.delete_group_settings(group),
             };
             if let Err(error) = deleted {
-                return Reply::error(ResponseCode::SYSTEM_ERROR, format!("cannot save the deletion: {error}"));
+                return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string());
             }
         }
         Reply::ok()

@@ -11,6 +11,7 @@ use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 use store::epochs::Epoch;
 
+use crate::failover::STATE_LOG_FIELD;
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
 use crate::handlers::route::{Commit, OnReplica, Route};
@@ -107,7 +108,8 @@ impl Handler for HaInfo {
             master_flush_offset: Some(self.began_at),
             master_address: Some(self.link.address().into()),
         };
-        Reply::ok().header(&answer).into()
+        let reply = Reply::ok().header(&answer);
+        if self.ha.controller_mode().is_some() { reply.field(STATE_LOG_FIELD, true) } else { reply }.into()
     }
 }
 

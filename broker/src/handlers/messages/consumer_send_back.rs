@@ -21,6 +21,7 @@ use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
 use crate::send::{DLQ_QUEUES, MAX_RECONSUME_VERSION, Message, Sender, random_queue};
+use crate::state_log::message_at;
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
 use crate::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
@@ -99,7 +100,7 @@ impl SendBack {
             let remark = format!("the topic[{topic}] sending message is forbidden");
             return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
         }
-        let record = u64::try_from(request.offset).ok().and_then(|offset| self.store.record_at(offset));
+        let record = u64::try_from(request.offset).ok().and_then(|offset| message_at(&self.store, offset));
         let Some(view) = record.as_ref().and_then(|record| RecordView::parse(record).ok()) else {
             let remark = format!("look message by offset failed, {}", request.offset);
             return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));

@@ -12,6 +12,7 @@ use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::properties::Known;
 use crate::names;
+use crate::state_log::message_at;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::VIEW_MESSAGE_BY_ID,
@@ -36,7 +37,7 @@ impl Handler for ViewMessage {
     type Request<'a> = header::ViewMessage<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let record = u64::try_from(request.offset).ok().and_then(|offset| self.store.record_at(offset));
+        let record = u64::try_from(request.offset).ok().and_then(|offset| message_at(&self.store, offset));
         let topic = request.topic.as_deref().filter(|topic| !topic.trim().is_empty());
         match record {
             Some(record) if topic.is_some_and(|topic| !belongs_to(&record, topic)) => {

@@ -17,6 +17,7 @@ use store::StoreError;
 
 use super::mapping::Mapping;
 use super::rules::{self, MappingError};
+use crate::tables::replicated::{ChangedKeys, Replicated};
 use crate::tables::saved_table::{SavedTable, encode};
 
 /// The static topics of this broker.
@@ -28,6 +29,7 @@ pub struct StaticTopics {
     generation: AtomicU64,
     /// Held during a change, until it is on disk.
     writing: Mutex<()>,
+    changed_keys: ChangedKeys,
 }
 
 #[derive(Clone)]
@@ -64,6 +66,7 @@ impl StaticTopics {
             table: ArcSwap::from_pointee(Table { by_topic, version: shape.data_version, copied: None }),
             generation: AtomicU64::new(0),
             writing: Mutex::new(()),
+            changed_keys: ChangedKeys::default(),
         })
     }
 
@@ -111,10 +114,10 @@ impl StaticTopics {
                 None => detail,
             };
             tracing::info!(topic, force, mapping = ?detail, "the queue mapping of a static topic was set");
-            table.by_topic.insert(topic, Arc::new(Mapping::new(detail)));
+            table.by_topic.insert(topic.clone(), Arc::new(Mapping::new(detail)));
             Ok(true)
         })
-        .map(|_| ())
+        .map(|_| self.changed_keys.insert(&topic))
     }
 
     /// Replaces a mapping if it is still the current one; false when another change came first.
@@ -123,12 +126,20 @@ impl StaticTopics {
             let current = table.by_topic.get_mut(from.topic()).filter(|current| Arc::ptr_eq(current, from));
             Ok(current.map(|current| *current = Arc::new(Mapping::new(detail))).is_some())
         })
-        .unwrap_or(false)
+        .is_ok_and(|changed| self.note(from.topic(), changed))
     }
 
     /// Deletes the mapping of a topic; false when there was none.
     pub fn delete(&self, topic: &str) -> bool {
-        self.change(|table| Ok(table.by_topic.remove(topic).is_some())).unwrap_or(false)
+        self.change(|table| Ok(table.by_topic.remove(topic).is_some())).is_ok_and(|changed| self.note(topic, changed))
+    }
+
+    /// Notes the topic for the state log if it has `changed`, and returns that.
+    fn note(&self, topic: &str, changed: bool) -> bool {
+        if changed {
+            self.changed_keys.insert(topic);
+        }
+        changed
     }
 
     /// Replaces the table by a copy of the master's, and saves it. Does nothing if both have the same version.
@@ -168,11 +179,64 @@ impl StaticTopics {
             table.version = table.copied.take().unwrap_or_else(|| table.version.next(0));
             self.file.changed();
             self.file.save_or_log(|| encode_table(&table, true));
-            self.any.store(!table.by_topic.is_empty(), Ordering::Release);
-            self.table.store(Arc::new(table));
-            self.generation.fetch_add(1, Ordering::SeqCst);
+            self.publish(table);
             Ok(true)
         })
+    }
+
+    fn publish(&self, table: Table) {
+        self.any.store(!table.by_topic.is_empty(), Ordering::Release);
+        self.table.store(Arc::new(table));
+        self.generation.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Changes the table in memory only, as the state log says.
+    fn replay(&self, edit: impl FnOnce(&mut Table)) {
+        let _writing = self.writing.lock();
+        let mut table = Table::clone(&self.table.load());
+        edit(&mut table);
+        self.publish(table);
+        self.file.changed();
+    }
+}
+
+impl Replicated for StaticTopics {
+    type Entry = TopicQueueMappingDetail;
+
+    fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.table.load().by_topic.keys().cloned().collect()
+    }
+
+    fn entry(&self, topic: &str) -> Option<TopicQueueMappingDetail> {
+        self.get(topic).map(|mapping| mapping.detail().clone())
+    }
+
+    fn set_entry(&self, topic: &str, detail: Option<TopicQueueMappingDetail>) {
+        if self.entry(topic) != detail {
+            self.replay(|table| match detail {
+                Some(detail) => _ = table.by_topic.insert(topic.to_owned(), Arc::new(Mapping::new(detail))),
+                None => _ = table.by_topic.remove(topic),
+            });
+        }
+    }
+
+    fn version(&self) -> Option<DataVersion> {
+        Some(self.table.load().version)
+    }
+
+    fn set_version(&self, version: DataVersion) {
+        if self.version() != Some(version) {
+            self.replay(|table| table.version = version);
+        }
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        let _writing = self.writing.lock();
+        if self.file.is_behind() { self.file.save(|| encode_table(&self.table.load(), true)) } else { Ok(()) }
     }
 }
 

@@ -14,6 +14,7 @@ use store::StoreError;
 
 use super::TopicTable;
 use crate::names;
+use crate::tables::replicated::{ChangedKeys, Replicated};
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 /// The group whose retries a pop retry topic holds, and the topic from which it popped them.
@@ -36,13 +37,34 @@ pub(crate) struct RetryOwners {
     /// Entries without a topic. They stay in the file until recovery, which in controller mode follows an election.
     orphans: Mutex<HashMap<String, (Ownership, Change)>>,
     file: SavedTable,
+    changed_keys: ChangedKeys,
 }
 
 /// An entry of the file; a shared topic has no group and no topic.
 #[derive(Default, Serialize, Deserialize)]
-struct Saved {
+pub(crate) struct Saved {
     group: Option<String>,
     topic: Option<String>,
+}
+
+impl From<Saved> for Ownership {
+    fn from(saved: Saved) -> Ownership {
+        match saved.group.zip(saved.topic) {
+            Some((group, topic)) => Ownership::Exclusive(RetryOwner { group: group.into(), topic: topic.into() }),
+            None => Ownership::Shared,
+        }
+    }
+}
+
+impl From<Ownership> for Saved {
+    fn from(ownership: Ownership) -> Saved {
+        match ownership {
+            Ownership::Exclusive(RetryOwner { group, topic }) => {
+                Saved { group: Some(group.to_string()), topic: Some(topic.to_string()) }
+            }
+            Ownership::Shared => Saved::default(),
+        }
+    }
 }
 
 impl TopicTable {
@@ -69,11 +91,11 @@ impl TopicTable {
             let mut table = owners.table.write();
             let is_free = table.get(&v1).map_or(!v1_exists, |(known, _)| *known == wanted);
             let name = if allows_v1 && is_free { v1 } else { names::pop_retry_topic_v2(topic, group) };
-            let change = table.entry(name.clone()).or_insert_with(|| (wanted, owners.file.changed())).1;
+            let change = table.entry(name.clone()).or_insert_with(|| (wanted, owners.changed(&name))).1;
             (name, change)
         };
         if !owners.file.has(change) {
-            owners.save()?;
+            owners.write_file()?;
         }
         Ok(name)
     }
@@ -91,14 +113,11 @@ impl RetryOwners {
         let file = SavedTable::new(dir.join("retryTopics.json"));
         let (mut table, mut orphans) = (HashMap::new(), HashMap::new());
         for (name, saved) in file.load::<HashMap<String, Saved>>()?.unwrap_or_default() {
-            let ownership = match saved.group.zip(saved.topic) {
-                Some((group, topic)) => Ownership::Exclusive(RetryOwner { group: group.into(), topic: topic.into() }),
-                None => Ownership::Shared,
-            };
             let entries = if exists(&name) { &mut table } else { &mut orphans };
-            entries.insert(name, (ownership, Change::default()));
+            entries.insert(name, (saved.into(), Change::default()));
         }
-        Ok(RetryOwners { table: RwLock::new(table), orphans: Mutex::new(orphans), file })
+        let (table, orphans) = (RwLock::new(table), Mutex::new(orphans));
+        Ok(RetryOwners { table, orphans, file, changed_keys: ChangedKeys::default() })
     }
 
     /// The topics with one owner, including those that did not exist at startup.
@@ -138,31 +157,63 @@ impl RetryOwners {
 
     pub(crate) fn set(&self, topic: &str, ownership: Ownership) {
         let mut table = self.table.write();
-        table.insert(topic.to_owned(), (ownership, self.file.changed()));
+        table.insert(topic.to_owned(), (ownership, self.changed(topic)));
     }
 
     pub(super) fn remove(&self, topic: &str) {
         if self.table.write().remove(topic).is_some() {
-            self.file.changed();
+            self.changed(topic);
         }
+    }
+
+    fn changed(&self, topic: &str) -> Change {
+        self.changed_keys.insert(topic);
+        self.file.changed()
     }
 
     /// Saves the table if it has changed. A broker without pop retries has no file.
     pub(crate) fn persist(&self) -> Result<(), StoreError> {
-        if self.file.is_behind() { self.save() } else { Ok(()) }
+        if self.file.is_behind() { self.write_file() } else { Ok(()) }
+    }
+
+    fn write_file(&self) -> Result<(), StoreError> {
+        self.file.save(|| {
+            let entries: HashMap<_, Saved> =
+                self.all().into_iter().map(|(name, ownership)| (name, ownership.into())).collect();
+            encode(&entries, true)
+        })
+    }
+}
+
+impl Replicated for RetryOwners {
+    type Entry = Saved;
+
+    fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.find(|_| true)
+    }
+
+    fn entry(&self, topic: &str) -> Option<Saved> {
+        self.get(topic).map(Saved::from)
+    }
+
+    fn set_entry(&self, topic: &str, saved: Option<Saved>) {
+        let ownership = saved.map(Ownership::from);
+        let was_orphan = self.orphans.lock().remove(topic).is_some();
+        let mut table = self.table.write();
+        if was_orphan || table.get(topic).map(|(known, _)| known) != ownership.as_ref() {
+            let change = self.file.changed();
+            match ownership {
+                Some(ownership) => table.insert(topic.to_owned(), (ownership, change)),
+                None => table.remove(topic),
+            };
+        }
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        let saved = |ownership: &Ownership| match ownership {
-            Ownership::Exclusive(RetryOwner { group, topic }) => {
-                Saved { group: Some(group.to_string()), topic: Some(topic.to_string()) }
-            }
-            Ownership::Shared => Saved::default(),
-        };
-        self.file.save(|| {
-            let entries: HashMap<_, _> =
-                self.all().into_iter().map(|(name, ownership)| (name, saved(&ownership))).collect();
-            encode(&entries, true)
-        })
+        self.persist()
     }
 }

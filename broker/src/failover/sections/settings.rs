@@ -1,0 +1,133 @@
+//! The sections of topics, static topics, groups, retry topic owners and request modes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use store::{Store, StoreError, TopicPolicy};
+
+use crate::send::is_batch;
+use crate::state_log::{ApplyError, Collected, Entries, Section, Value};
+use crate::tables::attributes;
+use crate::tables::replicated::{Replicated, VERSION_KEY};
+use crate::tables::topics::TopicTable;
+
+/// A table of settings. Its data version is an entry that follows the others, so a replica never has a version without
+/// its changes.
+pub(crate) struct SettingsSection<T>(Arc<T>);
+
+impl<T: Replicated> SettingsSection<T> {
+    pub(crate) fn new(table: Arc<T>) -> SettingsSection<T> {
+        table.changed_keys().enable();
+        SettingsSection(table)
+    }
+
+    fn put<K: IntoIterator<Item = String>>(&self, keys: impl FnOnce() -> K, out: &mut Entries<'_>) {
+        let version = self.0.version();
+        let mut is_empty = true;
+        for key in keys() {
+            is_empty = false;
+            if key != VERSION_KEY {
+                out.put(&key, &self.0.entry(&key));
+            }
+        }
+        // If the version has changed meanwhile, the keys may or may not include that change. The next flush decides.
+        if version != self.0.version() {
+            self.0.changed_keys().insert(VERSION_KEY);
+        } else if let Some(version) = version.filter(|_| !is_empty) {
+            out.put(VERSION_KEY, &version);
+        }
+    }
+}
+
+impl<T: Replicated> Section for SettingsSection<T> {
+    fn changes(&self, out: &mut Entries<'_>) {
+        self.put(|| self.0.changed_keys().take(), out);
+    }
+
+    fn snapshot(&self, out: &mut Entries<'_>) {
+        self.put(|| self.0.keys().into_iter().chain([VERSION_KEY.to_owned()]), out);
+    }
+
+    fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
+        match (key, value) {
+            (VERSION_KEY, Some(version)) => self.0.set_version(version.parse()?),
+            _ => self.0.set_entry(key, value.map(Value::parse).transpose()?),
+        }
+        Ok(())
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.0.keys()
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        self.0.save()
+    }
+}
+
+/// The topics. The store follows their settings only after a run of records, because a replay passes through outdated
+/// ones, for which it would rebuild or delete files.
+pub(crate) struct TopicsSection {
+    settings: SettingsSection<TopicTable>,
+    store: Arc<Store>,
+    /// The topics that the current run has changed.
+    changed: Mutex<BTreeSet<String>>,
+}
+
+impl TopicsSection {
+    pub(crate) fn new(topics: Arc<TopicTable>, store: Arc<Store>) -> TopicsSection {
+        TopicsSection { settings: SettingsSection::new(topics), store, changed: Mutex::default() }
+    }
+}
+
+impl Section for TopicsSection {
+    fn changes(&self, out: &mut Entries<'_>) {
+        self.settings.changes(out);
+    }
+
+    fn snapshot(&self, out: &mut Entries<'_>) {
+        self.settings.snapshot(out);
+    }
+
+    fn apply(&self, key: &str, value: Option<Value<'_>>, at: Collected) -> Result<(), ApplyError> {
+        let before = self.settings.0.generation();
+        self.settings.apply(key, value, at)?;
+        if key != VERSION_KEY && self.settings.0.generation() != before {
+            self.changed.lock().insert(key.to_owned());
+        }
+        Ok(())
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.settings.keys()
+    }
+
+    fn applied(&self) {
+        let (topics, changed) = (&self.settings.0, std::mem::take(&mut *self.changed.lock()));
+        if !changed.is_empty() {
+            // Recovery reads the queue types from the file.
+            topics.persist();
+        }
+        changed.iter().for_each(|name| configure_store(&self.store, topics, name));
+    }
+
+    fn save(&self) -> Result<(), StoreError> {
+        self.settings.save()
+    }
+}
+
+/// Gives a replica's queues the settings that their topic has now.
+pub(super) fn configure_store(store: &Store, topics: &TopicTable, name: &str) {
+    let configured = match topics.get(name) {
+        Some(topic) => store
+            .set_topic_policy(name, attributes::policy(&topic.attributes))
+            .and(store.set_queue_kind(name, is_batch(&topic)).map(drop)),
+        // Queues wait for the topic's deletion, or belong to a new topic of the same name.
+        None if store.queues_of(name).iter().any(|queue| queue.max_offset() > 0) => Ok(()),
+        None => store.set_topic_policy(name, TopicPolicy::default()).and(store.set_queue_kind(name, false).map(drop)),
+    };
+    if let Err(error) = configured {
+        tracing::error!(topic = name, %error, "the store cannot apply the topic's attributes");
+    }
+}
