@@ -1,10 +1,14 @@
 //! Three members over sockets.
 
+#[path = "support/delaying_proxy.rs"]
+mod delaying_proxy;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use controller::raft::{CODES, Machine, Member, Node, Options, StartError, Times};
+use delaying_proxy::DelayingProxy;
 use remoting::client::Client;
 use remoting::server::{Router, Server, ServerOptions};
 use remoting::{Command, ResponseCode};
@@ -45,14 +49,25 @@ struct Controller {
 
 impl Controller {
     async fn start(dir: &Path, members: &[Member], index: usize) -> Result<Controller, StartError> {
-        let Member { id, addr } = &members[index];
+        Controller::start_at(&members[index].addr, TIMES, dir, members, index).await
+    }
+
+    /// Listens on `addr`, which may be behind a proxy.
+    async fn start_at(
+        addr: &str,
+        times: Times,
+        dir: &Path,
+        members: &[Member],
+        index: usize,
+    ) -> Result<Controller, StartError> {
+        let id = &members[index].id;
         let options = Options {
             dir: dir.join(id),
             group: "sums".to_owned(),
             self_id: id.clone(),
             members: members.to_vec(),
             client: Client::new(None),
-            times: TIMES,
+            times,
         };
         let node = Node::start(options, Sum::default()).await?;
         let mut router = Router::new();
@@ -120,6 +135,39 @@ async fn a_group_survives_the_end_of_its_leader() {
     let back = Controller::start(dir.path(), &members, leader).await.unwrap();
     until(|| back.node.read(|sum| sum.0) == 3).await;
     controllers[leader] = Some(back);
+    for controller in controllers.into_iter().flatten() {
+        controller.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_elect_write_read_and_fail_over_at_a_round_trip_of_500_ms() {
+    let dir = tempfile::tempdir().unwrap();
+    let ports = [free_port(), free_port(), free_port()];
+    let proxies = ports.each_ref().map(|port| DelayingProxy::start(port.number(), Duration::from_millis(250)));
+    let member = |index: usize| Member { id: format!("n{index}"), addr: proxies[index].addr().to_string() };
+    let members: Vec<Member> = (0..3).map(member).collect();
+    let mut controllers = Vec::new();
+    for (index, port) in ports.iter().enumerate() {
+        let addr = format!("127.0.0.1:{port}");
+        let started = Controller::start_at(&addr, Times::default(), dir.path(), &members, index).await;
+        controllers.push(Some(started.unwrap()));
+    }
+    assert_eq!(add(&controllers, 1).await, 1);
+
+    let leader = timeout(LIMIT, async {
+        loop {
+            for (index, controller) in controllers.iter().flatten().enumerate() {
+                if controller.node.confirm_leader().await.is_ok() {
+                    return index;
+                }
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    });
+    let leader = leader.await.expect("no leader confirms a read");
+    controllers[leader].take().unwrap().stop().await;
+    assert_eq!(add(&controllers, 2).await, 3);
     for controller in controllers.into_iter().flatten() {
         controller.stop().await;
     }

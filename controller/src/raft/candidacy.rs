@@ -7,12 +7,13 @@
 //! Members wait for different times, so that usually only one becomes a candidate. A member that has just started
 //! in a working group lets the others go first: it has not heard all brokers yet, and would have to wait for them.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use openraft::ServerState;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::members::ask;
+use super::members::request_status;
 use super::messages::Status;
 use super::{Machine, Node};
 
@@ -51,12 +52,22 @@ impl<M: Machine> Node<M> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let started = Instant::now();
         let mut tried = started;
+        // Each tick starts a pre-vote, so one that waits for a slow or lost member does not delay the next.
+        let mut pre_votes = JoinSet::new();
         loop {
-            ticks.tick().await;
+            let would_win = tokio::select! {
+                _ = ticks.tick() => None,
+                Some(result) = pre_votes.join_next() => Some(result.unwrap_or(false)),
+            };
             let heard = *node.heard.lock();
             let is_new = heard > started && started.elapsed() < node.times.election * NEW_FOR;
-            if !is_new && tried.max(heard).elapsed() >= patience && self.would_win(node.times.heartbeat).await {
-                tried = Instant::now();
+            if is_new || tried.max(heard).elapsed() < patience {
+                pre_votes = JoinSet::new();
+            } else if would_win.is_none() {
+                let node = self.clone();
+                pre_votes.spawn(async move { node.would_win().await });
+            } else if would_win == Some(true) {
+                (tried, pre_votes) = (Instant::now(), JoinSet::new());
                 if node.raft.trigger().elect().await.is_err() {
                     return;
                 }
@@ -64,8 +75,8 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Whether a majority would elect this member.
-    async fn would_win(&self, limit: Duration) -> bool {
+    /// Whether a majority would elect this member. Returns as soon as one agrees.
+    async fn would_win(&self) -> bool {
         let metrics = self.0.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let configs = membership.get_joint_config();
@@ -75,9 +86,18 @@ impl<M: Machine> Node<M> {
         let last = self.0.raft.data_metrics().borrow().last_log;
         let others = membership.nodes().filter(|(number, _)| **number != metrics.id);
         let others = others.map(|(number, member)| (*number, self.0.links.locate(*number, member))).collect();
-        let mut agree = ask(&self.0.links, others, limit).await;
-        agree.retain(|_, status| status.votes && !status.hears_leader && status.last <= last);
-        let agrees = |voter: &u64| *voter == metrics.id || agree.contains_key(voter);
-        configs.iter().all(|voters| voters.iter().filter(|voter| agrees(voter)).count() * 2 > voters.len())
+        let mut responses = request_status(&self.0.links, others, self.0.times.election);
+        let mut agree = BTreeSet::from([metrics.id]);
+        while !configs.iter().all(|voters| voters.intersection(&agree).count() * 2 > voters.len()) {
+            let Some(response) = responses.join_next().await else { return false };
+            if let Ok(Some((voter, status))) = response
+                && status.votes
+                && !status.hears_leader
+                && status.last <= last
+            {
+                agree.insert(voter);
+            }
+        }
+        true
     }
 }

@@ -18,7 +18,7 @@ use super::messages::{Answer, Envelope, Message, accepted};
 use super::types::{by_number, sorted_ids};
 
 /// A message has at least this time, even if its sender waits for less, so that a slow connection is opened only once.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of unanswered messages in a row after which the log says that a member does not answer.
 const SILENT: u32 = 4;
@@ -149,7 +149,7 @@ impl Links {
         limit: Duration,
     ) -> Result<A, CallFailed> {
         let (code, body) = message.encode(Envelope { group: &self.group, from: self.me, to });
-        let call = tokio::spawn(self.transport.call(&member.addr, code, body, limit.max(PATIENCE)));
+        let call = tokio::spawn(self.transport.call(&member.addr, code, body, limit.max(CONNECT_TIMEOUT)));
         let answer = match tokio::time::timeout(limit, call).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => Err(error.to_string()),

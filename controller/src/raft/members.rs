@@ -243,11 +243,22 @@ impl<M: Machine> Node<M> {
 
 /// Asks members about the group. Returns the answers by the numbers of the members.
 pub(crate) async fn ask(links: &Arc<Links>, members: BTreeMap<u64, Member>, limit: Duration) -> BTreeMap<u64, Status> {
-    let mut calls = JoinSet::new();
-    for (to, member) in members {
+    request_status(links, members, limit).join_all().await.into_iter().flatten().collect()
+}
+
+/// Sends the requests of [`ask`]. Each yields the number of its member and the response, if there is one.
+pub(crate) fn request_status(
+    links: &Arc<Links>,
+    members: BTreeMap<u64, Member>,
+    timeout: Duration,
+) -> JoinSet<Option<(u64, Status)>> {
+    let request = |(to, member)| {
         let links = links.clone();
-        calls.spawn(async move { (to, links.call::<Status>(to, &member, &Message::Status, limit).await) });
-    }
-    let answers = calls.join_all().await.into_iter().filter_map(|(from, answer)| Some((from, answer.ok()?)));
-    answers.inspect(|(_, status)| links.set_named(&status.members)).collect()
+        async move {
+            let status: Status = links.call(to, &member, &Message::Status, timeout).await.ok()?;
+            links.set_named(&status.members);
+            Some((to, status))
+        }
+    };
+    members.into_iter().map(request).collect()
 }

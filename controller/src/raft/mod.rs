@@ -100,7 +100,8 @@ pub struct Options {
 pub struct Times {
     /// Pause between two signs of life of the leader.
     pub heartbeat: Duration,
-    /// A leader that is silent for so long is replaced, within twice this time.
+    /// A leader that is silent for so long is replaced, within twice this time. It is also the timeout of a response,
+    /// so it must exceed a round trip with an fsync.
     pub election: Duration,
 }
 

@@ -70,7 +70,7 @@ impl RaftNetwork<Types> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failed> {
         let vote = rpc.vote;
-        let answer = self.links.call(self.to, &self.member, &Message::Append(rpc), option.soft_ttl()).await;
+        let answer = self.links.call(self.to, &self.member, &Message::Append(rpc), timeout(&option)).await;
         match answer.map_err(unreachable)? {
             AppendEntriesResponse::HigherVote(higher) if higher <= vote || self.is_forgotten(&higher) => {
                 Err(unreachable(CallFailed("it follows a vote that this member does not know".to_owned())))
@@ -80,7 +80,7 @@ impl RaftNetwork<Types> for Connection {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<u64>, option: RPCOption) -> Result<VoteResponse<u64>, Failed> {
-        self.links.call(self.to, &self.member, &Message::Vote(rpc), option.soft_ttl()).await.map_err(unreachable)
+        self.links.call(self.to, &self.member, &Message::Vote(rpc), timeout(&option)).await.map_err(unreachable)
     }
 
     async fn full_snapshot(
@@ -99,6 +99,11 @@ impl RaftNetwork<Types> for Connection {
     fn backoff(&self) -> Backoff {
         Backoff::new(std::iter::repeat(PAUSE))
     }
+}
+
+/// Ends just before the engine's own timeout, so that [`Links`] counts the missing response.
+fn timeout(option: &RPCOption) -> Duration {
+    option.hard_ttl() * 19 / 20
 }
 
 fn unreachable(error: CallFailed) -> Failed {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::database::{Database, OpenError};
-use super::links::{Links, Transport};
+use super::links::{CONNECT_TIMEOUT, Links, Transport};
 use super::log::Log;
 use super::member_keys::MemberKey;
 use super::network::Network;
@@ -108,7 +108,7 @@ impl<M: Machine> Node<M> {
         let links = Arc::new(Links::new(group.clone(), MemberKey::new(number(&self_id))?, transport, &members, &known));
         let (configured, stored) = (links.ids(), sorted_ids(&voters(&stored)));
         if !stored.is_empty() && stored != configured {
-            let answers = members::ask(&links, links.others(), members::ASK_LIMIT).await;
+            let answers = members::ask(&links, links.others(), CONNECT_TIMEOUT).await;
             if !answers.values().any(|status| status.formed && status.ids() == configured) {
                 let (configured, stored) = (configured.join(", "), stored.join(", "));
                 return Err(StartError::OtherMembers { configured, stored });
@@ -139,6 +139,7 @@ impl<M: Machine> Node<M> {
         }
         node.follow_leader();
         node.in_background(async |node| node.watch().await);
+        node.in_background(async |node| node.send_heartbeats().await);
         node.in_background(async |node| node.hold_elections().await);
         Ok(node)
     }
@@ -259,6 +260,15 @@ impl<M: Machine> Node<M> {
         self.0.database.close();
     }
 
+    /// Sends the leader's heartbeats. The engine's own interval is also its timeout for responses, so one that is short
+    /// enough for a fast failover would prevent all writes on a slow network.
+    async fn send_heartbeats(&self) {
+        // The engine ignores this on a follower.
+        while self.0.raft.trigger().heartbeat().await.is_ok() {
+            tokio::time::sleep(self.0.times.heartbeat).await;
+        }
+    }
+
     /// Follows the engine: publishes the leader, and completes a change of the members that an earlier one began.
     async fn watch(&self) {
         let mut metrics = self.0.raft.metrics();
@@ -312,10 +322,14 @@ fn config(group: &str, times: &Times) -> Config {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: group.to_owned(),
-        heartbeat_interval: millis(times.heartbeat),
-        // Members refuse to elect another leader for this time after a sign of life. See `candidacy.rs`.
+        // The engine's timers are off (see `send_heartbeats` and `candidacy.rs`), so these three have only their second
+        // meanings, and must ascend. This one is the timeout of an append, and of the confirmation of a read.
+        heartbeat_interval: millis(times.election) - 2,
+        // The timeout of a vote request.
         election_timeout_min: millis(times.election) - 1,
+        // The leader lease: members vote for no other leader for this time after a heartbeat.
         election_timeout_max: millis(times.election),
+        enable_heartbeat: false,
         enable_elect: false,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
         max_in_snapshot_log_to_keep: SNAPSHOT_EVERY,

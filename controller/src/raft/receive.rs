@@ -52,7 +52,12 @@ impl<M: Machine> Node<M> {
             }
             Message::Vote(request) => {
                 self.confirm(sender).await?;
-                answer(self.0.raft.vote(request).await)
+                let response = self.0.raft.vote(request).await;
+                if response.as_ref().is_ok_and(|response| response.vote_granted) {
+                    // The winner's first heartbeat needs a round trip; another candidacy meanwhile would depose it.
+                    self.heard_leader();
+                }
+                answer(response)
             }
             Message::Snapshot(piece) => {
                 self.confirm(sender).await?;

@@ -65,13 +65,19 @@ impl Database {
 
     fn new(opened: Result<redb::Database, DatabaseError>, group: &str, member: &str) -> Result<Database, OpenError> {
         let redb = opened.map_err(|error| match error {
-            DatabaseError::DatabaseAlreadyOpen => OpenError::InUse,
+            DatabaseError::DatabaseAlreadyOpen | DatabaseError::LockProtocolMismatch => OpenError::InUse,
+            DatabaseError::UpgradeRequired(version) => other_version(&format!("file format {version} is too old")),
+            // The library has no variant for a newer format.
+            DatabaseError::Storage(redb::StorageError::Corrupted(reason)) if reason.contains("file format version") => {
+                other_version(&reason)
+            }
+            DatabaseError::Storage(redb::StorageError::Corrupted(reason)) => OpenError::Damaged(reason),
             DatabaseError::Storage(redb::StorageError::Io(error)) => match error.kind() {
                 ErrorKind::InvalidData => OpenError::Foreign("another program".to_owned()),
                 ErrorKind::UnexpectedEof => OpenError::Damaged(error.to_string()),
                 _ => OpenError::Io(error),
             },
-            error => OpenError::Damaged(error.to_string()),
+            error => OpenError::Io(std::io::Error::other(error)),
         })?;
         let snapshots = watch::Sender::new(Snapshots::default());
         let database = Database { redb: RwLock::new(Some(redb)), committed: Mutex::default(), snapshots };
@@ -113,6 +119,10 @@ impl Database {
             Some(_) => Ok(Some("another program".to_owned())),
         }
     }
+}
+
+fn other_version(reason: &str) -> OpenError {
+    OpenError::Foreign(format!("another version of this program ({reason}); start that version"))
 }
 
 /// Whether `dir` has a database. Fails if it could be neither opened nor created.

@@ -92,6 +92,20 @@ async fn a_damaged_file_is_refused_or_read_right() {
 }
 
 #[test]
+fn another_file_format_is_not_reported_as_corruption() {
+    /// Where redb's two commit slots begin, each with the format's version.
+    const COMMIT_SLOTS: [usize; 2] = [64, 192];
+    let disk = Disk::default();
+    Database::on(disk.clone(), "g", "n0").unwrap().close();
+    for version in [2, 200] {
+        let mut file = disk.file();
+        COMMIT_SLOTS.iter().for_each(|at| file[*at] = version);
+        let error = Database::on(Disk::holding(file), "g", "n0").err().unwrap().to_string();
+        assert!(error.starts_with("it belongs to another version of this program"), "{error}");
+    }
+}
+
+#[test]
 fn a_database_has_one_owner() {
     let dir = tempfile::tempdir().unwrap();
     let database = Database::open(dir.path(), "g", "n0").unwrap();

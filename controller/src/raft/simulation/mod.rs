@@ -52,6 +52,8 @@ struct Network {
     cuts: Mutex<BTreeSet<(String, String)>>,
     /// How many of 256 messages are late, and how many are doubled.
     odd: u8,
+    /// Added to the time of each message.
+    latency: Mutex<Duration>,
 }
 
 impl Network {
@@ -62,7 +64,8 @@ impl Network {
             let mut rng = self.rng.lock();
             if rng.u8(..) < self.odd { rng.u64(..2_000) } else { rng.u64(..5) }
         };
-        sleep(Duration::from_millis(if cut { 3_000 } else { delay })).await;
+        let latency = *self.latency.lock();
+        sleep(latency + Duration::from_millis(if cut { 3_000 } else { delay })).await;
         if cut { Err("lost".to_owned()) } else { Ok(()) }
     }
 }
@@ -117,7 +120,8 @@ impl Group {
     /// Starts a group in a network with so many odd messages. All members take part when this returns.
     async fn start_in(seed: u64, size: usize, odd: u8) -> Group {
         let mut rng = Rng::with_seed(seed);
-        let network = Network { nodes: Mutex::default(), rng: Mutex::new(rng.fork()), cuts: Mutex::default(), odd };
+        let (nodes, cuts, latency) = Default::default();
+        let network = Network { nodes, rng: Mutex::new(rng.fork()), cuts, odd, latency };
         let members: Vec<Member> = (0..size).map(member).collect();
         let (disks, next, acknowledged) = (BTreeMap::new(), 0, Vec::new());
         let mut group = Group { network: Arc::new(network), members: members.clone(), disks, rng, next, acknowledged };
@@ -256,6 +260,32 @@ fn a_new_leader_follows_each_that_dies() {
         group.heal().await;
         group.stop().await;
     });
+}
+
+/// The clock is simulated, so the times are exact. A lost leader does not even refuse connections.
+#[test]
+fn failover_time_grows_with_the_round_trip_only() {
+    for (round_trip_ms, max_failover_ms) in [(0, 2_300), (500, 9_000)] {
+        run(4, async |seed| {
+            let mut group = Group::start_in(seed, 3 + 2 * (seed as usize % 2), 0).await;
+            *group.network.latency.lock() = Duration::from_millis(round_trip_ms / 2);
+            for _ in 0..3 {
+                let leader = group.leader().await.member().clone();
+                sleep(Duration::from_millis(group.rng.u64(5_000..6_000))).await;
+                group.write().await;
+                assert_eq!(*group.leader().await.member(), leader, "the leader is stable");
+                let cuts = group.members.iter().map(|member| (member.addr.clone(), leader.addr.clone()));
+                group.network.cuts.lock().extend(cuts);
+                group.power_off(&leader).await;
+                let begin = Instant::now();
+                group.write().await;
+                eprintln!("round trip {round_trip_ms}: {:?}", begin.elapsed());
+                assert!(begin.elapsed() < Duration::from_millis(max_failover_ms), "{:?}", begin.elapsed());
+                group.heal().await;
+            }
+            group.stop().await;
+        });
+    }
 }
 
 #[test]
