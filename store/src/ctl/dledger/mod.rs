@@ -191,6 +191,12 @@ fn report(run: &FromDledger<'_>, copied: &Copied, is_running: bool, out: &mut dy
     }
     if is_running {
         writeln!(out, "the member's broker runs: stop the group and run the command again for the rest")?;
+    } else {
+        writeln!(
+            out,
+            "for automatic failover, set enableControllerMode=true, controllerAddr, allAckInSyncStateSet=true and \
+             minInSyncReplicas=2: without the last two, a failover loses acknowledged messages"
+        )?;
     }
     Ok(())
 }
