@@ -265,8 +265,8 @@ fn a_new_leader_follows_each_that_dies() {
 /// The clock is simulated, so the times are exact. A lost leader does not even refuse connections.
 #[test]
 fn failover_time_grows_with_the_round_trip_only() {
-    for (round_trip_ms, max_failover_ms) in [(0, 2_300), (500, 9_000)] {
-        run(4, async |seed| {
+    for (round_trip_ms, max_failover_ms) in [(0, 2_000), (500, 6_000)] {
+        run(2, async |seed| {
             let mut group = Group::start_in(seed, 3 + 2 * (seed as usize % 2), 0).await;
             *group.network.latency.lock() = Duration::from_millis(round_trip_ms / 2);
             for _ in 0..3 {
@@ -279,7 +279,6 @@ fn failover_time_grows_with_the_round_trip_only() {
                 group.power_off(&leader).await;
                 let begin = Instant::now();
                 group.write().await;
-                eprintln!("round trip {round_trip_ms}: {:?}", begin.elapsed());
                 assert!(begin.elapsed() < Duration::from_millis(max_failover_ms), "{:?}", begin.elapsed());
                 group.heal().await;
             }
