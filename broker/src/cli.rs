@@ -85,6 +85,7 @@ fn read(Flags { args, proxy_file, .. }: &Flags) -> Result<(BrokerSetup, Option<P
     let file = args.config_file.first().cloned().or_else(|| broker_file_of(proxy.as_ref()?));
     let (setup, of_file) = BrokerSetup::read(file.as_deref())?;
     let of_files = of_proxy.iter().flatten().chain(&of_file).map(ToString::to_string).chain(setup.warnings());
+    let of_files = of_files.chain(warnings::unsafe_failover(&setup));
     for warning in of_files.chain(args.warnings()).chain(warnings::before_start(&setup.store)) {
         tracing::warn!("{warning}");
     }

@@ -20,6 +20,15 @@ pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
     found
 }
 
+/// Returns a warning if a failover can lose acknowledged messages.
+pub fn unsafe_failover(setup: &BrokerSetup) -> Option<String> {
+    (setup.broker.enable_controller_mode && !setup.store.all_ack_in_sync_state_set).then(|| {
+        "enableControllerMode=true without allAckInSyncStateSet=true: a failover can lose acknowledged messages. With \
+         three replicas, set allAckInSyncStateSet=true and minInSyncReplicas=2"
+            .to_owned()
+    })
+}
+
 /// Keys without effect whose default turns a feature of the Java broker's metrics on, with the consequence. Reading a
 /// file warns only about values other than the default.
 const ACTIVE_WITH_METRICS: [(&str, &str); 1] = [("metricsOtelCardinalityLimit", "the number of series is not limited")];
@@ -39,6 +48,15 @@ pub(crate) fn differences_from_java(setup: &BrokerSetup) -> impl Iterator<Item =
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn controller_mode_without_all_ack_is_reported() {
+        for (controller_mode, all_ack, warns) in [(false, false, false), (true, false, true), (true, true, false)] {
+            let mut setup = BrokerSetup::default();
+            (setup.broker.enable_controller_mode, setup.store.all_ack_in_sync_state_set) = (controller_mode, all_ack);
+            assert_eq!(unsafe_failover(&setup).is_some(), warns);
+        }
+    }
 
     #[test]
     fn only_metrics_differ_by_default() {
