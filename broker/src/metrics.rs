@@ -5,6 +5,7 @@
 
 mod client_version;
 mod readers;
+mod readiness;
 mod scrape;
 mod table;
 

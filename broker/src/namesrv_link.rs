@@ -156,6 +156,11 @@ impl NamesrvLink {
         }
     }
 
+    /// Whether the broker has unregistered, because it is stopping.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
+    }
+
     /// Queues changed topics for registration.
     pub fn topics_changed(&self, topics: &[Arc<Topic>]) {
         let mut pending = self.pending.lock();

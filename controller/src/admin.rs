@@ -19,6 +19,7 @@ use thiserror::Error;
 use crate::groups::{Group, Replica};
 use crate::handlers::change_members::{self, ChangeMembers};
 use crate::handlers::import_groups;
+use crate::handlers::restore_group::{self, RestoreGroup};
 
 /// Time for an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -167,6 +168,16 @@ impl Admin {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Restores a replica group from those of its brokers that are running.
+    ///
+    /// # Errors
+    /// The controllers do not respond, know the group, or have no usable reports.
+    pub async fn restore(&self, controller: &str, broker_name: &str) -> Result<Group, AdminError> {
+        let leader = self.leader(controller).await?;
+        let header = RestoreGroup { broker_name: Some(broker_name.into()) };
+        body(&leader, &self.ask(&leader, Command::request(restore_group::CODE).header(&header), TIMEOUT).await?)
     }
 
     /// Adds, removes or replaces a controller.

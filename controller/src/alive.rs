@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::elect::{Alive, Progress};
 use crate::groups::Group;
+use crate::unregistered::Unregistered;
 
 /// The time without heartbeats after which a broker is dead, unless it asks for another one.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,6 +19,8 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The heartbeats of all brokers.
 pub struct Heartbeats {
     table: Mutex<Table>,
+    /// The brokers whose ids the controllers do not know.
+    pub(crate) unregistered: Unregistered,
 }
 
 struct Table {
@@ -75,7 +78,8 @@ impl Last {
 impl Heartbeats {
     /// Begins to listen.
     pub fn new(now: Instant) -> Heartbeats {
-        Heartbeats { table: Mutex::new(Table { since: now, last: HashMap::new(), revived: HashMap::new() }) }
+        let table = Mutex::new(Table { since: now, last: HashMap::new(), revived: HashMap::new() });
+        Heartbeats { table, unregistered: Unregistered::default() }
     }
 
     /// Stores a heartbeat. An id belongs to one address while the broker there is alive.

@@ -64,6 +64,16 @@ enum Task {
         /// The file to read
         file: PathBuf,
     },
+    /// Restore a replica group that the controllers have lost, from its running brokers. Start all that still exist
+    /// first: messages that only missing brokers have are given up
+    Restore {
+        /// Address of any controller
+        #[structopt(short = "a", long, value_name = "HOST:PORT")]
+        controller: String,
+        /// Broker name of the replica group
+        #[structopt(short = "b", long, value_name = "NAME")]
+        broker: String,
+    },
     /// List the members of the controller quorum, or add, remove or replace one
     Members {
         /// Address of any controller
@@ -172,6 +182,18 @@ async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dy
             let count = groups.len();
             admin.import(&controller, groups, unchecked).await?;
             output.print(format!("{count} broker names taken over\n"));
+        }
+        Task::Restore { controller, broker } => {
+            let group = admin.restore(&controller, &broker).await?;
+            output.print(format!("{broker} is restored with these brokers:\n"));
+            for (id, replica) in &group.replicas {
+                let role = match (group.master == Some(*id), group.sync_state_set.contains(id)) {
+                    (true, _) => "master",
+                    (false, true) => "in sync",
+                    (false, false) => "not in sync",
+                };
+                output.print(format!("{id} {} {role}\n", replica.address));
+            }
         }
         Task::Members { controller, remove, add } => {
             if remove.is_some() || add.is_some() {

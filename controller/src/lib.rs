@@ -5,6 +5,7 @@
 //!
 //! - [`handlers`] has one file per request;
 //! - [`elections`] replaces dead masters and tells the brokers;
+//! - `restore` rebuilds lost groups from the running brokers, which `unregistered` collects;
 //! - [`alive`] knows which brokers are alive;
 //! - [`consensus`] carries out changes on all controllers;
 //! - [`metrics`] has what Prometheus gets;
@@ -24,6 +25,8 @@ pub mod metrics;
 mod notify;
 pub mod peers;
 pub mod raft;
+mod restore;
+mod unregistered;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -237,7 +240,8 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
     let stop = CancellationToken::new();
     let watch = {
         let stop = stop.clone();
-        let watch = elections.clone().watch();
+        let (failover, ids) = (elections.clone().watch(), restore::maintain(elections.clone()));
+        let watch = async { tokio::join!(failover, ids) };
         async move { _ = stop.run_until_cancelled(watch).await }
     };
     let mut tasks =

@@ -13,6 +13,7 @@ use controller::admin::{Admin, AdminError};
 use controller::groups::{Group, Replica};
 use controller::handlers::import_groups;
 use remoting::body::fastjson;
+use remoting::body::replica_report::{self, MasterReport, ReplicaReport};
 use remoting::body::sync_state::SyncStateSet;
 use remoting::client::Client;
 use remoting::{Command, RequestCode, ResponseCode};
@@ -228,6 +229,66 @@ async fn a_new_leader_knows_who_is_alive() {
     a.die().await;
     assert_eq!(b.told().await, (2, 2));
     controllers.stop().await;
+}
+
+fn report(id: i64, successors: Option<&[i64]>) -> Command {
+    let master = successors.map(|successors| MasterReport {
+        sync_state_set: [id].into(),
+        sync_state_set_epoch: 7,
+        possible_successors: successors.iter().copied().collect(),
+    });
+    let report = ReplicaReport {
+        cluster_name: "DefaultCluster".into(),
+        broker_name: support::NAME.into(),
+        broker_id: id,
+        broker_address: "127.0.0.1:0".into(),
+        master_epoch: 5,
+        log_epoch: 5,
+        max_offset: 100,
+        master,
+    };
+    Command::request(replica_report::CODE).body(serde_json::to_vec(&report).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_group_gets_no_new_broker_until_it_is_restored() {
+    let (controllers, client) = (Controllers::start(1).await, Client::new(None));
+    let call = async |request| client.call(&controllers.address(0), request, LIMIT).await.unwrap().code;
+    for body in ["", "[", "{}", r#"{"brokerName":"a","brokerId":1,"masterEpoch":2147483647}"#] {
+        assert_eq!(call(Command::request(replica_report::CODE).body(body)).await, 2005, "{body}");
+    }
+    assert_eq!(call(report(2, None)).await, 2005);
+    let mut new = Broker::new().await;
+    assert_eq!(new.apply(&controllers, 1).await, 2005);
+    test_support::eventually(async || call(report(2, None)).await == 0 || call(report(3, Some(&[2]))).await == 0).await;
+    let (master, epoch, set) = new.group(&controllers).await;
+    assert_eq!((master, epoch, set.sync_state_set), (Some(3), 5, [3].into()));
+    assert!(new.next_id(&controllers).await > 100, "ids of brokers that are not running stay free");
+
+    // Neither a later report nor an import replaces the master; both add ids.
+    assert_eq!(call(report(1, Some(&[]))).await, 0);
+    let replicas = [(4, controller::groups::Replica::default())].into();
+    let exported = Group { name: support::NAME.into(), replicas, master: Some(4), ..Group::default() };
+    assert_eq!(call(Command::request(import_groups::CODE).body(serde_json::to_vec(&[exported]).unwrap())).await, 0);
+    let admin = Admin::new(client.clone());
+    let group = admin.export(&controllers.address(0), &[support::NAME.to_owned()].into()).await.unwrap().remove(0);
+    assert_eq!((group.master, group.sync_state_set.len(), group.replicas.len()), (Some(3), 1, 4));
+    let again = admin.restore(&controllers.address(0), support::NAME).await.unwrap_err().to_string();
+    assert!(again.contains("already"), "{again}");
+    controllers.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_need_a_broker_address_and_restores_an_administrator_address() {
+    for (key, expected) in [("haAddresses", 16), ("adminAddresses", 2005)] {
+        let (controllers, client) = (Controllers::with(1, &[(key, "10.0.0.1")]).await, Client::new(None));
+        assert_eq!(client.call(&controllers.address(0), report(1, Some(&[2])), LIMIT).await.unwrap().code, expected);
+        if key == "adminAddresses" {
+            let denied = Admin::new(client).restore(&controllers.address(0), support::NAME).await;
+            assert!(matches!(denied, Err(AdminError::Refused { code: 16, .. })), "{denied:?}");
+        }
+        controllers.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

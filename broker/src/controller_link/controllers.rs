@@ -1,6 +1,7 @@
 //! The controllers (`controllerAddr`) and their leader. Only the leader decides about groups.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::setup::addresses;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use crate::identity::Identity;
 use crate::namesrv_link::resolve;
 
-/// Time limit of a request.
+/// The timeout of a request. An election takes up to four round trips, and so does a first request with TLS.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why there is no answer.
@@ -40,11 +41,14 @@ pub(super) struct Controllers {
     resolved: Mutex<Vec<String>>,
     /// The leader's address, and when a controller named it.
     leader: Mutex<Option<(String, Instant)>>,
+    /// Whether a search for the leader has failed since the last application for an id.
+    had_outage: AtomicBool,
 }
 
 impl Controllers {
     pub(super) fn new(who: &Identity, config: Arc<Live<BrokerConfig>>) -> Controllers {
-        Controllers { client: who.client(), config, resolved: Mutex::default(), leader: Mutex::default() }
+        let (resolved, leader, had_outage) = Default::default();
+        Controllers { client: who.client(), config, resolved, leader, had_outage }
     }
 
     /// The addresses of all controllers, and that of the leader, which may be another one.
@@ -64,6 +68,9 @@ impl Controllers {
     /// See [`AskError`]; the next request looks for the leader again.
     pub(super) async fn ask(&self, command: Command) -> Result<Command, AskError> {
         let leader = self.leader().await?;
+        if command.code == RequestCode::CONTROLLER_APPLY_BROKER_ID.0 {
+            self.yield_to_running_brokers().await;
+        }
         let answer = match self.client.call(&leader, command, TIMEOUT).await {
             Ok(answer) if answer.code == ResponseCode::CONTROLLER_NOT_LEADER.0 => Err(AskError::NotLeader(leader)),
             answer => answer.map_err(AskError::from),
@@ -72,6 +79,15 @@ impl Controllers {
             self.forget_leader();
         }
         answer
+    }
+
+    /// Controllers that are back after an outage may have lost their data. They must hear the running brokers of the
+    /// group before a new one applies for an id, or they would create the group anew and elect the empty broker.
+    async fn yield_to_running_brokers(&self) {
+        let interval = u64::try_from(self.config.load().broker_heartbeat_interval).unwrap_or(0);
+        if self.had_outage.swap(false, Ordering::Relaxed) {
+            tokio::time::sleep(Duration::from_millis(interval) * 3 / 2).await;
+        }
     }
 
     /// The next request looks for the leader.
@@ -95,7 +111,7 @@ impl Controllers {
         if let Some((leader, _)) = known.filter(|(_, since)| since.elapsed() < Duration::from_millis(period)) {
             return Ok(leader);
         }
-        let leader = self.find_leader().await?;
+        let leader = self.find_leader().await.inspect_err(|_| self.had_outage.store(true, Ordering::Relaxed))?;
         let before = self.leader.lock().replace((leader.clone(), Instant::now()));
         if before.is_none_or(|(before, _)| before != leader) {
             tracing::info!(leader, "found the leader of the controllers");

@@ -105,7 +105,7 @@ impl ControllerLink {
             let config = self.parts.config.load_full();
             let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0).max(10));
             let (period, limit) =
-                (millis(config.broker_heartbeat_interval), millis(config.send_heartbeat_timeout_millis));
+                (millis(config.broker_heartbeat_interval), millis(config.send_heartbeat_timeout_millis).max(TIMEOUT));
             let start = Instant::now();
             tokio::select! {
                 () = tokio::time::sleep(period) => {}

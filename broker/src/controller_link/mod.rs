@@ -6,7 +6,9 @@
 mod controllers;
 mod heartbeats;
 mod identity_files;
+mod readiness;
 pub mod registration;
+mod report;
 mod requests;
 
 use std::io;
@@ -75,6 +77,7 @@ pub struct ControllerLink {
     notice: Notify,
     /// Wakes the registration with the name servers.
     role_changed: Notify,
+    membership: parking_lot::Mutex<readiness::Membership>,
 }
 
 /// Why a step of the registration has failed.
@@ -88,11 +91,8 @@ enum StepError {
     Role(#[from] ChangeError),
     #[error("the broker's id cannot be stored: {0}")]
     File(#[from] io::Error),
-    #[error(
-        "the controllers do not know the broker's id. If they are new, take over the state of the old ones \
-         (`mqcontroller export`); or remove the file brokerIdentity and start the broker as a new replica"
-    )]
-    Unknown,
+    #[error("the controllers do not know the broker's id: {0}. If this lasts, see `mqcontroller restore` and `import`")]
+    Unknown(String),
     #[error(
         "the elected master {0} has the id of this broker, so one store is a copy of the other. Stop the broker with the \
          copy, remove its files brokerIdentity*, and restart both"
@@ -118,6 +118,7 @@ impl ControllerLink {
             files,
             notice: Notify::new(),
             role_changed: Notify::new(),
+            membership: parking_lot::Mutex::default(),
             parts,
         })
     }
@@ -206,14 +207,19 @@ impl ControllerLink {
             *stage = Stage::Joining(id);
             return Ok(RETRY);
         }
-        match answer {
-            Answer::Unknown => return Err(StepError::Unknown),
-            Answer::NoCandidate => return Err(StepError::NoCandidate),
-            _ => {}
+        if let Some(id) = stage.id() {
+            self.note_membership(id, &answer);
+            match answer {
+                Answer::Unknown => return self.report(id, *epoch).await.map(|()| SHORTEST_PERIOD),
+                Answer::NoCandidate => return Err(StepError::NoCandidate),
+                _ => {}
+            }
         }
         let period = self.parts.config.load().sync_broker_metadata_period;
         Ok(match stage {
-            Stage::Member(_) => Duration::from_millis(u64::try_from(period).unwrap_or(0)).max(SHORTEST_PERIOD),
+            Stage::Member(_) => {
+                self.poll_interval(Duration::from_millis(u64::try_from(period).unwrap_or(0)).max(SHORTEST_PERIOD))
+            }
             _ if is_new => Duration::ZERO,
             _ => RETRY,
         })

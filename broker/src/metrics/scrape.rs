@@ -34,7 +34,7 @@ impl Exported for Source {
     }
 
     fn why_not_ready(&self) -> Vec<&'static str> {
-        self.parts.store.health().why_refused().into_iter().chain(self.parts.link.why_unregistered()).collect()
+        super::readiness::why_not_ready(&self.parts)
     }
 
     fn write(self: Arc<Self>, out: &mut dyn fmt::Write) -> fmt::Result {

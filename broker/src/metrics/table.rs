@@ -88,6 +88,8 @@ pub(super) const TABLE: &[Section] = &[
         gauge("rocketmq_replication_slaves", &[], "On a master: connected slaves (not in Java)", replication::slaves),
         gauge("rocketmq_replication_behind_bytes", &[], "On a master: replication lag of the slowest slave (not in Java)", replication::slaves_behind),
         gauge("rocketmq_replication_is_copying", &[], "On a slave: 1 while it replicates from its master, otherwise 0 (not in Java)", replication::is_copying),
+        gauge("rocketmq_replication_is_in_sync", &[], "In controller mode: 1 on the master and on in-sync replicas, otherwise 0 (not in Java)", replication::is_in_sync),
+        gauge("rocketmq_replication_in_sync_replicas", &[], "On a master in controller mode: in-sync replicas, including the master (not in Java)", replication::in_sync_replicas),
         gauge("rocketmq_timer_enqueue_lag", DISK, "Scheduled messages not yet in the timer wheel", timer::unread),
         gauge("rocketmq_timer_enqueue_latency_milliseconds", DISK, "Age of the oldest message not yet in the timer wheel", timer::unread_age),
         gauge("rocketmq_timer_dequeue_lag", DISK, "Pending scheduled messages", timer::waiting),

@@ -14,6 +14,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
+use remoting::body::replica_report::MasterReport;
 use remoting::body::sync_state::SyncStateSet;
 use store::epochs::{Epoch, EpochFile, Epochs};
 use store::{Store, StoreError, Watermark};
@@ -175,6 +176,11 @@ impl ControllerMode {
     /// The epochs of the log.
     pub fn epochs(&self) -> Arc<Epochs> {
         self.epochs.load_full()
+    }
+
+    /// What controllers that have lost their data need from a master. `None` on a replica.
+    pub(crate) fn master_report(&self) -> Option<MasterReport> {
+        self.replicas.lock().master_report()
     }
 
     /// The set that the controller has confirmed.

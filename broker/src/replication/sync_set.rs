@@ -16,6 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use remoting::body::replica_report::MasterReport;
 use remoting::body::sync_state::SyncStateSet;
 use store::epochs::Epoch;
 
@@ -244,6 +245,18 @@ impl Replicas {
         let sync_state_set = self.proposed()?.clone();
         let sync_state_set_epoch = self.known_set.sync_state_set_epoch;
         Some((self.epoch.number, SyncStateSet { sync_state_set, sync_state_set_epoch }))
+    }
+
+    /// What controllers that have lost their data need from a master. `None` on a replica.
+    pub(super) fn master_report(&self) -> Option<MasterReport> {
+        let is_complete = |id: &i64| {
+            *id == self.me || self.connected.get(id).is_some_and(|replica| replica.position >= self.confirm_offset)
+        };
+        self.is_master.then(|| MasterReport {
+            sync_state_set: self.known_set.sync_state_set.iter().copied().filter(is_complete).collect(),
+            sync_state_set_epoch: self.known_set.sync_state_set_epoch,
+            possible_successors: self.required().copied().collect(),
+        })
     }
 
     /// The set that the controller has confirmed.

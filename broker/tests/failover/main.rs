@@ -9,4 +9,5 @@ mod cluster;
 
 mod locks;
 mod messages;
+mod operating;
 mod users;

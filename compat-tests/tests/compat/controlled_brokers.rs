@@ -139,7 +139,7 @@ impl Group {
         self.controller.stop();
         self.controller.start_again_as(ServerKind::FerroMq);
         let has_asked = |broker: &Broker| broker.log().contains("the controllers do not know the broker's id");
-        until("questions to the empty controller", || self.brokers.iter().all(has_asked));
+        until("a question to the empty controller", || self.brokers.iter().any(has_asked));
         assert_eq!(send(&self.brokers[master], "without a controller that knows the group"), Some(0));
         mqcontroller(&["import", "-a", &controller, &file]);
         until("the group as before", || self.replicas() == before);

@@ -35,14 +35,14 @@ use crate::elect::Alive;
 pub const FIRST_ID: i64 = 1;
 /// Maximum number of replicas of all groups. Like the next two it keeps a stranger from filling the memory, and a
 /// snapshot below the size that other controllers take.
-const MAX_ALL: usize = 10_000;
+pub(crate) const MAX_ALL: usize = 10_000;
 /// Maximum number of replicas of a group.
-const MAX_REPLICAS: usize = 100;
+pub(crate) const MAX_REPLICAS: usize = 100;
 /// Maximum length of a name or an address.
 const MAX_TEXT: usize = 255;
 
 /// Maximum epoch that comes from outside, so that there is room for more.
-const MAX_EPOCH: i32 = 1_000_000_000;
+pub(crate) const MAX_EPOCH: i32 = 1_000_000_000;
 
 /// All groups, by the broker name that their replicas share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -204,6 +204,6 @@ impl Group {
 }
 
 /// Whether all texts have a sensible length and no control characters, which are long in JSON.
-fn fit(texts: &[&str]) -> bool {
+pub(crate) fn fit(texts: &[&str]) -> bool {
     texts.iter().all(|text| text.len() <= MAX_TEXT && !text.contains(char::is_control))
 }

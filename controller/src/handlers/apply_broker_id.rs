@@ -1,24 +1,25 @@
 //! CONTROLLER_APPLY_BROKER_ID: a new broker applies for an id.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use remoting::RequestCode;
 use remoting::header::{self, ApplyBrokerIdResponse};
 use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender, later, missing, reply};
-use crate::consensus::Consensus;
+use crate::elections::Elections;
 use crate::groups::{ApplyBrokerId, Command};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONTROLLER_APPLY_BROKER_ID,
     sender: Sender::Broker,
     lane: Lane::Inline,
-    create: |services| Arc::new(Apply { groups: services.elections.groups.clone() }),
+    create: |services| Arc::new(Apply { elections: services.elections.clone() }),
 };
 
 struct Apply {
-    groups: Consensus,
+    elections: Elections,
 }
 
 impl Handler for Apply {
@@ -34,10 +35,21 @@ impl Handler for Apply {
             id,
             check_code: check_code.into_owned(),
         };
-        let groups = self.groups.clone();
+        let elections = self.elections.clone();
         later(async move {
             let (cluster, broker_name) = (command.cluster.clone(), command.broker_name.clone());
-            let answer = groups.submit(Command::ApplyBrokerId(command)).await?;
+            // A new group would elect this broker, which has no messages, beside the master of the lost one.
+            let (running, _) = elections.heartbeats.unregistered.of(&broker_name, Instant::now());
+            if let Some(other) = running.iter().find(|broker| broker.epoch > 0)
+                && elections.groups.read(|groups| groups.get(&broker_name).is_none()).await?
+            {
+                let remark = format!(
+                    "{broker_name} must be restored before it gets a new broker: {} has an id from earlier controllers",
+                    other.address
+                );
+                return Err(Reply::error(ResponseCode::CONTROLLER_INVALID_REQUEST, remark));
+            }
+            let answer = elections.groups.submit(Command::ApplyBrokerId(command)).await?;
             let header =
                 ApplyBrokerIdResponse { cluster_name: Some(cluster.into()), broker_name: Some(broker_name.into()) };
             Ok(reply(&answer).header(&header))

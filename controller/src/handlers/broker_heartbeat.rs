@@ -11,6 +11,7 @@ use super::{Route, Sender};
 use crate::alive::{Beat, DEFAULT_TIMEOUT, Heartbeats};
 use crate::consensus::Consensus;
 use crate::elect::Progress;
+use crate::unregistered::Broker;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::BROKER_HEARTBEAT,
@@ -33,7 +34,6 @@ impl Handler for BrokerHeartbeat {
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let Some(id) = request.broker_id else { return invalid().into() };
         let name = request.broker_name.as_deref().unwrap_or_default();
-        // Only registered brokers are remembered, so strangers cannot fill the memory.
         if self.groups.peek(|groups| groups.has(name, id)) {
             let default = Progress::default();
             let progress = Progress {
@@ -45,6 +45,8 @@ impl Handler for BrokerHeartbeat {
             let timeout = timeout.map_or(DEFAULT_TIMEOUT, |ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0)));
             let beat = Beat { link: cx.conn().id(), address: &request.broker_addr, timeout, progress };
             self.heartbeats.beat(name, id, beat, Instant::now());
+        } else {
+            self.heartbeats.unregistered.record(name, Broker::from_heartbeat(id, &request), Instant::now());
         }
         cx.write(ResponseCode::SUCCESS, Some("Heart beat success"), &Empty, &[])
     }

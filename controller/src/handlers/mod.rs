@@ -12,6 +12,7 @@ mod metadata_info;
 mod next_broker_id;
 mod register_broker;
 mod replica_info;
+pub(crate) mod restore_group;
 mod sync_state_data;
 
 use std::sync::Arc;
@@ -61,8 +62,9 @@ pub const ROUTES: &[Route] = &[
     apply_broker_id::ROUTE,
 ];
 
-/// The requests of `mqcontroller`'s commands, which Java does not have.
-const OWN_ROUTES: &[Route] = &[import_groups::ROUTE, change_members::ROUTE];
+/// The requests that Java does not have.
+const OWN_ROUTES: &[Route] =
+    &[import_groups::ROUTE, change_members::ROUTE, restore_group::REPORT, restore_group::RESTORE];
 
 /// Creates all handlers, and adds those of the messages between controllers.
 pub fn router(services: &Services) -> Router {

@@ -27,3 +27,18 @@ pub(in crate::metrics) fn is_copying(scrape: &Scrape, series: &mut Series<'_>) {
         series.add(&[], u8::from(parts.ha.is_compared()));
     }
 }
+
+/// In controller mode.
+pub(in crate::metrics) fn is_in_sync(scrape: &Scrape, series: &mut Series<'_>) {
+    if let Some(link) = &scrape.parts().controller_link {
+        series.add(&[], u8::from(link.is_in_sync()));
+    }
+}
+
+/// On a master in controller mode.
+pub(in crate::metrics) fn in_sync_replicas(scrape: &Scrape, series: &mut Series<'_>) {
+    let parts = scrape.parts();
+    if let Some(controller_mode) = parts.ha.controller_mode().filter(|_| !parts.identity.role.is_slave()) {
+        series.add(&[], i64::from(controller_mode.in_sync()));
+    }
+}

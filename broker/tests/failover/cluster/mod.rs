@@ -227,6 +227,10 @@ impl Cluster {
         self.client(self.master().await)
     }
 
+    pub fn controller_addr(&self) -> String {
+        format!("127.0.0.1:{}", self.controller_port)
+    }
+
     pub fn controller_client(&self) -> &Client {
         &self.controller_client
     }

@@ -1,0 +1,33 @@
+//! Reports this broker to controllers that do not know its id, so that they can restore its replica group.
+
+use remoting::body::fastjson;
+use remoting::body::replica_report::{self, ReplicaReport};
+use remoting::{Command, ResponseCode};
+
+use super::{ControllerLink, StepError};
+
+impl ControllerLink {
+    /// Succeeds once the controllers know the id. `role_epoch` is `None` without a role since the startup.
+    pub(super) async fn report(&self, id: i64, role_epoch: Option<i32>) -> Result<(), StepError> {
+        let (parts, log_epoch) = (&self.parts, self.last_epoch());
+        let report = ReplicaReport {
+            cluster_name: parts.identity.cluster.clone(),
+            broker_name: parts.identity.name.clone(),
+            broker_id: id,
+            broker_address: parts.identity.addr.clone(),
+            master_epoch: role_epoch.unwrap_or(log_epoch),
+            log_epoch,
+            max_offset: parts.store.log_range().end,
+            master: parts.controller_mode.master_report(),
+        };
+        let request = Command::request(replica_report::CODE).body(fastjson::to_vec(&report).unwrap_or_default());
+        let response = self.controllers.ask(request).await?;
+        match ResponseCode(response.code) {
+            ResponseCode::SUCCESS => Ok(()),
+            ResponseCode::REQUEST_CODE_NOT_SUPPORTED => {
+                Err(StepError::Unknown("these controllers cannot restore replica groups".to_owned()))
+            }
+            _ => Err(StepError::Unknown(response.remark.unwrap_or_default())),
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Readiness during restarts, replaced ids, and controllers that have lost their data.
+
+use std::collections::BTreeMap;
+
+use controller::admin::Admin;
+use test_support::http_get;
+
+use crate::cluster::{BROKER_NAME, Cluster, Fault};
+
+const TOPIC: &str = "Operated";
+
+async fn start() -> Cluster {
+    let builder = Cluster::builder().key("metricsExporterType", "PROM");
+    let cluster = builder.controller_key("scanNotActiveBrokerInterval", 100).start().await;
+    let client = cluster.master_client().await;
+    client.create_topic(TOPIC, 1).await;
+    assert_eq!(client.send(TOPIC, 0, "", "first").await.code, 0);
+    cluster
+}
+
+/// Waits until `/ready` responds with a status and a text.
+async fn wait_for_probe(cluster: &Cluster, broker: usize, status: u16, text: &str) {
+    let probe = async || {
+        let response = http_get(cluster.metrics_port(broker), "/ready").await;
+        (response.0 == status && response.1.contains(text)).then_some(())
+    };
+    cluster.wait(&format!("/ready of broker {broker} with {text:?}"), probe).await;
+}
+
+async fn gauge(cluster: &Cluster, broker: usize, name: &str) -> Option<f64> {
+    let (_, page) = http_get(cluster.metrics_port(broker), "/metrics").await;
+    page.lines().find(|line| line.starts_with(&format!("{name}{{")))?.rsplit(' ').next()?.parse().ok()
+}
+
+async fn wait_for_log(cluster: &Cluster, broker: usize, text: &str) {
+    cluster.wait(text, async || cluster.log(broker).contains(text).then_some(())).await;
+}
+
+/// Returns the addresses by id.
+async fn ids(cluster: &Cluster) -> BTreeMap<i64, String> {
+    let info = cluster.replicas_info().await.unwrap_or_default();
+    let replicas = info.in_sync_replicas.into_iter().chain(info.not_in_sync_replicas);
+    replicas.map(|replica| (replica.broker_id, replica.broker_address)).collect()
+}
+
+async fn wipe_controller(cluster: &mut Cluster) {
+    cluster.stop_controller().await;
+    std::fs::remove_dir_all(cluster.controller_store()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_one() {
+    let mut cluster = start().await;
+    let master = cluster.master().await;
+    let (replica, old_ids) = (cluster.others(master)[0], ids(&cluster).await);
+    cluster.kill(replica);
+    cluster.wait_until_all_in_sync().await;
+    cluster.wipe(replica);
+    // The controller still takes the master for alive, but it sends nothing.
+    cluster.client(master).update_config("controllerHeartBeatTimeoutMills", 120_000).await;
+    cluster.freeze(master);
+    cluster.start_broker(replica).await;
+    wait_for_probe(&cluster, replica, 503, "catching up").await;
+    assert_eq!(gauge(&cluster, replica, "rocketmq_replication_is_in_sync").await, Some(0.0));
+
+    cluster.resume(master);
+    wait_for_probe(&cluster, replica, 200, "ok").await;
+    assert!(cluster.in_sync().await.contains(&replica));
+    assert_eq!(gauge(&cluster, replica, "rocketmq_replication_is_in_sync").await, Some(1.0));
+    let all = async || gauge(&cluster, master, "rocketmq_replication_in_sync_replicas").await.filter(|all| *all == 3.0);
+    cluster.wait("three in-sync replicas", all).await;
+    let replaced = async || Some(ids(&cluster).await).filter(|ids| ids.len() == 3);
+    let new_ids = cluster.wait("the removal of the old id", replaced).await;
+    assert_eq!(new_ids.iter().filter(|(id, _)| old_ids.contains_key(id)).count(), 2);
+}
+
+/// As a supervisor does it that starts the next broker when the previous one is ready.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_whole_group_restarts_in_order_of_readiness() {
+    let mut cluster = start().await;
+    let master = cluster.master().await;
+    let [outdated, other] = cluster.others(master)[..] else { panic!("three brokers") };
+    cluster.kill(outdated);
+    cluster.wait_until_all_in_sync().await;
+    assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
+    cluster.stop_controller().await;
+    cluster.kill(master);
+    cluster.kill(other);
+    cluster.start_controller().await;
+    // The first one cannot be elected.
+    for broker in [outdated, master, other] {
+        cluster.start_broker(broker).await;
+        wait_for_probe(&cluster, broker, 200, "ok").await;
+    }
+    let master = cluster.wait_until_all_in_sync().await;
+    assert_eq!(cluster.client(master).bodies(TOPIC, 0).await, ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_current_master_restores_wiped_controllers() {
+    let mut cluster = start().await;
+    let old_ids = ids(&cluster).await;
+    let failover = cluster.fail_over(Fault::Freeze).await;
+    let (stale, master) = (failover.old, failover.new);
+    let restarted = cluster.all().find(|broker| ![stale, master].contains(broker)).unwrap();
+    assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
+    let epoch = cluster.replicas_info().await.unwrap().master_epoch;
+    wipe_controller(&mut cluster).await;
+    cluster.freeze(master);
+    cluster.kill(restarted);
+    cluster.start_controller().await;
+
+    cluster.resume(stale);
+    wait_for_log(&cluster, stale, "may have replaced the master").await;
+    cluster.start_broker(restarted).await;
+    wait_for_log(&cluster, restarted, "no running master has reported the newest epoch").await;
+    assert!(cluster.replicas_info().await.is_none());
+
+    cluster.resume(master);
+    assert_eq!(cluster.wait_until_all_in_sync().await, master);
+    assert_eq!((ids(&cluster).await, cluster.replicas_info().await.unwrap().master_epoch), (old_ids, epoch));
+    let failover = cluster.fail_over(Fault::Kill).await;
+    assert_eq!(cluster.client(failover.new).bodies(TOPIC, 0).await, ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_restores_a_group_without_a_running_master() {
+    let mut cluster = start().await;
+    let (master, old_ids) = (cluster.master().await, ids(&cluster).await);
+    let [outdated, other] = cluster.others(master)[..] else { panic!("three brokers") };
+    cluster.kill(outdated);
+    cluster.wait_until_all_in_sync().await;
+    assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
+    wipe_controller(&mut cluster).await;
+    cluster.kill(master);
+    cluster.start_controller().await;
+    cluster.start_broker(outdated).await;
+    for broker in [outdated, other] {
+        wait_for_log(&cluster, broker, "no running master has reported").await;
+    }
+
+    let (admin, controller) = (Admin::new(remoting::client::Client::new(None)), cluster.controller_addr());
+    let group = cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
+    assert_eq!((group.replicas.len(), group.sync_state_set.len()), (2, 1));
+    assert_eq!(cluster.master().await, other);
+    // A broker that starts later keeps its id, too.
+    cluster.recover(master).await;
+    assert_eq!(ids(&cluster).await, old_ids);
+    assert_eq!(cluster.client(other).bodies(TOPIC, 0).await, ["first", "second"]);
+}
