@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use broker::warnings::before_start;
+use broker::warnings::{before_start, unsafe_failover};
 use config::load::{LoadError, Warning};
 use config::setup::addresses;
 use config::{BadValue, BrokerSetup, Config, NamesrvSetup, ProxySetup};
@@ -167,6 +167,7 @@ impl Setups {
     /// Logs the warnings about both configurations and about the machine.
     pub(crate) fn log_warnings(&self) {
         let of_files = self.warnings.iter().map(ToString::to_string).chain(self.broker.warnings());
+        let of_files = of_files.chain(unsafe_failover(&self.broker));
         for warning in of_files.chain(self.namesrv.warnings()).chain(before_start(&self.broker.store)) {
             tracing::warn!("{warning}");
         }
@@ -201,7 +202,8 @@ pub(crate) fn reachable(listening: SocketAddr) -> String {
     listening.to_string()
 }
 
-fn set(broker: &mut BrokerSetup, pair: &str) -> Result<(), OptionsError> {
+/// Applies the `KEY=VALUE` of a `--set`.
+pub(crate) fn set(broker: &mut BrokerSetup, pair: &str) -> Result<(), OptionsError> {
     let (key, value) = pair.split_once('=').ok_or_else(|| OptionsError::Set(pair.to_owned()))?;
     let key = key.trim();
     let known = [

@@ -8,32 +8,38 @@ use std::process::ExitCode;
 pub(crate) struct Subprogram {
     subcommand: &'static str,
     /// The name of the standalone program. A link or a copy of `ferromq` with this name acts as that program.
-    executable: &'static str,
+    executable: Option<&'static str>,
     about: &'static str,
     /// The entry point. The first argument is the name that usage messages show.
     pub(crate) main: fn(Vec<OsString>) -> ExitCode,
 }
 
 const SUBPROGRAMS: &[Subprogram] = &[
-    Subprogram { subcommand: "broker", executable: "mqbroker", about: "Runs a broker", main: broker::cli::main },
+    Subprogram { subcommand: "broker", executable: Some("mqbroker"), about: "Runs a broker", main: broker::cli::main },
     Subprogram {
         subcommand: "namesrv",
-        executable: "mqnamesrv",
+        executable: Some("mqnamesrv"),
         about: "Runs a name server",
         main: namesrv::cli::main,
     },
     Subprogram {
         subcommand: "controller",
-        executable: "mqcontroller",
+        executable: Some("mqcontroller"),
         about: "Runs or administers a controller",
         main: controller::cli::main,
     },
-    Subprogram { subcommand: "proxy", executable: "mqproxy", about: "Runs a proxy", main: proxy::cli::main },
+    Subprogram { subcommand: "proxy", executable: Some("mqproxy"), about: "Runs a proxy", main: proxy::cli::main },
     Subprogram {
         subcommand: "store",
-        executable: "store-ctl",
+        executable: Some("store-ctl"),
         about: "Inspects, checks and converts store directories",
         main: store::ctl::cli::main,
+    },
+    Subprogram {
+        subcommand: "cluster",
+        executable: None,
+        about: "Runs three replicas with automatic failover on this machine, to try it",
+        main: crate::cluster::main,
     },
 ];
 
@@ -41,7 +47,9 @@ const SUBPROGRAMS: &[Subprogram] = &[
 pub(crate) fn select(arguments: &[OsString]) -> Option<(&'static Subprogram, Vec<OsString>)> {
     let (path, rest) = arguments.split_first()?;
     let name = Path::new(path).file_name().unwrap_or(OsStr::new("ferromq"));
-    if let Some(program) = SUBPROGRAMS.iter().find(|program| name == program.executable) {
+    if let Some(program) =
+        SUBPROGRAMS.iter().find(|program| program.executable.is_some_and(|executable| name == executable))
+    {
         return Some((program, arguments.to_vec()));
     }
     let (subcommand, rest) = rest.split_first()?;
@@ -54,7 +62,8 @@ pub(crate) fn select(arguments: &[OsString]) -> Option<(&'static Subprogram, Vec
 pub(crate) fn help() -> &'static str {
     static HELP: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
         let lines = SUBPROGRAMS.iter().map(|Subprogram { subcommand, executable, about, .. }| {
-            format!("    {subcommand:<14}{about} ({executable})\n")
+            let executable = executable.map(|name| format!(" ({name})")).unwrap_or_default();
+            format!("    {subcommand:<14}{about}{executable}\n")
         });
         format!(
             "SUBCOMMANDS:\n{}\n`ferromq SUBCOMMAND --help` lists a subcommand's flags. A link to ferromq with the name \
@@ -72,7 +81,7 @@ mod tests {
     fn selected(command_line: &[&str]) -> Option<(&'static str, Vec<String>)> {
         let arguments: Vec<OsString> = command_line.iter().map(OsString::from).collect();
         let (program, arguments) = select(&arguments)?;
-        Some((program.executable, arguments.into_iter().map(|argument| argument.into_string().unwrap()).collect()))
+        Some((program.executable?, arguments.into_iter().map(|argument| argument.into_string().unwrap()).collect()))
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 #[path = "process/check.rs"]
 mod check;
+#[path = "process/cluster.rs"]
+mod cluster;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
