@@ -13,10 +13,10 @@ use store::record::RecordView;
 
 use super::guard::{consume_needs, unauthorized};
 use super::local::LocalBroker;
-use crate::pop::{self, AckError, AutoRenew, Handle, InitialPosition, PopMode, PopRequest, Received};
+use crate::pop::{self, AckError, AutoRenew, Handle, InitialPosition, PopMode, PopRequest, Received, RenewalId};
 
 /// How long an empty result that has come early is held back at most.
-const MAX_PADDING: Duration = Duration::from_secs(1);
+const MAX_PADDING: Duration = Duration::from_millis(200);
 
 impl LocalBroker {
     pub(super) async fn pop(&self, caller: &Caller, request: &Receive<'_>) -> Result<Vec<Delivery>, Error> {
@@ -47,8 +47,11 @@ impl LocalBroker {
         };
         let auto_renew = match request.renewal {
             Renewal::Manual => None,
-            Renewal::Automatic { limit } => Some(AutoRenew { client_id: request.client_id, limit }),
+            Renewal::Automatic { limit, id } => {
+                Some(AutoRenew { client_id: request.client_id, limit, id: Some(RenewalId(id.0)) })
+            }
         };
+        self.popper.confirm(group, request.client_id, request.confirmed.iter().map(|id| RenewalId(id.0)));
         let started = Instant::now();
         let unsent = match self.popper.receive_guarded(principal.clone(), &pop, auto_renew).await {
             Ok(unsent) => unsent,
@@ -74,7 +77,7 @@ impl LocalBroker {
         };
         unsent.into_sent();
         if deliveries.is_empty() {
-            // The core ends a long poll a little early, and at once after a change of the group's filter.
+            // The core ends a long poll a little early, and at once at a handover or a change of the group's filter.
             Box::pin(tokio::time::sleep(request.timeout.saturating_sub(started.elapsed()).min(MAX_PADDING))).await;
         }
         Ok(deliveries)

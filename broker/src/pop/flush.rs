@@ -67,6 +67,7 @@ impl Popper {
         let scope = if all { FlushScope::All } else { FlushScope::Due(Timestamp(now)) };
         let _flushing = self.dirty.flushing.lock();
         self.parts.order.flush_journal(if all { i64::MAX } else { now }, || self.parts.identity.role.is_slave());
+        self.flush_confirmations();
         self.parts.order.follow_owners(self.owners.generation());
         let queues = std::mem::take(&mut *self.dirty.queues.lock());
         if queues.is_empty() {

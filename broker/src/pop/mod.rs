@@ -59,7 +59,7 @@ pub(crate) use popped::MAX_RESPONSE_BYTES;
 pub use popped::{Delivery, Popped, Received};
 pub use popper::{Popper, PopperParts};
 pub use queue::{GroupQueue, QueueState};
-pub use renewal::AutoRenew;
+pub use renewal::{AutoRenew, RenewalId};
 pub use request::{InitialPosition, PopMode, PopRequest};
 pub use scan_order::{ScanOptions, ScanOrder};
 pub use subscriptions::{ALL_QUEUES, Event, Poll, Subscription, Subscriptions};

@@ -34,6 +34,9 @@ pub const BATCH_ACK: &str = "bAck";
 /// The tag of marks for check points whose messages were delivered again.
 pub const DONE: &str = "done";
 
+/// The tag of a record that confirms a pop with an owner. Its body is the group.
+pub(super) const CONFIRMATION: &str = "confirm";
+
 /// The tag of the journal of ordered batches.
 pub(super) const ORDER: &str = "order";
 

@@ -3,17 +3,21 @@
 //! Nothing is written to renew a message. The end of its invisible time is computed from the owner's membership, see
 //! [`Renewal::end`], so the receipt handle never changes. A waiter for that time computes it again when it is
 //! reached, and when [`Owners::generation`] has changed.
+//!
+//! A response can be lost while its consumer lives. So a pop with an id is renewed only after it is *confirmed*: a later
+//! request reports that the response has arrived. Until then its invisible time applies.
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use remoting::ResponseCode;
 
 use super::clock::{InvisibleTime, Timestamp};
+use super::in_flight::InFlight;
 use super::{MEMORY, Popper};
 use crate::clients::{Consumers, Departure};
 use crate::limits::{self, Priority, Reservation};
@@ -36,7 +40,13 @@ pub struct AutoRenew<'a> {
     pub client_id: &'a str,
     /// Renewal ends this long after the pop; at most 24 hours.
     pub limit: Duration,
+    /// Renewal starts when this id is confirmed; without one, at once.
+    pub id: Option<RenewalId>,
 }
+
+/// Identifies a pop among those of its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct RenewalId(pub u64);
 
 impl AutoRenew<'_> {
     /// The limit of Java's proxy.
@@ -49,6 +59,10 @@ pub(crate) struct Renewal {
     /// Applies while the owner has not been a member since the pop.
     pub(super) invisible_time: InvisibleTime,
     pub(super) limit: InvisibleTime,
+    id: Option<RenewalId>,
+    is_confirmed: AtomicBool,
+    /// The revive queue of the pop, once it has a checkpoint.
+    revive_queue: OnceLock<i32>,
 }
 
 /// A client in one group.
@@ -57,6 +71,8 @@ struct Owner {
     client_id: Box<str>,
     membership: Arc<Membership>,
     departures: Mutex<Departures>,
+    /// Its renewals with an id.
+    renewals: Mutex<HashMap<RenewalId, Weak<Renewal>>>,
     _memory: Reservation,
 }
 
@@ -84,6 +100,8 @@ type Clients = HashMap<Box<str>, Arc<Owner>>;
 pub(crate) struct Owners {
     membership: Arc<Membership>,
     groups: RwLock<HashMap<Box<str>, Clients>>,
+    /// Confirmed pops whose checkpoints say otherwise. Most are acknowledged before the next flush.
+    unlogged: Mutex<Vec<Weak<Renewal>>>,
 }
 
 impl Renewal {
@@ -96,7 +114,7 @@ impl Renewal {
         let Departures { unregistered, removed } = *departures.lock();
         let serving_since = Timestamp(membership.serving_since.load(Ordering::SeqCst));
         let pop_time = Timestamp(pop_time);
-        let limit = pop_time + self.limit;
+        let limit = pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time };
         let end = match (unregistered, removed) {
             (Some(at), _) if pop_time < at => at + RELEASE_DELAY,
             _ if is_member => limit,
@@ -107,16 +125,41 @@ impl Renewal {
         end.min(limit).0
     }
 
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_confirmed.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn group(&self) -> &str {
+        &self.owner.group
+    }
+
+    /// Notes where a confirmation has to go. Called before a checkpoint is written, and after one is read.
+    pub(super) fn set_revive_queue(&self, queue_id: i32) {
+        let _ = self.revive_queue.set(queue_id);
+    }
+
     /// Whether the owner has unregistered after a pop, so that [`Renewal::end`] is final.
     pub(super) fn is_cancelled(&self, pop_time: i64) -> bool {
         self.owner.departures.lock().unregistered.is_some_and(|at| Timestamp(pop_time) < at)
     }
 }
 
-/// The stored form: invisible time, limit and client id, separated by spaces.
+impl Drop for Renewal {
+    fn drop(&mut self) {
+        let Some(id) = self.id else { return };
+        let mut renewals = self.owner.renewals.lock();
+        if renewals.get(&id).is_some_and(|known| known.strong_count() == 0) {
+            renewals.remove(&id);
+            limits::shrink_if_sparse(&mut renewals);
+        }
+    }
+}
+
+/// The stored form: invisible time, limit, id or `-`, whether it is confirmed, and client id, separated by spaces.
 impl fmt::Display for Renewal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.invisible_time.0, self.limit.0, self.owner.client_id)
+        let id: &dyn fmt::Display = self.id.as_ref().map_or(&"-", |id| &id.0);
+        write!(f, "{} {} {id} {} {}", self.invisible_time.0, self.limit.0, self.is_confirmed(), self.owner.client_id)
     }
 }
 
@@ -131,7 +174,7 @@ impl Owners {
     pub(crate) fn admit(
         &self,
         group: &str,
-        AutoRenew { client_id, limit }: AutoRenew<'_>,
+        AutoRenew { client_id, limit, id }: AutoRenew<'_>,
         invisible_time: InvisibleTime,
     ) -> Result<Arc<Renewal>, Refusal> {
         let owner = match self.find(group, client_id) {
@@ -148,16 +191,20 @@ impl Owners {
             }
         };
         let limit = invisible_time.max(limit.min(MAX_LIMIT).into());
-        Ok(Arc::new(Renewal { owner, invisible_time, limit }))
+        Ok(owner.renewal(id, invisible_time, limit))
     }
 
-    /// Reads the stored form of a [`Renewal`], even beyond the memory limit.
+    /// Reads the stored form of a [`Renewal`], even beyond the memory limit. All readers of a pop share one.
     pub(super) fn restore(&self, group: &str, stored: &str) -> Option<Arc<Renewal>> {
-        let mut words = stored.splitn(3, ' ');
+        let mut words = stored.splitn(5, ' ');
         let mut time = || words.next()?.parse().ok().map(InvisibleTime);
-        let (invisible_time, limit, client_id) = (time()?, time()?, words.next()?);
+        let (invisible_time, limit) = (time()?, time()?);
+        let id = words.next()?.parse().ok().map(RenewalId);
+        let (is_confirmed, client_id) = (words.next()?.parse().ok()?, words.next()?);
         let owner = self.find(group, client_id).unwrap_or_else(|| self.insert(group, client_id));
-        Some(Arc::new(Renewal { owner, invisible_time, limit }))
+        let renewal = id.and_then(|id| owner.find(id)).unwrap_or_else(|| owner.renewal(id, invisible_time, limit));
+        renewal.is_confirmed.fetch_or(is_confirmed, Ordering::SeqCst);
+        Some(renewal)
     }
 
     /// Changes whenever the [`Renewal::end`] of any pop may have become earlier.
@@ -193,6 +240,7 @@ impl Owners {
                 client_id: client_id.into(),
                 membership: self.membership.clone(),
                 departures: Mutex::default(),
+                renewals: Mutex::default(),
                 _memory: MEMORY.reserve(Owner::bytes(group, client_id)),
             })
         };
@@ -204,6 +252,19 @@ impl Owner {
     /// Its memory, with the entries that lead to it.
     fn bytes(group: &str, client_id: &str) -> usize {
         size_of::<Owner>() + 320 + 2 * (group.len() + client_id.len())
+    }
+
+    fn find(&self, id: RenewalId) -> Option<Arc<Renewal>> {
+        self.renewals.lock().get(&id)?.upgrade()
+    }
+
+    fn renewal(self: &Arc<Self>, id: Option<RenewalId>, invisible_time: InvisibleTime, limit: InvisibleTime) -> Arc<Renewal> {
+        let (owner, is_confirmed, revive_queue) = (self.clone(), AtomicBool::new(id.is_none()), OnceLock::new());
+        let renewal = Arc::new(Renewal { owner, invisible_time, limit, id, is_confirmed, revive_queue });
+        if let Some(id) = id {
+            self.renewals.lock().insert(id, Arc::downgrade(&renewal));
+        }
+        renewal
     }
 
     fn depart(&self, departure: Departure, at: Timestamp) {
@@ -218,6 +279,33 @@ impl Owner {
 }
 
 impl Popper {
+    /// Starts the renewal of pops whose responses have reached their owner. Unknown ids are ignored. The caller has
+    /// authorized the request, and dispatches afterwards.
+    pub(crate) fn confirm(&self, group: &str, client_id: &str, ids: impl IntoIterator<Item = RenewalId>) {
+        for renewal in ids.into_iter().filter_map(|id| self.owners.find(group, client_id)?.find(id)) {
+            if renewal.is_confirmed.swap(true, Ordering::SeqCst) || renewal.revive_queue.get().is_none() {
+                continue;
+            }
+            if InFlight::can_buffer(renewal.invisible_time) || self.log_confirmation(&renewal).is_err() {
+                self.owners.unlogged.lock().push(Arc::downgrade(&renewal));
+            }
+        }
+    }
+
+    /// Writes the confirmations of checkpoints that are still open.
+    pub(super) fn flush_confirmations(&self) {
+        let mut unlogged = std::mem::take(&mut *self.owners.unlogged.lock());
+        unlogged.retain(|renewal| renewal.upgrade().is_some_and(|renewal| self.log_confirmation(&renewal).is_err()));
+        self.owners.unlogged.lock().append(&mut unlogged);
+    }
+
+    fn log_confirmation(&self, renewal: &Renewal) -> Result<(), Refusal> {
+        match renewal.revive_queue.get() {
+            Some(queue_id) if !self.parts.identity.role.is_slave() => self.log.put_confirmation(*queue_id, renewal),
+            _ => Ok(()),
+        }
+    }
+
     /// Makes renewal follow the members of the groups.
     pub(crate) fn watch_members(self: &Arc<Self>, consumers: &Arc<Consumers>) {
         let _ = self.owners.membership.consumers.set(consumers.clone());
@@ -239,7 +327,7 @@ mod tests {
     const SECOND: InvisibleTime = InvisibleTime(1000);
 
     fn request(client_id: &str) -> AutoRenew<'_> {
-        AutoRenew { client_id, limit: Duration::from_secs(100) }
+        AutoRenew { client_id, limit: Duration::from_secs(100), id: None }
     }
 
     #[test]
@@ -264,13 +352,27 @@ mod tests {
     }
 
     #[test]
+    fn an_unconfirmed_pop_ends_with_its_invisible_time() {
+        let owners = Owners::default();
+        let renewal = owners.admit("G", AutoRenew { id: Some(RenewalId(7)), ..request("c") }, SECOND).unwrap();
+        owners.start_serving(Timestamp(20_000));
+        assert_eq!((renewal.end(10_000), renewal.to_string().as_str()), (11_000, "1000 100000 7 false c"));
+        owners.restore("G", "1000 100000 7 true c").unwrap();
+        owners.restore("G", "1000 100000 7 false c").unwrap();
+        assert_eq!(renewal.end(10_000), 80_000);
+        let owner = renewal.owner.clone();
+        drop(renewal);
+        assert!(owner.renewals.lock().is_empty());
+    }
+
+    #[test]
     fn an_owner_lasts_as_long_as_its_renewals() {
         let owners = Owners::default();
         let renewal = owners.admit("G", request("a b"), SECOND).unwrap();
         owners.clean();
         let restored = owners.restore("G", &renewal.to_string()).unwrap();
         assert!(Arc::ptr_eq(&restored.owner, &renewal.owner));
-        assert_eq!(restored.to_string(), "1000 100000 a b");
+        assert_eq!(restored.to_string(), "1000 100000 - true a b");
         drop((renewal, restored));
         owners.clean();
         assert!(owners.groups.read().is_empty());
@@ -282,6 +384,6 @@ mod tests {
             let refusal = Owners::default().admit("G", request(client_id), SECOND).unwrap_err();
             assert_eq!(refusal.code, ResponseCode::INVALID_PARAMETER);
         }
-        assert!(["", "1", "1 2", "1 x c"].iter().all(|stored| Owners::default().restore("G", stored).is_none()));
+        assert!(["", "1", "1 2", "1 x - true c", "1 2 - x c"].iter().all(|stored| Owners::default().restore("G", stored).is_none()));
     }
 }

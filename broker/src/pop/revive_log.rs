@@ -10,7 +10,7 @@ use remoting::body::fastjson;
 
 use super::ORDERED;
 use super::order::Place;
-use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint, DONE, ORDER, visible_at};
+use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CONFIRMATION, CheckPoint, DONE, ORDER, visible_at};
 use super::renewal::Renewal;
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
@@ -120,7 +120,15 @@ impl ReviveLog {
         point: &CheckPoint<'_>,
         renewal: &Renewal,
     ) -> Result<Option<Durable>, Refusal> {
+        renewal.set_revive_queue(queue_id);
         self.put_point(&self.topic, queue_id, point, now_millis(), None, Some(renewal))
+    }
+
+    /// Stores that a pop was confirmed after its checkpoints were written.
+    pub(super) fn put_confirmation(&self, queue_id: i32, renewal: &Renewal) -> Result<(), Refusal> {
+        let mut properties = header(CONFIRMATION, &format!("{}@{CONFIRMATION}", renewal.group()));
+        append(&mut properties, OWNER, &renewal.to_string());
+        self.put(&self.topic, queue_id, properties, now_millis(), renewal.group().as_bytes()).map(drop)
     }
 
     /// Starts to copy checkpoints. Only the revival does so.
@@ -207,12 +215,9 @@ impl ReviveLog {
         renewal: Option<&Renewal>,
     ) -> Result<Option<Durable>, Refusal> {
         let mut properties = header(CHECK_POINT, &point.unique_key());
-        let mut append = |name: &str, value: &str| {
-            [name, "\x01", value, "\x02"].iter().for_each(|part| properties.append_encoded(part.as_bytes()));
-        };
-        append(LOG_END, itoa::Buffer::new().format(log_end.unwrap_or_else(|| self.sender.log_end())));
+        append(&mut properties, LOG_END, itoa::Buffer::new().format(log_end.unwrap_or_else(|| self.sender.log_end())));
         if let Some(renewal) = renewal {
-            append(OWNER, &renewal.to_string());
+            append(&mut properties, OWNER, &renewal.to_string());
         }
         self.put(topic, queue_id, properties, due, &fastjson::to_vec(point).unwrap_or_default())
     }
@@ -239,6 +244,10 @@ impl ReviveLog {
         };
         self.sender.put_for_later(topic, queue_id, due, &message, &mut properties)
     }
+}
+
+fn append(properties: &mut Properties, name: &str, value: &str) {
+    [name, "\x01", value, "\x02"].iter().for_each(|part| properties.append_encoded(part.as_bytes()));
 }
 
 /// The properties that every record has.

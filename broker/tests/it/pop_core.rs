@@ -53,7 +53,7 @@ async fn a_cancelled_pop_takes_no_message() {
 async fn messages_that_were_not_sent_come_again_without_counting() {
     let (broker, mut peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
     let parts = broker.running().parts();
-    let owner = AutoRenew { client_id: "c", limit: AutoRenew::DEFAULT_LIMIT };
+    let owner = AutoRenew { client_id: "c", limit: AutoRenew::DEFAULT_LIMIT, id: None };
     let ordered = PopMode::Ordered { attempt_id: "" };
     let cases = [
         ("A", PopMode::Concurrent, None),

@@ -23,7 +23,9 @@ pub struct Receive<'a> {
     pub invisible_time: Duration,
     /// Who extends that time.
     pub renewal: Renewal,
-    /// How long to wait if there are no messages. An empty result does not come earlier.
+    /// Earlier receives of the client in this group whose responses have arrived.
+    pub confirmed: &'a [ReceiveId],
+    /// How long to wait if there are no messages.
     pub timeout: Duration,
     /// Selects messages. Brokers compare only the hash of a tag.
     pub filter: Filter<'a>,
@@ -36,12 +38,19 @@ pub struct Receive<'a> {
 pub enum Renewal {
     /// The client.
     Manual,
-    /// The back end, while the client is a member of its group. The first receipt handle stays valid.
+    /// The back end, once the receive is confirmed and while the client is a member of its group. The first receipt
+    /// handle stays valid.
     Automatic {
         /// Renewal ends this long after the receive.
         limit: Duration,
+        /// A later receive or a heartbeat confirms it.
+        id: ReceiveId,
     },
 }
+
+/// Identifies a receive with automatic renewal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct ReceiveId(pub u64);
 
 /// A filter expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

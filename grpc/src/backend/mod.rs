@@ -18,7 +18,7 @@ use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::header::SendRequest;
 use remoting::{Command, Reply};
 
-pub use consume::{Delivery, Filter, FilterKind, Lease, Receive, ReceiveMode, Record, Redelivery, Renewal};
+pub use consume::{Delivery, Filter, FilterKind, Lease, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal};
 pub use handle::{ReceiptHandle, TopicKind};
 pub use route::{BrokerRoute, TopicRoute, TopicType, WriteQueue};
 pub use sharding::queue_of_sharding_key;

@@ -35,7 +35,7 @@ pub(super) struct RemoteBroker {
 /// The connection of one client.
 struct ClientConnection {
     link: Link,
-    _presence: Presence,
+    presence: Presence,
 }
 
 impl RemoteBroker {
@@ -64,6 +64,7 @@ impl Connection for RemoteBroker {
 
 impl Connection for ClientConnection {
     fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
+        self.presence.renewals.confirm(pop::confirmed(&request));
         self.link.call(caller, request, timeout)
     }
 }
@@ -106,11 +107,12 @@ impl Broker for RemoteBroker {
     fn receive<'a>(&'a self, caller: &'a Caller, request: &'a Receive<'a>) -> Pending<'a, Vec<Delivery>> {
         Box::pin(async move {
             let link = self.link(caller);
+            self.renewals.confirm(request.confirmed.iter().copied());
             let mut deliveries = pop::receive(link.clone(), self.name(), caller, request, self.return_delay).await?;
-            if let Renewal::Automatic { limit } = request.renewal
+            if let Renewal::Automatic { limit, id } = request.renewal
                 && deliveries.first().is_some_and(|delivery| !delivery.handle.is_auto_renewed)
             {
-                self.renewals.add(link.clone(), caller, request, limit, &mut deliveries);
+                self.renewals.add(link.clone(), caller, request, id, limit, &mut deliveries);
             }
             Ok(deliveries)
         })
@@ -152,7 +154,7 @@ impl Broker for RemoteBroker {
         router.set_gate(move |_, request| Some(Outcome::Later(inbox.clone().handle(name.clone(), request.into()))));
         Arc::new(ClientConnection {
             link: Link::new(self.target.clone(), &self.template, Some(Arc::new(router))),
-            _presence: self.renewals.connect(caller.client_id().unwrap_or_default()),
+            presence: self.renewals.connect(caller.client_id().unwrap_or_default()),
         })
     }
 }

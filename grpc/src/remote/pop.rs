@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::{WRITE_TIMEOUT, malformed, number};
 use crate::backend::{
-    Connection, Delivery, Lease, Pending, ReceiptHandle, Receive, ReceiveMode, Record, Redelivery, Renewal, TopicKind,
+    Connection, Delivery, Lease, Pending, ReceiptHandle, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal, TopicKind,
 };
 use crate::proto::Code;
 use crate::{Caller, Error};
@@ -24,6 +24,10 @@ use crate::{Caller, Error};
 const START_AT_END: i32 = 1;
 /// A broker may respond this long after the end of a long poll; Java's check for expired polls is periodic.
 const POLL_GRACE: Duration = Duration::from_secs(10);
+/// How long an empty result that has come early is held back at most. A broker ends long polls at a handover.
+const MAX_PADDING: Duration = Duration::from_millis(200);
+/// The header field of pops and heartbeats that lists confirmed receives.
+const CONFIRMED: &str = "autoRenewConfirm";
 /// The memory of a waiting receive, without its filter.
 const RECEIVE_BYTES: usize = 1024;
 
@@ -55,7 +59,7 @@ pub async fn receive(
     let call = Box::pin(pop.clone().run(command(request), request.timeout + POLL_GRACE, held));
     let deliveries = InFlight { pop, call: Some(call) }.finish().await?;
     if deliveries.is_empty() && Instant::now() < end {
-        tokio::time::sleep_until(end).await;
+        tokio::time::sleep_until(end.min(Instant::now() + MAX_PADDING)).await;
     }
     Ok(deliveries)
 }
@@ -173,10 +177,24 @@ fn command(request: &Receive<'_>) -> Command {
     };
     match request.renewal {
         Renewal::Manual => command,
-        Renewal::Automatic { limit } => {
-            command.field("autoRenewClientId", request.client_id).field("autoRenewLimit", millis(limit))
-        }
+        Renewal::Automatic { limit, id } => confirming(command, request.confirmed)
+            .field("autoRenewClientId", request.client_id)
+            .field("autoRenewLimit", millis(limit))
+            .field("autoRenewId", id.0),
     }
+}
+
+/// Adds the receives whose responses have arrived to a pop or a heartbeat.
+pub(crate) fn confirming(request: Command, ids: &[ReceiveId]) -> Command {
+    if ids.is_empty() {
+        return request;
+    }
+    request.field(CONFIRMED, ids.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(","))
+}
+
+/// Reads the field of [`confirming`].
+pub(super) fn confirmed(request: &Command) -> impl Iterator<Item = ReceiveId> {
+    request.get(CONFIRMED).unwrap_or_default().split(',').filter_map(|id| id.parse().ok().map(ReceiveId))
 }
 
 /// A receive, with all that it needs to outlive its caller.

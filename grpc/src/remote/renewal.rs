@@ -3,7 +3,7 @@
 //! Each renewal replaces the receipt handle, so the table maps the client's first handle to the newest. It is not
 //! stored: after a restart the messages are redelivered when their invisible time ends.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::{millis, pop};
 use crate::Caller;
-use crate::backend::{Connection, Delivery, Lease, ReceiptHandle, Receive, ReceiveMode, Redelivery};
+use crate::backend::{Connection, Delivery, Lease, ReceiptHandle, Receive, ReceiveId, ReceiveMode, Redelivery};
 
 /// Further messages of a broker are not renewed.
 const MAX_MESSAGES: usize = 100_000;
@@ -29,7 +29,11 @@ const MAX_CONCURRENT_RENEWALS: usize = 128;
 pub(super) struct Renewals {
     config: Arc<ProxyConfig>,
     state: Mutex<State>,
+    unconfirmed: Unconfirmed,
 }
+
+/// The receives whose messages are not renewed yet. Locked after the state.
+type Unconfirmed = Arc<Mutex<HashSet<ReceiveId>>>;
 
 #[derive(Default)]
 struct State {
@@ -63,7 +67,15 @@ struct Batch {
     limit: Instant,
     /// Whether the client had a connection at the time of the receive.
     was_connected: bool,
+    id: ReceiveId,
+    unconfirmed: Unconfirmed,
     _held: Held,
+}
+
+impl Drop for Batch {
+    fn drop(&mut self) {
+        self.unconfirmed.lock().remove(&self.id);
+    }
 }
 
 struct Message {
@@ -80,7 +92,7 @@ struct Current {
 
 /// Keeps the messages of a client renewed until it is dropped.
 pub(super) struct Presence {
-    renewals: Arc<Renewals>,
+    pub(super) renewals: Arc<Renewals>,
     client_id: String,
 }
 
@@ -113,7 +125,12 @@ impl Claim<'_> {
 
 impl Renewals {
     pub(super) fn new(config: Arc<ProxyConfig>) -> Arc<Renewals> {
-        Arc::new(Renewals { config, state: Mutex::default() })
+        Arc::new(Renewals { config, state: Mutex::default(), unconfirmed: Arc::default() })
+    }
+
+    /// Starts the renewal of receives whose responses have arrived.
+    pub(super) fn confirm(&self, ids: impl Iterator<Item = ReceiveId>) {
+        ids.for_each(|id| _ = self.unconfirmed.lock().remove(&id));
     }
 
     pub(super) fn connect(self: &Arc<Self>, client_id: &str) -> Presence {
@@ -127,6 +144,7 @@ impl Renewals {
         connection: Arc<dyn Connection>,
         caller: &Caller,
         request: &Receive<'_>,
+        id: ReceiveId,
         limit: Duration,
         deliveries: &mut [Delivery],
     ) {
@@ -141,8 +159,11 @@ impl Renewals {
             invisible_time: request.invisible_time,
             limit: now + limit,
             was_connected: state.clients.contains_key(request.client_id),
+            id,
+            unconfirmed: self.unconfirmed.clone(),
             _held: held,
         });
+        self.unconfirmed.lock().insert(id);
         for delivery in deliveries {
             let current = Current { handle: delivery.handle.clone(), visible_at: now + request.invisible_time };
             let lite_topic = pop::lite_topic(delivery).filter(|_| matches!(request.mode, ReceiveMode::Lite { .. }));
@@ -210,7 +231,8 @@ impl Renewals {
         let is_connected = self.state.lock().clients.contains_key(&batch.client_id);
         let is_abandoned = batch.was_connected && !is_connected;
         let mut is_over = is_abandoned || now >= current.visible_at;
-        if now < current.visible_at && (is_abandoned || is_connected && now < batch.limit) {
+        let is_renewed = is_connected && now < batch.limit && !self.unconfirmed.lock().contains(&batch.id);
+        if now < current.visible_at && (is_abandoned || is_renewed) {
             let time =
                 if is_abandoned { millis(self.config.invisible_time_millis_when_clear) } else { batch.invisible_time };
             let lite_topic = message.lite_topic.as_deref();

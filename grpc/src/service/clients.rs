@@ -18,6 +18,7 @@ use super::sessions::{Link, Membership, Profile, Session};
 use super::{Service, lite, millis, validate};
 use crate::backend::{Access, Broker};
 use crate::proto::{ClientType, Code, Resource, Status};
+use crate::remote::pop::confirming;
 use crate::{Caller, Error, proto};
 
 /// Together with [`REGISTRATION_TIMEOUT`] at most the 3 s that SDKs wait.
@@ -169,14 +170,18 @@ impl Service {
 }
 
 async fn register(caller: &Caller, session: &Session, profile: &Profile, link: &Link) -> Result<(), Error> {
+    let receipts = session.receipts_for_heartbeat(caller.peer.socket, &link.broker);
+    let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
     for heartbeat in profile.heartbeats(&session.id) {
         let body =
             fastjson::to_vec(&heartbeat).map_err(|error| Error::new(Code::InternalServerError, error.to_string()))?;
         let request = Command { language: caller.language(), ..Command::request(RequestCode::HEART_BEAT) };
-        let response = link.connection.call(caller, request.field("protocol", "grpc").body(body), REGISTRATION_TIMEOUT);
-        response.await.and_then(Error::check).inspect_err(|error| {
+        let request = confirming(request.field("protocol", "grpc").body(body), &confirmed);
+        if let Err(error) = link.connection.call(caller, request, REGISTRATION_TIMEOUT).await.and_then(Error::check) {
             tracing::debug!(client = &*session.id, broker = &*link.broker, %error, "a gRPC client was not registered");
-        })?;
+            receipts.into_iter().for_each(|receipt| session.add_receipt(receipt));
+            return Err(error);
+        }
     }
     session.confirm(link, profile.revision);
     Ok(())

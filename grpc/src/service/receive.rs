@@ -12,9 +12,9 @@ use tokio::time::Instant;
 use self::batch::{Batch, Recipient};
 use super::ack::check_invisible_time;
 use super::message::Streamed;
-use super::sessions::Session;
+use super::sessions::{Origin, Receipt, Session};
 use super::{Responses, Service, millis, validate};
-use crate::backend::{Broker, BrokerRoute, Receive, ReceiveMode, Renewal, Traffic};
+use crate::backend::{Broker, BrokerRoute, Receive, ReceiveId, ReceiveMode, Renewal, Traffic};
 use crate::proto::{ClientType, Code};
 use crate::{Caller, Error, proto};
 
@@ -64,7 +64,8 @@ impl Service {
         let Some(polling_time) = polling_time(config, requested, remaining, request_timeout) else {
             return Err(deadline_too_near(caller.client_version()));
         };
-        let broker = self.readable_broker(topic, queue.broker.as_ref().map_or("", |broker| &broker.name)).await?;
+        let named_broker = queue.broker.as_ref().map_or("", |broker| &broker.name);
+        let broker = self.readable_broker(topic, named_broker).await?;
         let group = self.consumer_group(group_name, Some(topic)).await?;
         let is_lite = group.lite_parent().is_some();
         let mode = if is_lite {
@@ -81,10 +82,14 @@ impl Service {
             self.register_consumer(caller, &session, group_name, client_type(is_lite, request.auto_renew), &broker)
                 .await?;
             if is_renewed {
-                renewal = Renewal::Automatic { limit: millis(config.renew_max_time_millis) };
+                let id = ReceiveId(fastrand::u64(..));
+                renewal = Renewal::Automatic { limit: millis(config.renew_max_time_millis), id };
             }
         }
 
+        let origin = Origin::new(caller.peer.socket, group_name, (topic, named_broker, queue.id), attempt_id);
+        let receipts = session.receipts_for_receive(origin, broker.name(), start);
+        let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
         let timeout = polling_time.saturating_sub(start.elapsed());
         let receive = Receive {
             group: group_name,
@@ -93,26 +98,29 @@ impl Service {
             max_messages,
             invisible_time,
             renewal,
+            confirmed: &confirmed,
             timeout,
             filter,
             mode,
         };
-        let deliveries = broker.receive(caller, &receive).await?;
+        let received = broker.receive(caller, &receive).await;
+        let deliveries = received.inspect_err(|_| receipts.into_iter().for_each(|it| session.add_receipt(it)))?;
         if deliveries.is_empty() {
             return Err(Error::new(Code::MessageNotFound, "no new message"));
         }
         let recipient = Recipient {
             service: self.clone(),
             caller: caller.clone(),
-            broker,
+            broker: broker.clone(),
             group: group_name.to_owned(),
             topic: topic.to_owned(),
-            lite_session: is_lite.then_some(session),
+            lite_session: is_lite.then(|| session.clone()),
         };
         let mut batch = Batch::new(recipient, deliveries);
         batch.select(filter, &group)?;
-        if renewal != Renewal::Manual {
+        if let Renewal::Automatic { id, .. } = renewal {
             batch.count_as_unacknowledged()?;
+            batch.set_receipt(session, Receipt::new(id, broker.name().clone(), origin, start));
         }
         Ok(Box::pin(batch))
     }

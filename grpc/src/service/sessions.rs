@@ -8,6 +8,7 @@
 
 mod outbox;
 mod profile;
+mod receipts;
 mod session;
 
 use std::collections::HashMap;
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 
 pub(super) use self::outbox::Commands;
 pub(super) use self::profile::{MAX_PROFILE_SIZE, Membership, Profile, Subscription};
+pub(super) use self::receipts::{Origin, Receipt};
 pub(super) use self::session::{Link, Session};
 use crate::proto::Code;
 use crate::{Caller, Error};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ProxyConfig;
-use grpc::backend::{BoxFuture, Broker, Filter, FilterKind, Inbox, Lease, Receive, ReceiveMode, Renewal, TopicKind};
+use grpc::backend::{BoxFuture, Broker, Filter, FilterKind, Inbox, Lease, Receive, ReceiveId, ReceiveMode, Renewal, TopicKind};
 use grpc::remote::{Options, Remote};
 use grpc::{Caller, Peer, Rpc};
 use parking_lot::Mutex;
@@ -98,6 +98,7 @@ fn request(renewal: Renewal) -> Receive<'static> {
         max_messages: 1,
         invisible_time: Duration::from_secs(600),
         renewal,
+        confirmed: &[],
         timeout: Duration::from_secs(40),
         filter: Filter { kind: FilterKind::Tag, expression: "*" },
         mode: ReceiveMode::Concurrent,
@@ -108,12 +109,17 @@ fn request(renewal: Renewal) -> Receive<'static> {
 async fn the_first_handle_acknowledges_a_renewed_message_and_a_lost_client_releases_one() {
     let fixture = Fixture::start().await;
     let Fixture { broker, caller, cluster, .. } = &fixture;
-    let renewed = request(Renewal::Automatic { limit: Duration::from_secs(3600) });
+    let renewed = request(Renewal::Automatic { limit: Duration::from_secs(3600), id: ReceiveId(1) });
     let connection = broker.connect(caller, Arc::new(NoInbox));
     cluster.admin(0).ok(send_request("T", "acknowledged")).await;
     let first = broker.receive(caller, &renewed).await.unwrap().remove(0);
+    let confirming = Receive { confirmed: &[ReceiveId(1)], timeout: Duration::ZERO, ..request(Renewal::Manual) };
+    let renewals = || fixture.logged(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).len();
+    tokio::time::sleep(Duration::from_millis(60)).await;
+    assert_eq!(renewals(), 0, "the receive is not confirmed");
+    assert!(broker.receive(caller, &confirming).await.unwrap().is_empty());
     assert!(first.handle.is_auto_renewed);
-    until(|| fixture.logged(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).len() >= 2).await;
+    until(|| renewals() >= 2).await;
     broker
         .acknowledge(caller, Lease { group: "G", topic: "T", lite_topic: None, handle: &first.handle })
         .await

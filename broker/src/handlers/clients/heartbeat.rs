@@ -21,6 +21,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
 use crate::message::refusal::Refusal;
 use crate::names;
+use crate::pop::Popper;
 use crate::stats::{Counter, Stats, now_millis};
 use crate::tables::groups::Groups;
 use crate::tables::topics::TopicTable;
@@ -41,6 +42,7 @@ pub(super) const ROUTE: Route = Route {
             groups: parts.groups.clone(),
             topics: parts.topics.clone(),
             stats: parts.stats.clone(),
+            popper: parts.popper.clone(),
             fingerprints: Mutex::default(),
         })
     },
@@ -66,6 +68,7 @@ struct Heartbeat {
     groups: Arc<Groups>,
     topics: Arc<TopicTable>,
     stats: Arc<Stats>,
+    popper: Arc<Popper>,
     /// The last fingerprint of each group's subscriptions.
     fingerprints: Mutex<HashMap<String, i32>>,
 }
@@ -168,6 +171,7 @@ impl Handler for Heartbeat {
             if principal.authorize_member(&data.group_name, topics).is_err() {
                 self.clients.consumers.unregister(&data.group_name, cx.conn(), true);
             }
+            self.popper.confirm_listed(&data.group_name, &client.id, &cx.request().fields);
             registered(&self.stats.consumer_registrations, start);
         }
         for data in &heartbeat.producer_data_set {

@@ -11,9 +11,9 @@ use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::{Completion, Consumer, LiteTopics, Pop, Responder};
 use crate::message::refusal::Refusal;
-use crate::pop::ORDERED;
 use crate::pop::remoting::renewal::{AutoRenewFields, WithRenewal};
 use crate::pop::remoting::{FOUND, NOT_FOUND, has_timed_out};
+use crate::pop::{ORDERED, Popper};
 use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
@@ -25,12 +25,13 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(PopLite { users: parts.users.clone(), lite: parts.lite.clone() }),
+    create: |parts| Arc::new(PopLite { users: parts.users.clone(), lite: parts.lite.clone(), popper: parts.popper.clone() }),
 };
 
 struct PopLite {
     users: Arc<Users>,
     lite: Arc<LiteTopics>,
+    popper: Arc<Popper>,
 }
 
 /// What a response repeats of its request.
@@ -62,6 +63,9 @@ impl PopLite {
         }
         let auto_renew = AutoRenewFields::read(&cx.request().fields)?;
         let auto_renew = auto_renew.as_ref().map(AutoRenewFields::get);
+        if let Some(owner) = auto_renew {
+            self.popper.confirm_listed(&request.consumer_group, owner.client_id, &cx.request().fields);
+        }
         let terms = Terms { invisible_time: *invisible_time, is_renewed: auto_renew.is_some() };
         let consumer = Consumer::new(&request.topic, &request.consumer_group, &request.client_id);
         let pop = Pop {

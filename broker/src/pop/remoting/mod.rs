@@ -77,7 +77,11 @@ impl Popper {
         let config = self.parts.config.load();
         let validated = decode(&config, header, cx.conn(), now_millis()).and_then(|request| {
             let fields = AutoRenewFields::read(&cx.request().fields)?;
-            Ok((self.validate_renewed(&config, &request, fields.as_ref().map(AutoRenewFields::get))?, request.timeout))
+            let auto_renew = fields.as_ref().map(AutoRenewFields::get);
+            if let Some(owner) = auto_renew {
+                self.confirm_listed(request.group, owner.client_id, &cx.request().fields);
+            }
+            Ok((self.validate_renewed(&config, &request, auto_renew)?, request.timeout))
         });
         match validated {
             Ok((fetch, timeout)) => self.respond_or_park(cx, fetch, timeout, principal),

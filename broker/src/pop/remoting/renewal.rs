@@ -6,12 +6,13 @@ use std::time::Duration;
 use remoting::{FieldSink, Fields, ResponseCode, WriteHeader};
 
 use crate::message::refusal::Refusal;
-use crate::pop::AutoRenew;
+use crate::pop::{AutoRenew, Popper, RenewalId};
 
-/// `autoRenewClientId` and `autoRenewLimit` (ms) of a request.
+/// `autoRenewClientId`, `autoRenewLimit` (ms) and `autoRenewId` of a request.
 pub(crate) struct AutoRenewFields<'a> {
     client_id: Cow<'a, str>,
     limit: Duration,
+    id: Option<RenewalId>,
 }
 
 impl<'a> AutoRenewFields<'a> {
@@ -24,11 +25,22 @@ impl<'a> AutoRenewFields<'a> {
                 Refusal::new(ResponseCode::INVALID_PARAMETER, "autoRenewLimit must be a number of milliseconds")
             })?,
         };
-        Ok(Some(AutoRenewFields { client_id: client_id.to_cow(), limit }))
+        let id = fields.get("autoRenewId").map(|id| id.to_cow().parse().map(RenewalId)).transpose();
+        let id = id.map_err(|_| Refusal::new(ResponseCode::INVALID_PARAMETER, "autoRenewId must be a number"))?;
+        Ok(Some(AutoRenewFields { client_id: client_id.to_cow(), limit, id }))
     }
 
     pub(crate) fn get(&self) -> AutoRenew<'_> {
-        AutoRenew { client_id: &self.client_id, limit: self.limit }
+        AutoRenew { client_id: &self.client_id, limit: self.limit, id: self.id }
+    }
+}
+
+impl Popper {
+    /// Confirms the pops in the field `autoRenewConfirm` of a pop or a heartbeat: ids, separated by commas.
+    pub(crate) fn confirm_listed(&self, group: &str, client_id: &str, fields: &Fields<'_>) {
+        if let Some(list) = fields.get("autoRenewConfirm") {
+            self.confirm(group, client_id, list.to_cow().split(',').filter_map(|id| id.parse().ok().map(RenewalId)));
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use super::retry::{Retried, Retry};
 use crate::message::properties::Known;
 use crate::names;
 use crate::pop::clock::{CheckpointId, Timestamp};
-use crate::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CheckPoint, DONE};
+use crate::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CONFIRMATION, CheckPoint, DONE};
 use crate::pop::revive_log::{Copier, LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
 use crate::pop::{Popper, origin};
 use crate::tables::offsets::Offsets;
@@ -138,7 +138,10 @@ impl ReviveQueue {
                     let log_end = record.properties().get(LOG_END).and_then(|end| end.parse().ok());
                     let owner = record.properties().get(OWNER);
                     match owner.and_then(|owner| tools.popper.owners.restore(&point.group, owner)) {
-                        Some(renewal) => self.owned.add(record.queue_offset(), point, log_end, renewal, own),
+                        Some(renewal) => {
+                            renewal.set_revive_queue(self.queue.id());
+                            self.owned.add(record.queue_offset(), point, log_end, renewal, own);
+                        }
                         None => self.open.add(record.queue_offset(), point, log_end, own),
                     }
                 }
@@ -151,6 +154,12 @@ impl ReviveQueue {
                 }
                 Err(error) => self.skip(record, &error),
             },
+            Some(CONFIRMATION) => {
+                if let Some((group, stored)) = str::from_utf8(body).ok().zip(record.properties().get(OWNER)) {
+                    // The checkpoints of the pop share this renewal.
+                    tools.popper.owners.restore(group, stored);
+                }
+            }
             Some(DONE) => {
                 let at = std::str::from_utf8(body).ok().and_then(|text| text.parse().ok());
                 if let Some(at) = at {

@@ -107,11 +107,8 @@ fn push_consumers_survive_kill_9() {
     let in_progress: Vec<_> = runs.iter().map(|(_, _, consumer)| consumer.callback()).collect();
     let bodies = numbers(40);
     let (before, after) = bodies.split_at(20);
-    // No response may be in transit at the crash: its messages would be renewed although no client has them.
-    for (_, producer, consumer) in &runs {
+    for (_, producer, _) in &runs {
         before.iter().for_each(|body| _ = producer.send(body, &[]));
-        let consumed: BTreeSet<_> = before.iter().map(|_| consumer.consume().body().to_owned()).collect();
-        assert_eq!(consumed, before.iter().cloned().collect());
     }
 
     cluster.servers.crash();
@@ -119,7 +116,7 @@ fn push_consumers_survive_kill_9() {
     let cluster = &cluster;
     std::thread::scope(|scope| {
         for ((topic, producer, consumer), in_progress) in runs.into_iter().zip(in_progress) {
-            let mut missing: BTreeSet<&str> = after.iter().map(String::as_str).collect();
+            let mut missing: BTreeSet<&str> = bodies.iter().map(String::as_str).collect();
             scope.spawn(move || {
                 for body in after {
                     until("the producer's reconnection", || producer.try_send(body, &[]).is_ok());

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use store::record::properties::name::TAGS;
+use tokio::time::Instant;
 use tokio_stream::Stream;
 
 use crate::backend::{Broker, Delivery, Filter, Lease, Redelivery, TopicKind};
@@ -16,7 +17,7 @@ use crate::proto::receive_message_response::Content;
 use crate::proto::{Code, ReceiveMessageResponse, Status};
 use crate::service::groups::Group;
 use crate::service::message::{self, Receipt, StoredMessage, Streamed};
-use crate::service::sessions::Session;
+use crate::service::sessions::{self, Session};
 use crate::service::{Service, dead_letter, millis, validate};
 use crate::{Caller, Error};
 
@@ -44,6 +45,8 @@ pub(super) struct Batch {
     deliveries: Vec<Delivery>,
     /// The number of responses so far.
     position: usize,
+    /// With automatic renewal, what the session gets at the end of the stream.
+    receipt: Option<(Arc<Session>, sessions::Receipt)>,
 }
 
 /// What happens to a message that the client does not get.
@@ -56,7 +59,7 @@ enum Disposal {
 
 impl Batch {
     pub(super) fn new(recipient: Recipient, deliveries: Vec<Delivery>) -> Batch {
-        Batch { recipient, deliveries, position: 0 }
+        Batch { recipient, deliveries, position: 0, receipt: None }
     }
 
     /// Removes the messages whose tag only has the hash of a subscribed one, and those without attempts left.
@@ -94,6 +97,10 @@ impl Batch {
         session.add_unacknowledged(self.deliveries.iter().map(|delivery| &delivery.handle))
     }
 
+    pub(super) fn set_receipt(&mut self, session: Arc<Session>, receipt: sessions::Receipt) {
+        self.receipt = Some((session, receipt));
+    }
+
     fn message(&self, delivery: &Delivery) -> Result<StoredMessage, Error> {
         let Recipient { service, topic, .. } = &self.recipient;
         let receipt = Receipt { handle: &delivery.handle, redeliveries: delivery.redeliveries };
@@ -116,6 +123,10 @@ impl Stream for Batch {
             other(Content::DeliveryTimestamp(validate::proto_timestamp(store::clock::now_millis())))
         } else {
             self.deliveries.clear();
+            let is_awaited = self.recipient.caller.deadline.is_none_or(|deadline| Instant::now() < deadline);
+            if let Some((session, receipt)) = self.receipt.take().filter(|_| is_awaited) {
+                session.add_receipt(receipt);
+            }
             None
         })
     }

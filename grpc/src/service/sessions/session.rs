@@ -1,6 +1,7 @@
 //! The state of one client.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::outbox::{self, Commands, Outbox};
+use super::receipts::{Origin, Receipt, Receipts};
 use super::{MAX_PROFILE_SIZE, Profile, hold};
 use crate::backend::{Connection, ReceiptHandle};
 use crate::proto::telemetry_command::Command;
@@ -67,6 +69,7 @@ struct State {
     awaited: Vec<(String, oneshot::Sender<TelemetryCommand>)>,
     /// The lite messages under automatic renewal, by broker and commit log offset, with the time of their receive.
     unacknowledged: HashMap<(Arc<str>, i64), Instant>,
+    receipts: Receipts,
     memory: Held,
     /// The bytes in `memory`.
     size: usize,
@@ -100,6 +103,7 @@ impl Session {
             outboxes: Vec::new(),
             awaited: Vec::new(),
             unacknowledged: HashMap::new(),
+            receipts: Receipts::default(),
             memory: hold(budget, size)?,
             size,
         };
@@ -254,6 +258,25 @@ impl Session {
         Some(state.awaited.swap_remove(index).1)
     }
 
+    /// Keeps the receipt of a response that was sent, or that a broker could not be told of. At the memory limit its
+    /// messages are not renewed.
+    pub fn add_receipt(&self, receipt: Receipt) {
+        let mut state = self.state.lock();
+        if self.reserve(&mut state, 2 * size_of::<Receipt>()).is_ok() {
+            state.receipts.add(receipt);
+        }
+    }
+
+    /// See [`Receipts::on_receive`].
+    pub fn receipts_for_receive(&self, origin: Origin, broker: &str, now: Instant) -> Vec<Receipt> {
+        self.state.lock().receipts.on_receive(origin, broker, now)
+    }
+
+    /// See [`Receipts::on_heartbeat`].
+    pub fn receipts_for_heartbeat(&self, connection: SocketAddr, broker: &str) -> Vec<Receipt> {
+        self.state.lock().receipts.on_heartbeat(connection, broker, Instant::now())
+    }
+
     /// Counts lite messages as unacknowledged.
     pub fn add_unacknowledged<'a>(
         &self,
@@ -281,7 +304,7 @@ impl Session {
     fn reserve(&self, state: &mut State, growth: usize) -> Result<(), Error> {
         let fixed = SESSION_SIZE + self.id.len() + self.owner.size();
         let entries = state.links.len() * LINK_SIZE + state.unacknowledged.len() * UNACKNOWLEDGED_SIZE;
-        let size = fixed + entries + state.profile.size() + growth;
+        let size = fixed + entries + state.receipts.bytes() + state.profile.size() + growth;
         if size > state.size {
             state.memory = hold(&self.budget, size)?;
             state.size = size;
