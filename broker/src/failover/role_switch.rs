@@ -222,6 +222,7 @@ impl RoleSwitch {
             parts.master_services.set(false)?;
             parts.store.set_copied(true).map_err(ChangeError::from)
         });
+        off_worker(|| parts.popper.demote());
         // Not before: the last messages still wait for the slaves (`SYNC_MASTER`).
         self.show(id, BrokerRole::Slave);
         stopped?;

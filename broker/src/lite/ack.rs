@@ -7,6 +7,7 @@ use super::state::State;
 use super::subscriptions::queue_name;
 use crate::pop::order::Acked;
 use crate::pop::{AckError, Redelivery};
+use crate::send::Durable;
 use crate::tables::offsets::Position;
 
 /// Identifies one delivery of a message of a lite topic.
@@ -23,7 +24,8 @@ pub(crate) struct LiteHandle<'a> {
 
 impl LiteTopics {
     /// Acknowledges a message. A repeated or outdated acknowledgement has no effect. The caller has authorized it.
-    pub(crate) fn acknowledge(&self, handle: LiteHandle<'_>) -> Result<(), AckError> {
+    /// Returns what the response waits for.
+    pub(crate) fn acknowledge(&self, handle: LiteHandle<'_>) -> Result<Option<Durable>, AckError> {
         let LiteHandle { group, offset, pop_time, .. } = handle;
         let acked = self.with_unconsumed(handle, |state, name, position, _| {
             let (since, queue) = (state.since, state.queue(name).cloned());
@@ -44,18 +46,20 @@ impl LiteTopics {
             state.commit(name, group, position, next);
             Ok(())
         })?;
-        acked.unwrap_or(Ok(()))
+        acked.transpose()?;
+        Ok(self.parts.popper.journal().commit()?)
     }
 
     /// Hides a message for `invisible_time` (ms) from now on, and ends its renewal. A suspension hides the whole batch.
-    /// Returns the time at which it is visible again; `None` if it is consumed. The caller has authorized the request.
+    /// Returns the time at which it is visible again, or `None` if it is consumed, and what the response waits for.
+    /// The caller has authorized the request.
     pub(crate) fn change_visibility(
         &self,
         handle: LiteHandle<'_>,
         invisible_time: i64,
         redelivery: Redelivery,
-    ) -> Result<Option<i64>, AckError> {
-        self.with_unconsumed(handle, |state, name, position, now| {
+    ) -> Result<(Option<i64>, Option<Durable>), AckError> {
+        let visible_at = self.with_unconsumed(handle, |state, name, position, now| {
             let visible_at = now.saturating_add(invisible_time);
             let delivery = state.cursor(name, handle.group).and_then(|cursor| cursor.delivery.as_mut());
             if let Some(delivery) = delivery {
@@ -71,7 +75,8 @@ impl LiteTopics {
                 }
             }
             visible_at
-        })
+        })?;
+        Ok((visible_at, self.parts.popper.journal().commit()?))
     }
 
     /// Runs `change` with the queue's name, the group's position and the time, unless the message is consumed.
@@ -92,6 +97,7 @@ impl LiteTopics {
             let position = state.offsets.position(handle.group, &name, QUEUE_ID);
             let position = position.filter(|position| (position.committed..end).contains(&handle.offset));
             let result = position.map(|position| change(state, &name, position, now));
+            state.cursor(&name, handle.group).into_iter().for_each(|cursor| cursor.is_changed = result.is_some());
             state.refresh(&name, handle.group, now);
             Ok(result)
         })

@@ -112,7 +112,7 @@ impl LiteTopics {
             let remark = "lite topics need enableLmq=true and enableMultiDispatch=true";
             return Err(Refusal::new(ResponseCode::ILLEGAL_OPERATION, remark));
         }
-        if self.parts.identity.role.is_slave() {
+        if !self.parts.popper.is_master() {
             return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, "only a master serves lite topics"));
         }
         Ok(())

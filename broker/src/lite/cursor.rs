@@ -23,6 +23,10 @@ pub(super) struct Cursor {
     pub(super) retry_at: Option<i64>,
     /// Whether the offset was reset or messages were popped since startup.
     pub(super) was_used: bool,
+    /// Whether the journal has its batch.
+    pub(super) is_journaled: bool,
+    /// Whether its batch or its offset has changed since the last refresh.
+    pub(super) is_changed: bool,
     /// Its current entries in ready lists, the group's lag and the timeouts.
     pub(super) ticket: Option<Ticket>,
     pub(super) lag: Option<Lag>,
@@ -39,6 +43,8 @@ impl Cursor {
             is_claimed: false,
             retry_at: None,
             was_used: false,
+            is_journaled: false,
+            is_changed: false,
             ticket: None,
             lag: None,
             timeout: None,

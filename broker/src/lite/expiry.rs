@@ -109,6 +109,8 @@ impl LiteTopics {
                 state.bind(&binding, now);
                 state.offset_changed(topic, group, now);
             });
+            // After a failure the next flush writes it.
+            let _ = self.parts.popper.journal().commit();
         }
     }
 }

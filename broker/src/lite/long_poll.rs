@@ -17,12 +17,15 @@ use super::subscriptions::check_client_id;
 use crate::authorization::Principal;
 use crate::long_polling::Waiting;
 use crate::message::refusal::Refusal;
-use crate::pop::{EARLY, Limits};
+use crate::pop::order::JOURNAL_DELAY;
+use crate::pop::{EARLY, Limits, Popper};
 
 pub(super) const TICK: Duration = Duration::from_millis(25);
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The longest sleep of the timer task. The clock may be set meanwhile.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
+/// The same while batches are about to be added to the journal.
+const JOURNAL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of requests that a thread resumes at a time. The timer task takes the others.
 const MAX_INLINE_RESUMES: usize = 32;
 
@@ -106,6 +109,13 @@ impl LiteTopics {
                 }
                 None => Some(Completion::Full),
             },
+            Ok(Some(Completion::Popped(popped))) if popped.durable.is_some() => match suspend() {
+                Some((responder, _)) => {
+                    self.respond(responder, Completion::Popped(popped));
+                    None
+                }
+                None => Some(Completion::Full),
+            },
             Ok(found) => Some(found.unwrap_or(Completion::Timeout)),
             Err(refusal) => Some(Completion::Rejected(refusal)),
         };
@@ -135,9 +145,28 @@ impl LiteTopics {
             if let Some(completion) = completion
                 && let Some(request) = pending.take()
             {
-                request.responder.respond(completion);
+                self.respond(request.responder, completion);
             }
         }
+    }
+
+    /// Responds to a pop when its batches are as durable as the journal requires.
+    fn respond(&self, responder: Box<dyn Responder>, completion: Completion) {
+        let mut popped = match completion {
+            Completion::Popped(popped) if popped.durable.is_some() => popped,
+            _ => return responder.respond(completion),
+        };
+        let store = self.parts.store.clone();
+        self.parts.popper.runtime.spawn(async move {
+            store.dispatch();
+            let confirmed = Popper::confirm_ordered(popped.durable.take()).await;
+            responder.respond(confirmed.map_or_else(Completion::Rejected, |()| Completion::Popped(popped)));
+        });
+    }
+
+    /// Responds to all waiting requests without messages.
+    pub(crate) fn end_long_polls(&self) {
+        self.waiting.take_all().into_iter().for_each(|waiter| waiter.request.responder.respond(Completion::Timeout));
     }
 
     /// Takes the request if it has to wait.
@@ -205,10 +234,12 @@ impl LiteTopics {
                 }
                 let sleep = self.update(|state, now| {
                     state.time_out(now);
+                    state.journal_popped_until(now.saturating_sub(JOURNAL_DELAY), now);
                     state.alarm = state.next_timeout().unwrap_or(i64::MAX);
-                    Duration::from_millis(u64::try_from(state.alarm.saturating_sub(now)).unwrap_or(0))
+                    let limit = if state.recent.is_empty() { MAX_SLEEP } else { JOURNAL_INTERVAL };
+                    Duration::from_millis(u64::try_from(state.alarm.saturating_sub(now)).unwrap_or(0)).min(limit)
                 });
-                let _ = tokio::time::timeout(sleep.min(MAX_SLEEP), self.alarm.notified()).await;
+                let _ = tokio::time::timeout(sleep, self.alarm.notified()).await;
                 tokio::task::yield_now().await;
             }
         };
@@ -216,6 +247,8 @@ impl LiteTopics {
             () = self.waiting.run(stop, |_| {}, time_out) => {}
             () = timer => {}
         }
-        self.waiting.take_all().into_iter().for_each(time_out);
+        self.end_long_polls();
+        // The last flush of the pops writes them.
+        self.change(|state, now| state.journal_popped_until(i64::MAX, now));
     }
 }

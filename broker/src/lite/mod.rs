@@ -1,7 +1,7 @@
 //! Lite topics: many small ordered topics below one parent topic. Each is the light queue `%LMQ%$parent$name`.
 //!
-//! The core knows no protocol; `handlers/lite/` translates requests to it. As in Java only consumer offsets are saved:
-//! clients repeat their subscriptions, and messages in flight are redelivered after a restart.
+//! The core knows no protocol; `handlers/lite/` translates requests to it. As in Java clients repeat their
+//! subscriptions after a restart, and messages in flight are redelivered, unless the journal has their batch.
 //!
 //! | | |
 //! | --- | --- |
@@ -9,6 +9,7 @@
 //! | `state`, `cursor`, `group` | the index in memory: per lite topic, per group in it, per group and client |
 //! | `subscriptions` | subscriptions, and eviction in exclusive groups |
 //! | `receive`, `long_poll`, `ack` | ordered pops and their acknowledgements |
+//! | `journal` | batches that outlive a restart or a failover |
 //! | `expiry` | expiry and deletion |
 //! | `inspect` | consumer lag, and the admin requests |
 //!
@@ -20,6 +21,7 @@ mod cursor;
 mod expiry;
 mod group;
 mod inspect;
+mod journal;
 mod long_poll;
 mod receive;
 mod sharding;
@@ -79,7 +81,7 @@ pub(crate) struct LiteTopics {
 impl LiteTopics {
     /// The index is empty until [`LiteTopics::load`].
     pub(crate) fn new(parts: LiteParts) -> LiteTopics {
-        let state = Mutex::new(State::new(parts.offsets.clone()));
+        let state = Mutex::new(State::new(parts.offsets.clone(), parts.popper.journal().clone()));
         LiteTopics { parts, state, waiting: LongPolling::with_tick(long_poll::TICK), alarm: Notify::new() }
     }
 
@@ -116,8 +118,7 @@ impl LiteTopics {
     /// Locks the index, and rebuilds it if the broker's role has changed.
     fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
-        let role = &self.parts.identity.role;
-        let role = RoleState { is_master: !role.is_slave(), epoch: role.epoch() };
+        let role = RoleState { is_master: self.parts.popper.is_master(), epoch: self.parts.identity.role.epoch() };
         if state.role != Some(role) {
             program::off_worker(|| self.rebuild(&mut state, role));
         }
@@ -138,6 +139,9 @@ impl LiteTopics {
         names.filter_map(|name| store.queue(&name, QUEUE_ID)).for_each(|queue| state.arrived(&queue, now));
         for binding in groups.names().iter().filter_map(|group| self.binding(group).ok()) {
             state.bind(&binding, now);
+        }
+        if role.is_master {
+            state.restore_batches(now);
         }
     }
 }

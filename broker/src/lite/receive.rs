@@ -22,6 +22,7 @@ use crate::names;
 use crate::pop::order::{Attempt, Batch};
 use crate::pop::renewal::Renewal;
 use crate::pop::{AutoRenew, MAX_RESPONSE_BYTES};
+use crate::send::Durable;
 use crate::tables::offsets::Position;
 
 const MAX_MESSAGES: usize = 32;
@@ -55,6 +56,8 @@ pub(crate) struct Popped {
     pub(crate) redeliveries: Vec<i32>,
     /// Whether the records are probably not in memory.
     pub(crate) is_cold: bool,
+    /// The response waits for this.
+    pub(super) durable: Option<Durable>,
 }
 
 /// A lite topic that a pop is reading.
@@ -72,7 +75,7 @@ impl Consumer {
 
 impl Popped {
     pub(super) fn empty() -> Popped {
-        Popped { pop_time: now_millis(), records: Vec::new(), redeliveries: Vec::new(), is_cold: false }
+        Popped { pop_time: now_millis(), records: Vec::new(), redeliveries: Vec::new(), is_cold: false, durable: None }
     }
 }
 
@@ -107,7 +110,9 @@ impl LiteTopics {
     pub(super) fn fetch(&self, binding: &Binding, client: &str, pop: &Pop) -> Result<Popped, Refusal> {
         let (store, started) = (&self.parts.store, Instant::now());
         let (mut popped, mut visited, mut read) = (Popped::empty(), Vec::new(), ReadResult::default());
-        let mut bytes = 0;
+        let (mut bytes, journal) = (0, self.parts.popper.journal());
+        // While the journal cannot be written, pops block no lite topic.
+        journal.commit()?;
         while popped.records.len() < pop.max_messages && visited.len() < MAX_MESSAGES {
             let claim = match self.change(|state, now| state.claim(binding, client, pop, &visited, now)) {
                 Ok(Some(claim)) => claim,
@@ -145,6 +150,7 @@ impl LiteTopics {
             }
         }
         if !popped.records.is_empty() {
+            popped.durable = journal.commit()?;
             let (stats, count) = (&self.parts.stats, popped.records.len() as u64);
             let (reading, user) =
                 (stats.reading(binding.group(), binding.parent()), !names::is_system_group(binding.group()));
@@ -250,7 +256,8 @@ impl State {
             Some(previous) => group.forget_attempt(&previous, &claim.name),
             None => self.deliveries += 1,
         }
-        cursor.was_used = true;
+        (cursor.was_used, cursor.is_changed) = (true, true);
+        self.recent.extend(pop.renewal.as_ref().map(|_| (pop_time, claim.name.clone(), group.name.clone())));
         // The first subscriber is woken first, so they take turns.
         let turn = cursor.subscribers.len().min(1);
         cursor.subscribers.rotate_left(turn);

@@ -3,7 +3,7 @@
 //! Invariant: [`State::refresh`] follows every change of a queue, a committed offset or a cursor. It alone derives the
 //! ready lists, the lag and the timeouts from them, so no event can be lost, and no operation visits other lite topics.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::Name;
 use super::binding::Binding;
 use super::cursor::{Cursor, Delivery};
 use super::group::{Group, GroupLag, Lag, ReadyList, Ticket, Woken};
+use crate::pop::order::Journal;
 use crate::tables::offsets::{Offsets, Position};
 
 /// The role for which the index was built.
@@ -25,6 +26,9 @@ pub(super) struct RoleState {
 
 pub(super) struct State {
     pub(super) offsets: Arc<Offsets>,
+    pub(super) journal: Arc<Journal>,
+    /// The recent pops with an owner, by time, with their groups. Their batches may not be in the journal yet.
+    pub(super) recent: VecDeque<(i64, Name, Arc<str>)>,
     pub(super) role: Option<RoleState>,
     /// When the index was built (ms since the epoch).
     pub(super) since: i64,
@@ -70,9 +74,11 @@ pub(super) fn unconsumed(queue: &Queue, position: Option<Position>) -> Range<i64
 }
 
 impl State {
-    pub(super) fn new(offsets: Arc<Offsets>) -> State {
+    pub(super) fn new(offsets: Arc<Offsets>, journal: Arc<Journal>) -> State {
         State {
             offsets,
+            journal,
+            recent: VecDeque::new(),
             role: None,
             since: 0,
             topics: HashMap::new(),
@@ -89,7 +95,7 @@ impl State {
 
     /// Empties the index.
     pub(super) fn reset(&mut self, role: RoleState, now: i64) {
-        let old = std::mem::replace(self, State::new(self.offsets.clone()));
+        let old = std::mem::replace(self, State::new(self.offsets.clone(), self.journal.clone()));
         (self.role, self.since, self.woken) = (Some(role), now, old.woken);
         old.groups.into_values().for_each(|group| self.close(group));
     }
@@ -209,11 +215,16 @@ impl State {
         if let Some(done) = cursor.delivery.take_if(is_done) {
             self.deliveries -= 1;
             group.forget_attempt(&done, name);
+            cursor.is_changed = true;
         }
         let hidden_until = cursor.delivery.as_ref().and_then(|it| it.batch.free_at()).filter(|time| *time > now);
         if let Some(expired) = cursor.delivery.as_mut().filter(|_| hidden_until.is_none()) {
             // An owner that returns does not get the batch back.
+            cursor.is_changed |= expired.batch.renewal().is_some();
             expired.batch.end_renewal();
+        }
+        if is_master {
+            cursor.note_change(&self.journal, name, position);
         }
         cursor.retry_at = cursor.retry_at.filter(|time| *time > now);
         let timeout = hidden_until.max(cursor.retry_at);
@@ -325,9 +336,11 @@ impl State {
         let subscribed = group.clients.values().flat_map(|client| client.topics.iter().cloned());
         for topic in self.names_of(&group.parent).into_iter().chain(subscribed) {
             let Some(known) = self.topics.get_mut(&topic) else { continue };
-            if let Some(cursor) = known.cursors.extract_if(.., |cursor| cursor.group == group.name).next() {
+            if let Some(mut cursor) = known.cursors.extract_if(.., |cursor| cursor.group == group.name).next() {
                 self.subscriptions -= cursor.subscribers.len();
-                self.deliveries -= usize::from(cursor.delivery.is_some());
+                self.deliveries -= usize::from(cursor.delivery.take().is_some());
+                cursor.is_changed = cursor.is_journaled;
+                cursor.note_change(&self.journal, &topic, None);
                 cursor.timeout.into_iter().for_each(|it| _ = self.timeouts.remove(&(it, topic.clone(), name.into())));
             }
             self.remove_if_unused(&topic);

@@ -98,6 +98,8 @@ impl LiteTopics {
         for Eviction { conn, client, name } in evictions {
             unsubscribe_lite::push(&conn, group, &client, split_lite(&name).map_or("", |(_, name)| name));
         }
+        // For a seek. After a failure the next flush writes it.
+        let _ = self.parts.popper.journal().commit();
         result
     }
 
@@ -239,7 +241,7 @@ impl State {
         let is_parent = |parent: &str| split_lite(name).is_some_and(|it| it.0 == parent);
         if let Some(group) = self.groups.get(group).filter(|it| is_parent(&it.parent)).map(|it| it.name.clone()) {
             self.add_cursor(name, &group);
-            self.cursor(name, &group).into_iter().for_each(|cursor| cursor.was_used = true);
+            self.cursor(name, &group).into_iter().for_each(|it| (it.was_used, it.is_changed) = (true, true));
             self.refresh(name, &group, now);
         }
     }

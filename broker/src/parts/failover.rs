@@ -67,6 +67,7 @@ pub(super) fn register_sections(parts: &Parts) {
     state_log.register(SectionId::Topics, Arc::new(TopicsSection::new(parts.topics.clone(), parts.store.clone())));
     state_log.register(SectionId::StaticTopics, Arc::new(SettingsSection::new(parts.static_topics.clone())));
     state_log.register(SectionId::RequestModes, Arc::new(SettingsSection::new(parts.request_modes.clone())));
+    state_log.register(SectionId::Pops, parts.popper.clone());
     let weak = Arc::downgrade(state_log);
     parts.topics.set_write_ahead(move || {
         let ids = [SectionId::Deletions, SectionId::Groups, SectionId::RetryOwners, SectionId::Topics];

@@ -100,6 +100,13 @@ impl Popper {
         let _ = Self::confirm_ack(durable).await;
     }
 
+    /// Waits until an ordered pop is flushed and replicated as configured. Otherwise the next master might hand out its
+    /// messages too.
+    pub(crate) async fn confirm_ordered(durable: Option<Durable>) -> Result<(), Refusal> {
+        let timeout = |refusal: Refusal| Refusal::new(refusal.code, "the pop was not flushed or replicated in time");
+        Self::confirm_ack(durable).await.map_err(timeout)
+    }
+
     /// Acknowledges messages of one batch. Returns what the response waits for. The caller dispatches afterwards.
     pub(super) fn ack_offsets(
         self: &Arc<Self>,
@@ -107,6 +114,7 @@ impl Popper {
         handle: &Handle<'_>,
         offsets: &[i64],
     ) -> Result<Option<Durable>, AckError> {
+        self.check_role()?;
         if handle.is_ordered() {
             return self.ack_ordered(place, handle, offsets);
         }
@@ -199,6 +207,7 @@ impl Popper {
             state.has_unlogged_position = true;
             self.mark_dirty(&queue, &mut state);
         }
+        let journaled = self.journal().commit();
         let written = match self.parts.sender.waits_for_safety() || self.parts.store.log().disk_full() {
             true => {
                 // Also if the position stays: an earlier request may have timed out, or the journal has a new record.
@@ -211,7 +220,7 @@ impl Popper {
         if is_free {
             self.wake(&subscription, Event::Queue(place.queue_id));
         }
-        let durable = written?;
+        let durable = written?.or(journaled?);
         foreign.map_or(Ok(durable), |offset| Err(AckError::NotInBatch(offset)))
     }
 
@@ -230,10 +239,12 @@ impl Popper {
         invisible_time: InvisibleTime,
         redelivery: Redelivery,
     ) -> Result<(Handle<'a>, Option<Durable>), AckError> {
+        self.check_role()?;
         let (place, old, offset) = (handle.place(), handle.checkpoint, handle.offset);
         let queue = self.queue_of_handle(place)?.map(|(_, queue)| queue);
         if old.is_ordered() {
-            return Ok((self.renew_ordered(queue.as_deref(), handle, invisible_time, redelivery)?, None));
+            let new = self.renew_ordered(queue.as_deref(), handle, invisible_time, redelivery)?;
+            return Ok((new, self.journal().commit()?));
         }
         let mut new = Handle { start: offset, pop_time: Timestamp::now().0, invisible_time: invisible_time.0, ..old };
         // Without a checkpoint to replace, Java reports success too.

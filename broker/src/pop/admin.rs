@@ -33,6 +33,9 @@ impl Popper {
         if let Some(subscription) = self.topics.find(origin(topic, group), group) {
             self.wake(&subscription, Event::Queue(ALL_QUEUES));
         }
+        // After a failure the next flush writes it.
+        let _ = self.journal().commit();
+        self.logged.lock().mark_outdated();
         self.parts.store.dispatch();
         self.save_order();
         self.parts.offsets.persist()
@@ -52,6 +55,7 @@ impl Popper {
             self.discard(&queue, &mut queue.lock());
         }
         self.parts.order.remove_where(is_deleted);
+        self.logged.lock().mark_outdated();
         self.save_order();
         // Each waiter finds its subscription closed, and passes the event on to the next.
         removed.iter().for_each(|subscription| self.wake(subscription, Event::Queue(ALL_QUEUES)));

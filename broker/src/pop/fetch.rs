@@ -10,7 +10,7 @@ use store::{Queue, ReadRequest, ReadResult, ReadStatus};
 
 use super::clock::{CheckpointId, Timestamp};
 use super::in_flight::{Batch, Buffered, FlushScope};
-use super::order::Attempt;
+use super::order::{self, Attempt};
 use super::popped::MAX_RESPONSE_BYTES;
 use super::request::Fetch;
 use super::{
@@ -105,8 +105,8 @@ impl Scan<'_> {
     fn queue(&mut self, source: Source<'_>) -> Result<(), Refusal> {
         let (popper, queue) = (self.popper, &source.queue.queue);
         let unread = || (queue.max_offset() - popper.next_offset(&source.queue.group, queue)).max(0);
-        // A replica cannot write checkpoints.
-        let can_pop = self.fetch.attempt_id.is_some() || !popper.parts.identity.role.is_slave();
+        // A slave that acts as the master cannot write checkpoints.
+        let can_pop = popper.is_master() || self.fetch.attempt_id.is_some() && popper.check_role().is_ok();
         let Some(mut state) = can_pop.then(|| source.queue.begin_read()).flatten() else {
             self.popped.rest += unread();
             return Ok(());
@@ -267,11 +267,18 @@ impl Scan<'_> {
         {
             return Err(exceeded.into());
         }
-        let counts = self.popped.counts.get_or_insert_default();
-        order.popped(place, attempt, self.popped.pop_time, offsets, counts, self.now.0);
-        if let Some(renewal) = &self.fetch.renewal {
-            order.renew(place, renewal.clone());
-        }
+        // While the journal cannot be written, pops leave their queues as they are.
+        order.journal.commit()?;
+        let time = self.popped.pop_time;
+        let pop = order::Pop { attempt, time, offsets, renewal: self.fetch.renewal.clone() };
+        order.record_pop(place, pop, self.popped.counts.get_or_insert_default(), self.now.0);
+        let durable = order.journal.commit().inspect_err(|_| {
+            for offset in offsets {
+                order.suspend(place, *offset, time);
+                order.change(place, *offset, time, self.now.0);
+            }
+        })?;
+        self.popped.durable = durable.or(self.popped.durable.take());
         let redeliveries = order.redeliveries(place).into_iter();
         self.popped.redeliveries.extend(redeliveries.map(|(offset, count)| ((place.queue_id, offset), count)));
         if let Some(first) = offsets.first() {

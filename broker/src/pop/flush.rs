@@ -63,14 +63,19 @@ impl Popper {
     }
 
     /// Flushes buffered acknowledgements, and pops that are too old at `now` (ms since the epoch); with `all`, every pop.
+    /// Ordered batches and those of lite topics are included, as far as the journal covers them.
     pub fn settle(&self, now: i64, all: bool) {
         let scope = if all { FlushScope::All } else { FlushScope::Due(Timestamp(now)) };
         let _flushing = self.dirty.flushing.lock();
-        self.parts.order.flush_journal(if all { i64::MAX } else { now }, || self.parts.identity.role.is_slave());
-        self.flush_confirmations();
+        let log_end = self.parts.store.wrote().get();
         self.parts.order.follow_owners(self.owners.generation());
+        self.parts.order.flush_journal(if all { i64::MAX } else { now });
+        self.flush_confirmations();
         let queues = std::mem::take(&mut *self.dirty.queues.lock());
         if queues.is_empty() {
+            if self.parts.store.wrote().get() > log_end {
+                self.parts.store.dispatch();
+            }
             return;
         }
         let start = Instant::now();

@@ -10,6 +10,7 @@
 //! | `ack` | acknowledgements, and changes of the invisible time |
 //! | `subscriptions`, `queue`, `in_flight` | the state in memory: per group and topic, per queue, per checkpoint |
 //! | `flush`, [`revive_log`], [`recovery`] | that state goes to the commit log, and comes back after a restart |
+//! | `logged`, `role` | what is in flight, for the saved offsets and for replicas; demotion |
 //! | [`revive`] | redelivers messages whose invisible time is over |
 //! | [`order`] | ordered pops, which block their queue instead of writing checkpoints |
 //! | `renewal` | keeps messages invisible while their owner is a member of the group |
@@ -26,6 +27,7 @@ mod former_names;
 mod handle;
 mod in_flight;
 mod kv_store;
+mod logged;
 mod long_poll;
 mod metrics;
 pub mod order;
@@ -40,6 +42,7 @@ pub(crate) mod renewal;
 mod request;
 pub mod revive;
 pub mod revive_log;
+mod role;
 mod scan_order;
 mod subscriptions;
 mod topic_kind;
@@ -61,6 +64,7 @@ pub use popper::{Popper, PopperParts};
 pub use queue::{GroupQueue, QueueState};
 pub use renewal::{AutoRenew, RenewalId};
 pub use request::{InitialPosition, PopMode, PopRequest};
+use role::not_master;
 pub use scan_order::{ScanOptions, ScanOrder};
 pub use subscriptions::{ALL_QUEUES, Event, Poll, Subscription, Subscriptions};
 pub use topic_kind::{TopicKind, origin};

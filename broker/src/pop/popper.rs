@@ -15,11 +15,12 @@ use tokio::sync::{Notify, Semaphore};
 use super::clock::{CheckpointId, PopClock, Timestamp};
 use super::flush::DirtyQueues;
 use super::former_names::FormerNames;
+use super::logged::LoggedCheckpoints;
 use super::long_poll::Waiter;
 use super::long_poll::listeners::DeferredWakeups;
 use super::long_poll::notification::Watcher;
 use super::metrics::FlushTimes;
-use super::order::OrderedQueues;
+use super::order::{Journal, OrderedQueues, Scope};
 use super::record::CheckPoint;
 use super::renewal::Owners;
 use super::revive_log::ReviveLog;
@@ -81,7 +82,7 @@ pub struct Popper {
     pub(super) searches: Semaphore,
     /// Check points were stored outside a request, and must be dispatched.
     pub(super) undispatched: Notify,
-    pub(super) runtime: Handle,
+    pub(crate) runtime: Handle,
     pub(super) dirty: DirtyQueues,
     pub(super) flush_times: FlushTimes,
     /// Messages that were visible before this time (ms since the epoch) are delivered again.
@@ -90,6 +91,10 @@ pub struct Popper {
     pub(super) revive_progress: Mutex<HashMap<i32, i64>>,
     /// Whether the last broker was killed and [`Popper::restore_offsets`] was not called since.
     pub(super) was_killed: AtomicBool,
+    /// Set from the startup as a replica or a demotion until the recovery at a promotion.
+    pub(super) needs_recovery: AtomicBool,
+    /// Locked before any queue. Outside controller mode it is empty after the recovery.
+    pub(super) logged: Mutex<LoggedCheckpoints>,
     pub(super) clock: PopClock,
     /// When this broker started, or last became the master.
     pub(super) serving_since: Mutex<Timestamp>,
@@ -97,8 +102,11 @@ pub struct Popper {
 
 impl Popper {
     /// Must be called inside the runtime.
-    pub fn new(parts: PopperParts, log: Arc<ReviveLog>, was_killed: bool) -> Popper {
-        Popper {
+    pub fn new(mut parts: PopperParts, log: Arc<ReviveLog>, was_killed: bool) -> Popper {
+        parts.order.set_scope(if parts.config.load().enable_controller_mode { Scope::All } else { Scope::Owned });
+        let popper = Popper {
+            needs_recovery: AtomicBool::new(parts.identity.role.is_slave()),
+            logged: Mutex::new(LoggedCheckpoints::from_lines(&parts.offsets.take_saved_in_flight())),
             former_names: FormerNames::load(&parts, log.topic()),
             parts,
             topics: Subscriptions::default(),
@@ -118,7 +126,16 @@ impl Popper {
             was_killed: AtomicBool::new(was_killed),
             clock: PopClock::default(),
             serving_since: Mutex::new(Timestamp::now()),
+        };
+        if popper.is_in_controller_mode() {
+            popper.defer_recovery();
         }
+        popper
+    }
+
+    /// The journal of ordered batches.
+    pub(crate) fn journal(&self) -> &Arc<Journal> {
+        &self.parts.order.journal
     }
 
     /// Notes that all messages that were visible before a time (ms since the epoch) are in their retry topics.

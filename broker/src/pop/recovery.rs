@@ -1,27 +1,30 @@
-//! Restores positions and in-flight messages at startup: the saved offsets, plus the commit log after them.
+//! Restores positions and in-flight messages at startup and at a promotion: the saved or replicated state, plus the
+//! commit log after it.
 //!
-//! After a crash the saved offsets are some seconds old. A checkpoint that moved a position has the new one, so the last
-//! such record says where the group is. Redelivery needs none of this: it follows from the checkpoints alone.
+//! That state is some seconds old. A checkpoint that moved a position has the new one, so the last such record says where
+//! the group is. Redelivery needs none of this: it follows from the checkpoints alone.
 
-use std::fmt::Write;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use remoting::body::fastjson;
+use store::lmq::split_lite;
 use store::record::RecordView;
 use store::{Queue, Store};
 
 use super::clock::{CheckpointId, InvisibleTime, Timestamp};
 use super::in_flight::Batch;
-use super::order::{Journal, Place};
-use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint};
+use super::logged::Logged;
+use super::order::{self, Place};
+use super::record::{ACK, Ack, BATCH_ACK, CHECK_POINT, CheckPoint, ORDER};
+use super::renewal::Renewal;
 use super::revive::is_in_queue;
 use super::revive_log::{LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
 use super::{Popper, PopperParts, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
-use crate::tables::offsets::{Offsets, SnapshotSource, split_key};
+use crate::tables::offsets::{Offsets, SnapshotSource};
 use crate::tables::topics::Ownership;
 
 /// A file without a log offset may lack the pops of so long before its modification time.
@@ -30,18 +33,26 @@ const SAVE_MARGIN: Duration = Duration::from_secs(1);
 const MAX_RECORDS: usize = 1_000_000;
 
 enum Record {
-    Checkpoint(CheckPoint<'static>),
-    /// With its stored renewal, and the end of the log when its original was written.
-    Owned(CheckPoint<'static>, String, Option<u64>),
+    Checkpoint(CheckPoint<'static>, Option<Owned>),
     Ack(Ack<'static>),
+    Ordered(order::Record),
+}
+
+/// The properties of a checkpoint with an owner.
+struct Owned {
+    renewal: String,
+    revive_queue: i32,
+    /// The end of the log when its original was written.
+    log_end: Option<u64>,
 }
 
 /// Moves the offsets of groups past what they popped after the last save. [`Popper::restore_offsets`] also knows
 /// deletions and restores what is in flight.
 #[deprecated = "use `Popper::restore_offsets`"]
 pub fn restore_offsets(store: &Store, offsets: &Offsets, log: &ReviveLog) {
-    for (_, record) in unsaved_records(store, offsets, &[log.topic()], None) {
-        if let Record::Checkpoint(checkpoint) | Record::Owned(checkpoint, ..) = record
+    let topics = [log.topic()];
+    for (_, record) in records_from(store, &topics, first_unsaved(store, offsets, &topics)) {
+        if let Record::Checkpoint(checkpoint, _) = record
             && log.is_own(&checkpoint)
         {
             restore_position(store, offsets, &checkpoint);
@@ -55,16 +66,24 @@ impl Popper {
     pub fn restore_offsets(&self) {
         *self.serving_since.lock() = Timestamp::now();
         self.owners.start_serving(Timestamp::now());
-        let mut rewound = 0;
-        if !self.parts.identity.role.is_slave() {
-            // A replica learns former names from this table, see `former_names`.
-            self.parts.topics.persist_if_changed();
-            rewound = self.rewind_positions();
-            self.restore_retry_topics();
+        if self.parts.identity.role.is_slave() {
+            if !self.is_in_controller_mode() {
+                self.restore_pops();
+            }
+            return;
         }
-        self.restore_pops();
-        if !self.parts.identity.role.is_slave() && !self.parts.order.has_journal() {
-            self.restore_ordered_batches();
+        // A replica learns former names from this table, see `former_names`.
+        self.parts.topics.persist_if_changed();
+        let rewound = self.rewind_positions();
+        self.restore_retry_topics();
+        if !self.journal().is_open() {
+            if self.parts.store_config.load().enable_lmq {
+                self.parts.offsets.drop_stale_lite_offsets(&self.parts.store);
+            }
+            // Nothing expires until the redelivery has looked at it.
+            self.set_revived(0);
+            let replayed_from = self.restore_pops();
+            self.restore_ordered_batches(replayed_from.is_some());
         }
         // Once a queue has new messages, a crash would leave no sign that the saved offset is stale.
         if rewound > 0
@@ -72,32 +91,50 @@ impl Popper {
         {
             tracing::error!(%error, "cannot save the consumers' offsets");
         }
+        if self.needs_recovery.swap(false, Ordering::AcqRel) {
+            // They have waited although there may be messages.
+            self.end_long_polls();
+        }
     }
 
-    fn restore_pops(&self) {
-        let (store, offsets) = (&self.parts.store, &self.parts.offsets);
-        for queue in self.topics.all().iter().flat_map(|subscription| subscription.queues()) {
-            // What was in flight when this broker was last the master may have been acknowledged since.
-            queue.lock().in_flight.expire(Timestamp(self.revived()));
-        }
-        for line in offsets.take_saved_in_flight() {
-            if self.restore_line(&line).is_none() {
-                tracing::warn!(
-                    "an entry of popSnapshot is corrupt: consumer lag lacks its messages until they time out"
-                );
-            }
-        }
-        let copied_at = offsets.take_copied_at();
-        if !self.was_killed.swap(false, Ordering::Relaxed) && copied_at.is_none() {
-            return;
-        }
-        let revive_topics: Vec<_> = self.revive_topics().collect();
-        for (phys, record) in unsaved_records(store, offsets, &revive_topics, copied_at) {
+    /// In controller mode a broker starts as a replica. Notes from where its promotion replays the log, unless the master
+    /// sends a newer state.
+    pub(super) fn defer_recovery(&self) {
+        let PopperParts { store, offsets, .. } = &self.parts;
+        let end = store.wrote().get();
+        let from = match self.was_killed.swap(false, Ordering::Relaxed) {
+            true => first_unsaved(store, offsets, &self.revive_topics().collect::<Vec<_>>()),
+            false => offsets.saved_log_offset().unwrap_or(end),
+        };
+        // The log may have been truncated.
+        offsets.set_copied_at(from.min(end));
+        let mut logged = self.logged.lock();
+        logged.log_offset = Some(logged.log_offset.unwrap_or(from).min(end));
+    }
+
+    /// Returns the offset of the commit log from which it has replayed positions.
+    fn restore_pops(&self) -> Option<u64> {
+        let PopperParts { store, offsets, .. } = &self.parts;
+        let topics: Vec<_> = self.revive_topics().collect();
+        let was_killed = self.was_killed.swap(false, Ordering::Relaxed);
+        let positions_from =
+            offsets.take_copied_at().or_else(|| was_killed.then(|| first_unsaved(store, offsets, &topics)));
+        let in_flight_from = self.restore_logged().or(positions_from);
+        let from = positions_from.into_iter().chain(in_flight_from).min()?;
+        for (phys, record) in records_from(store, &topics, from) {
+            let [moves, counts] = [positions_from, in_flight_from].map(|from| from.is_some_and(|from| from <= phys));
             match record {
-                Record::Checkpoint(point) => self.restore_checkpoint(&point, phys, InvisibleTime(point.invisible_time)),
-                Record::Owned(point, renewal, log_end) => {
-                    let limit = self.owners.restore(&point.group, &renewal).map_or(InvisibleTime(0), |it| it.limit);
-                    self.restore_checkpoint(&point, log_end.unwrap_or(phys), limit);
+                Record::Checkpoint(point, owned) => {
+                    let log_end = owned.as_ref().and_then(|owned| owned.log_end).unwrap_or(phys);
+                    if !self.owns(&point) || self.is_deleted(point.place(), Timestamp(point.pop_time), Some(log_end)) {
+                        continue;
+                    }
+                    if moves {
+                        restore_position(store, offsets, &point);
+                    }
+                    if counts {
+                        self.restore_checkpoint(&point, owned);
+                    }
                 }
                 Record::Ack(ack) => {
                     if let Some((_, queue)) = self.topics.find_queue(&ack.topic, &ack.group, ack.queue_id) {
@@ -105,39 +142,76 @@ impl Popper {
                         queue.lock().in_flight.ack(id, ack.offsets());
                     }
                 }
+                Record::Ordered(record) => {
+                    let place @ Place { topic, group, queue_id } = record.place();
+                    if let Some(committed) = record.committed.filter(|at| moves && self.is_current(place, *at, phys)) {
+                        offsets.set(group, topic, queue_id, committed);
+                    }
+                }
             }
             offsets.mark_changed();
         }
+        positions_from
     }
 
-    fn restore_checkpoint(&self, point: &CheckPoint<'_>, log_end: u64, invisible_time: InvisibleTime) {
-        let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
-        if self.owns(point) && !self.is_deleted(point.place(), id.pop_time, Some(log_end)) {
-            restore_position(&self.parts.store, &self.parts.offsets, point);
-            let unacked = point.unacked().filter_map(|offset| i32::try_from(offset.checked_sub(point.start)?).ok());
-            self.restore_batch(point.place(), id, invisible_time, unacked.collect());
+    /// Restores the saved or replicated checkpoints, and returns their log offset.
+    fn restore_logged(&self) -> Option<u64> {
+        let mut logged = self.logged.lock();
+        for checkpoint in logged.all() {
+            match checkpoint {
+                Some(checkpoint) if self.is_deleted(checkpoint.place, checkpoint.id.pop_time, None) => {}
+                Some(checkpoint) => self.restore_batch(checkpoint, None),
+                None => tracing::warn!(
+                    "an entry of popSnapshot is corrupt: consumer lag lacks its messages until they time out"
+                ),
+            }
         }
+        if self.is_in_controller_mode() { logged.log_offset } else { std::mem::take(&mut *logged).log_offset }
     }
 
-    /// Blocks the ordered queues again whose batches have an owner.
-    fn restore_ordered_batches(&self) {
+    fn restore_checkpoint(&self, point: &CheckPoint<'_>, owned: Option<Owned>) {
+        let renewal = owned.and_then(|owned| {
+            self.owners.restore(&point.group, &owned.renewal).inspect(|it| it.set_revive_queue(owned.revive_queue))
+        });
+        let unacked = point.unacked().filter_map(|offset| i32::try_from(offset.checked_sub(point.start)?).ok());
+        let checkpoint = Logged {
+            place: point.place(),
+            id: CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) },
+            invisible_time: renewal.as_ref().map_or(InvisibleTime(point.invisible_time), |renewal| renewal.limit),
+            unacked: unacked.collect(),
+        };
+        self.restore_batch(checkpoint, renewal);
+    }
+
+    /// Whether a record at `phys` that names an offset is about the present queue and group, not deleted or expired ones.
+    fn is_current(&self, place: Place<'_>, offset: i64, phys: u64) -> bool {
+        let Some(queue) = self.parts.store.queue(place.topic, place.queue_id) else { return false };
+        let first = queue.entry(queue.min_offset()).and_then(|entry| u64::try_from(entry.unit.phys).ok());
+        offset <= queue.max_offset()
+            && first.is_some_and(|first| first < phys)
+            && self.parts.groups.deletion(place.group).is_none_or(|deletion| deletion.log_offset <= phys)
+    }
+
+    /// Blocks the ordered queues again whose batches are in the journal. Lite topics take theirs from it later.
+    fn restore_ordered_batches(&self, are_offsets_old: bool) {
         let PopperParts { store, offsets, order, .. } = &self.parts;
-        let (journal, records) = Journal::open(self.log.clone(), store.clone(), self.revive_topics());
-        for record in &records {
+        self.journal().open(self.log.clone(), store.clone(), self.revive_topics(), |record, phys| {
             let place @ Place { topic, group, queue_id } = record.place();
-            let renewal = record.renewal.as_ref().and_then(|stored| self.owners.restore(group, stored));
             let batch = record.batch.clone().filter(|batch| {
                 batch.is_valid()
                     && !self.is_deleted(place, Timestamp(batch.pop_time()), None)
-                    && store.queue(topic, queue_id).is_some_and(|queue| batch.resume_offset() < queue.max_offset())
-            });
-            // Acknowledgements need a position, and the first one of a queue may not have been saved.
-            if let Some(batch) = batch.as_ref().filter(|_| offsets.position(group, topic, queue_id).is_none()) {
+                    && self.is_current(place, batch.resume_offset().saturating_add(1), phys)
+            })?;
+            // Acknowledgements need a position, and the first one of a queue may not have been saved. A later one can
+            // be missing if the journal is written ahead of it.
+            let is_ahead = are_offsets_old && (self.is_in_controller_mode() || split_lite(topic).is_some());
+            let position = offsets.position(group, topic, queue_id);
+            if position.is_none_or(|position| is_ahead && position.committed < batch.resume_offset()) {
                 offsets.set(group, topic, queue_id, batch.resume_offset());
             }
-            order.restore(place, batch.map(|batch| batch.renewed(renewal)));
-        }
-        order.open_journal(journal);
+            Some(batch.renewed(record.renewal.as_ref().and_then(|stored| self.owners.restore(group, stored))))
+        });
+        order.restore();
     }
 
     /// Moves positions back that would skip the next messages of their queue. A queue restarts at offset 0 if it is
@@ -179,35 +253,12 @@ impl Popper {
         topics.retry_owners.drop_orphans();
     }
 
-    /// Reads a line of [`SnapshotSource::in_flight`].
-    fn restore_line(&self, line: &str) -> Option<()> {
-        let mut parts = line.split(';');
-        let (key, queue_id) = parts.next()?.rsplit_once('@')?;
-        let (topic, group) = split_key(key)?;
-        let place = Place { topic, group, queue_id: queue_id.parse().ok()? };
-        for batch in parts {
-            let mut words = batch.split(' ');
-            let mut number = || words.next()?.parse::<i64>().ok();
-            let id = CheckpointId { start: number()?, pop_time: Timestamp(number()?) };
-            let invisible_time = InvisibleTime(number()?);
-            if !self.is_deleted(place, id.pop_time, None) {
-                self.restore_batch(
-                    place,
-                    id,
-                    invisible_time,
-                    words.map(|word| word.parse().ok()).collect::<Option<_>>()?,
-                );
-            }
-        }
-        Some(())
-    }
-
-    fn restore_batch(&self, place: Place<'_>, id: CheckpointId, invisible_time: InvisibleTime, unacked: Vec<i32>) {
+    fn restore_batch(&self, Logged { place, id, invisible_time, unacked }: Logged<'_>, renewal: Option<Arc<Renewal>>) {
         let Place { topic, group, queue_id } = place;
         if let Some(queue) = self.parts.store.queue(topic, queue_id).filter(|_| !unacked.is_empty()) {
             let subscription = self.topics.of(origin(topic, group), group, Timestamp::now().0);
             let queue = subscription.queue(TopicKind::of(topic), queue_id, || queue);
-            queue.lock().in_flight.insert(id, Batch::logged(unacked, invisible_time));
+            queue.lock().in_flight.insert(id, Batch { renewal, ..Batch::logged(unacked, invisible_time) });
         }
     }
 }
@@ -217,21 +268,13 @@ impl SnapshotSource for Weak<Popper> {
         self.upgrade().map_or(0, |popper| popper.parts.store.wrote().get())
     }
 
-    /// A line for each queue: `topic@group@queue`, then `;start popTime invisibleTime distance...` for each checkpoint.
     fn in_flight(&self) -> Vec<String> {
-        let subscriptions = self.upgrade().map(|popper| popper.topics.all()).unwrap_or_default();
-        let queues = subscriptions.iter().flat_map(|subscription| subscription.queues());
-        let lines = queues.filter(|queue| !queue.queue.is_deleted()).filter_map(|queue| {
-            let mut batches = String::new();
-            // Writing to a String cannot fail.
-            for (id, batch) in queue.lock().in_flight.batches().filter(|(_, batch)| batch.buffered.is_none()) {
-                let _ = write!(batches, ";{} {} {}", id.start, id.pop_time.0, batch.invisible_time.0);
-                batch.unacked.iter().for_each(|distance| _ = write!(batches, " {distance}"));
-            }
-            let Place { topic, group, queue_id } = queue.place();
-            (!batches.is_empty()).then(|| format!("{topic}@{group}@{queue_id}{batches}"))
-        });
-        lines.collect()
+        match self.upgrade() {
+            // The state log has the changes since.
+            Some(popper) if popper.is_in_controller_mode() => popper.logged.lock().lines(),
+            Some(popper) => popper.collect_logged().lines(),
+            None => Vec::new(),
+        }
     }
 }
 
@@ -243,26 +286,37 @@ fn restore_position(store: &Store, offsets: &Offsets, point: &CheckPoint<'_>) {
     }
 }
 
-/// The records that the saved or copied offsets may lack, in the order of the commit log, with their offsets there.
-fn unsaved_records(
-    store: &Store,
-    offsets: &Offsets,
-    revive_topics: &[&str],
-    copied_at: Option<u64>,
-) -> impl Iterator<Item = (u64, Record)> {
-    let (saved_offset, saved_at) = (copied_at.or(offsets.saved_log_offset()), offsets.saved_at());
-    let mut unsaved = Vec::new();
-    let revive_queues = revive_topics.iter().flat_map(|topic| store.queues_of(topic));
-    for queue in store.queue(names::TIMER_TOPIC, 0).into_iter().chain(revive_queues) {
-        let newest_first = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
-        unsaved.extend(newest_first.map_while(|offset| {
-            let phys = u64::try_from(queue.entry(offset)?.unit.phys).ok()?;
-            let is_newer = |saved| Timestamp(store.store_time(&queue, offset)) + SAVE_MARGIN >= Timestamp(saved);
-            saved_offset.map_or_else(|| saved_at.is_none_or(is_newer), |saved| phys >= saved).then_some(phys)
-        }));
+/// The queues that checkpoints and acknowledgements are appended to.
+pub(super) fn queues(store: &Store, revive_topics: &[&str]) -> impl Iterator<Item = Arc<Queue>> {
+    store.queue(names::TIMER_TOPIC, 0).into_iter().chain(revive_topics.iter().flat_map(|topic| store.queues_of(topic)))
+}
+
+/// The queue offsets of the last records of a queue with their offsets in the commit log, newest first.
+fn newest(queue: &Queue) -> impl Iterator<Item = (i64, u64)> {
+    let offsets = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
+    offsets.map_while(|offset| Some((offset, u64::try_from(queue.entry(offset)?.unit.phys).ok()?)))
+}
+
+/// The offset of the commit log from which on the saved offsets may lack records.
+fn first_unsaved(store: &Store, offsets: &Offsets, revive_topics: &[&str]) -> u64 {
+    offsets.saved_log_offset().unwrap_or_else(|| {
+        let Some(saved_at) = offsets.saved_at() else { return 0 };
+        let first = queues(store, revive_topics).filter_map(|queue| {
+            let is_newer = |offset| Timestamp(store.store_time(&queue, offset)) + SAVE_MARGIN >= Timestamp(saved_at);
+            newest(&queue).take_while(|(offset, _)| is_newer(*offset)).last().map(|(_, phys)| phys)
+        });
+        first.min().unwrap_or_else(|| store.dispatched())
+    })
+}
+
+/// The records from an offset of the commit log on, in its order, with their offsets there.
+fn records_from(store: &Store, revive_topics: &[&str], from: u64) -> impl Iterator<Item = (u64, Record)> {
+    let mut offsets = Vec::new();
+    for queue in queues(store, revive_topics) {
+        offsets.extend(newest(&queue).map(|(_, phys)| phys).take_while(|phys| *phys >= from));
     }
-    unsaved.sort_unstable();
-    unsaved
+    offsets.sort_unstable();
+    offsets
         .into_iter()
         .filter_map(|phys| Some((phys, parse(&RecordView::parse(&store.record_at(phys)?).ok()?, revive_topics)?)))
 }
@@ -276,13 +330,14 @@ fn parse(view: &RecordView<'_>, revive_topics: &[&str]) -> Option<Record> {
     }
     match properties.get(Known::Tags.name())? {
         CHECK_POINT => {
-            let point = fastjson::from_slice(view.body()).ok()?;
-            let log_end = || properties.get(LOG_END)?.parse().ok();
-            Some(match properties.get(OWNER) {
-                Some(renewal) => Record::Owned(point, renewal.to_owned(), log_end()),
-                None => Record::Checkpoint(point),
-            })
+            let owned = properties.get(OWNER).map(|renewal| Owned {
+                renewal: renewal.to_owned(),
+                revive_queue: view.queue_id(),
+                log_end: properties.get(LOG_END).and_then(|end| end.parse().ok()),
+            });
+            Some(Record::Checkpoint(fastjson::from_slice(view.body()).ok()?, owned))
         }
+        ORDER => fastjson::from_slice(view.body()).ok().map(Record::Ordered),
         ACK | BATCH_ACK => fastjson::from_slice(view.body()).ok().map(Record::Ack),
         _ => None,
     }

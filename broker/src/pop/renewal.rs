@@ -258,7 +258,12 @@ impl Owner {
         self.renewals.lock().get(&id)?.upgrade()
     }
 
-    fn renewal(self: &Arc<Self>, id: Option<RenewalId>, invisible_time: InvisibleTime, limit: InvisibleTime) -> Arc<Renewal> {
+    fn renewal(
+        self: &Arc<Self>,
+        id: Option<RenewalId>,
+        invisible_time: InvisibleTime,
+        limit: InvisibleTime,
+    ) -> Arc<Renewal> {
         let (owner, is_confirmed, revive_queue) = (self.clone(), AtomicBool::new(id.is_none()), OnceLock::new());
         let renewal = Arc::new(Renewal { owner, invisible_time, limit, id, is_confirmed, revive_queue });
         if let Some(id) = id {
@@ -384,6 +389,10 @@ mod tests {
             let refusal = Owners::default().admit("G", request(client_id), SECOND).unwrap_err();
             assert_eq!(refusal.code, ResponseCode::INVALID_PARAMETER);
         }
-        assert!(["", "1", "1 2", "1 x - true c", "1 2 - x c"].iter().all(|stored| Owners::default().restore("G", stored).is_none()));
+        assert!(
+            ["", "1", "1 2", "1 x - true c", "1 2 - x c"]
+                .iter()
+                .all(|stored| Owners::default().restore("G", stored).is_none())
+        );
     }
 }

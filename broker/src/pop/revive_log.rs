@@ -138,9 +138,14 @@ impl ReviveLog {
     }
 
     /// Stores a record of the journal of ordered batches.
-    pub(super) fn put_order(&self, place: Place<'_>, body: &[u8]) -> Result<Option<Durable>, Refusal> {
+    pub(super) fn put_order(&self, place: Place<'_>, body: &[u8]) -> Result<(), Refusal> {
         let key = format!("{}@{}@{}@{ORDER}", place.topic, place.queue_id, place.group);
-        self.put(&self.topic, ORDERED, header(ORDER, &key), now_millis(), body)
+        self.sender.put_internal(&self.topic, ORDERED, &self.message(body, now_millis()), &mut header(ORDER, &key))
+    }
+
+    /// What a response waits for that depends on all records so far.
+    pub(super) fn durable_at_end(&self) -> Result<Option<Durable>, Refusal> {
+        self.sender.durable_at_end()
     }
 
     /// Stores an acknowledgement of messages with this invisible time. One for a queue that does not exist has no check
@@ -234,15 +239,11 @@ impl ReviveLog {
         // A forged handle can name any time.
         let due = due.min(visible_at(now, i64::MAX));
         properties.append(Known::TimerDeliverMs, itoa::Buffer::new().format(due).as_bytes());
-        let message = Message {
-            flag: 0,
-            sys_flag: 0,
-            born_timestamp: now,
-            born_host: self.identity.store_host,
-            reconsume_times: 0,
-            body,
-        };
-        self.sender.put_for_later(topic, queue_id, due, &message, &mut properties)
+        self.sender.put_for_later(topic, queue_id, due, &self.message(body, now), &mut properties)
+    }
+
+    fn message<'a>(&self, body: &'a [u8], born_timestamp: i64) -> Message<'a> {
+        Message { flag: 0, sys_flag: 0, born_timestamp, born_host: self.identity.store_host, reconsume_times: 0, body }
     }
 }
 

@@ -8,14 +8,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::request::Fetch;
-use super::{AckError, Event, Handle, InvisibleTime, Popped, Popper, ReceiptHandle, Received, Redelivery};
+use super::{AckError, Event, Handle, InvisibleTime, ORDERED, Popped, Popper, ReceiptHandle, Received, Redelivery};
+use crate::message::refusal::Refusal;
 
 /// How often it is tried while the broker cannot store the change.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Popped messages that become visible again if this is dropped.
 pub struct Unsent {
-    pub(super) received: Received,
+    received: Received,
     returns: Arc<Returns>,
 }
 
@@ -36,6 +37,16 @@ struct Returned {
 }
 
 impl Unsent {
+    /// Waits for the records of the pop.
+    pub(super) async fn stored(mut self) -> Result<Unsent, Refusal> {
+        let popped = &mut self.received.popped;
+        match popped.revive_queue {
+            ORDERED => Popper::confirm_ordered(popped.durable.take()).await?,
+            _ => Popper::await_checkpoint(popped.durable.take()).await,
+        }
+        Ok(self)
+    }
+
     /// Keeps the messages in flight: they are on their way to the consumer.
     pub fn into_sent(mut self) -> Received {
         let Received { popped, topic, group, invisible_time, identity } = &mut self.received;

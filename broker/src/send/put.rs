@@ -128,6 +128,23 @@ impl Sender {
         Ok(self.durable(need, appended.end))
     }
 
+    /// Stores a record of the broker itself at once, unless there are too few replicas.
+    pub(crate) fn put_internal(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        message: &Message<'_>,
+        properties: &mut Properties,
+    ) -> Result<(), Refusal> {
+        self.need(true)?;
+        self.append(&self.parts.store.queue_or_create(topic, queue_id), message, Origin::Client, properties).map(drop)
+    }
+
+    /// What a send waits for whose message is the last of the log.
+    pub(crate) fn durable_at_end(&self) -> Result<Option<Durable>, Refusal> {
+        Ok(self.durable(self.need(true)?, self.log_end()))
+    }
+
     /// Stores a message in its topic or in the topic of its delay.
     pub(super) fn put_from(
         &self,

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use super::{WRITE_TIMEOUT, malformed, number};
 use crate::backend::{
-    Connection, Delivery, Lease, Pending, ReceiptHandle, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal, TopicKind,
+    Connection, Delivery, Lease, Pending, ReceiptHandle, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal,
+    TopicKind,
 };
 use crate::proto::Code;
 use crate::{Caller, Error};

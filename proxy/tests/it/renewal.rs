@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ProxyConfig;
-use grpc::backend::{BoxFuture, Broker, Filter, FilterKind, Inbox, Lease, Receive, ReceiveId, ReceiveMode, Renewal, TopicKind};
+use grpc::backend::{
+    BoxFuture, Broker, Filter, FilterKind, Inbox, Lease, Receive, ReceiveId, ReceiveMode, Renewal, TopicKind,
+};
 use grpc::remote::{Options, Remote};
 use grpc::{Caller, Peer, Rpc};
 use parking_lot::Mutex;

@@ -1,41 +1,50 @@
 //! ACK_MESSAGE (200051) and CHANGE_MESSAGE_INVISIBLETIME (200053) with the field `liteTopic`.
 
 use remoting::header::{AckMessage, ChangeInvisibleTime, ChangeInvisibleTimeResponse};
+use remoting::server::Outcome;
 use remoting::{Reply, ResponseCode};
 
 use crate::handlers::answers::NOT_SET;
 use crate::lite::{LiteHandle, LiteTopics};
 use crate::message::refusal::Refusal;
-use crate::pop::{AckError, Handle, ORDERED, Redelivery};
+use crate::pop::{AckError, Handle, ORDERED, Popper, Redelivery};
+use crate::send::Durable;
 
-/// `None`: the message belongs to no lite topic.
-pub(in crate::handlers) fn acknowledge(lite: &LiteTopics, request: &AckMessage<'_>) -> Option<Reply> {
+/// Returns what the response waits for. `None`: the message belongs to no lite topic.
+pub(in crate::handlers) fn acknowledge(
+    lite: &LiteTopics,
+    request: &AckMessage<'_>,
+) -> Option<Result<Option<Durable>, Refusal>> {
     let AckMessage { consumer_group: group, topic: parent, offset, .. } = request;
     let lite_topic = request.lite_topic.as_deref().filter(|name| !name.trim().is_empty())?;
-    let acked = pop_time(&request.extra_info, request.queue_id).and_then(|pop_time| {
+    Some(pop_time(&request.extra_info, request.queue_id).and_then(|pop_time| {
         lite.acknowledge(LiteHandle { group, parent, lite_topic, offset: *offset, pop_time }).map_err(rejection)
-    });
-    Some(acked.map_or_else(Reply::from, |()| Reply::ok()))
+    }))
 }
 
 /// `None`: the message belongs to no lite topic.
-pub(in crate::handlers) fn change_visibility(lite: &LiteTopics, request: &ChangeInvisibleTime<'_>) -> Option<Reply> {
+pub(in crate::handlers) fn change_visibility(lite: &LiteTopics, request: &ChangeInvisibleTime<'_>) -> Option<Outcome> {
     let ChangeInvisibleTime { consumer_group: group, topic: parent, offset, .. } = request;
     let lite_topic = request.lite_topic.as_deref().filter(|name| !name.trim().is_empty())?;
     let changed = pop_time(&request.extra_info, request.queue_id).and_then(|pop_time| {
         let handle = LiteHandle { group, parent, lite_topic, offset: *offset, pop_time };
         let redelivery = if request.suspend { Redelivery::Suspended } else { Redelivery::Retry };
-        let visible_at = lite.change_visibility(handle, request.invisible_time, redelivery).map_err(rejection)?;
+        let (visible_at, durable) =
+            lite.change_visibility(handle, request.invisible_time, redelivery).map_err(rejection)?;
         let response = |at: i64| ChangeInvisibleTimeResponse {
             pop_time,
             invisible_time: at.saturating_sub(pop_time),
             revive_qid: ORDERED,
         };
-        Ok(visible_at.map(response).unwrap_or_default())
+        Ok((Reply::ok().remark(NOT_SET).header(&visible_at.map(response).unwrap_or_default()), durable))
     });
     Some(match changed {
-        Ok(changed) => Reply::ok().remark(NOT_SET).header(&changed),
-        Err(refusal) => Reply::from(refusal).header(&ChangeInvisibleTimeResponse::default()),
+        Ok((reply, None)) => reply.into(),
+        Ok((reply, durable)) => Outcome::Later(Box::pin(async {
+            Popper::await_checkpoint(durable).await;
+            reply
+        })),
+        Err(refusal) => Reply::from(refusal).header(&ChangeInvisibleTimeResponse::default()).into(),
     })
 }
 

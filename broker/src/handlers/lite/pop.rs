@@ -25,7 +25,9 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(PopLite { users: parts.users.clone(), lite: parts.lite.clone(), popper: parts.popper.clone() }),
+    create: |parts| {
+        Arc::new(PopLite { users: parts.users.clone(), lite: parts.lite.clone(), popper: parts.popper.clone() })
+    },
 };
 
 struct PopLite {

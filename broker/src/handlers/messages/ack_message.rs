@@ -34,10 +34,7 @@ impl Handler for Ack {
     type Request<'a> = AckMessage<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        if let Some(reply) = lite::ack::acknowledge(&self.lite, &request) {
-            return reply.into();
-        }
-        match self.popper.ack(&request, cx.conn()) {
+        match lite::ack::acknowledge(&self.lite, &request).unwrap_or_else(|| self.popper.ack(&request, cx.conn())) {
             Ok(durable) => confirm(durable),
             Err(refusal) => refusal.into(),
         }

@@ -34,8 +34,8 @@ impl Handler for Change {
     type Request<'a> = ChangeInvisibleTime<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        if let Some(reply) = lite::ack::change_visibility(&self.lite, &request) {
-            return reply.into();
+        if let Some(outcome) = lite::ack::change_visibility(&self.lite, &request) {
+            return outcome;
         }
         match self.popper.change_invisible_time(&request, cx.conn()) {
             Ok((changed, None)) => Reply::ok().remark(NOT_SET).header(&changed).into(),

@@ -126,12 +126,11 @@ impl Popper {
         let (topic, group) = (fetch.subscription.topic().clone(), fetch.subscription.group().clone());
         let done = self.start(&self.parts.config.load(), fetch, request.timeout, || Ok((Box::new(sender), principal)));
         self.parts.store.dispatch();
-        let mut unsent = match done {
+        let unsent = match done {
             Some((fetch, completion)) => completion.into_unsent(self, &fetch)?,
             None => receiver.await.unwrap_or_else(|_| Ok(self.nothing(topic, group)))?,
         };
-        Self::await_checkpoint(unsent.received.popped.durable.take()).await;
-        Ok(unsent)
+        unsent.stored().await
     }
 
     /// Runs a pop. `None`: it waits, and the responder from `suspend` gets the result. The caller dispatches afterwards.
@@ -295,9 +294,15 @@ impl Popper {
             () = dispatch => {}
         }
         self.give_back();
+        self.end_long_polls();
+    }
+
+    /// Responds to all waiting pops and notifications without messages.
+    pub(crate) fn end_long_polls(&self) {
         for waiter in self.waiting.take_all() {
             waiter.responder.respond(self, &waiter.fetch, Completion::timeout());
         }
+        self.notifications.take_all().into_iter().for_each(|watcher| watcher.respond(Ok(false)));
     }
 
     /// Wakes waiting pops when the messages of an ordered queue are visible again, until `stop`.

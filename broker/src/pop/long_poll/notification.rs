@@ -44,7 +44,7 @@ impl Request for Watcher {
 }
 
 impl Watcher {
-    fn respond(self, has_messages: Result<bool, Refusal>) {
+    pub(super) fn respond(self, has_messages: Result<bool, Refusal>) {
         match has_messages {
             Ok(has_msg) => self.send(&NotificationResponse { has_msg, polling_full: false }),
             Err(refusal) => self.reply_to.send(&refusal.into()),

@@ -158,6 +158,16 @@ impl Batch {
         (0..self.offsets.len()).filter(|index| self.acked & (1 << index) == 0).map(|index| self.offset(index))
     }
 
+    /// Whether any message is not acknowledged.
+    pub fn is_open(&self) -> bool {
+        self.open().next().is_some()
+    }
+
+    /// The offset after the last message.
+    pub fn end(&self) -> i64 {
+        self.offset(self.offsets.len() - 1).saturating_add(1)
+    }
+
     /// Whether the queue is blocked for a pop. A repeated attempt gets the same messages again.
     pub fn is_blocked(&mut self, attempt: Attempt<'_>, now: i64) -> bool {
         if self.is_attempt(attempt.id) {
@@ -188,7 +198,7 @@ impl Batch {
 
     /// The first offset that is not acknowledged.
     pub fn resume_offset(&self) -> i64 {
-        self.open().next().unwrap_or_else(|| self.offset(self.offsets.len() - 1).saturating_add(1))
+        self.open().next().unwrap_or_else(|| self.end())
     }
 
     /// Acknowledges the messages before a committed offset.

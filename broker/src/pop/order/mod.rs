@@ -5,8 +5,8 @@
 //! acknowledgement again, from the same queue. The group's offset moves to the first of them.
 //!
 //! The state is saved every ten seconds and at the stop, as `config/consumerOrderInfo.json`. After a crash the last
-//! batches may be missing. Their queues are then free at once and continue at the group's offset. Batches with an owner
-//! are also in the commit log, see `journal`.
+//! batches may be missing. Their queues are then free at once and continue at the group's offset. Batches with an owner,
+//! and in controller mode all batches, are also in the commit log, see `journal`.
 
 mod batch;
 mod journal;
@@ -18,29 +18,36 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use store::StoreError;
+use store::lmq::split_lite;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::batch::Batch;
 pub use self::batch::{Acked, Attempt};
-pub(super) use self::journal::Journal;
+pub(super) use self::journal::Record;
+pub(crate) use self::journal::{JOURNAL_DELAY, Journal, Scope, is_due};
 pub use self::table::Place;
 use self::table::Table;
 use super::renewal::Renewal;
 use crate::stats::now_millis;
 use crate::tables::saved_table::{SavedTable, encode};
 
-/// How long a batch with an owner is in flight before it is written to the journal (ms). Most are acknowledged earlier.
-const JOURNAL_DELAY: i64 = 1000;
-
 /// The state of all ordered queues. Calls for one queue are made by the request that holds the queue's lock.
 pub struct OrderedQueues {
     table: Mutex<Table>,
     file: SavedTable,
-    /// Locked after `table`. A replica has none.
-    journal: Mutex<Option<Journal>>,
+    /// Changes are noted under the lock of `table`. Callers commit them.
+    pub(super) journal: Arc<Journal>,
     /// Notified when a queue will be free earlier than all others.
     sooner: Notify,
+}
+
+/// What an ordered pop has taken from a queue.
+pub(super) struct Pop<'a> {
+    pub(super) attempt: Attempt<'a>,
+    pub(super) time: i64,
+    pub(super) offsets: &'a [i64],
+    pub(super) renewal: Option<Arc<Renewal>>,
 }
 
 impl OrderedQueues {
@@ -51,7 +58,12 @@ impl OrderedQueues {
     pub fn load(dir: &Path) -> Result<OrderedQueues, StoreError> {
         let file = SavedTable::new(dir.join("consumerOrderInfo.json"));
         let table = Table::of(file.load()?.unwrap_or_default());
-        Ok(OrderedQueues { table: Mutex::new(table), file, journal: Mutex::default(), sooner: Notify::new() })
+        Ok(OrderedQueues { table: Mutex::new(table), file, journal: Arc::default(), sooner: Notify::new() })
+    }
+
+    /// Chooses the batches of the journal, before it is opened.
+    pub(super) fn set_scope(&mut self, scope: Scope) {
+        self.journal = Arc::new(Journal::new(scope));
     }
 
     /// Whether a pop gets nothing, because an earlier batch is not finished. `now` is the current time (ms since the
@@ -71,7 +83,7 @@ impl OrderedQueues {
         counts: &mut String,
         now: i64,
     ) {
-        self.change_table(|table| table.popped(place, attempt, pop_time, offsets, counts, now));
+        self.record_pop(place, Pop { attempt, time: pop_time, offsets, renewal: None }, counts, now);
     }
 
     /// Notes an acknowledgement. Also returns whether the queue is free for the next pop.
@@ -89,9 +101,17 @@ impl OrderedQueues {
         self.table.lock().suspend(place, offset, pop_time);
     }
 
-    /// Gives the batch that was just popped an owner.
-    pub(super) fn renew(&self, place: Place<'_>, renewal: Arc<Renewal>) {
-        self.change_table(|table| table.renew(place, renewal));
+    /// As [`OrderedQueues::popped`], with an owner or without. The journal gets one record.
+    pub(super) fn record_pop(&self, place: Place<'_>, pop: Pop<'_>, counts: &mut String, now: i64) {
+        self.change_table(|table| {
+            table.popped(place, pop.attempt, pop.time, pop.offsets, counts, now);
+            if let Some(renewal) = pop.renewal {
+                table.renew(place, renewal);
+            }
+            if self.journal.scope() == Scope::All {
+                table.add_to_journal(place, Scope::All);
+            }
+        });
     }
 
     /// Frees queues earlier if an owner has left since the last call.
@@ -101,37 +121,33 @@ impl OrderedQueues {
         }
     }
 
-    /// Takes a batch from the journal, unless a later one is known. Either way its queue is written again.
-    pub(super) fn restore(&self, place: Place<'_>, batch: Option<Batch>) {
-        self.change_table(|table| table.restore(place, batch));
+    /// Takes the batches of the journal after it is opened, and adds those of the file that belong there.
+    pub(super) fn restore(&self) {
+        self.change_table(|table| {
+            self.journal.for_each(|place, batch| {
+                if split_lite(place.topic).is_none() {
+                    table.restore(place, batch);
+                }
+            });
+            table.add_all_to_journal(self.journal.scope());
+        });
     }
 
-    pub(super) fn has_journal(&self) -> bool {
-        self.journal.lock().is_some()
-    }
-
-    /// Starts to write the journal, after its batches are restored.
-    pub(super) fn open_journal(&self, journal: Journal) {
-        *self.journal.lock() = Some(journal);
-    }
-
-    /// Writes the batches that are old enough at `now`, and the changes that could not be written before. A replica
-    /// closes the journal and drops its batches instead, because the next master changes them.
-    pub(super) fn flush_journal(&self, now: i64, is_replica: impl FnOnce() -> bool) {
-        // The role is read under the locks, or this could close the journal that a promotion has just opened.
-        let (mut table, mut journal) = (self.table.lock(), self.journal.lock());
-        if is_replica() {
-            if journal.take().is_some() {
-                table.remove_journaled();
-                self.file.changed();
-            }
-            return table.discard_changes();
+    /// Drops all batches and closes the journal, because another master changes them.
+    pub(super) fn close(&self) {
+        self.journal.close();
+        if !std::mem::take(&mut *self.table.lock()).is_empty() {
+            self.file.changed();
         }
+    }
+
+    /// Writes the batches that are old enough at `now`, and what else the journal lacks.
+    pub(super) fn flush_journal(&self, now: i64) {
+        let mut table = self.table.lock();
         table.journal_popped_until(now.saturating_sub(JOURNAL_DELAY));
-        if let Some(journal) = &mut *journal {
-            journal.compact(&mut table);
-            journal.write(&mut table);
-        }
+        table.note_changes(&self.journal);
+        drop(table);
+        self.journal.flush();
     }
 
     /// Makes the batch follow the group's position, which a commit, a reset or recovery may have moved. Messages before
@@ -161,7 +177,13 @@ impl OrderedQueues {
 
     /// Drops the batches for whose topic and group `matches` returns true.
     pub(super) fn remove_where(&self, matches: impl Fn(&str, &str) -> bool) {
-        if self.table.lock().clean(now_millis(), |topic, group| (!matches(topic, group)).then_some(i32::MAX)) {
+        self.clean(now_millis(), |topic, group| (!matches(topic, group)).then_some(i32::MAX));
+    }
+
+    fn clean(&self, now: i64, queues: impl Fn(&str, &str) -> Option<i32>) {
+        let mut table = self.table.lock();
+        if table.clean(now, queues) {
+            table.note_changes(&self.journal);
             self.file.changed();
         }
     }
@@ -176,11 +198,7 @@ impl OrderedQueues {
         let before = table.next_end();
         let result = change(&mut table);
         let after = table.next_end();
-        if table.first_change().is_some()
-            && let Some(journal) = &mut *self.journal.lock()
-        {
-            journal.write(&mut table);
-        }
+        table.note_changes(&self.journal);
         drop(table);
         self.file.changed();
         if after.is_some_and(|after| before.is_none_or(|before| after < before)) {
@@ -192,9 +210,7 @@ impl OrderedQueues {
     /// Drops unused batches and saves the others. `queues` returns the number of queues of a topic, or `None` if the
     /// topic or the group does not exist.
     pub fn persist(&self, now: i64, queues: impl Fn(&str, &str) -> Option<i32>) {
-        if self.table.lock().clean(now, queues) {
-            self.file.changed();
-        }
+        self.clean(now, queues);
         self.file.save_or_log(|| encode(&self.table.lock().file(), true));
     }
 

@@ -31,7 +31,11 @@ pub struct Place<'a> {
 pub(super) type Freed = (i64, Arc<str>, Arc<str>, i32);
 
 /// A [`Place`] that owns its names.
-type Key = (Arc<str>, Arc<str>, i32);
+pub(super) type Key = (Arc<str>, Arc<str>, i32);
+
+pub(super) fn place_of((topic, group, queue_id): &Key) -> Place<'_> {
+    Place { topic, group, queue_id: *queue_id }
+}
 
 /// The queues of a group, by id.
 type Queues = BTreeMap<i32, Entry>;
@@ -47,7 +51,7 @@ pub(super) struct Table {
     pub(super) generation: u64,
     /// The recent pops with an owner, by time. Their batches are not in the journal yet.
     recent: VecDeque<(i64, Key)>,
-    /// The queues whose last record in the journal is outdated.
+    /// The queues whose changes the journal has not noted.
     changed: BTreeSet<Key>,
 }
 
@@ -79,6 +83,10 @@ impl Table {
             }
         }
         table
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.topics.is_empty()
     }
 
     /// The content of the file.

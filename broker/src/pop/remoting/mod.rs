@@ -125,13 +125,17 @@ impl Popper {
     }
 
     /// The response for messages that wait for their checkpoint, or that have to be read from disk.
-    fn deferred_reply(&self, fetch: &Fetch, mut popped: Popped) -> impl Future<Output = Reply> + use<> {
+    fn deferred_reply(&self, fetch: &Fetch, popped: Popped) -> impl Future<Output = Reply> + use<> {
         let (topic, invisible_time) = (fetch.subscription.topic().clone(), fetch.invisible_time_of_handles().0);
         let is_renewed = fetch.renewal.is_some();
         let keep_retry_topic = self.parts.config.load().pop_response_return_actual_retry_topic;
         let identity = self.parts.identity.clone();
+        let unsent = self.unsent(fetch, popped);
         async move {
-            Popper::await_checkpoint(popped.durable.take()).await;
+            let popped = match unsent.stored().await {
+                Ok(unsent) => unsent.into_sent().popped,
+                Err(refusal) => return Reply::from(refusal).header(&PopMessageResponse::default()),
+            };
             let is_cold = popped.is_cold;
             let encode = move || {
                 let mut body = Vec::new();

@@ -76,8 +76,10 @@ impl ReviveService {
         if running.take().is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the thread of the revival has panicked");
         }
-        // What is in flight is the concern of another broker now.
-        self.parts.popper.set_revived(i64::MAX);
+        if self.parts.retry.identity.role.is_slave() {
+            // What is in flight is the concern of another broker now.
+            self.parts.popper.set_revived(i64::MAX);
+        }
     }
 
     /// Adds the configured queues, and those that have records from a time when `reviveQueueNum` was higher or the

@@ -1,12 +1,10 @@
-//! Batches with an owner: when their queues are free, and which of them the journal has to write.
+//! Batches with an owner, and the batches that the journal has to write.
 
 use std::sync::Arc;
 
-use super::{Batch, Entry, Key, Place, Table};
+use super::{Batch, Entry, Key, Place, Table, place_of};
+use crate::pop::order::journal::{Journal, Scope, is_due};
 use crate::pop::renewal::Renewal;
-
-/// How far a recent pop can be after the time up to which pops are added to the journal (ms).
-const MAX_LEAD: i64 = 10_000;
 
 impl Table {
     /// Gives a new batch an owner.
@@ -34,76 +32,52 @@ impl Table {
         }
     }
 
-    /// See [`OrderedQueues::restore`](crate::pop::order::OrderedQueues::restore).
-    pub fn restore(&mut self, place: Place<'_>, batch: Option<Batch>) {
-        let is_newest = |batch: &Batch| self.batch(place).is_none_or(|known| known.pop_time() <= batch.pop_time());
-        if let Some(batch) = batch.filter(is_newest) {
+    /// Takes a batch from the journal, unless a later one is known.
+    pub fn restore(&mut self, place: Place<'_>, batch: Batch) {
+        if self.batch(place).is_none_or(|known| known.pop_time() <= batch.pop_time()) {
             self.put(place, batch);
-            self.find(place).into_iter().for_each(|entry| entry.is_journaled = true);
+        } else {
+            self.changed.extend(self.key(place));
         }
-        self.changed.insert((place.topic.into(), place.group.into(), place.queue_id));
+        self.find(place).into_iter().for_each(|entry| entry.is_journaled = true);
     }
 
-    /// Adds the batches to the journal that were popped up to a time and are still in flight.
-    pub fn journal_popped_until(&mut self, time: i64) {
-        // A time far ahead dates from before the clock was set back.
-        let is_due = |(popped, _): &mut (i64, Key)| !(1..=MAX_LEAD).contains(&popped.saturating_sub(time));
-        while let Some((popped, key)) = self.recent.pop_front_if(is_due) {
-            if let Some(entry) = self.find(place_of(&key))
-                && entry.batch.last_used == popped
-                && entry.batch.renewal().is_some()
-            {
-                entry.is_journaled = true;
-                self.changed.insert(key);
-            }
+    /// Adds the batch of a queue to the journal, if it is not there and belongs there.
+    pub fn add_to_journal(&mut self, place: Place<'_>, scope: Scope) {
+        if let Some(entry) = self.find(place).filter(|entry| !entry.is_journaled && scope.covers(&entry.batch)) {
+            entry.is_journaled = true;
+            self.changed.extend(self.key(place));
         }
     }
 
-    /// A queue whose record in the journal is outdated, with the batch for the next record.
-    pub fn first_change(&self) -> Option<(Place<'_>, Option<&Batch>)> {
-        let place = place_of(self.changed.first()?);
-        let entry = self.topics.get(place.topic).and_then(|groups| groups.get(place.group)?.get(&place.queue_id));
-        Some((place, entry.filter(|it| it.is_journaled && it.batch.renewal().is_some()).map(|entry| &entry.batch)))
-    }
-
-    /// Notes that the [`Table::first_change`] is in the journal.
-    pub fn mark_written(&mut self) {
-        if let Some(key) = self.changed.pop_first()
-            && let Some(entry) = self.find(place_of(&key))
-        {
-            entry.is_journaled &= entry.batch.renewal().is_some();
-        }
-    }
-
-    /// Has all batches of the journal written again. Returns their number.
-    pub fn mark_all_changed(&mut self) -> usize {
-        self.changed.extend(self.journaled());
-        self.changed.len()
-    }
-
-    /// Drops the batches that are in the journal.
-    pub fn remove_journaled(&mut self) {
-        self.journaled().iter().for_each(|key| _ = self.remove(place_of(key)));
-    }
-
-    /// Forgets what is to be written to the journal.
-    pub fn discard_changes(&mut self) {
-        self.recent.clear();
-        self.changed.clear();
-    }
-
-    fn journaled(&self) -> Vec<Key> {
+    /// As [`Table::add_to_journal`], for all queues.
+    pub fn add_all_to_journal(&mut self, scope: Scope) {
         let mut keys = Vec::new();
         for (topic, groups) in &self.topics {
             for (group, queues) in groups {
-                let journaled = queues.iter().filter(|(_, entry)| entry.is_journaled);
-                keys.extend(journaled.map(|(id, _)| (topic.clone(), group.clone(), *id)));
+                keys.extend(queues.keys().map(|id| (topic.clone(), group.clone(), *id)));
             }
         }
-        keys
+        keys.iter().for_each(|key| self.add_to_journal(place_of(key), scope));
     }
-}
 
-fn place_of((topic, group, queue_id): &Key) -> Place<'_> {
-    Place { topic, group, queue_id: *queue_id }
+    /// Adds the batches with an owner to the journal that were popped up to a time and are still in flight.
+    pub fn journal_popped_until(&mut self, time: i64) {
+        while let Some((popped, key)) = self.recent.pop_front_if(|(popped, _): &mut (i64, Key)| is_due(*popped, time)) {
+            if self.batch(place_of(&key)).is_some_and(|batch| batch.last_used == popped) {
+                self.add_to_journal(place_of(&key), Scope::Owned);
+            }
+        }
+    }
+
+    /// Passes the changed batches to the journal.
+    pub fn note_changes(&mut self, journal: &Journal) {
+        while let Some(key) = self.changed.pop_first() {
+            let batch = self.find(place_of(&key)).and_then(|entry| {
+                entry.is_journaled &= journal.scope().covers(&entry.batch);
+                entry.is_journaled.then_some(&entry.batch)
+            });
+            journal.note(place_of(&key), batch, None);
+        }
+    }
 }
