@@ -143,18 +143,20 @@ impl Cleaner {
         let min_phys = i64::try_from(start).unwrap_or(i64::MAX);
         let mut files = 0;
         let mut result = Ok(());
-        for queue in round.queues.all().iter().filter(|queue| !queue.is_deleted()) {
-            match queue.delete_expired(min_phys) {
+        let visited = round.queues.visit_expired(start, round.dispatched, |queue| {
+            match if queue.is_deleted() { Ok(0) } else { queue.delete_expired(min_phys) } {
                 Ok(0) => {}
                 Ok(gone) => {
                     files += gone;
-                    if !pace.pause(round.config.delete_consume_queue_files_interval) {
-                        return Ok(());
-                    }
+                    return pace.pause(round.config.delete_consume_queue_files_interval).then_some(());
                 }
                 Err(_) if queue.is_deleted() => {}
                 Err(error) => result = Err(error),
             }
+            Some(())
+        });
+        if visited.is_none() {
+            return Ok(());
         }
         let index_files = round.index.map_or(Ok(0), |index| index.delete_expired(start))?;
         if files + index_files > 0 {

@@ -5,6 +5,7 @@ mod delete;
 mod flush;
 mod load;
 mod recover;
+mod retention;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use config::MessageStoreConfig;
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::load::configured_batch_topics;
+use self::retention::RetentionIndex;
 use super::ext::QueueExt;
 use super::files::Shape;
 use super::{Queue, Shared};
@@ -78,6 +80,8 @@ pub struct QueueTable {
     light: AtomicUsize,
     /// The light queues that were created since the last [`QueueTable::remove_unused`], or were in use then.
     new_light: Mutex<Vec<Arc<str>>>,
+    /// Locked after `topics`.
+    retention: Mutex<RetentionIndex>,
     /// Queues are being converted to the other type, so their files are incomplete.
     converting: AtomicBool,
     /// Queues with unflushed units.
@@ -118,6 +122,7 @@ impl QueueTable {
             compaction: OnceLock::new(),
             light: AtomicUsize::new(0),
             new_light: Mutex::default(),
+            retention: Mutex::default(),
             converting: AtomicBool::new(false),
             dirty: Mutex::default(),
             flush_due: Mutex::default(),
@@ -143,6 +148,7 @@ impl QueueTable {
         let batch = self.is_batch_topic(topic);
         let mut topics = self.topics.write();
         let topic = topics.get_key_value(topic).map_or_else(|| Arc::from(topic), |(topic, _)| Arc::clone(topic));
+        self.index_for_retention(&topic, topics.len(), |known| *known == *topic || topics.contains_key(known));
         let queues = topics.entry(Arc::clone(&topic)).or_default();
         Arc::clone(queues.entry(id).or_insert_with(|| {
             if is_lmq(&topic) {

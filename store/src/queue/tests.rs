@@ -513,3 +513,31 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn retention_visits_a_light_queue_only_when_it_has_expired_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = QueueTable::empty(&options(dir.path()));
+    for (topic, phys) in [("%LMQ%a", 100), ("%LMQ%a", 300), ("%LMQ%b", 200), ("T", 900)] {
+        let queue = table.get_or_create(topic, 0);
+        put(&queue, queue.max_offset(), phys);
+    }
+    let clean = |start: u64| {
+        let mut visited = Vec::new();
+        table.visit_expired(start, 1000, |queue| {
+            visited.push(queue.topic().to_owned());
+            queue.delete_expired(start as i64).ok().map(drop)
+        });
+        visited.sort();
+        visited.join(" ")
+    };
+    assert_eq!([50, 100, 150, 250].map(clean), ["%LMQ%a %LMQ%b T", "T", "%LMQ%a T", "%LMQ%b T"]);
+    assert_eq!(phys_of(&table.get_or_create("%LMQ%a", 0)), [300]);
+    // An emptied queue that gets a message, and a recreated one.
+    put(&table.get_or_create("%LMQ%b", 0), 1, 1000);
+    table.delete_topic("%LMQ%a").unwrap();
+    assert_eq!(clean(1000), "T");
+    put(&table.get_or_create("%LMQ%a", 0), 0, 1005);
+    assert_eq!(clean(1010), "%LMQ%a %LMQ%b T");
+    assert!(["%LMQ%a", "%LMQ%b"].iter().all(|topic| phys_of(&table.get_or_create(topic, 0)).is_empty()));
+}

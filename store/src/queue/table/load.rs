@@ -90,6 +90,7 @@ impl QueueTable {
             return Ok(());
         }
         let mut topics = self.topics.write();
+        self.retention.lock().insert((0, Arc::clone(topic)));
         let queues = topics.entry(Arc::clone(topic)).or_default();
         for (id, queue) in loaded {
             if queues.insert(id, queue).is_none() {
