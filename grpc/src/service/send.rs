@@ -5,6 +5,7 @@
 
 mod message;
 mod selector;
+mod wire;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,10 +19,11 @@ use smallvec::SmallVec;
 use super::transaction::TransactionId;
 use super::{Service, validate};
 use crate::backend::{Access, Sent, TopicRoute, TopicType, Traffic};
-use crate::proto::{self, Code, SendResultEntry, Status};
+use crate::proto::Code;
 use crate::{Caller, Error};
 use message::Outgoing;
 pub(super) use selector::QueueSelector;
+use wire::{SendResponse, SendResult, Status, WireMessage, text};
 
 /// The user property that names additional light queues. The sender needs the permission for each.
 const LIGHT_QUEUES: &str = store::record::properties::name::INNER_MULTI_DISPATCH;
@@ -36,11 +38,12 @@ impl Service {
     pub(crate) async fn send_message(
         self: &Arc<Self>,
         caller: &Caller,
-        request: proto::SendMessageRequest,
-    ) -> Result<proto::SendMessageResponse, Error> {
+        mut request: wire::SendRequest,
+    ) -> Result<SendResponse, Error> {
         caller.client_id()?;
+        request.messages.iter_mut().for_each(WireMessage::normalize);
         let first = request.messages.first().ok_or_else(|| Error::new(Code::MessageCorrupted, "no message to send"))?;
-        let topic = validate::topic(&first.topic)?;
+        let topic = validate::topic_name(first.topic.as_ref().map_or(Ok(""), |topic| text(&topic.name))?)?;
         let mut messages = SmallVec::<[Outgoing<'_>; 1]>::new();
         let mut needs = SmallVec::<[Need<'_>; 1]>::from_buf([publishing(topic)]);
         for message in &request.messages {
@@ -48,8 +51,8 @@ impl Service {
                 return Err(Error::new(Code::MessageCorrupted, "topic in message is not same"));
             }
             messages.push(Outgoing::new(&self.config, caller, topic, message)?);
-            if let Some(queues) = message.user_properties.get(LIGHT_QUEUES) {
-                needs.extend(store::lmq::queues(queues.as_bytes()).map(publishing));
+            if let Some(queues) = message.user_property(LIGHT_QUEUES) {
+                needs.extend(store::lmq::queues(queues).map(publishing));
             }
         }
         let traffic = Traffic::Send { topic, bytes: messages.iter().map(Outgoing::size).sum() };
@@ -60,7 +63,7 @@ impl Service {
             messages.iter().try_for_each(|message| self.check_message_type(&route, message.kind))?;
         }
         let mut entries = Vec::with_capacity(messages.len());
-        let mut status = Status::ok();
+        let mut status = Status::OK;
         for batch in messages.chunks(if self.is_batch(topic, &messages) { messages.len() } else { 1 }) {
             match self.store(caller, topic, &route, batch).await {
                 Ok((broker, sent)) => {
@@ -74,7 +77,7 @@ impl Service {
                 }
             }
         }
-        Ok(proto::SendMessageResponse { status: Some(status), entries })
+        Ok(SendResponse { status: Some(status), entries })
     }
 
     /// Checks that a topic accepts messages of a type.
@@ -192,20 +195,20 @@ fn encode_batch(messages: &[Outgoing<'_>]) -> Bytes {
 }
 
 /// The result for the message at `index` of a stored batch.
-fn stored(message: &Outgoing<'_>, broker: &str, sent: &Sent, index: i64) -> SendResultEntry {
+fn stored(message: &Outgoing<'_>, broker: &str, sent: &Sent, index: i64) -> SendResult {
     let Sent { queue_offset, log_offset, .. } = *sent;
-    SendResultEntry {
-        status: Some(Status::ok()),
-        message_id: message.id.to_owned(),
+    SendResult {
+        status: Some(Status::OK),
+        message_id: message.id.clone(),
         transaction_id: match message.kind {
-            TopicType::Transaction => TransactionId { broker, queue_offset, log_offset }.to_string(),
-            _ => message.id.to_owned(),
+            TopicType::Transaction => TransactionId { broker, queue_offset, log_offset }.to_string().into(),
+            _ => message.id.clone(),
         },
         offset: queue_offset.saturating_add(index),
         recall_handle: sent.recall_handle.clone().unwrap_or_default(),
     }
 }
 
-fn failed(message: &Outgoing<'_>, error: &Error) -> SendResultEntry {
-    SendResultEntry { status: Some(error.clone().into()), message_id: message.id.to_owned(), ..Default::default() }
+fn failed(message: &Outgoing<'_>, error: &Error) -> SendResult {
+    SendResult { status: Some(error.clone().into()), message_id: message.id.clone(), ..Default::default() }
 }

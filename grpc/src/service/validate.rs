@@ -14,7 +14,11 @@ const NAME_PATTERN: &str = "^[%|a-zA-Z0-9_-]+$";
 
 /// The name of a topic that clients may use.
 pub(super) fn topic(resource: &Option<Resource>) -> Result<&str, Error> {
-    let name = name_of(resource);
+    topic_name(name_of(resource))
+}
+
+/// As [`topic`].
+pub(super) fn topic_name(name: &str) -> Result<&str, Error> {
     let reason = if is_blank(name) {
         "The specified topic is blank".to_owned()
     } else if name.len() > MAX_TOPIC_LENGTH {

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use config::ProxyConfig;
 use store::record::sys_flag;
 
+use super::wire::{SystemProperties, WireMessage, text};
 use crate::backend::TopicType;
-use crate::proto::{self, Code, Encoding, MessageType, SystemProperties};
+use crate::proto::Code;
 use crate::service::{message, validate};
 use crate::{Caller, Error};
 
@@ -18,7 +19,7 @@ const MAX_STORED_PROPERTIES: usize = i16::MAX as usize;
 
 /// A valid message.
 pub(super) struct Outgoing<'a> {
-    pub(super) id: &'a str,
+    pub(super) id: &'a Bytes,
     /// Derived from the properties. Only for transactions does the client's `message_type` count.
     pub(super) kind: TopicType,
     /// The message group, or else the lite topic.
@@ -39,22 +40,25 @@ impl<'a> Outgoing<'a> {
         config: &ProxyConfig,
         caller: &Caller,
         topic: &str,
-        message: &'a proto::Message,
+        message: &'a WireMessage,
     ) -> Result<Outgoing<'a>, Error> {
         let no_id = || Error::new(Code::IllegalMessageId, "message id cannot be empty");
         check_body(config, &message.body)?;
         let system = message.system_properties.as_ref().ok_or_else(no_id)?;
         let size = check_user_fields(config, message, system)?;
-        if validate::is_blank(&system.message_id) {
+        let (id, born_host) = (text(&system.message_id)?, text(&system.born_host)?);
+        if validate::is_blank(id) {
             return Err(no_id());
         }
 
         let mut out = Encoder(String::with_capacity(size + SYSTEM_PROPERTIES_CAPACITY));
-        message.user_properties.iter().for_each(|(name, value)| out.text(name, value));
-        out.text("TAGS", system.tag());
-        out.keys(&system.keys);
-        out.checked_text("UNIQ_KEY", &system.message_id, Code::IllegalMessageId, "message id")?;
-        let is_transactional = system.message_type() == MessageType::Transaction;
+        for property in &message.user_properties {
+            out.text(text(&property.name)?, text(&property.value)?);
+        }
+        out.text("TAGS", text(&system.tag)?);
+        out.keys(&system.keys)?;
+        out.checked_text("UNIQ_KEY", id, Code::IllegalMessageId, "message id")?;
+        let is_transactional = system.is_transactional();
         if is_transactional {
             out.transaction(config, system)?;
         }
@@ -66,23 +70,23 @@ impl<'a> Outgoing<'a> {
             Some(priority) => out.number("_SYS_MSG_PRIORITY_", priority.into()),
             None => {}
         }
-        out.number("RECONSUME_TIME", system.delivery_attempt().into());
+        out.number("RECONSUME_TIME", system.delivery_attempt.into());
         out.text("PGROUP", topic);
-        let group = Some(system.message_group()).filter(|group| !group.is_empty());
+        let group = Some(text(&system.message_group)?).filter(|group| !group.is_empty());
         if let Some(group) = group {
             check_message_group(config, group)?;
             out.text("__SHARDINGKEY", group);
         }
-        let lite_topic = Some(system.lite_topic()).filter(|name| !name.is_empty());
+        let lite_topic = Some(text(&system.lite_topic)?).filter(|name| !name.is_empty());
         if let Some(name) = lite_topic {
             validate::lite_topic(config, name)?;
             out.text("__LITE_TOPIC", name);
         }
-        out.checked_text("TRACE_CONTEXT", system.trace_context(), Code::BadRequest, "trace context")?;
-        if validate::is_blank(&system.born_host) {
+        out.checked_text("TRACE_CONTEXT", text(&system.trace_context)?, Code::BadRequest, "trace context")?;
+        if validate::is_blank(born_host) {
             let _ = write!(out.0, "__BORNHOST\u{1}{}\u{2}", caller.peer.client);
         } else {
-            out.checked_text("__BORNHOST", &system.born_host, Code::BadRequest, "born host")?;
+            out.checked_text("__BORNHOST", born_host, Code::BadRequest, "born host")?;
         }
         // With Java's default of 1970, a broker would discard a half message as expired.
         let born_timestamp = system.born_timestamp.map_or_else(store::clock::now_millis, validate::timestamp_millis);
@@ -97,7 +101,7 @@ impl<'a> Outgoing<'a> {
             TopicType::Transaction
         } else if system.delivery_timestamp.is_some() {
             TopicType::Delay
-        } else if group.is_some() || message.user_properties.contains_key("__SHARDINGKEY") {
+        } else if group.is_some() || message.user_property("__SHARDINGKEY").is_some() {
             TopicType::Fifo
         } else if system.priority.is_some() {
             TopicType::Priority
@@ -106,17 +110,17 @@ impl<'a> Outgoing<'a> {
         } else {
             TopicType::Normal
         };
-        let compressed = if system.body_encoding() == Encoding::Gzip { sys_flag::COMPRESSED } else { 0 };
+        let compressed = if system.is_compressed() { sys_flag::COMPRESSED } else { 0 };
         Ok(Outgoing {
             id: &system.message_id,
             kind,
             sharding_key: group.or(lite_topic),
             is_batchable: matches!(kind, TopicType::Normal | TopicType::Fifo)
                 && lite_topic.is_none()
-                && !message.user_properties.contains_key(super::LIGHT_QUEUES),
+                && message.user_property(super::LIGHT_QUEUES).is_none(),
             sys_flag: compressed | if is_transactional { sys_flag::TRANSACTION_PREPARED } else { 0 },
             born_timestamp,
-            delivery_attempt: system.delivery_attempt(),
+            delivery_attempt: system.delivery_attempt,
             properties: out.0,
             body: &message.body,
         })
@@ -152,12 +156,15 @@ impl Encoder {
         self.text(name, itoa::Buffer::new().format(value));
     }
 
-    fn keys(&mut self, keys: &[String]) {
+    fn keys(&mut self, keys: &[Bytes]) -> Result<(), Error> {
         let mut keys = keys.iter().filter(|key| !key.is_empty());
-        let Some(first) = keys.next() else { return };
-        self.0.extend(["KEYS\u{1}", first]);
-        keys.for_each(|key| self.0.extend([" ", key]));
+        let Some(first) = keys.next() else { return Ok(()) };
+        self.0.extend(["KEYS\u{1}", text(first)?]);
+        for key in keys {
+            self.0.extend([" ", text(key)?]);
+        }
         self.0.push('\u{2}');
+        Ok(())
     }
 
     fn transaction(&mut self, config: &ProxyConfig, system: &SystemProperties) -> Result<(), Error> {
@@ -216,16 +223,14 @@ fn check_body(config: &ProxyConfig, body: &[u8]) -> Result<(), Error> {
 }
 
 /// Checks user properties, tag and keys, and returns their size.
-fn check_user_fields(
-    config: &ProxyConfig,
-    message: &proto::Message,
-    system: &SystemProperties,
-) -> Result<usize, Error> {
+fn check_user_fields(config: &ProxyConfig, message: &WireMessage, system: &SystemProperties) -> Result<usize, Error> {
     if exceeds(message.user_properties.len(), config.user_property_max_num) {
         return Err(too_large(format!("too many user properties, max is {}", config.user_property_max_num)));
     }
-    let mut size = system.tag().len();
-    for (name, value) in &message.user_properties {
+    let tag = text(&system.tag)?;
+    let mut size = tag.len();
+    for property in &message.user_properties {
+        let (name, value) = (text(&property.name)?, text(&property.value)?);
         let code = Code::IllegalMessagePropertyKey;
         if message::is_system_property(name.as_bytes()) {
             return Err(Error::new(code, format!("property is used by system: {name}")));
@@ -234,12 +239,13 @@ fn check_user_fields(
         check_printable(value, code, "the value of property")?;
         size += name.len() + value.len();
     }
-    check_not_whitespace(system.tag(), Code::IllegalMessageTag, "tag")?;
-    if system.tag().contains('|') {
+    check_not_whitespace(tag, Code::IllegalMessageTag, "tag")?;
+    if tag.contains('|') {
         return Err(Error::new(Code::IllegalMessageTag, "tag cannot contain '|'"));
     }
-    check_printable(system.tag(), Code::IllegalMessageTag, "tag")?;
+    check_printable(tag, Code::IllegalMessageTag, "tag")?;
     for key in &system.keys {
+        let key = text(key)?;
         check_not_whitespace(key, Code::IllegalMessageKey, "key")?;
         check_printable(key, Code::IllegalMessageKey, "key")?;
         size += key.len();
