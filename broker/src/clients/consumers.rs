@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData};
 use remoting::server::{ConnHandle, Protocol};
 
-use super::{Client, Member};
+use super::{BroadcastMember, Client, Member};
 use crate::filter::ConsumerFilters;
 use crate::limits::{self, LimitExceeded, MEMBERS, Priority, Reservation};
 use crate::push::ids_changed;
@@ -53,6 +53,8 @@ pub(crate) enum Departure {
 #[derive(Default)]
 struct Group {
     members: BTreeMap<u64, Member>,
+    /// The members that broadcast, by connection.
+    broadcasters: BTreeMap<u64, Arc<BroadcastMember>>,
     /// The number of members by client id.
     client_ids: HashMap<Arc<str>, usize>,
     subscriptions: HashMap<String, Arc<SubscriptionData>>,
@@ -249,13 +251,24 @@ impl Consumers {
 
     /// The group and its subscription to a topic; `None` if no member is connected.
     pub fn find(&self, group: &str, topic: &str) -> Option<Found> {
+        self.find_for_pull(group, topic, None).map(|(found, _)| found)
+    }
+
+    /// As [`Consumers::find`], with the member on `conn` if it is a broadcasting push consumer.
+    pub(crate) fn find_for_pull(
+        &self,
+        group: &str,
+        topic: &str,
+        conn: Option<u64>,
+    ) -> Option<(Found, Option<Arc<BroadcastMember>>)> {
         let table = self.table.read();
         let group = table.groups.get(group)?;
-        Some(Found {
+        let found = Found {
             consume_type: group.consume_type,
             message_model: group.message_model,
             subscription: group.subscriptions.get(topic).cloned(),
-        })
+        };
+        Some((found, conn.filter(|_| group.is_broadcasting()).and_then(|conn| group.broadcasters.get(&conn).cloned())))
     }
 
     /// The subscription of a connected group to a topic.
@@ -299,11 +312,6 @@ impl Consumers {
     /// Whether a client is a member of a group. It takes constant time.
     pub fn has_member(&self, group: &str, client_id: &str) -> bool {
         self.table.read().groups.get(group).is_some_and(|group| group.client_ids.contains_key(client_id))
-    }
-
-    /// The client id of the member with a connection.
-    pub(crate) fn client_id(&self, group: &str, conn: u64) -> Option<Arc<str>> {
-        Some(self.table.read().groups.get(group)?.members.get(&conn)?.client.id.clone())
     }
 
     /// The member with a client id.
@@ -418,13 +426,22 @@ impl Table {
 
 impl Group {
     /// Returns the member that had the same connection.
+    fn is_broadcasting(&self) -> bool {
+        self.message_model == Some(MessageModel::Broadcasting) && self.consume_type == Some(ConsumeType::Passively)
+    }
+
     fn insert(&mut self, member: Member) -> Option<Member> {
+        let (conn, id) = (member.client.conn.id(), &member.client.id);
+        if self.is_broadcasting() && self.broadcasters.get(&conn).is_none_or(|known| known.id != *id) {
+            self.broadcasters.insert(conn, Arc::new(BroadcastMember::new(id.clone())));
+        }
         *self.client_ids.entry(member.client.id.clone()).or_default() += 1;
-        let replaced = self.members.insert(member.client.conn.id(), member);
+        let replaced = self.members.insert(conn, member);
         replaced.inspect(|replaced| self.release_client_id(&replaced.client.id))
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {
+        self.broadcasters.remove(&conn);
         self.members.remove(&conn).inspect(|removed| self.release_client_id(&removed.client.id))
     }
 

@@ -1,6 +1,7 @@
 //! Connected producers and consumers, the queue locks of consumers, and how a group divides queues.
 
 pub mod assignment;
+mod broadcaster;
 mod consumers;
 mod housekeeping;
 mod locks;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use remoting::Language;
 use remoting::server::ConnHandle;
 
+pub(crate) use broadcaster::{BroadcastMember, BroadcastPosition, PullSource};
 pub(crate) use consumers::Departure;
 pub use consumers::{Consumers, Found, Membership, Subscriptions};
 pub use housekeeping::{Clients, ScanClock};

@@ -8,14 +8,16 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use remoting::header::PullMessage;
 use store::{All, Queue, ReadRequest, ReadResult, ReadStatus, Store};
 
 use super::{Checked, Puller, Request};
-use crate::limits::{self, Priority, Reservation, STATISTICS};
+use crate::clients::{BroadcastMember, BroadcastPosition as Position, PullSource as Source};
+use crate::limits::{self, Priority, STATISTICS};
+use crate::stats::now_millis;
 
 /// The `requestSource` of a proxy that pulls for a broadcasting client.
 const PROXY_FOR_BROADCAST: i32 = 1;
@@ -30,29 +32,19 @@ struct QueuePositions {
     /// Keeps the address from being reused.
     queue: Weak<Queue>,
     /// By group and client id.
-    groups: HashMap<Box<str>, HashMap<Box<str>, Position>>,
-}
-
-struct Position {
-    offset: i64,
-    source: Source,
-    pulled_at: Instant,
-    _memory: Reservation,
-}
-
-/// How a client reaches the broker.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Direct,
-    Proxy,
+    groups: HashMap<Box<str>, HashMap<Box<str>, Arc<Position>>>,
 }
 
 /// A broadcasting client that pulls from a queue.
 pub(super) struct Broadcaster<'a> {
     queue: &'a Arc<Queue>,
     group: &'a str,
-    id: Arc<str>,
+    id: &'a str,
     source: Source,
+    /// `None` behind a proxy.
+    member: Option<&'a BroadcastMember>,
+    /// With it a pull does not lock the table.
+    cached: Option<Arc<Position>>,
 }
 
 impl Broadcaster<'_> {
@@ -65,30 +57,34 @@ impl Puller {
     /// The sender of a pull, if it broadcasts.
     pub(super) fn broadcaster<'a>(
         &self,
-        header: &PullMessage<'_>,
+        header: &'a PullMessage<'_>,
         request: &Request<'a>,
         checked: &'a Checked,
     ) -> Option<Broadcaster<'a>> {
-        let (id, source) = match header.request_source {
-            Some(PROXY_FOR_BROADCAST) => (header.proxy_forward_client_id.as_deref()?.into(), Source::Proxy),
-            _ if checked.is_broadcast => {
-                (self.parts.consumers.client_id(request.group, request.client.conn?)?, Source::Direct)
-            }
-            _ => return None,
+        let queue = checked.queue.as_ref()?;
+        let (id, source, member) = match header.request_source {
+            Some(PROXY_FOR_BROADCAST) => (header.proxy_forward_client_id.as_deref()?, Source::Proxy, None),
+            _ => checked.broadcaster.as_deref().map(|member| (&*member.id, Source::Direct, Some(member)))?,
         };
-        Some(Broadcaster { queue: checked.queue.as_ref()?, group: request.group, id, source })
+        let cached = member.and_then(|member| member.position(Arc::as_ptr(queue).addr()));
+        Some(Broadcaster { queue, group: request.group, id, source, member, cached })
     }
 
     /// The offset at which a client must continue instead of `requested`.
     pub(super) fn broadcast_redirect(&self, client: &Broadcaster<'_>, requested: i64) -> Option<i64> {
         let is_starting = client.source == Source::Proxy && requested < 0;
+        let redirect = |own: &Position| {
+            Some(own.offset()).filter(|offset| *offset != requested && (is_starting || own.source() != client.source))
+        };
+        if let Some(own) = &client.cached {
+            return redirect(own);
+        }
         let lowest = {
             let queues = self.broadcast.0.lock();
             let clients = queues.get(&client.key()).and_then(|queue| queue.groups.get(client.group));
-            match clients.and_then(|clients| clients.get(&*client.id)) {
-                Some(own) if own.offset == requested => return None,
-                Some(own) => return (is_starting || own.source != client.source).then_some(own.offset),
-                None if is_starting => clients.and_then(|clients| clients.values().map(|other| other.offset).min()),
+            match clients.and_then(|clients| clients.get(client.id)) {
+                Some(own) => return redirect(own),
+                None if is_starting => clients.and_then(|clients| clients.values().map(|other| other.offset()).min()),
                 None => return None,
             }
         };
@@ -100,18 +96,25 @@ impl Puller {
 
     /// Stores the offset of a client. Beyond the memory limit, a new client has only the offset of its group.
     pub(super) fn record_broadcast(&self, client: &Broadcaster<'_>, offset: i64) {
-        let (source, pulled_at) = (client.source, Instant::now());
-        let mut queues = self.broadcast.0.lock();
-        let clients = queues.get_mut(&client.key()).and_then(|queue| queue.groups.get_mut(client.group));
-        if let Some(known) = clients.and_then(|clients| clients.get_mut(&*client.id)) {
-            (known.offset, known.source, known.pulled_at) = (offset, source, pulled_at);
-            return;
+        let set = |position: &Position| position.set(offset, client.source, now_millis());
+        if let Some(position) = &client.cached {
+            return set(position);
         }
-        let bytes = POSITION_BYTES + client.group.len() + client.id.len();
-        let Ok(memory) = STATISTICS.try_reserve(bytes, Priority::Bulk) else { return };
-        let new = || QueuePositions { queue: Arc::downgrade(client.queue), groups: HashMap::new() };
-        let clients = queues.entry(client.key()).or_insert_with(new).groups.entry(client.group.into()).or_default();
-        clients.insert((*client.id).into(), Position { offset, source, pulled_at, _memory: memory });
+        let mut queues = self.broadcast.0.lock();
+        let clients = queues.get(&client.key()).and_then(|queue| queue.groups.get(client.group));
+        let position = clients.and_then(|clients| clients.get(client.id)).cloned().or_else(|| {
+            let bytes = POSITION_BYTES + client.group.len() + client.id.len();
+            let position = Arc::new(Position::new(STATISTICS.try_reserve(bytes, Priority::Bulk).ok()?));
+            let new = || QueuePositions { queue: Arc::downgrade(client.queue), groups: HashMap::new() };
+            let clients = queues.entry(client.key()).or_insert_with(new).groups.entry(client.group.into()).or_default();
+            clients.insert(client.id.into(), position.clone());
+            Some(position)
+        });
+        let Some(position) = position.inspect(|position| set(position)) else { return };
+        drop(queues);
+        if let Some(member) = client.member {
+            member.cache(client.key(), &position);
+        }
     }
 
     /// Removes the offsets of idle clients and of deleted queues and groups, and commits the lowest of the others.
@@ -124,7 +127,7 @@ impl Puller {
         let is_current = |queue: &Arc<Queue>| {
             parts.store.queue(queue.topic(), queue.id()).is_some_and(|current| Arc::ptr_eq(&current, queue))
         };
-        let (now, mut lowest) = (Instant::now(), Vec::new());
+        let (now, mut lowest) = (now_millis(), Vec::new());
         let mut queues = self.broadcast.0.lock();
         queues.retain(|_, positions| {
             let Some(queue) = positions.queue.upgrade().filter(is_current) else { return false };
@@ -132,12 +135,12 @@ impl Puller {
                 if !parts.groups.contains(group) {
                     return false;
                 }
-                let is_proxied = clients.values().any(|client| client.source == Source::Proxy);
+                let is_proxied = clients.values().any(|client| client.source() == Source::Proxy);
                 clients.retain(|id, client| {
-                    let idle = now.saturating_duration_since(client.pulled_at);
+                    let idle = Duration::from_millis(u64::try_from(now - client.pulled_at()).unwrap_or(0));
                     idle < offline_expiry || idle < online_expiry && parts.consumers.has_member(group, id)
                 });
-                if let Some(offset) = clients.values().map(|client| client.offset).min().filter(|_| is_proxied) {
+                if let Some(offset) = clients.values().map(|client| client.offset()).min().filter(|_| is_proxied) {
                     lowest.push((offset_group(group), queue.clone(), offset));
                 }
                 limits::shrink_if_sparse(clients);

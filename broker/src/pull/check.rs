@@ -10,7 +10,7 @@ use remoting::{FieldSink, WriteHeader};
 use store::Queue;
 
 use super::{Client, Puller, Request, Subscription};
-use crate::clients::Found;
+use crate::clients::{BroadcastMember, Found};
 use crate::filter::{ConsumerFilter, Filter, SqlFilter, TagFilter, tags};
 use crate::limits::{self, LimitExceeded};
 use crate::message::refusal::{FAQ, no_group};
@@ -26,8 +26,8 @@ pub struct Checked {
     pub(super) filter: Filter,
     /// The statistics and the pull offset of the group.
     pub(super) group_pulls: Arc<GroupPulls>,
-    /// Whether the subscription is that of a group of broadcasting push consumers.
-    pub(super) is_broadcast: bool,
+    /// The sender, if it is a broadcasting push consumer.
+    pub(super) broadcaster: Option<Arc<BroadcastMember>>,
 }
 
 /// Why a group may not read.
@@ -97,17 +97,17 @@ impl Puller {
             let remark = topic.illegal_queue(request.queue_id, request.client.address);
             return reject(ResponseCode::INVALID_PARAMETER, remark);
         }
-        let mut is_broadcast = false;
+        let mut broadcaster = None;
         let filter = match request.subscription {
             Subscription::Parsed(filter) => filter.clone(),
             Subscription::Expression { text, kind } => self.filter_of_expression(config, request, text, kind)?,
             Subscription::OfGroup { version } => {
-                let Some(found) = self.parts.consumers.find(request.group, request.topic) else {
+                let found = self.parts.consumers.find_for_pull(request.group, request.topic, request.client.conn);
+                let Some((found, member)) = found else {
                     let remark = format!("the consumer's group info not exist{FAQ}");
                     return reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark);
                 };
-                is_broadcast = found.message_model == Some(MessageModel::Broadcasting)
-                    && found.consume_type == Some(ConsumeType::Passively);
+                broadcaster = member;
                 self.filter_of_group(config, request, &group, found, version)?
             }
         };
@@ -122,7 +122,7 @@ impl Puller {
             Some(lite) => store.queue(&format!("{}${}${lite}", names::LMQ_PREFIX, request.topic), request.queue_id),
         };
         let group_pulls = topic.pull_cache.of(request.topic, &group, &self.parts.offsets, &self.parts.stats);
-        Ok(Checked { topic, group, queue, filter, group_pulls, is_broadcast })
+        Ok(Checked { topic, group, queue, filter, group_pulls, broadcaster })
     }
 
     /// The filter of the group's subscription.
