@@ -9,6 +9,7 @@ mod crash;
 mod crash_rounds;
 mod dledger;
 mod examples;
+mod failover_clients;
 mod go_clients;
 mod grpc_descriptors;
 mod grpc_sdks;

@@ -66,6 +66,7 @@ public final class Scenario {
         LightQueueScenarios.register();
         CompactionScenarios.register();
         StaticTopicScenarios.register();
+        FailoverScenarios.register();
     }
 
     private Scenario() {

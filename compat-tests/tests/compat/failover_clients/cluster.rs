@@ -1,0 +1,133 @@
+//! Replica groups on three machines, with a controller and a name server.
+
+use compat_tests::harness::{Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, until};
+use serde_json::json;
+
+const UPDATE_CONSUMER_OFFSET: i32 = 15;
+const CREATE_TOPIC: i32 = 17;
+const GET_ROUTE: i32 = 105;
+const CREATE_GROUP: i32 = 200;
+const SET_REQUEST_MODE: i32 = 401;
+const ELECT_MASTER: i32 = 1002;
+
+pub const MACHINES: usize = 3;
+const QUEUES: usize = 4;
+
+pub struct Cluster {
+    /// By replica group and machine. The first master of group N is on machine N.
+    groups: Vec<Vec<Broker>>,
+    controller: Controller,
+    pub namesrv: Namesrv,
+}
+
+fn name(group: usize) -> String {
+    format!("broker-{group}")
+}
+
+impl Cluster {
+    /// Starts the servers with the settings of the manual.
+    pub fn start(kind: ServerKind, groups: usize) -> Self {
+        let (controller, namesrv) = (Controller::start(kind, &[]), Namesrv::start_with(kind, "JSON", &[]));
+        let mut cluster = Self { groups: Vec::new(), controller, namesrv };
+        for group in 0..groups {
+            let options = BrokerOptions::new(&name(group)).kind(kind).settings(&[
+                ("enableControllerMode", "true"),
+                ("controllerAddr", &cluster.controller.address()),
+                ("allAckInSyncStateSet", "true"),
+                ("minInSyncReplicas", "2"),
+                // A broker that gets no CPU time for ten seconds must stay the master.
+                ("controllerHeartBeatTimeoutMills", "30000"),
+            ]);
+            let mut brokers: Vec<_> = (0..MACHINES).map(|_| Broker::start(&options, &[&cluster.namesrv])).collect();
+            brokers.rotate_right(group);
+            cluster.groups.push(brokers);
+        }
+        cluster.wait_until_in_sync();
+        cluster
+    }
+
+    pub fn kind(&self) -> ServerKind {
+        self.groups[0][0].kind()
+    }
+
+    /// The addresses of all brokers, as an endpoint of the gRPC SDK.
+    pub fn endpoint(&self) -> String {
+        self.groups.iter().flatten().map(Broker::address).collect::<Vec<_>>().join(";")
+    }
+
+    /// The machine with the master of a replica group.
+    pub fn master(&self, group: usize) -> usize {
+        let mut machine = None;
+        until("a master", || {
+            let master = self.controller.replicas(&name(group)).and_then(|replicas| replicas.master);
+            machine = master.and_then(|(_, addr)| self.groups[group].iter().position(|it| it.address() == addr));
+            machine.is_some()
+        });
+        machine.unwrap()
+    }
+
+    fn wait_until_in_sync(&self) {
+        for group in 0..self.groups.len() {
+            let is_whole = || self.controller.replicas(&name(group)).is_some_and(|it| it.in_sync.len() == MACHINES);
+            until("all replicas in sync", is_whole);
+        }
+    }
+
+    /// Creates a topic, and consumer groups that start at its first message. The group `pop` is in pop mode.
+    pub fn create_topic(&self, topic: &str, consumers: &[&str]) {
+        for (group, brokers) in self.groups.iter().enumerate() {
+            let mut master = Connection::open(&brokers[self.master(group)].address());
+            let mut call = |request: Frame| {
+                let response = master.call(&request);
+                assert_eq!(response.code, 0, "{}: {:?}", request.code, response.remark);
+            };
+            let request = Frame::request(CREATE_TOPIC).field("topic", topic).field("defaultTopic", "TBW102");
+            let request = request.field("readQueueNums", QUEUES).field("writeQueueNums", QUEUES).field("perm", 6);
+            call(request.field("topicFilterType", "SINGLE_TAG").field("topicSysFlag", 0).field("order", false));
+            for consumer in consumers {
+                call(Frame::request(CREATE_GROUP).body(json!({"groupName": consumer}).to_string()));
+                for queue in 0..QUEUES {
+                    let request = Frame::request(UPDATE_CONSUMER_OFFSET).field("consumerGroup", consumer);
+                    call(request.field("topic", topic).field("queueId", queue).field("commitOffset", 0));
+                }
+                if *consumer == "pop" {
+                    let mode = json!({"topic": topic, "consumerGroup": consumer, "mode": "POP", "popShareQueueNum": 0});
+                    call(Frame::request(SET_REQUEST_MODE).body(mode.to_string()));
+                }
+            }
+            let mut namesrv = Connection::open(&self.namesrv.address());
+            until("the topic's route", || {
+                let route = namesrv.call(&Frame::request(GET_ROUTE).field("topic", topic));
+                String::from_utf8_lossy(&route.body).contains(&name(group))
+            });
+        }
+    }
+
+    /// Restarts the first replica group: each broker when it is the master, which is the worst order.
+    pub fn restart_in_turn(&mut self) {
+        let mut waiting: Vec<_> = (0..MACHINES).collect();
+        while !waiting.is_empty() {
+            let master = self.master(0);
+            let next = waiting.remove(waiting.iter().position(|machine| *machine == master).unwrap_or(0));
+            self.groups[0][next].stop();
+            self.groups[0][next].start_again(&[&self.namesrv]);
+            self.wait_until_in_sync();
+        }
+    }
+
+    /// Sends the request of `mqadmin electMaster` for another broker of the first replica group.
+    pub fn elect_another(&self) {
+        let replicas = self.controller.replicas(&name(0)).unwrap();
+        let (master, _) = replicas.master.unwrap();
+        let request = Frame::request(ELECT_MASTER).field("clusterName", "DefaultCluster").field("brokerName", name(0));
+        let successor = replicas.in_sync.iter().find(|id| **id != master).unwrap();
+        let request = request.field("brokerId", successor).field("designateElect", true).field("invokeTime", 0);
+        assert_eq!(self.controller.call(&request).code, 0);
+    }
+
+    /// Kills all brokers on the machine of the first replica group's master.
+    pub fn kill_machine(&mut self) {
+        let machine = self.master(0);
+        self.groups.iter_mut().for_each(|brokers| brokers[machine].kill());
+    }
+}

@@ -1,0 +1,81 @@
+//! What unmodified Java clients see of a rolling restart, an election and a crash.
+
+mod cluster;
+mod events;
+mod load;
+
+use std::time::Duration;
+
+use compat_tests::harness::ServerKind;
+
+use cluster::Cluster;
+use load::{Settings, observe};
+
+/// The clients' default timeout of three seconds is too short for a busy machine.
+const PATIENT: Settings =
+    Settings { route_interval: None, send_timeout: Some(Duration::from_secs(30)), tail: Duration::ZERO };
+
+#[test]
+fn a_rolling_restart_fails_no_send_and_loses_and_repeats_no_message() {
+    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 1), PATIENT, Cluster::restart_in_turn);
+    println!("{observed:#?}");
+    for (client, seen) in &observed {
+        assert_eq!((seen.failed, seen.lost, seen.duplicates), (0, 0, 0), "{client}");
+    }
+}
+
+#[test]
+fn with_two_replica_groups_a_crash_fails_no_send_and_loses_no_message() {
+    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 2), PATIENT, Cluster::kill_machine);
+    println!("{observed:#?}");
+    for (client, seen) in &observed {
+        assert_eq!((seen.failed, seen.lost), (0, 0), "{client}");
+    }
+}
+
+/// Prints the rows of the table in docs/performance.md. `COMPAT_SERVER=java` measures Java's servers.
+mod pauses {
+    use super::*;
+
+    fn measure(name: &str, groups: usize, route_interval: Option<Duration>, fault: fn(&mut Cluster)) {
+        // The clients refresh their routes once more.
+        let settings = Settings { route_interval, send_timeout: None, tail: Duration::from_secs(35) };
+        let observed = observe(&mut Cluster::start(ServerKind::chosen(), groups), settings, fault);
+        let cells = observed.iter().map(|(client, seen)| {
+            let counts = [(seen.failed, "failed"), (seen.lost, "lost"), (seen.duplicates, "twice")];
+            let counts = counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}"));
+            format!("{client} {:.1} s{}", seen.pause.as_secs_f64(), counts.collect::<String>())
+        });
+        println!("| {name} | {:?} | {} |", ServerKind::chosen(), cells.collect::<Vec<_>>().join(" | "));
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn rolling_restart() {
+        measure("rolling restart", 1, None, Cluster::restart_in_turn);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn election() {
+        measure("electMaster", 1, None, |cluster| cluster.elect_another());
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn crash() {
+        measure("kill -9", 1, None, Cluster::kill_machine);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn crash_with_two_groups() {
+        measure("kill -9, two replica groups", 2, None, Cluster::kill_machine);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn crash_with_frequent_route_refresh() {
+        measure("kill -9, pollNameServerInterval=1000", 1, Some(Duration::from_secs(1)), Cluster::kill_machine);
+    }
+}
