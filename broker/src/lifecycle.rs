@@ -1,5 +1,6 @@
 //! Start and stop of a broker, each as one list of steps.
 
+mod handover;
 mod listeners;
 mod restart;
 
@@ -7,14 +8,19 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use config::{BrokerSetup, ProxySetup};
+use grpc::Service;
 use program::metrics::Port;
+use program::shutdown::{self, GracePeriod};
 use program::{listen, off_worker};
 use tokio::net::TcpListener;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::handover::Handover;
 use self::listeners::Listeners;
 use crate::check;
 use crate::identity::VIP_DISTANCE;
@@ -25,6 +31,9 @@ use crate::proxy_ports::{ProxyAddresses, ProxyPorts};
 use crate::start_error::StartError;
 use crate::stats::now_millis;
 
+/// How often a former master that is stopping looks whether its clients have left.
+const CLIENTS_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// A broker that serves clients.
 pub struct Running {
     /// The configuration at the start, with the ports that were chosen.
@@ -34,6 +43,10 @@ pub struct Running {
     parts: Arc<Parts>,
     addr: SocketAddr,
     proxy_addresses: Option<ProxyAddresses>,
+    grpc: Arc<Service>,
+    /// `None` outside controller mode.
+    handover: Option<Arc<Handover>>,
+    grace_period: GracePeriod,
     /// Stops the listeners; they drain what is under way.
     listening: CancellationToken,
     listeners: TaskTracker,
@@ -118,7 +131,7 @@ async fn open(
 ) -> Result<Running, StartError> {
     // 2. The ports open before the name servers publish them.
     let (mut proxy, proxy_ports) = proxy.unzip();
-    let Listeners { servers, meters, service, in_process, proxy_addresses } =
+    let Listeners { servers, meters, go_away, service, in_process, proxy_addresses } =
         Listeners::bind(parts, addr, &setup, proxy.as_ref().zip(proxy_ports))?;
     if let Some((ProxySetup { proxy, .. }, bound)) = proxy.as_mut().zip(proxy_addresses) {
         (proxy.grpc_server_port, proxy.remoting_listen_port) = (bound.grpc.port().into(), bound.remoting.port().into());
@@ -155,15 +168,38 @@ async fn open(
     workers.spawn(async move { ha.serve(replicas, stop).await });
     if let Some(metrics) = metrics {
         let source = Arc::new(Source { parts: parts.clone(), meters });
-        metrics.export(Exporter { source, grpc: service, proxy: proxy.as_ref().map(|proxy| proxy.proxy.clone()) });
+        metrics.export(Exporter {
+            source,
+            grpc: service.clone(),
+            proxy: proxy.as_ref().map(|proxy| proxy.proxy.clone()),
+        });
         workers.spawn(metrics.run(working.clone()));
+    }
+    let handover = Handover::new(parts).map(Arc::new);
+    if let Some(handover) = handover.clone() {
+        let stop = working.clone();
+        workers.spawn(async move { _ = stop.run_until_cancelled(handover.serve_requests()).await });
     }
     workers.close();
 
     // 4. Registration: when `start` returns, all name servers that answer know the broker.
     parts.link.servers.look_up().await;
     parts.link.register_all(true).await;
-    Ok(Running { setup, proxy, parts: parts.clone(), addr, proxy_addresses, listening, listeners, working, workers })
+    let grace_period = GracePeriod::new(&setup.netty_server, go_away);
+    Ok(Running {
+        setup,
+        proxy,
+        parts: parts.clone(),
+        addr,
+        proxy_addresses,
+        grpc: service,
+        handover,
+        grace_period,
+        listening,
+        listeners,
+        working,
+        workers,
+    })
 }
 
 impl Running {
@@ -182,22 +218,60 @@ impl Running {
         &self.parts
     }
 
-    /// Stops the broker. On return every acknowledged message is on disk and the store's directory is free.
+    /// Stops the broker without a period for its clients. On return every acknowledged message is on disk and the
+    /// store's directory is free.
     pub async fn stop(self) {
-        self.stop_or_hurry(CancellationToken::new()).await;
+        self.parts.link.unregister().await;
+        self.close(CancellationToken::new()).await;
     }
 
-    /// As [`Running::stop`]. Once `hurry` is cancelled it no longer waits for name servers and clients, but
-    /// still for the disk.
+    /// Stops the broker as a signal does: a master hands over and forwards requests until its clients have left, and
+    /// `enableShutdownGracefully` applies. Once `hurry` is cancelled it no longer waits for name servers and clients,
+    /// but still for the disk.
     pub async fn stop_or_hurry(self, hurry: CancellationToken) {
+        hurry.run_until_cancelled(self.leave()).await;
+        self.close(hurry).await;
+    }
+
+    /// 1. Clients switch to another broker.
+    async fn leave(&self) {
+        self.parts.link.stop_registering();
+        let was_master = !self.parts.identity.role.is_slave();
+        if let Some(handover) = &self.handover {
+            handover.retire().await;
+        }
+        self.parts.link.unregister().await;
+        self.forward_until_routes_are_refreshed(was_master).await;
+        // GO_AWAY makes a client connect to the same address again, so it must not come earlier.
+        self.grace_period.wait().await;
+    }
+
+    async fn forward_until_routes_are_refreshed(&self, was_master: bool) {
+        let (role, Some(relay)) = (&self.parts.identity.role, &self.parts.send_relay) else { return };
+        let Some(demoted) = role.writes().last_local().filter(|_| role.is_slave()) else { return };
+        let refresh_interval = shutdown::wait_time(&self.setup.netty_server);
+        let end = demoted + refresh_interval + refresh_interval / 6;
+        let is_needed = || Instant::now() < end && (relay.has_clients() || self.grpc.statistics().connections() > 0);
+        if !is_needed() {
+            return;
+        }
+        tracing::info!(period = ?(end - Instant::now()), "forwarding requests to the master; a second signal ends that");
+        if !was_master {
+            // It counts as an in-sync replica until it connects as a learner.
+            self.parts.role_switch.reconnect().await;
+        }
+        while is_needed() {
+            tokio::time::sleep(CLIENTS_POLL_INTERVAL).await;
+        }
+    }
+
+    async fn close(self, hurry: CancellationToken) {
         let unhurried = async {
-            // 1. Clients switch to another broker.
-            self.parts.link.unregister().await;
             // 2. The ports close, and requests that have arrived are answered.
             self.listening.cancel();
             self.listeners.wait().await;
-            if let Some(controller_mode) = self.parts.ha.controller_mode() {
-                controller_mode.hand_over().await;
+            if let Some(handover) = &self.handover {
+                handover.prepare().await;
             }
         };
         tokio::select! {

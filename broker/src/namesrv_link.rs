@@ -262,12 +262,13 @@ impl NamesrvLink {
 
     /// Unregisters the broker from all name servers. No registration follows.
     pub async fn unregister(&self) {
-        self.closed.store(true, Ordering::SeqCst);
+        self.stop_registering();
         if self.is_isolated() {
             return self.servers.close();
         }
         // A registration may wait for a silent name server much longer than a stop may take.
         let _turn = tokio::time::timeout(SHORT_TIMEOUT, self.turn.lock()).await;
+        self.await_successor(&self.servers.reachable()).await;
         let addresses = self.servers.addresses();
         let command = requests::unregister(&self.who, &self.address(), self.who.role.id());
         for (addr, answer) in self.servers.send(&addresses, &command, SHORT_TIMEOUT).await {
@@ -279,6 +280,11 @@ impl NamesrvLink {
             }
         }
         self.servers.close();
+    }
+
+    /// The broker is stopping. The name servers keep what they know until [`NamesrvLink::unregister`].
+    pub(crate) fn stop_registering(&self) {
+        self.closed.store(true, Ordering::SeqCst);
     }
 
     /// Registers periodically and after changes, until `stop`.

@@ -143,7 +143,7 @@ pub struct Parts {
     pub role_switch: Arc<RoleSwitch>,
     /// The link to the controllers; `None` without `enableControllerMode`.
     pub controller_link: Option<Arc<ControllerLink>>,
-    /// Takes the sends that reach this broker while it is a slave; `None` without `enableControllerMode`.
+    /// Holds and forwards the requests that only a master serves; `None` without `enableControllerMode`.
     pub send_relay: Option<Arc<SendRelay>>,
     /// Replicates the tables; `None` without `enableControllerMode`.
     pub(crate) state_log: Option<Arc<StateLog>>,

@@ -80,8 +80,10 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
     if let Some(controller_link) = parts.controller_link.clone() {
         let token = stop.clone();
         workers.spawn(async move { controller_link.run(token).await });
-        let (slave, token) = (parts.slave.clone(), stop.clone());
-        workers.spawn(async move { _ = token.run_until_cancelled(slave.find_elected()).await });
+    }
+    if let Some(relay) = parts.send_relay.clone() {
+        let token = stop.clone();
+        workers.spawn(async move { _ = token.run_until_cancelled(relay.run()).await });
     }
     if let Some(state_log) = parts.state_log.clone() {
         workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));

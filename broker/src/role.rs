@@ -1,6 +1,10 @@
 //! The role of this broker in its group. [`crate::failover::RoleSwitch`] changes it while the broker runs.
 
+mod write_gate;
+
 use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+
+pub(crate) use write_gate::{Closure, Destination, HOLD_TIMEOUT, WriteGate, WritePermit};
 
 /// Whether this broker is the master or a slave. Reading it costs one atomic load.
 ///
@@ -9,12 +13,13 @@ use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
 pub struct Role {
     id: AtomicI64,
     epoch: AtomicI32,
+    writes: WriteGate,
 }
 
 impl Role {
     /// The role at the start, in epoch 0.
     pub fn new(id: i64) -> Role {
-        Role { id: AtomicI64::new(id), epoch: AtomicI32::new(0) }
+        Role { id: AtomicI64::new(id), epoch: AtomicI32::new(0), writes: WriteGate::new() }
     }
 
     /// The broker's id (`brokerId`): 0 for the master, above 0 for slaves, and -1 until a controller has given a role.
@@ -32,6 +37,12 @@ impl Role {
     /// The epoch of the last change. It never decreases.
     pub fn epoch(&self) -> i32 {
         self.epoch.load(Ordering::Acquire)
+    }
+
+    /// Who serves writes. Unused outside controller mode.
+    #[inline]
+    pub(crate) fn writes(&self) -> &WriteGate {
+        &self.writes
     }
 
     /// Only the role switch calls it, because the other parts of the broker have to follow.

@@ -15,6 +15,7 @@ use crate::alive::Heartbeats;
 use crate::consensus::Consensus;
 use crate::elect::Alive;
 use crate::groups::{Answer, Command, ElectMaster, Group};
+use crate::handovers::Handovers;
 use crate::notify;
 
 /// If the task that watches masters wakes up this much too late, the process was suspended and got no heartbeats.
@@ -49,13 +50,22 @@ pub struct Elections {
     pub lost: Arc<Notify>,
     /// Number of elections by broker name and result, which has Java's name.
     pub results: Arc<Mutex<BTreeMap<(String, &'static str), u64>>>,
+    pub(crate) handovers: Arc<Handovers>,
 }
 
 impl Elections {
     /// Creates them for the groups.
     pub fn new(groups: Consensus, config: Arc<Live<ControllerConfig>>, client: Client) -> Elections {
         let heartbeats = Arc::new(Heartbeats::new(Instant::now()));
-        Elections { groups, heartbeats, config, client, lost: Arc::default(), results: Arc::default() }
+        Elections {
+            groups,
+            heartbeats,
+            config,
+            client,
+            lost: Arc::default(),
+            results: Arc::default(),
+            handovers: Arc::default(),
+        }
     }
 
     /// Holds an election, and tells the brokers of the group if it has a new master.

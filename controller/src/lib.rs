@@ -21,6 +21,7 @@ pub mod elect;
 pub mod elections;
 pub mod groups;
 pub mod handlers;
+mod handovers;
 pub mod metrics;
 mod notify;
 pub mod peers;

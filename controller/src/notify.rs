@@ -16,6 +16,15 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// Tells all replicas of a group, because one without heartbeats may be alive. A lost message costs a few seconds:
 /// brokers also ask for their master.
 pub fn tell(client: &Client, group: &Group, alive: &Alive) {
+    send(client, group, alive, |_| true);
+}
+
+/// Makes the master ask for the state of its group.
+pub fn tell_master(client: &Client, group: &Group, alive: &Alive) {
+    send(client, group, alive, |id| group.master == Some(id));
+}
+
+fn send(client: &Client, group: &Group, alive: &Alive, is_told: impl Fn(i64) -> bool) {
     let header = NotifyBrokerRoleChanged {
         master_address: group.master_address().map(Into::into),
         master_epoch: Some(group.master_epoch),
@@ -27,7 +36,7 @@ pub fn tell(client: &Client, group: &Group, alive: &Alive) {
         Err(error) => return tracing::error!(%error, "brokers not told about their master"),
     };
     let command = Command::request(RequestCode::NOTIFY_BROKER_ROLE_CHANGED).header(&header).body(body);
-    for (id, replica) in &group.replicas {
+    for (id, replica) in group.replicas.iter().filter(|(id, _)| is_told(**id)) {
         let (client, command, id, address) = (client.clone(), command.clone(), *id, replica.address.clone());
         let may_live = alive.may_live(id);
         tokio::spawn(async move {

@@ -3,6 +3,7 @@
 //! These connections carry nothing else. When one ends, the controller considers the broker dead and elects another
 //! master at once.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -27,16 +28,19 @@ pub(super) struct Heartbeats {
     id: Mutex<Option<i64>>,
     /// Wakes the sender for the first heartbeat, without which a slave does not count as a replica.
     started: Notify,
+    /// Set when the broker shuts down.
+    is_retired: AtomicBool,
 }
 
 impl Heartbeats {
     pub(super) fn new(who: &Identity) -> Heartbeats {
-        Heartbeats { client: who.client(), id: Mutex::new(None), started: Notify::new() }
+        Heartbeats { client: who.client(), id: Mutex::new(None), started: Notify::new(), is_retired: false.into() }
     }
 
     /// From now on the controllers get heartbeats.
     pub(super) fn start(&self, id: i64) {
-        if self.id.lock().replace(id).is_none() {
+        let mut current = self.id.lock();
+        if !self.is_retired() && current.replace(id).is_none() {
             self.started.notify_one();
         }
     }
@@ -54,6 +58,16 @@ impl Heartbeats {
     pub(super) fn stop(&self) {
         *self.id.lock() = None;
         self.client.close();
+    }
+
+    /// As [`Heartbeats::stop`], for good.
+    pub(super) fn retire(&self) {
+        self.is_retired.store(true, Ordering::SeqCst);
+        self.stop();
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::SeqCst)
     }
 
     /// The broker's id while it sends heartbeats.
@@ -118,6 +132,10 @@ impl ControllerLink {
             // A controller that cannot be reached delays no heartbeat to the others.
             while sending.try_join_next().is_some() {}
             self.check_store();
+            if self.heartbeats.is_retired() {
+                // A heartbeat that was in flight may have opened a connection again.
+                self.heartbeats.stop();
+            }
             let Some(id) = self.heartbeats.id() else { continue };
             let command = self.heartbeat(id);
             for addr in self.controllers.all() {

@@ -4,6 +4,7 @@
 //! the broker until its group has a master. Without a controller the brokers keep their roles, and only elections wait.
 
 mod controllers;
+mod handover;
 mod heartbeats;
 mod identity_files;
 mod readiness;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use controllers::{AskError, Controllers};
+pub(crate) use handover::Mastership;
 use heartbeats::Heartbeats;
 pub use identity_files::IdentityError;
 use identity_files::IdentityFiles;
@@ -78,6 +80,8 @@ pub struct ControllerLink {
     /// Wakes the registration with the name servers.
     role_changed: Notify,
     membership: parking_lot::Mutex<readiness::Membership>,
+    /// See [`ControllerLink::handover_requested`].
+    handover_request: Notify,
 }
 
 /// Why a step of the registration has failed.
@@ -119,6 +123,7 @@ impl ControllerLink {
             notice: Notify::new(),
             role_changed: Notify::new(),
             membership: parking_lot::Mutex::default(),
+            handover_request: Notify::new(),
             parts,
         })
     }
@@ -184,6 +189,12 @@ impl ControllerLink {
     /// `epoch` is that of the last role.
     async fn step(&self, stage: &mut Stage, epoch: &mut Option<i32>) -> Result<Duration, StepError> {
         let who = &self.parts.identity;
+        if let Stage::Electing(id) = *stage
+            && self.heartbeats.is_retired()
+        {
+            *stage = Stage::Member(id);
+            return Ok(SHORTEST_PERIOD);
+        }
         if let Stage::Electing(id) = stage {
             if let Some(reason) = self.parts.store.health().refusal {
                 return Err(StepError::StoreFailed(reason));
@@ -192,7 +203,7 @@ impl ControllerLink {
             self.heartbeats.start(*id);
             self.heartbeats.call(&self.controllers.leader().await?, self.heartbeat(*id)).await?;
         }
-        let answer = self.controllers.ask(requests::request(who, stage)).await?;
+        let answer = self.ask_with_handover(stage, requests::request(who, stage)).await?;
         let answer = requests::answer(stage, &answer)?;
         let next = stage.after(&answer, || format!("{};{}", who.addr, now_millis()));
         let is_new = next != *stage;

@@ -9,9 +9,9 @@ mod lock_quorum;
 mod master_client;
 pub mod master_services;
 mod metadata;
+mod relay;
 mod role_switch;
 pub(crate) mod sections;
-mod send_relay;
 mod users;
 
 use std::sync::Arc;
@@ -27,8 +27,9 @@ pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
 pub(crate) use master_client::STATE_LOG_FIELD;
 pub use master_client::{HaInfo, MasterClient, SyncError};
 pub use metadata::{MetadataSync, SyncParts};
+pub(crate) use relay::{LocalHandler, is_not_master};
+pub use relay::{Relay, SendRelay, is_passed_on};
 pub use role_switch::{ChangeError, NewRole, RoleSwitch, RoleSwitchParts};
-pub use send_relay::{SendRelay, is_passed_on};
 pub(crate) use users::UserMarkers;
 
 use crate::identity::Identity;
@@ -36,8 +37,9 @@ use crate::namesrv_link::MasterInfo;
 use crate::replication::Ha;
 use crate::state_log::Source;
 
-/// How often an elected master is asked for its replication address until it reports it.
-const FIND_LOG: Duration = Duration::from_millis(200);
+/// The backoff between requests to an elected master, until it has taken its role.
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(5);
+const MAX_PROBE_DELAY: Duration = Duration::from_millis(200);
 
 /// Points the copying of log and metadata at the current master. Idle on a master.
 pub struct Slave {
@@ -145,15 +147,18 @@ impl Slave {
         self.sync.run(stop, || self.copy_log()).await;
     }
 
-    /// In controller mode: asks each elected master for its replication address until it reports it.
+    /// In controller mode: asks the elected master for its replication address until it reports it, which it does once
+    /// it has taken its role.
     pub async fn find_elected(&self) {
+        let mut delay = FIRST_PROBE_DELAY;
         loop {
-            tokio::time::sleep(FIND_LOG).await;
-            if self.ha.master().is_none()
-                && let Err(error) = self.find_log().await
-            {
-                tracing::debug!(%error, "the master does not report its replication address");
+            match self.find_log().await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, "the master does not report its replication address"),
             }
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(MAX_PROBE_DELAY);
         }
     }
 

@@ -20,13 +20,17 @@ use super::{ActingMaster, Slave};
 use crate::identity::{Identity, Members};
 use crate::namesrv_link::NamesrvLink;
 use crate::pop::Popper;
-use crate::replication::Ha;
+use crate::replication::{ControllerMode, Ha};
+use crate::role::Closure;
 use crate::stats::now_millis;
 use crate::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
 use program::off_worker;
 
 /// How long a new master copies the tables of the old one, if that is still connected.
 const LAST_TABLES_LIMIT: Duration = Duration::from_secs(1);
+
+/// How long a new master holds writes until `minInSyncReplicas` are in sync.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The role that a broker gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,10 +149,51 @@ impl RoleSwitch {
             return Err(ChangeError::SlaveId(id));
         }
         tracing::info!(epoch, ?to, "the role of the broker changes");
-        match to {
+        let (controller_mode, writes) = (parts.ha.controller_mode(), parts.identity.role.writes());
+        if controller_mode.is_some() {
+            writes.close().await;
+        }
+        let changed = match to {
             NewRole::Master => self.become_master(epoch, None).await,
             NewRole::Elected { id, set } => self.become_master(epoch, Some((id, set))).await,
             NewRole::Slave { id, master } => self.become_slave(epoch, id, master).await,
+        };
+        if let Some(controller_mode) = controller_mode {
+            // Closing again makes the relay look for the new master.
+            let closure = writes.close().await;
+            if !parts.identity.role.is_slave() {
+                self.open_after_rejoin(controller_mode.clone(), closure);
+            }
+        }
+        changed
+    }
+
+    /// A new master has no in-sync replicas at first. Its writes wait for them rather than fail.
+    fn open_after_rejoin(&self, controller_mode: Arc<ControllerMode>, closure: Closure) {
+        let (identity, required) = (self.parts.identity.clone(), self.parts.store_config.load().min_in_sync_replicas);
+        tokio::spawn(async move {
+            let rejoined = async {
+                while controller_mode.in_sync() < required {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            let _ = tokio::time::timeout(REJOIN_TIMEOUT, rejoined).await;
+            identity.role.writes().open(closure);
+        });
+    }
+
+    /// The role does not change while the guard lives.
+    pub(crate) async fn lock(&self) -> impl Send + use<'_> {
+        self.parts.acting_master.turn.lock().await
+    }
+
+    /// Makes a replica in controller mode connect to its master again, with its current settings.
+    pub(crate) async fn reconnect(&self) {
+        let _turn = self.lock().await;
+        let role = &self.parts.identity.role;
+        if role.is_slave() {
+            self.parts.ha.set_master(None);
+            role.writes().close().await;
         }
     }
 

@@ -35,7 +35,7 @@ impl BrokerBackend {
     pub(super) fn new(parts: &Parts, config: &Arc<ProxyConfig>, server: Arc<InProcessServer>) -> BrokerBackend {
         let guard = Arc::new(Guard::new(parts, config));
         let others = Arc::new(OtherBrokers::new(parts, config, guard.clone()));
-        let master = Arc::new(Master::new(parts.identity.clone(), parts.slave.clone(), others.clone()));
+        let master = Arc::new(Master::new(parts, others.clone()));
         let local = Arc::new(LocalBroker {
             name: parts.identity.name.as_str().into(),
             guard: guard.clone(),

@@ -34,7 +34,7 @@ pub(super) struct LocalBroker {
 
 impl LocalBroker {
     /// The transport calls the router's hook after it, which dispatches the message and updates the statistics.
-    async fn store(&self, caller: &Caller, header: &SendRequest<'_>, body: &[u8]) -> Result<Sent, Error> {
+    pub(super) async fn store(&self, caller: &Caller, header: &SendRequest<'_>, body: &[u8]) -> Result<Sent, Error> {
         if self.has_light_queues {
             self.guard.check_light_queues(caller, header, body)?;
         }

@@ -5,6 +5,7 @@ pub mod access;
 mod admin;
 mod admission;
 mod answers;
+mod by_role;
 mod clients;
 mod gate;
 pub(crate) mod light_queues;

@@ -1,10 +1,10 @@
 //! The table of handlers for the server, with the hooks of its connections.
 
-use remoting::server::Router;
+use remoting::server::{ConnHandle, Router};
 
 use super::admission::Admission;
 use super::route::Route;
-use super::{admin, clients, lite, messages, topic_route};
+use super::{admin, by_role, clients, lite, messages, topic_route};
 use crate::parts::Parts;
 use crate::{authorization, metrics, send};
 
@@ -26,7 +26,7 @@ pub fn router(parts: &Parts) -> Router {
     // The histogram costs two reads of the clock for each request.
     router.set_timed(metrics::is_on(parts));
     for route in routes() {
-        router.on(route.code, route.lane, (route.create)(parts));
+        router.on(route.code, route.lane, by_role::create(route, parts));
     }
     authorization::resolve_owners(&parts.users, &parts.topics);
     parts.clients.follow_revocations(&parts.users);
@@ -37,22 +37,31 @@ pub fn router(parts: &Parts) -> Router {
         send::flush_stats();
         store.dispatch();
     });
-    let (stats, quotas) = (parts.stats.clone(), parts.quotas.clone());
+    // A replica opens a connection for each client whose requests it forwards, and has counted those clients.
+    let brokers = Some(parts.protection.ha_addresses.clone()).filter(|it| parts.send_relay.is_some() && !it.are_all());
+    let has_quota = move |conn: &ConnHandle| !brokers.as_ref().is_some_and(|it| it.allow(conn.peer().ip()));
+    let (stats, quotas, is_counted) = (parts.stats.clone(), parts.quotas.clone(), has_quota.clone());
     router.set_opened(move |conn| {
         // The socket of a gRPC client is counted, not the in-process connections that serve it.
         if conn.is_in_process() {
             return;
         }
         stats.connects.add([1]);
-        if !quotas.connected(conn.peer().ip()) {
+        if is_counted(conn) && !quotas.connected(conn.peer().ip()) {
             conn.close();
         }
     });
     let (clients, stats, quotas) = (parts.clients.clone(), parts.stats.clone(), parts.quotas.clone());
+    let relay = parts.send_relay.clone();
     router.set_closed(move |conn| {
         if !conn.is_in_process() {
             stats.closes.add([1]);
-            quotas.disconnected(conn.peer().ip());
+            if has_quota(conn) {
+                quotas.disconnected(conn.peer().ip());
+            }
+        }
+        if let Some(relay) = &relay {
+            relay.closed(conn);
         }
         clients.closed(conn);
     });

@@ -9,7 +9,7 @@ use grpc::Service;
 use program::listen;
 use remoting::RequestCode;
 use remoting::server::in_process::InProcessServer;
-use remoting::server::{Budget, Meter, Router, Server, ServerOptions};
+use remoting::server::{Budget, GoAway, Meter, Router, Server, ServerOptions};
 
 use crate::handlers;
 use crate::identity::VIP_DISTANCE;
@@ -25,6 +25,7 @@ const NOT_ON_VIP: [RequestCode; 3] =
 pub(super) struct Listeners {
     pub(super) servers: Vec<Server>,
     pub(super) meters: Vec<(RequestCode, Arc<Meter>)>,
+    pub(super) go_away: GoAway,
     pub(super) service: Arc<Service>,
     pub(super) in_process: Arc<InProcessServer>,
     pub(super) proxy_addresses: Option<ProxyAddresses>,
@@ -44,7 +45,7 @@ impl Listeners {
             ..listen::options(&setup.netty_server, listen)
         };
         let mut router = handlers::router(parts);
-        let meters = router.meters();
+        let (meters, go_away) = (router.meters(), router.go_away());
         let mut servers = Vec::new();
         match addr.port().checked_sub(VIP_DISTANCE).filter(|port| *port > 0) {
             Some(port) => servers.push(bind(options(SocketAddr::new(addr.ip(), port)), router.without(&NOT_ON_VIP))?),
@@ -70,7 +71,7 @@ impl Listeners {
             parts.link.set_proxy_port(grpc.local_addr().port());
             servers.extend([grpc, remoting]);
         }
-        Ok(Listeners { servers, meters, service, in_process, proxy_addresses })
+        Ok(Listeners { servers, meters, go_away, service, in_process, proxy_addresses })
     }
 }
 

@@ -1,4 +1,4 @@
-//! A slave registers with a restarted name server after its master.
+//! A slave registers with a restarted name server after its master, and a former master after its successor.
 //!
 //! A name server that knows only the slave returns routes without the master, and clients replace their good routes by
 //! them. A Java master registers every `registerNameServerPeriod`, so a slave waits that long for it.
@@ -13,6 +13,10 @@ use tokio::time::Instant;
 
 use super::servers::SHORT_TIMEOUT;
 use super::{NamesrvLink, requests};
+
+/// How long a former master leaves its registration as it is until its successor has replaced it.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The name servers that know no broker of the group, and since when.
 #[derive(Debug, Default)]
@@ -35,11 +39,27 @@ impl MasterFirst {
 }
 
 impl NamesrvLink {
+    /// Waits while a name server lists this former master as the master. A client that got a route without a master
+    /// would have no queue to write to until its next refresh.
+    pub(super) async fn await_successor(&self, addresses: &[String]) {
+        let role = &self.who.role;
+        let Some(deadline) = role.writes().last_local().map(|demoted| demoted + SUCCESSOR_TIMEOUT) else { return };
+        while role.is_slave() && Instant::now() < deadline {
+            let answers = self.servers.send(addresses, &requests::member_group(&self.who), SHORT_TIMEOUT).await;
+            let mut groups = answers.into_iter().filter_map(|(_, answer)| requests::members(&answer.ok()?));
+            if groups.all(|group| group.get(&0) != Some(&self.address())) {
+                return;
+            }
+            tokio::time::sleep(SUCCESSOR_POLL_INTERVAL).await;
+        }
+    }
+
     /// The name servers of `addresses` with which the broker registers now. At its start that is all of them.
     pub(super) async fn after_master<'a>(&self, addresses: &'a [String]) -> Cow<'a, [String]> {
         if !self.who.role.is_slave() || !self.was_registered.load(Ordering::SeqCst) {
             return addresses.into();
         }
+        self.await_successor(addresses).await;
         let mut ready = Vec::with_capacity(addresses.len());
         for (addr, answer) in self.servers.send(addresses, &requests::member_group(&self.who), SHORT_TIMEOUT).await {
             let group = match answer {

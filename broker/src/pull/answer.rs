@@ -32,6 +32,16 @@ impl Puller {
         self.answer_pull_as(cx, header, lite, &Principal::unchecked)
     }
 
+    /// Whether a replica in controller mode leaves a pull to the master: it commits an offset, or it asks for an offset
+    /// that this broker does not have, which only the master may correct.
+    pub(crate) fn needs_master(&self, header: &PullMessage<'_>) -> bool {
+        let queue = self.parts.store.queue(&header.topic, header.queue_id);
+        let offsets = queue.map_or(0..=0, |queue| queue.min_offset()..=queue.max_offset());
+        header.sys_flag & COMMIT != 0
+            || !offsets.contains(&header.queue_offset)
+            || !self.parts.topics.contains(&header.topic)
+    }
+
     /// Handles a pull. If it waits, `principal` is called, and is authorized again before the response.
     pub(crate) fn answer_pull_as(
         self: &Arc<Self>,
@@ -51,7 +61,7 @@ impl Puller {
             }
         }
         let config = self.parts.config.load();
-        if self.parts.identity.role.is_slave() && !config.slave_read_enable {
+        if self.parts.identity.role.is_slave() && !config.slave_read_enable && !config.enable_controller_mode {
             return Refusal::busy().into();
         }
         let checked = match self.check(&config, &request) {

@@ -100,7 +100,7 @@ impl Puller {
             page.suggest = if slow { checked.group.which_broker_when_consume_slowly } else { checked.group.broker_id };
         }
         if self.parts.identity.role.is_slave() {
-            self.advise_on_slave(page, checked, read);
+            self.advise_on_slave(config, page, checked, read);
         }
         self.count(page, checked, request, read, took);
         messages
@@ -109,10 +109,11 @@ impl Puller {
     /// On a slave: sends clients back to the master once they have caught up, and leaves the correction of
     /// offsets to it.
     #[cold]
-    fn advise_on_slave(&self, page: &mut Page, checked: &Checked, read: &ReadResult) {
+    fn advise_on_slave(&self, config: &BrokerConfig, page: &mut Page, checked: &Checked, read: &ReadResult) {
         if !read.suggest_slave && self.parts.members.min_id() == 0 {
             page.suggest = 0;
-            if page.status != Status::Found {
+            // After an election a client may take this broker for the master, and would pull in a busy loop.
+            if page.status != Status::Found && !config.enable_controller_mode {
                 page.code = ResponseCode::PULL_RETRY_IMMEDIATELY;
             }
         }

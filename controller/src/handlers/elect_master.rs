@@ -48,7 +48,10 @@ impl Handler for ElectMaster {
         };
         let (elections, broker_name) = (self.elections.clone(), request.broker_name.into_owned());
         later(async move {
-            let answer = elections.hold(&broker_name, asker).await?;
+            let answer = match asker {
+                Asker::Admin(id) => elections.hold_after_handover(&broker_name, id).await?,
+                _ => elections.hold(&broker_name, asker).await?,
+            };
             let reply = reply(&answer);
             let Some(group) = &answer.group else { return Ok(reply) };
             let header = header::ElectMasterResponse {

@@ -1,32 +1,39 @@
-//! CONTROLLER_GET_REPLICA_INFO: a broker asks every few seconds for its master and the replicas in sync.
+//! CONTROLLER_GET_REPLICA_INFO: a broker asks every few seconds for its master and the replicas in sync. The
+//! request also carries a master's part of a handover.
 
 use std::sync::Arc;
 
-use remoting::header::{GetReplicaInfo, GetReplicaInfoResponse};
+use remoting::header::{GetReplicaInfo, GetReplicaInfoResponse, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REQUESTED};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender, later, missing, set_of};
-use crate::consensus::Consensus;
+use crate::elections::Elections;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONTROLLER_GET_REPLICA_INFO,
     sender: Sender::Broker,
     lane: Lane::Inline,
-    create: |services| Arc::new(ReplicaInfo { groups: services.elections.groups.clone() }),
+    create: |services| Arc::new(ReplicaInfo { elections: services.elections.clone() }),
 };
 
 struct ReplicaInfo {
-    groups: Consensus,
+    elections: Elections,
 }
 
 impl Handler for ReplicaInfo {
     type Request<'a> = GetReplicaInfo<'a>;
 
-    fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let Some(broker_name) = request.broker_name else { return missing("brokerName") };
-        let (groups, broker_name) = (self.groups.clone(), broker_name.into_owned());
+        let (Elections { groups, handovers, .. }, broker_name) = (self.elections.clone(), broker_name.into_owned());
+        let field = |name| cx.request().fields.get(name).map(|value| value.to_cow());
+        let asker = field(HANDOVER_QUERY).and_then(|id| id.parse().ok());
+        let ready = field(HANDOVER_READY).and_then(|epoch| epoch.parse().ok());
         later(async move {
+            if let Some(epoch) = ready {
+                handovers.ready(&broker_name, epoch).await;
+            }
             let Some(group) = groups.read(|groups| groups.get(&broker_name).cloned()).await? else {
                 let code = ResponseCode::CONTROLLER_BROKER_METADATA_NOT_EXIST;
                 return Err(Reply::error(code, "Broker metadata is not existed"));
@@ -36,7 +43,9 @@ impl Handler for ReplicaInfo {
                 master_address: group.master_address().map(Into::into),
                 master_epoch: Some(group.master_epoch),
             };
-            Ok(Reply::ok().header(&header).body(set_of(&group)?))
+            let reply = Reply::ok().header(&header).body(set_of(&group)?);
+            let is_requested = asker.is_some_and(|id| handovers.is_requested(&group, id));
+            Ok(if is_requested { reply.field(HANDOVER_REQUESTED, true) } else { reply })
         })
     }
 }

@@ -14,7 +14,7 @@ pub(super) const ROUTE: Route = Route {
     code: RequestCode::END_TRANSACTION,
     lane: Lane::Inline,
     replica: OnReplica::Forward,
-    commit: Commit::NoWait,
+    commit: Commit::Wait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Pub])],
     create: |parts| Arc::new(EndTransaction { ending: parts.ending.clone() }),
 };

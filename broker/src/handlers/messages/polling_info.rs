@@ -14,7 +14,7 @@ use crate::pop::{ALL_QUEUES, Popper};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::POLLING_INFO,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::PreferMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Get]),

@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use remoting::RequestCode;
-use remoting::header::PullMessage;
+use remoting::header::{Header, PullMessage};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::handlers::route::{Commit, Condition, OnReplica, Route};
+use crate::parts::Parts;
 use crate::pull::Puller;
 use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PULL_MESSAGE,
     lane: Lane::Inline,
-    replica: OnReplica::PreferMaster,
+    replica: OnReplica::PreferMasterIf(needs_master),
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
@@ -26,7 +27,7 @@ pub(super) const ROUTE: Route = Route {
 pub(super) const LITE: Route = Route {
     code: RequestCode::LITE_PULL_MESSAGE,
     lane: Lane::Inline,
-    replica: OnReplica::PreferMaster,
+    replica: OnReplica::PreferMasterIf(needs_master),
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
@@ -34,6 +35,11 @@ pub(super) const LITE: Route = Route {
     ],
     create: |parts| Arc::new(Pull { puller: parts.puller.clone(), users: parts.users.clone(), lite: true }),
 };
+
+fn needs_master(parts: &Parts) -> Condition {
+    let puller = parts.puller.clone();
+    Box::new(move |request| PullMessage::read(&request.fields).is_ok_and(|header| puller.needs_master(&header)))
+}
 
 /// Handles pulls.
 struct Pull {

@@ -1,0 +1,69 @@
+//! The controllers' part in a handover.
+//!
+//! For `electMaster` a FerroMQ controller sends a notice (1008), asks the master to hand over in the response to its
+//! next 1004, and elects when another 1004 says that the master is ready. A stopping master ends its heartbeats
+//! instead, after which every controller elects at once.
+
+use remoting::Command;
+use remoting::header::{HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REQUESTED};
+
+use super::registration::{Answer, Stage};
+use super::{ControllerLink, StepError, requests};
+
+/// What the controllers say about the master of an epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mastership {
+    /// It is still the master.
+    Kept,
+    /// It is not. This broker takes its new role by itself.
+    Lost,
+    /// They do not respond.
+    Unknown,
+}
+
+impl ControllerLink {
+    /// Sends the request of a stage, and notes whether the response asks for a handover.
+    pub(super) async fn ask_with_handover(&self, stage: &Stage, request: Command) -> Result<Command, StepError> {
+        let Stage::Member(id) = stage else { return Ok(self.controllers.ask(request).await?) };
+        let response = self.controllers.ask(request.field(HANDOVER_QUERY, id)).await?;
+        if response.get(HANDOVER_REQUESTED) == Some("true") {
+            self.handover_request.notify_one();
+        }
+        Ok(response)
+    }
+
+    /// Waits until an administrator's election waits for this master.
+    pub(crate) async fn handover_requested(&self) {
+        self.handover_request.notified().await;
+    }
+
+    /// Tells the controllers that the master of `epoch` is ready, and waits for the result of the election.
+    pub(crate) async fn report_ready(&self, epoch: i32) -> Mastership {
+        self.ask_mastership(epoch, |request| request.field(HANDOVER_READY, epoch)).await
+    }
+
+    /// Asks the controllers about the master of `epoch`.
+    pub(crate) async fn mastership(&self, epoch: i32) -> Mastership {
+        self.ask_mastership(epoch, |request| request).await
+    }
+
+    async fn ask_mastership(&self, epoch: i32, complete: impl FnOnce(Command) -> Command) -> Mastership {
+        // The request does not name the broker.
+        let stage = Stage::Member(0);
+        let response = self.controllers.ask(complete(requests::request(&self.parts.identity, &stage))).await;
+        match response.ok().and_then(|response| requests::answer(&stage, &response).ok()) {
+            Some(Answer::Group(group)) if group.epoch == epoch && group.master.is_some() => Mastership::Kept,
+            Some(Answer::Group(group)) if group.epoch >= epoch => {
+                self.notified();
+                Mastership::Lost
+            }
+            _ => Mastership::Unknown,
+        }
+    }
+
+    /// From now on the controllers consider this broker dead, so they replace it and never elect it. It still follows
+    /// their decisions.
+    pub(crate) fn retire(&self) {
+        self.heartbeats.retire();
+    }
+}

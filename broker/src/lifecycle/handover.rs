@@ -1,0 +1,167 @@
+//! The handover of a master in controller mode, for `electMaster` and for a shutdown.
+//!
+//! 1. New writes are held, those in progress finish, and long polls end.
+//! 2. The master's services stop, and all state goes into the log, which then takes no more records.
+//! 3. The replicas confirm the whole log.
+//! 4. The controllers elect. This broker becomes a replica and forwards what it has held.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use program::off_worker;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::controller_link::{ControllerLink, Mastership};
+use crate::parts::Parts;
+use crate::replication::ControllerMode;
+use crate::role::{Closure, Destination};
+use crate::stats::now_millis;
+
+/// How long a master waits for its successor. It allows for controllers in other regions.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two requests for the result of an election.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// See the module documentation.
+pub(super) struct Handover {
+    parts: Arc<Parts>,
+    link: Arc<ControllerLink>,
+    controller_mode: Arc<ControllerMode>,
+    is_stopping: AtomicBool,
+}
+
+/// A master that is ready for the election.
+pub(super) struct Prepared {
+    epoch: i32,
+    closure: Closure,
+}
+
+impl Handover {
+    /// `None` outside controller mode.
+    pub(super) fn new(parts: &Arc<Parts>) -> Option<Handover> {
+        let (link, controller_mode) = (parts.controller_link.clone()?, parts.ha.controller_mode()?.clone());
+        Some(Handover { parts: parts.clone(), link, controller_mode, is_stopping: AtomicBool::new(false) })
+    }
+
+    /// Hands over whenever the controllers ask for it. Never returns.
+    pub(super) async fn serve_requests(&self) {
+        loop {
+            self.link.handover_requested().await;
+            if !self.is_stopping.load(Ordering::SeqCst)
+                && let Some(prepared) = self.prepare().await
+                && self.await_election(prepared.epoch).await != Mastership::Lost
+            {
+                self.resume(prepared).await;
+            }
+        }
+    }
+
+    async fn await_election(&self, epoch: i32) -> Mastership {
+        let decided = async {
+            loop {
+                match self.link.report_ready(epoch).await {
+                    Mastership::Unknown => sleep(POLL_INTERVAL).await,
+                    known => return known,
+                }
+            }
+        };
+        timeout(ELECTION_TIMEOUT, decided).await.unwrap_or(Mastership::Unknown)
+    }
+
+    /// Leaves the group for good. A master returns when its successor takes writes, or when there will be none.
+    pub(super) async fn retire(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        let role = &self.parts.identity.role;
+        if !role.is_slave() {
+            let has_candidate = self.controller_mode.in_sync() > 1;
+            if !has_candidate || self.link.mastership(role.epoch()).await == Mastership::Unknown {
+                return tracing::warn!(has_candidate, "no handover: it needs an in-sync replica and the controllers");
+            }
+        }
+        // It goes on replicating, for its pulls and permissions, but no send waits for it.
+        if let Err(error) = self.parts.store_config.update(&[("asyncLearner", "true")]) {
+            tracing::error!(%error, "cannot leave the in-sync replicas");
+        }
+        let prepared = self.prepare().await;
+        self.link.retire();
+        if let Some(prepared) = prepared {
+            self.await_successor(prepared.epoch).await;
+        }
+    }
+
+    async fn await_successor(&self, epoch: i32) {
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
+        let mut destination = self.parts.identity.role.writes().subscribe();
+        // Java's controllers do not notify a broker without heartbeats.
+        let poll = async {
+            while self.parts.identity.role.epoch() == epoch {
+                sleep(POLL_INTERVAL).await;
+                self.link.mastership(epoch).await;
+            }
+            std::future::pending().await
+        };
+        let found = async { _ = destination.wait_for(|to| matches!(to, Destination::Master(_))).await };
+        let either = async {
+            tokio::select! {
+                () = found => {}
+                () = poll => {}
+            }
+        };
+        if timeout_at(deadline, either).await.is_err() {
+            tracing::warn!(timeout = ?ELECTION_TIMEOUT, "no successor was elected in time");
+        }
+    }
+
+    /// Steps 1 to 3. `None` on a replica.
+    pub(super) async fn prepare(&self) -> Option<Prepared> {
+        let (parts, started) = (&self.parts, Instant::now());
+        let turn = parts.role_switch.lock().await;
+        let role = &parts.identity.role;
+        if role.is_slave() {
+            return None;
+        }
+        let prepared = Prepared { epoch: role.epoch(), closure: role.writes().close().await };
+        let settled = off_worker(|| -> Result<(), Box<dyn std::error::Error>> {
+            parts.puller.release_all();
+            parts.master_services.set(false)?;
+            parts.popper.settle(now_millis(), true);
+            parts.puller.commit_broadcast_offsets();
+            if let Some(state_log) = &parts.state_log {
+                state_log.flush()?;
+            }
+            // A record that the successor lacks would have to be truncated, which restarts this broker.
+            parts.store.set_copied(true)?;
+            parts.store.dispatch();
+            Ok(())
+        })
+        .map_err(|error| error.to_string());
+        drop(turn);
+        if let Err(error) = settled {
+            tracing::error!(error, "the handover goes on without the master's latest state");
+        }
+        self.controller_mode.hand_over().await;
+        tracing::info!(epoch = prepared.epoch, took = ?started.elapsed(), "the master is ready to hand over");
+        Some(prepared)
+    }
+
+    /// Undoes [`Handover::prepare`], unless the role has changed or another handover has begun.
+    async fn resume(&self, prepared: Prepared) {
+        let parts = &self.parts;
+        let _turn = parts.role_switch.lock().await;
+        let writes = parts.identity.role.writes();
+        if writes.closure() != prepared.closure {
+            return;
+        }
+        tracing::warn!(epoch = prepared.epoch, "no other master was elected: this one resumes");
+        off_worker(|| {
+            if let Err(error) = parts.store.set_copied(false) {
+                tracing::error!(%error, "the store takes no messages after the handover");
+            }
+            if let Err(error) = parts.master_services.set(true) {
+                tracing::error!(%error, "cannot start the services of a master");
+            }
+        });
+        writes.open(prepared.closure);
+    }
+}
