@@ -132,6 +132,13 @@ impl Peer {
         Peer::over(socket.connect(addr).await.unwrap())
     }
 
+    /// Connects from another loopback address.
+    pub async fn connect_from(source: std::net::Ipv4Addr, addr: SocketAddr) -> Peer {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((source, 0).into()).unwrap();
+        Peer::over(socket.connect(addr).await.unwrap())
+    }
+
     fn over(stream: TcpStream) -> Peer {
         Peer { stream, buffer: Vec::new(), arrived: VecDeque::new(), opaque: 100 }
     }

@@ -382,15 +382,19 @@ impl Cluster {
 
     /// Sends the request of `mqadmin electMaster`, and returns its response.
     pub async fn request_election(&self, broker: usize) -> Command {
+        self.controller_client.call(self.election_request(broker).await).await
+    }
+
+    /// Builds the request of `mqadmin electMaster`.
+    pub async fn election_request(&self, broker: usize) -> Command {
         let info = self.replicas_info().await.expect("the controller knows the group");
         let replicas = info.in_sync_replicas.iter().chain(&info.not_in_sync_replicas);
         let at_address = replicas.filter(|replica| self.broker_at(&replica.broker_address) == Some(broker));
-        let request = Command::request(RequestCode::CONTROLLER_ELECT_MASTER)
+        Command::request(RequestCode::CONTROLLER_ELECT_MASTER)
             .field("clusterName", CLUSTER_NAME)
             .field("brokerName", BROKER_NAME)
             .field("brokerId", at_address.map(|replica| replica.broker_id).max().expect("a registered broker"))
-            .field("designateElect", true);
-        self.controller_client.call(request).await
+            .field("designateElect", true)
     }
 
     /// Elects a broker, and waits until it is the master and the other running brokers are in sync.
