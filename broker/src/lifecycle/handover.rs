@@ -123,6 +123,8 @@ impl Handover {
         }
         let prepared = Prepared { epoch: role.epoch(), closure: role.writes().close().await };
         let settled = off_worker(|| -> Result<(), Box<dyn std::error::Error>> {
+            parts.popper.end_long_polls();
+            parts.lite.end_long_polls();
             parts.puller.release_all();
             parts.master_services.set(false)?;
             parts.popper.settle(now_millis(), true);

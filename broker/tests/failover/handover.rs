@@ -135,6 +135,7 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     let [new, third] = cluster.others(old)[..] else { unreachable!() };
     let (at_old, at_new) = (cluster.client(old), cluster.client(new));
     at_old.create_topic("T", 1).await;
+    at_old.create_group("ORDER").await;
     for body in ["a", "b", "c"] {
         at_old.send("T", 0, "", body).await;
     }
@@ -232,6 +233,7 @@ async fn forwarding_grants_nothing_and_a_master_resumes_after_a_failed_election(
     let [replica, candidate] = cluster.others(master)[..] else { unreachable!() };
     let admin = cluster.client(master);
     admin.create_topic("T", 1).await;
+    admin.create_group("CG").await;
     let user = r#"{"username":"alice","password":"secret-1"}"#;
     admin.ok(Command::request(RequestCode::AUTH_CREATE_USER).field("username", "alice").body(user)).await;
     let acl = r#"{"policies":[{"policyType":"Custom","entries":[
