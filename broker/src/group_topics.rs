@@ -19,10 +19,12 @@ pub struct GroupTopics<V> {
 
 #[derive(Debug)]
 struct Table<V> {
-    groups: HashMap<Arc<str>, HashMap<Arc<str>, Arc<V>>>,
+    groups: HashMap<Arc<str>, Topics<V>>,
     /// The number of entries.
     len: usize,
 }
+
+type Topics<V> = HashMap<Arc<str>, Arc<V>>;
 
 impl<V> GroupTopics<V> {
     /// An empty table. Clients create no further entry once it has so many.
@@ -106,33 +108,41 @@ impl<V> GroupTopics<V> {
 
     /// Removes the entries for which `keep` returns false for group and topic. Returns whether there was one.
     pub fn retain(&self, keep: impl Fn(&str, &str) -> bool) -> bool {
-        let mut table = self.table.write();
-        let before = table.len;
+        !self.remove_if(|group, topic| !keep(group, topic)).is_empty()
+    }
+
+    /// Removes and returns the entries whose group and topic match.
+    pub(crate) fn remove_if(&self, matches: impl Fn(&str, &str) -> bool) -> Vec<Arc<V>> {
+        self.remove_from_groups(|group, topics, removed| {
+            removed.extend(topics.extract_if(|topic, _| matches(group, topic)).map(|(_, entry)| entry));
+        })
+    }
+
+    /// Removes a topic, without visiting the others. Returns its entries.
+    pub(crate) fn remove_topic(&self, topic: &str) -> Vec<Arc<V>> {
+        self.remove_from_groups(|_, topics, removed| removed.extend(topics.remove(topic)))
+    }
+
+    fn remove_from_groups(&self, remove: impl Fn(&str, &mut Topics<V>, &mut Vec<Arc<V>>)) -> Vec<Arc<V>> {
+        let (mut table, mut removed) = (self.table.write(), Vec::new());
         table.groups.retain(|group, topics| {
-            topics.retain(|topic, _| keep(group, topic));
+            remove(group, topics, &mut removed);
             !topics.is_empty()
         });
-        table.len = table.groups.values().map(HashMap::len).sum();
-        table.len < before
+        table.len -= removed.len();
+        removed
     }
 
-    /// Removes a topic, without visiting the others. Returns whether a group had it.
-    pub(crate) fn remove_topic(&self, topic: &str) -> bool {
-        let Table { groups, len } = &mut *self.table.write();
-        let before = *len;
-        groups.retain(|_, topics| {
-            *len -= usize::from(topics.remove(topic).is_some());
-            !topics.is_empty()
-        });
-        *len < before
-    }
-
-    /// Removes an entry. Returns whether it existed.
-    pub(crate) fn remove(&self, group: &str, topic: &str) -> bool {
+    /// Removes and returns an entry.
+    pub(crate) fn remove(&self, group: &str, topic: &str) -> Option<Arc<V>> {
         let mut table = self.table.write();
-        let existed = table.groups.get_mut(group).is_some_and(|topics| topics.remove(topic).is_some());
-        table.len -= usize::from(existed);
-        existed
+        let topics = table.groups.get_mut(group)?;
+        let entry = topics.remove(topic)?;
+        if topics.is_empty() {
+            table.groups.remove(group);
+        }
+        table.len -= 1;
+        Some(entry)
     }
 
     /// The number of entries.
@@ -142,8 +152,15 @@ impl<V> GroupTopics<V> {
 
     /// Removes a group.
     pub fn remove_group(&self, group: &str) {
+        self.take_group(group);
+    }
+
+    /// Removes a group, and returns its entries.
+    pub(crate) fn take_group(&self, group: &str) -> Vec<Arc<V>> {
         let mut table = self.table.write();
-        table.len -= table.groups.remove(group).map_or(0, |topics| topics.len());
+        let removed: Vec<_> = table.groups.remove(group).into_iter().flat_map(HashMap::into_values).collect();
+        table.len -= removed.len();
+        removed
     }
 }
 

@@ -362,6 +362,9 @@ impl Parts {
             counts: transactions.clone(),
             forwarder: forwarder.clone(),
         }));
+        if !was_killed && !config.load().enable_controller_mode && !identity.role.is_slave() {
+            checks.set_recorded_until(store.wrote().get());
+        }
         let revival = timer.clone().map(|timer| {
             Arc::new(ReviveService::new(ReviveParts {
                 log: revive_log,

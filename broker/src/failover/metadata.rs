@@ -381,8 +381,9 @@ impl MetadataSync {
     }
 
     async fn copy_delay_offsets(&self, master: &str) -> Result<(), SyncError> {
+        let log_end = self.parts.store.wrote().get();
         let of_master = self.client.delay_offsets(master).await?;
-        program::off_worker(|| self.parts.schedule.take_over(&of_master));
+        program::off_worker(|| self.parts.schedule.take_over_at(&of_master, Some(log_end)));
         Ok(())
     }
 

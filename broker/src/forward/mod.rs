@@ -6,10 +6,12 @@
 //! is not refused because a limit was lowered, or because the broker's own properties take too much room.
 
 mod local;
+mod recovery;
 mod remote;
 mod retry_topics;
 
 pub(crate) use local::destination_was_deleted;
 pub use local::{Destination, Forwarded, Forwarder, ForwarderParts, NoDestination, append, copy_of, existing_queue};
+pub(crate) use recovery::{MAX_SCAN_BYTES, is_copy_of, scan_log, wait_until_durable};
 pub use remote::{EscapeBridge, EscapeError};
 pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, marks_pop_retry};

@@ -10,8 +10,12 @@ use super::Parts;
 use crate::clients::Clients;
 use crate::controller_link::{ControllerLink, ControllerLinkParts, IdentityError};
 use crate::failover::master_services::MasterServices;
+use crate::failover::sections::delay_offsets::DelayOffsetsSection;
 use crate::failover::sections::deletions::DeletionsSection;
+use crate::failover::sections::offsets::OffsetsSection;
 use crate::failover::sections::settings::{SettingsSection, TopicsSection};
+use crate::failover::sections::timer::TimerSection;
+use crate::failover::sections::transactions::TransactionsSection;
 use crate::failover::{
     ActingMaster, ActingMasterParts, LockOwners, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave,
     SyncParts, UserMarkers,
@@ -79,6 +83,13 @@ pub(super) fn register_sections(parts: &Parts) {
         state_log.register(SectionId::Users, Arc::new(UserMarkers::new(directory)));
         parts.ha.set_prerequisite(Arc::<MetadataSync>::downgrade(&parts.slave.sync));
     }
+    state_log
+        .register(SectionId::Offsets, Arc::new(OffsetsSection::new(parts.offsets.clone(), parts.identity.clone())));
+    state_log.register(SectionId::DelayOffsets, Arc::new(DelayOffsetsSection::new(parts.schedule.clone())));
+    if let Some(timer) = &parts.timer {
+        state_log.register(SectionId::Timer, Arc::new(TimerSection::new(timer.clone())));
+    }
+    state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone())));
     state_log.catch_up();
 }
 

@@ -30,6 +30,8 @@ pub(super) struct Delivery<'p> {
     parts: &'p ScheduleParts,
     read: ReadResult,
     properties: Properties,
+    /// The end of the last delivered message in the commit log.
+    pub(super) log_end: u64,
 }
 
 /// Selects due queue entries. The entry of a delayed message has its delivery time in place of the tags code.
@@ -61,7 +63,7 @@ impl ReadFilter for Due {
 
 impl<'p> Delivery<'p> {
     pub(super) fn new(parts: &'p ScheduleParts) -> Delivery<'p> {
-        Delivery { parts, read: ReadResult::default(), properties: Properties::default() }
+        Delivery { parts, read: ReadResult::default(), properties: Properties::default(), log_end: 0 }
     }
 
     /// Delivers the due messages from `offset` on, and moves `offset` behind them.
@@ -117,9 +119,13 @@ impl<'p> Delivery<'p> {
         for record in &self.read.records {
             match RecordView::parse(record) {
                 Ok(view) => {
-                    if !deliver(self.parts, &view, &mut self.properties) {
-                        *offset = view.queue_offset();
-                        return false;
+                    match deliver(self.parts, &view, &mut self.properties) {
+                        Forwarded::Done(Some(appended)) => self.log_end = appended.end,
+                        Forwarded::Done(None) | Forwarded::Never => {}
+                        Forwarded::Later => {
+                            *offset = view.queue_offset();
+                            return false;
+                        }
                     }
                     *offset = view.queue_offset() + 1;
                 }
@@ -130,15 +136,12 @@ impl<'p> Delivery<'p> {
     }
 }
 
-/// Appends a message to its real topic; false: try again later.
-fn deliver(parts: &ScheduleParts, view: &RecordView<'_>, properties: &mut Properties) -> bool {
+/// Appends a message to its real topic.
+fn deliver(parts: &ScheduleParts, view: &RecordView<'_>, properties: &mut Properties) -> Forwarded {
     let forwarder = &parts.forwarder;
     let to = match Destination::named_by(view) {
         Ok(to) => to,
-        Err(reason) => {
-            forwarder.never(view, &reason);
-            return true;
-        }
+        Err(reason) => return forwarder.never(view, &reason),
     };
     properties.fill_from(view, &[]);
     let forwarded = forwarder.put(view, to, properties);
@@ -151,7 +154,7 @@ fn deliver(parts: &ScheduleParts, view: &RecordView<'_>, properties: &mut Proper
             parts.stats.puts.add([1, bytes]);
         }
     }
-    forwarded != Forwarded::Later
+    forwarded
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 //! for each level.
 
 mod deliver;
+mod progress;
 mod service;
 
+pub(crate) use progress::DelayProgress;
 pub use service::{DelayOffsets, Schedule, ScheduleParts};

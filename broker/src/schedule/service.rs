@@ -1,13 +1,13 @@
 //! Delivers delayed messages. One thread serves all levels and sleeps until the next message is due.
 //!
 //! All messages of a level have the same delay, so its queue is ordered by delivery time and one offset
-//! describes its progress. The offsets are saved every `flushDelayOffsetInterval` and at the stop. After a
-//! crash the messages since the last save are delivered again, as in Java.
+//! describes its progress. The offsets are saved every `flushDelayOffsetInterval` and at shutdown. After a crash or a
+//! failover, later deliveries are found in the commit log, see [`super::progress`].
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
 
 use super::deliver::{Delivery, Next};
-use crate::forward::Forwarder;
+use super::progress::{DelayProgress, State, Unrecorded};
+use crate::forward::{Forwarder, MAX_SCAN_BYTES, wait_until_durable};
 use crate::message::delay_levels::DelayLevels;
 use crate::names;
 use crate::stats::{Stats, now_millis};
@@ -29,6 +30,9 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// The pause after a failed delivery.
 const RETRY_AFTER: i64 = 100;
+
+/// How long a save waits for the replicas to confirm the deliveries.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a [`Schedule`] works with.
 pub struct ScheduleParts {
@@ -48,21 +52,12 @@ pub struct ScheduleParts {
 pub struct Schedule {
     parts: ScheduleParts,
     file: SavedTable,
-    version: Mutex<DataVersion>,
-    /// The cursor of level n has the index n - 1.
-    cursors: Vec<Cursor>,
+    state: Mutex<State>,
+    /// The queue of level n has the index n - 1.
+    queues: Vec<Arc<Queue>>,
     sleep: Mutex<Sleep>,
     wake: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
-}
-
-/// The progress of a level.
-struct Cursor {
-    queue: Arc<Queue>,
-    /// The queue offset of the next message to deliver.
-    offset: AtomicI64,
-    /// Whether the level was ever used. Only used levels are in the file.
-    known: AtomicBool,
 }
 
 struct Sleep {
@@ -81,6 +76,16 @@ pub struct DelayOffsets {
     pub offset_table: BTreeMap<i32, i64>,
 }
 
+/// The file. Java ignores the log offset, and drops it with its next save.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct SavedFile {
+    data_version: DataVersion,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    log_offset: Option<u64>,
+    offset_table: BTreeMap<i32, i64>,
+}
+
 impl Schedule {
     /// Loads the offsets from `dir` (`config/` of the store).
     ///
@@ -88,18 +93,18 @@ impl Schedule {
     /// The file and its backup are damaged.
     pub fn load(dir: &Path, parts: ScheduleParts) -> Result<Schedule, StoreError> {
         let (file, shape) = Schedule::read_offsets(dir)?;
-        let cursors: Vec<_> = (1..=parts.levels.max())
-            .map(|level| {
-                let queue = parts.store.queue_or_create(names::SCHEDULE_TOPIC, level - 1);
-                let saved = shape.offset_table.get(&level).copied();
-                Cursor { queue, offset: AtomicI64::new(saved.unwrap_or(0)), known: AtomicBool::new(saved.is_some()) }
-            })
-            .collect();
+        let queues: Vec<_> =
+            (0..parts.levels.max()).map(|id| parts.store.queue_or_create(names::SCHEDULE_TOPIC, id)).collect();
+        // The log may have been truncated.
+        let log_offset = shape.log_offset.map(|offset| offset.min(parts.store.wrote().get()));
+        let mut state = State { version: shape.data_version, saved_log_offset: log_offset, ..State::default() };
+        state.replace(DelayProgress { offsets: shape.offset_table, log_offset }, parts.levels.max());
+        state.delivered_until = 0;
         Ok(Schedule {
-            sleep: Mutex::new(Sleep { stop: false, idle: vec![false; cursors.len()] }),
-            version: Mutex::new(shape.data_version),
+            sleep: Mutex::new(Sleep { stop: false, idle: vec![false; queues.len()] }),
+            state: Mutex::new(state),
             file,
-            cursors,
+            queues,
             wake: Condvar::new(),
             thread: Mutex::new(None),
             parts,
@@ -107,7 +112,7 @@ impl Schedule {
     }
 
     /// Reads the file of the offsets in `dir`.
-    pub(crate) fn read_offsets(dir: &Path) -> Result<(SavedTable, DelayOffsets), StoreError> {
+    pub(crate) fn read_offsets(dir: &Path) -> Result<(SavedTable, SavedFile), StoreError> {
         let file = SavedTable::new(dir.join("delayOffset.json"));
         let offsets = file.load()?.unwrap_or_default();
         Ok((file, offsets))
@@ -123,7 +128,7 @@ impl Schedule {
             return Ok(());
         }
         self.correct();
-        *self.sleep.lock() = Sleep { stop: false, idle: vec![false; self.cursors.len()] };
+        *self.sleep.lock() = Sleep { stop: false, idle: vec![false; self.queues.len()] };
         let schedule = Arc::clone(self);
         let thread = std::thread::Builder::new().name("schedule".into()).spawn(move || schedule.run())?;
         *running = Some(thread);
@@ -131,9 +136,10 @@ impl Schedule {
     }
 
     fn correct(&self) {
-        for (level, cursor) in (1..).zip(&self.cursors) {
-            let saved = cursor.offset.load(Ordering::Acquire);
-            let offset = saved.max(cursor.queue.min_offset()).min(cursor.queue.max_offset());
+        let mut state = self.state.lock();
+        for (level, queue) in (1..).zip(&self.queues) {
+            let saved = state.offset(level);
+            let offset = saved.max(queue.min_offset()).min(queue.max_offset());
             if saved != offset {
                 tracing::warn!(
                     level,
@@ -141,7 +147,7 @@ impl Schedule {
                     offset,
                     "the saved offset of a delay level is outside its queue and was corrected"
                 );
-                cursor.offset.store(offset, Ordering::Release);
+                state.offsets.insert(level, offset);
             }
         }
     }
@@ -170,73 +176,129 @@ impl Schedule {
 
     /// The level, next offset and maximum offset of each used level.
     pub fn progress(&self) -> Vec<(i32, i64, i64)> {
-        let used = (1..).zip(&self.cursors).filter(|(_, cursor)| cursor.known.load(Ordering::Acquire));
-        used.map(|(level, cursor)| (level, cursor.offset.load(Ordering::Acquire), cursor.queue.max_offset())).collect()
+        let state = self.state.lock();
+        let used = |(level, queue): (i32, &Arc<Queue>)| Some((level, *state.offsets.get(&level)?, queue.max_offset()));
+        (1..).zip(&self.queues).filter_map(used).collect()
+    }
+
+    /// The offsets, and where later deliveries are in the commit log.
+    pub(crate) fn checkpoint(&self) -> DelayProgress {
+        self.state.lock().progress(&self.parts.store)
     }
 
     /// The version of the offsets.
     pub fn data_version(&self) -> DataVersion {
-        *self.version.lock()
+        self.state.lock().version
     }
 
-    /// The offsets as JSON, on one line or indented by tabs: the text of `delayOffset.json`, and the answer to
-    /// GET_ALL_DELAY_OFFSET.
+    /// The offsets as JSON, on one line or indented by tabs: the response to GET_ALL_DELAY_OFFSET.
     pub fn encode(&self, pretty: bool) -> Vec<u8> {
-        let offset_table = self.progress().into_iter().map(|(level, offset, _)| (level, offset)).collect();
-        encode(&DelayOffsets { data_version: *self.version.lock(), offset_table }, pretty)
+        let state = self.state.lock();
+        encode(&DelayOffsets { data_version: state.version, offset_table: state.offsets.clone() }, pretty)
     }
 
     /// Takes over the offsets of the master, and saves them. Levels that the master does not have stay. Does
     /// nothing while this broker delivers.
     pub fn take_over(&self, of_master: &DelayOffsets) {
+        self.take_over_at(of_master, None);
+    }
+
+    /// As [`Schedule::take_over`]. `log_offset` is the end of the replicated log before the offsets were requested.
+    pub(crate) fn take_over_at(&self, of_master: &DelayOffsets, log_offset: Option<u64>) {
+        let mut progress = self.checkpoint();
+        progress.offsets.extend(&of_master.offset_table);
+        progress.log_offset = log_offset.or(progress.log_offset);
+        if self.restore(progress) {
+            let before = std::mem::replace(&mut self.state.lock().version, of_master.data_version);
+            if before != of_master.data_version {
+                self.file.changed();
+            }
+            self.persist_as(|_| of_master.data_version);
+        }
+    }
+
+    /// Replaces the progress by that of the master, in memory. Returns false if this broker delivers.
+    pub(crate) fn restore(&self, progress: DelayProgress) -> bool {
         let running = self.thread.lock();
-        if running.is_some() {
-            return;
-        }
-        let mut version = self.version.lock();
-        let mut changed = *version != of_master.data_version;
-        for (level, offset) in &of_master.offset_table {
-            let cursor = level
-                .checked_sub(1)
-                .and_then(|index| usize::try_from(index).ok())
-                .and_then(|index| self.cursors.get(index));
-            let Some(cursor) = cursor else { continue };
-            changed |= cursor.offset.swap(*offset, Ordering::AcqRel) != *offset;
-            changed |= !cursor.known.swap(true, Ordering::AcqRel);
-        }
-        *version = of_master.data_version;
-        drop(version);
-        if changed {
+        if running.is_none() && self.state.lock().replace(progress, self.parts.levels.max()) {
             self.file.changed();
         }
-        self.file.save_or_log(|| self.encode(true));
+        running.is_none()
     }
 
     /// Saves the offsets if they have changed. An error is logged; the next call tries again.
     pub fn persist(&self) {
-        self.file.save_or_log(|| {
-            {
-                let mut version = self.version.lock();
-                *version = version.next(0);
+        self.persist_as(|version| version.next(0));
+    }
+
+    fn persist_as(&self, version: impl FnOnce(DataVersion) -> DataVersion) {
+        if let Err(error) = self.save_as(version) {
+            tracing::warn!(%error, "cannot save the delay offsets, trying again");
+        }
+    }
+
+    /// As [`Schedule::persist`], with the error.
+    pub(crate) fn save(&self) -> Result<(), StoreError> {
+        self.save_as(|version| version.next(0))
+    }
+
+    fn save_as(&self, version: impl FnOnce(DataVersion) -> DataVersion) -> Result<(), StoreError> {
+        let store = &self.parts.store;
+        if self.is_scan_too_long() {
+            self.file.changed();
+        }
+        self.file.try_save(|| {
+            let state = self.state.lock();
+            let (progress, delivered_until) = (state.progress(store), state.delivered_until);
+            drop(state);
+            // Offsets that pass a delivery which a crash or a truncation removes would lose its message.
+            if !wait_until_durable(store, delivered_until, CONFIRM_TIMEOUT) {
+                let source = std::io::Error::other("the delivered messages are not flushed or not replicated yet");
+                return Err(StoreError::Io { path: self.file.path().to_owned(), source });
             }
-            self.encode(true)
-        });
+            let log_offset = progress.log_offset.map(|offset| offset.min(store.dispatched()));
+            let mut state = self.state.lock();
+            (state.version, state.saved_log_offset) = (version(state.version), log_offset);
+            Ok(encode(&SavedFile { data_version: state.version, log_offset, offset_table: progress.offsets }, true))
+        })
+    }
+
+    /// Whether a message waits, and recovery from the file would scan much more of the log than it has to.
+    fn is_scan_too_long(&self) -> bool {
+        let state = self.state.lock();
+        let limit = state.saved_log_offset.map(|saved| saved.saturating_add(MAX_SCAN_BYTES));
+        state.log_offset(&self.parts.store) > limit
+            && (1..).zip(&self.queues).any(|(level, queue)| state.offset(level) < queue.max_offset())
     }
 
     fn run(&self) {
-        for cursor in &self.cursors {
+        for queue in &self.queues {
             // The store reports new messages only for queues with waiters. This service always counts as one.
-            cursor.queue.waiters().fetch_add(1, Ordering::SeqCst);
+            queue.waiters().fetch_add(1, Ordering::SeqCst);
         }
+        self.recover();
         self.work();
-        for cursor in &self.cursors {
-            cursor.queue.waiters().fetch_sub(1, Ordering::SeqCst);
+        self.state.lock().unrecorded = Unrecorded::From(self.parts.store.wrote().get());
+        for queue in &self.queues {
+            queue.waiters().fetch_sub(1, Ordering::SeqCst);
+        }
+    }
+
+    /// Moves the offsets past the messages that were delivered before a crash or a failover.
+    fn recover(&self) {
+        let mut progress = self.checkpoint();
+        let delivered_until = progress.skip_delivered(&self.parts.store, &self.queues);
+        let mut state = self.state.lock();
+        (state.offsets, state.unrecorded) = (progress.offsets, Unrecorded::None);
+        if let Some(end) = delivered_until {
+            state.delivered_until = end;
+            self.file.changed();
         }
     }
 
     fn work(&self) {
         let mut delivery = Delivery::new(&self.parts);
-        let mut due: Vec<Option<i64>> = vec![Some(0); self.cursors.len()];
+        let mut due: Vec<Option<i64>> = vec![Some(0); self.queues.len()];
         let mut save = Instant::now() + self.save_interval();
         loop {
             let now = now_millis();
@@ -260,16 +322,20 @@ impl Schedule {
 
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
     fn deliver(&self, index: usize, delivery: &mut Delivery<'_>) -> Option<i64> {
-        let cursor = self.cursors.get(index)?;
-        let delay = self.parts.levels.millis(index as i32 + 1)?;
-        let mut offset = cursor.offset.load(Ordering::Acquire);
-        let next = delivery.level(&cursor.queue, &mut offset, delay, &|| self.sleep.lock().stop);
-        if cursor.offset.swap(offset, Ordering::AcqRel) != offset || !cursor.known.load(Ordering::Acquire) {
-            // An empty queue does not make a level used.
-            if cursor.queue.max_offset() > 0 {
-                cursor.known.store(true, Ordering::Release);
-                self.file.changed();
-            }
+        let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
+        let delay = self.parts.levels.millis(level)?;
+        let mut offset = {
+            let mut state = self.state.lock();
+            state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
+            state.offset(level)
+        };
+        let next = delivery.level(queue, &mut offset, delay, &|| self.sleep.lock().stop);
+        let mut state = self.state.lock();
+        state.unrecorded = Unrecorded::None;
+        state.delivered_until = state.delivered_until.max(delivery.log_end);
+        // An empty queue does not make a level used.
+        if queue.max_offset() > 0 && state.offsets.insert(level, offset) != Some(offset) {
+            self.file.changed();
         }
         match next {
             Next::Idle => None,
@@ -281,10 +347,10 @@ impl Schedule {
     /// Sleeps until a message is due or arrives, or until the next save; false: the service stops.
     fn sleep_until(&self, due: &mut [Option<i64>], save: Instant) -> bool {
         let mut sleep = self.sleep.lock();
-        for (index, cursor) in self.cursors.iter().enumerate() {
+        for (index, queue) in self.queues.iter().enumerate() {
             // Checked under the lock that a notice takes after the maximum offset has moved, so no notice is
             // lost.
-            let nothing = due[index].is_none() && cursor.queue.max_offset() <= cursor.offset.load(Ordering::Acquire);
+            let nothing = due[index].is_none() && queue.max_offset() <= self.state.lock().offset(index as i32 + 1);
             sleep.idle[index] = nothing;
             if due[index].is_none() && !nothing {
                 due[index] = Some(0);

@@ -22,6 +22,7 @@ pub(crate) enum SectionId {
     Offsets,
     DelayOffsets,
     Timer,
+    Transactions,
     Pops,
     OrderedPops,
     Locks,

@@ -5,6 +5,7 @@
 //! to its client. Invariant: a commit replaces the old position even if that is higher.
 
 mod ahead;
+mod changes;
 mod lite;
 mod positions;
 mod requests;
@@ -24,6 +25,8 @@ use store::StoreError;
 use store::lmq::{PREFIX as LMQ_PREFIX, is_lmq, split_lite};
 
 use self::ahead::AheadFile;
+use self::changes::Changes;
+pub(crate) use self::changes::Tracker;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Position, Positions};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
@@ -31,6 +34,7 @@ use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;
 use self::snapshot::{LoadedFile, PopSnapshot, merge_light};
 use crate::group_topics::GroupTopics;
+use crate::identity::Identity;
 use crate::limits::{LimitExceeded, Priority};
 use crate::names;
 use crate::tables::saved_table::SavedTable;
@@ -52,6 +56,9 @@ pub struct Offsets {
     committed: Table,
     pulled: GroupTopics<PullState>,
     reset: GroupTopics<Mutex<Resets>>,
+    changes: Changes,
+    /// See [`Offsets::set_replicated`].
+    replicated: OnceLock<Arc<Identity>>,
     version: Mutex<DataVersion>,
     /// Commits since the start. Every `consumerOffsetUpdateVersionStep`-th one increments the data version.
     commits: AtomicU64,
@@ -118,7 +125,7 @@ impl Offsets {
         let committed = Table::new(usize::MAX);
         for (key, queues) in merge_light(shape.offset_table, shape.lmq_offset_table) {
             if let Some((topic, group)) = split_key(&key) {
-                replace(&committed, group, topic, queues);
+                committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0)).lock().replace(queues);
             }
         }
         let offsets = Offsets {
@@ -128,6 +135,8 @@ impl Offsets {
             committed,
             pulled: GroupTopics::new(usize::MAX),
             reset: GroupTopics::new(usize::MAX),
+            changes: Changes::default(),
+            replicated: OnceLock::new(),
             version: Mutex::new(shape.data_version),
             commits: AtomicU64::new(0),
             gone: AtomicU64::new(0),
@@ -140,8 +149,20 @@ impl Offsets {
             ),
             saved: Mutex::new(shape.pop_snapshot),
         };
-        offsets.load_restarted_queues(&shape.restarted_queues);
+        offsets.load_resets(&shape.pending_resets, &shape.restarted_queues);
         offsets
+    }
+
+    /// Makes the table a part of the replicated state (controller mode). A master then tracks its changes, and on a
+    /// replica clients neither commit nor consume resets, so that it stays an exact copy.
+    pub(crate) fn set_replicated(&self, identity: Arc<Identity>) {
+        let _ = self.replicated.set(identity);
+        self.enable_tracker(Tracker::StateLog);
+    }
+
+    /// Whether only the master may change the table.
+    pub(crate) fn is_replica(&self) -> bool {
+        self.replicated.get().is_some_and(|identity| identity.role.is_slave())
     }
 
     /// Sets what a save waits for between taking the offsets and writing them. The offsets of pops must not reach the
@@ -193,7 +214,7 @@ impl Offsets {
     /// Sets a position of the broker's own services, or one that recovery has found. No memory limit applies.
     pub(crate) fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
         let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
-        entry.lock().set(queue_id, offset);
+        self.change(&entry, |entry| entry.set(queue_id, offset));
         self.mark_changed();
         self.count_commit();
     }
@@ -235,11 +256,17 @@ impl Offsets {
 
     /// As [`Offsets::commit`], with the limit as the error.
     pub(crate) fn try_commit(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> Result<(), LimitExceeded> {
+        if self.is_replica() {
+            return Ok(());
+        }
         let store = |entry: &Mutex<Entry>| {
             let mut entry = entry.lock();
             let before = entry.get(queue_id).map(|position| position.committed);
             if before.is_none() {
                 entry.check_growth()?;
+            }
+            if before != Some(offset) {
+                self.track(&mut entry);
             }
             entry.set(queue_id, offset);
             Ok(before)
@@ -360,7 +387,9 @@ impl Offsets {
 
     /// Replaces the committed offsets of a topic by those of another broker or tool.
     pub fn replace(&self, group: &str, topic: &str, queues: QueueOffsets) {
-        replace(&self.committed, group, topic, queues);
+        // In place, because pops hold a reference.
+        let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
+        self.change(&entry, |entry| entry.replace(queues));
         self.file.changed();
     }
 
@@ -374,10 +403,12 @@ impl Offsets {
         let mut changed = false;
         let known = |topic: &str, group: &str| theirs.contains_key(&format!("{topic}@{group}"));
         if self.light {
-            changed |= self.committed.retain(|group, topic| split_lite(topic).is_none() || known(topic, group));
+            let expired = |group: &str, topic: &str| split_lite(topic).is_some() && !known(topic, group);
+            changed |= self.track_removed(self.committed.remove_if(expired));
         }
         if !recreated.is_empty() {
-            changed |= self.committed.retain(|group, topic| !recreated.contains(topic) || known(topic, group));
+            let stale = |group: &str, topic: &str| recreated.contains(topic) && !known(topic, group);
+            changed |= self.track_removed(self.committed.remove_if(stale));
             changed |= self.pulled.retain(|_, topic| !recreated.contains(topic));
             changed |= self.reset.retain(|_, topic| !recreated.contains(topic));
             self.gone.fetch_add(1, Ordering::SeqCst);
@@ -386,15 +417,12 @@ impl Offsets {
             let Some((topic, group)) = split_key(&key) else { continue };
             if self.queues(group, topic).as_ref() != Some(&queues) {
                 self.forget_restarts(group, topic, &queues);
-                replace(&self.committed, group, topic, queues);
-                changed = true;
+                self.replace(group, topic, queues);
             }
         }
         // Old brokers do not send this table.
         if of_master.data_version != DataVersion::default() {
-            let mut version = self.version.lock();
-            changed |= *version != of_master.data_version;
-            *version = of_master.data_version;
+            self.set_data_version(of_master.data_version);
         }
         if changed {
             self.file.changed();
@@ -404,7 +432,7 @@ impl Offsets {
 
     /// Deletes all offsets of a group.
     pub fn remove_group(&self, group: &str) {
-        self.committed.remove_group(group);
+        self.track_removed(self.committed.take_group(group));
         self.pulled.remove_group(group);
         self.reset.remove_group(group);
         self.gone.fetch_add(1, Ordering::SeqCst);
@@ -413,11 +441,21 @@ impl Offsets {
 
     /// Deletes the offsets of all groups for a topic.
     pub fn remove_topic(&self, topic: &str) {
-        self.committed.remove_topic(topic);
+        self.track_removed(self.committed.remove_topic(topic));
         self.pulled.remove_topic(topic);
         self.reset.remove_topic(topic);
         self.gone.fetch_add(1, Ordering::SeqCst);
         self.file.changed();
+    }
+
+    fn remove_entry(&self, group: &str, topic: &str) {
+        if self.track_removed(self.committed.remove(group, topic)) {
+            self.file.changed();
+        }
+        self.reset.remove(group, topic);
+        if self.pulled.remove(group, topic).is_some() {
+            self.gone.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
     /// Commits an offset and makes the group's next pull of the queue start there (server side reset). Negative
@@ -437,7 +475,7 @@ impl Offsets {
         // Held until the offset is stored: a pull that takes the reset commits a later one.
         let mut waiting = resets.lock();
         waiting.insert(queue_id, Reset::Operator(offset));
-        self.entry(group, topic).lock().set(queue_id, offset);
+        self.change(&self.entry(group, topic), |entry| entry.set(queue_id, offset));
         drop(waiting);
         // What the group has pulled is no longer in flight.
         self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
@@ -447,6 +485,13 @@ impl Offsets {
     /// The version of the committed offsets.
     pub fn data_version(&self) -> DataVersion {
         *self.version.lock()
+    }
+
+    /// Takes the version of the master.
+    pub(crate) fn set_data_version(&self, version: DataVersion) {
+        if std::mem::replace(&mut *self.version.lock(), version) != version {
+            self.file.changed();
+        }
     }
 }
 
@@ -466,11 +511,6 @@ fn read(file: &SavedTable) -> Result<Option<LoadedFile>, StoreError> {
 
 /// Positions by group, topic and queue id.
 type Table = GroupTopics<Mutex<Entry>>;
-
-/// Changes the offsets of a topic in place, because pops hold a reference.
-fn replace(table: &Table, group: &str, topic: &str, queues: QueueOffsets) {
-    table.get_or_insert_with(group, topic, || Entry::new(group, topic, 0)).lock().replace(queues);
-}
 
 #[cfg(test)]
 mod tests;

@@ -159,6 +159,15 @@ impl TimerCounts {
         self.persist();
     }
 
+    /// Sets the number of waiting messages to the master's.
+    pub(crate) fn set(&self, topic: &str, of_master: TimerCount) {
+        let mut table = self.table.lock();
+        table.version = table.version.next(0);
+        let count = table.entry(topic);
+        (count.waiting, count.changed_at) = (of_master.count, of_master.time_stamp);
+        self.file.changed();
+    }
+
     /// Removes a topic.
     pub fn remove(&self, topic: &str) {
         if self.table.lock().by_topic.remove(topic).is_some() {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use serde::{Deserialize, Serialize};
 use store::timer::{Found, Marks, Ours};
 use store::{Store, StoreError};
 
@@ -24,15 +25,17 @@ const CLEAN: Duration = Duration::from_secs(30);
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);
 
 /// The progress of the master's timer, on a broker that does not deliver.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Followed {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Followed {
     /// The time of the first slot that is not delivered (ms).
     pub(super) read_time: i64,
     /// The offset of the next message to take.
     pub(super) queue_offset: i64,
     /// State version, timestamp and counter of the version.
     pub(super) version: [i64; 3],
-    /// The end of our commitlog when the checkpoint was requested. All deliveries before it are covered.
+    /// All deliveries before this offset of the commitlog are covered.
+    #[serde(rename = "logOffset")]
     pub(super) phys: u64,
 }
 
@@ -53,6 +56,10 @@ pub(super) struct Progress {
     pub(super) logged_from: u64,
     /// All progress above is before this offset of the commitlog, and later deliveries are behind it.
     pub(super) phys: u64,
+    /// As `phys`, but before all deliveries of the slot at `read_time`, which a replica cannot follow one by one.
+    pub(super) slot_phys: u64,
+    /// The number of slots that were delivered since startup.
+    pub(super) slots_done: u64,
     /// Whether all messages from before the start are processed.
     pub(super) caught_up: bool,
     /// Whether the worker sleeps without any open work.
@@ -63,6 +70,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn of(found: &Found, store: &Store) -> Progress {
+        let phys = DeliveredMessages::start(store, found.since).unwrap_or_else(|| store.wrote().get());
         Progress {
             read_time: found.marks.read_time,
             delivered: found.delivered,
@@ -70,7 +78,9 @@ impl Progress {
             log_end: u64::try_from(found.marks.log_end).unwrap_or(0),
             handled: found.handled,
             logged_from: found.logged_from,
-            phys: DeliveredMessages::start(store, found.since).unwrap_or_else(|| store.wrote().get()),
+            phys,
+            slot_phys: phys,
+            slots_done: 0,
             caught_up: false,
             idle: false,
             followed: None,
@@ -86,6 +96,7 @@ impl Progress {
             let next = wheel.next(self.read_time).map_or(floor, |slot| slot.time.min(floor));
             now.read_time = self.read_time.max(next);
             now.phys = timer.parts.store.wrote().get();
+            now.slot_phys = now.phys;
         }
         now
     }

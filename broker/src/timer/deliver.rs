@@ -51,6 +51,7 @@ impl Worker<'_> {
             self.run = Some(run);
         } else {
             timer.files.wheel.done(run.time);
+            self.progress.slots_done += 1;
             (self.progress.read_time, self.progress.delivered) = (run.time + timer.files.wheel.precision(), 0);
         }
         Some(true)

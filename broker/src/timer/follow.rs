@@ -23,6 +23,7 @@ impl Worker<'_> {
         self.run = None;
         (self.progress.read_time, self.progress.delivered) = (read_time, 0);
         (self.progress.followed, self.progress.phys) = (Some(*master), master.phys);
+        self.progress.slot_phys = master.phys;
         while let Some(slot) = wheel.next(from).filter(|slot| slot.time < read_time) {
             wheel.done(slot.time);
             from = slot.time;

@@ -18,6 +18,7 @@ mod follow;
 mod handle;
 mod import;
 mod redelivery;
+mod replicate;
 mod service;
 mod take;
 mod worker;
@@ -26,6 +27,7 @@ mod worker;
 mod tests;
 
 pub use handle::RecallHandle;
+pub(crate) use replicate::TimerCheckpoint;
 pub use service::{Timer, TimerParts};
 
 /// The names of the timer's properties.

@@ -50,7 +50,7 @@ pub struct Timer {
     /// The number of slots in the range of the wheel.
     pub(super) window: i32,
     pub(super) progress: Mutex<Progress>,
-    lead: Mutex<Lead>,
+    pub(super) lead: Mutex<Lead>,
     pub(super) taken: AtomicU64,
     pub(super) delivered: AtomicU64,
     rates: Mutex<Rates>,
@@ -226,7 +226,7 @@ impl Timer {
                         read_time: progress.read_time,
                         queue_offset: of_files.map_or(progress.queue_offset, |marks| marks.master_queue_offset),
                         version: of_files.unwrap_or(marks).version,
-                        phys: progress.phys,
+                        phys: progress.slot_phys,
                     })
                 }
             };
@@ -243,17 +243,24 @@ impl Timer {
     /// request, if the master's deliveries are copied to it. False: it was ignored, because this broker
     /// delivers or the checkpoint is not from a running timer.
     pub fn follow(&self, marks: &Marks, log_end: Option<u64>) -> bool {
-        if marks.read_time <= 0 || marks.queue_offset < 0 || marks.read_time > now_millis().saturating_add(FAR_AHEAD) {
+        let Lead::Others(last) = *self.lead.lock() else { return false };
+        marks.queue_offset >= 0
+            && self.follow_progress(Followed {
+                read_time: marks.read_time,
+                queue_offset: marks.master_queue_offset.max(0),
+                version: marks.version,
+                phys: log_end.unwrap_or(last.phys),
+            })
+    }
+
+    /// As [`Timer::follow`].
+    pub(crate) fn follow_progress(&self, master: Followed) -> bool {
+        let mut lead = self.lead.lock();
+        let is_valid = (1..=now_millis().saturating_add(FAR_AHEAD)).contains(&master.read_time);
+        if !is_valid || !matches!(*lead, Lead::Others(_)) {
             return false;
         }
-        let mut lead = self.lead.lock();
-        let Lead::Others(last) = *lead else { return false };
-        *lead = Lead::Others(Followed {
-            read_time: marks.read_time,
-            queue_offset: marks.master_queue_offset.max(0),
-            version: marks.version,
-            phys: log_end.unwrap_or(last.phys),
-        });
+        *lead = Lead::Others(master);
         drop(lead);
         self.wake_up();
         true
@@ -344,7 +351,10 @@ impl Timer {
 
     /// The delay of the delivery in milliseconds; up to one tick when no message waits.
     pub fn behind_millis(&self) -> i64 {
-        (now_millis() - self.marks().read_time).max(0)
+        let read_time = self.marks().read_time;
+        // The master reports no progress while nothing is due.
+        let first_due = || self.files.wheel.next(read_time).map_or(i64::MAX, |slot| slot.time);
+        now_millis().saturating_sub(if self.delivers() { read_time } else { first_due() }).max(0)
     }
 
     /// The time (ms since the epoch) up to which the timer has finished: all messages that were stored before it and

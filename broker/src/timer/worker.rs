@@ -127,6 +127,9 @@ impl<'t> Worker<'t> {
     /// Runs one turn at a time (ms since the epoch).
     pub(super) fn turn(&mut self, now: i64) -> Turn {
         self.timer.progress.lock().idle = false;
+        if self.progress.idle {
+            self.progress.slot_phys = self.timer.parts.store.wrote().get();
+        }
         let floor = self.timer.files.wheel.floor(now);
         let done = self.steps(now, floor);
         if std::mem::take(&mut self.appended) {
@@ -138,6 +141,8 @@ impl<'t> Worker<'t> {
             Some(false) => {
                 let wheel = &self.timer.files.wheel;
                 let due = wheel.next(self.progress.read_time).map(|slot| slot.time + wheel.precision());
+                // A slave waits for the master's progress, not for a slot.
+                let due = due.filter(|_| self.progress.followed.is_none());
                 // A stopped timer, or one on a slave, may continue at any time.
                 let looks = self.is_stopped() || self.progress.followed.is_some();
                 Turn::Idle(due.or(looks.then_some(i64::MAX)))
@@ -164,7 +169,11 @@ impl<'t> Worker<'t> {
         if self.progress.queue_offset < self.progress.handled {
             return self.take(now, floor).map(|_| true);
         }
+        let read_time = self.progress.read_time;
         let delivered = self.deliver(now)?;
+        if self.progress.caught_up && self.progress.read_time != read_time && self.run.is_none() {
+            self.progress.slot_phys = self.timer.parts.store.wrote().get();
+        }
         let taken = !self.is_stopped() && self.take(now, floor)?;
         let untaken = self.progress.queue_offset < self.timer.queue.max_offset();
         if !delivered && !taken && !untaken && !self.progress.caught_up {

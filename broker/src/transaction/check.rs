@@ -16,11 +16,12 @@ use remoting::body::topic::TopicConfig;
 use store::record::RecordView;
 use store::{All, Queue, ReadRequest, ReadResult, ReadStatus, Store};
 
+use super::half::original_offset;
 use super::half_states::State;
 use super::rules::{Rules, Verdict};
 use super::{GROUP, Half, HalfStates, OpLog, op_topic};
 use crate::clients::Producers;
-use crate::forward::{Forwarded, Forwarder};
+use crate::forward::{Forwarded, Forwarder, wait_until_durable};
 use crate::identity::Identity;
 use crate::message::properties::Properties;
 use crate::names;
@@ -37,8 +38,8 @@ const BATCH: i32 = 32;
 const LONGEST_PASS: Duration = Duration::from_secs(60);
 /// The number of half messages whose state is looked up at a time.
 const LOOK_UP: i64 = 4096;
-/// Time limit for the flush.
-const LONGEST_FLUSH: Duration = Duration::from_secs(10);
+/// How long a pass waits for the replicas to confirm its records. A role change waits for the pass.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a [`Checker`] works with.
 pub struct CheckerParts {
@@ -97,9 +98,7 @@ impl Checker {
             return;
         }
         // Buffered ends would be asked for otherwise.
-        if self.parts.ops.flush() {
-            self.parts.store.dispatch();
-        }
+        self.flush_ops();
         let half_queue = self.parts.half_states.queue();
         let op_queue = self.parts.store.queue_or_create(names::OP_HALF_TOPIC, 0);
         // The order matters: ends that the op topic lists up to its end belong to half messages before the end
@@ -112,11 +111,12 @@ impl Checker {
         let whole = self.read_ops(&op_queue, first_op..op_end, half_end, room);
         // The next pass checks the copies that this pass appends.
         let (position, appended) = self.look_at_halves(&half_queue, first..half_end.min(room), stop);
-        // The old half messages may be skipped only when their copies and the committed messages are equally
-        // safe.
+        // The old half messages may be skipped only when their copies, their ends and the committed messages are
+        // equally safe.
+        self.flush_ops();
         let end = if position == first { appended } else { self.parts.store.wrote().get() };
-        if !self.is_on_disk(end) {
-            tracing::warn!(position, "the transaction check stops here until the log is flushed");
+        if !wait_until_durable(&self.parts.store, end, CONFIRM_TIMEOUT) {
+            tracing::warn!(position, "the transaction check stops here until the log is flushed and replicated");
             return;
         }
         let offsets = self.parts.offsets.clone();
@@ -138,6 +138,12 @@ impl Checker {
         }
         tracing::debug!(from = first, to = position, ops = op_position, "open transactions were checked");
         self.read.records.clear();
+    }
+
+    fn flush_ops(&self) {
+        if self.parts.ops.flush() {
+            self.parts.store.dispatch();
+        }
     }
 
     /// Reads the op topic. False: some entries are too far ahead and must be read again.
@@ -197,12 +203,6 @@ impl Checker {
         }
     }
 
-    /// Whether the log is flushed up to an offset, or is soon.
-    fn is_on_disk(&self, end: u64) -> bool {
-        self.parts.store.request_flush();
-        self.parts.store.flushed().wait(end, LONGEST_FLUSH)
-    }
-
     /// Checks half messages. Returns the offset of the first unchecked one, and the end of the last record that
     /// was appended (0: none).
     fn look_at_halves(&mut self, queue: &Queue, range: Range<i64>, stop: &dyn Fn() -> bool) -> (i64, u64) {
@@ -240,7 +240,7 @@ impl Checker {
                 }
                 let half = Half::of(&view);
                 // A slave sends no requests: the broker that gets the half message does.
-                let verdict = match self.state(offset, &half) {
+                let verdict = match self.state(&view, &half) {
                     State::Ended | State::Committed => continue,
                     // If this fails the half message is open again.
                     State::Committing => Verdict::Wait,
@@ -277,13 +277,10 @@ impl Checker {
     }
 
     /// The state of a half message, or of its original if it is a copy.
-    fn state(&self, offset: i64, half: &Half<'_>) -> State {
-        match self.parts.half_states.state(offset) {
-            State::Open => {
-                let copied = half.prepared_offset.and_then(|of| of.parse().ok());
-                copied.map_or(State::Open, |copied| self.parts.half_states.state(copied))
-            }
-            state => state,
-        }
+    fn state(&self, view: &RecordView<'_>, half: &Half<'_>) -> State {
+        let copied = half.prepared_offset.and_then(|of| of.parse().ok());
+        let offsets = [view.queue_offset(), original_offset(view)].into_iter().chain(copied);
+        let mut states = offsets.map(|offset| self.parts.half_states.state(offset));
+        states.find(|state| *state != State::Open).unwrap_or(State::Open)
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! This runs on the task of the producer's connection. The message is in the log when [`Ending::end`] returns.
 //! As in Java the answer does not wait for the disk: if a crash loses a commit, the half message is still open
-//! and the producer is asked again.
+//! and the producer is asked again. In controller mode the caller waits for the state log, whose flush includes the ends.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -15,6 +15,7 @@ use remoting::header::EndTransaction;
 use store::Store;
 use store::record::{RecordView, sys_flag};
 
+use super::half::original_offset;
 use super::half_states::{Commit, State};
 use super::{Half, HalfStates, NO_REMARK, OpLog};
 use crate::forward::destination_was_deleted;
@@ -86,6 +87,9 @@ impl Ending {
         }
         // The state is still unknown: the half message waits for the next check.
         let wish = wish?;
+        if self.is_replicated() && !self.parts.half_states.is_recovered() {
+            return Some((ResponseCode::SYSTEM_BUSY, Some("the master is changing, try again".into())));
+        }
         let record = u64::try_from(request.commit_log_offset).ok().and_then(|at| self.parts.store.record_at(at));
         let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
         let Some(view) = view.filter(|view| view.topic_bytes() == names::HALF_TOPIC.as_bytes()) else {
@@ -120,6 +124,10 @@ impl Ending {
         }
     }
 
+    fn is_replicated(&self) -> bool {
+        self.parts.config.load().enable_controller_mode
+    }
+
     /// A half message with its own immunity time may be ended within it. After it, only if its producer was
     /// asked.
     fn is_too_late(&self, view: &RecordView<'_>, half: &Half<'_>) -> bool {
@@ -138,7 +146,7 @@ impl Ending {
         };
         // Only old Java brokers write other queues of the half topic. Their state is not kept.
         let commit = match view.queue_id() {
-            0 => match parts.half_states.commit(view.queue_offset()) {
+            0 => match parts.half_states.commit_copy(view.queue_offset(), original_offset(view)) {
                 Ok(commit) => Some(commit),
                 Err(State::Committing) => return Err(being_committed()),
                 // A client repeats a request without an answer; the message is stored already.
@@ -154,6 +162,7 @@ impl Ending {
             reconsume_times: view.reconsume_times(),
             body: view.body(),
         };
+        let committing = parts.ops.begin_commit();
         PROPERTIES.with_borrow_mut(|properties| {
             properties.fill_from(view, &[Known::RealTopic, Known::RealQueueId]);
             let put = parts.sender.put_again(topic, queue_id, &message, view.phys_offset(), properties);
@@ -161,8 +170,9 @@ impl Ending {
         })?;
         let (newest, was_open) = commit.map_or((view.queue_offset(), true), Commit::done);
         if was_open {
-            parts.ops.add(view.queue_id(), newest);
+            self.record_end(view, newest);
         }
+        drop(committing);
         parts.counts.committed(topic, was_open);
         self.record_time(view, topic);
         Ok(())
@@ -175,15 +185,28 @@ impl Ending {
             _ => (view.queue_offset(), State::Open),
         };
         match before {
-            State::Open => {}
+            State::Open => {
+                self.record_end(view, newest);
+                if let Some(topic) = half.topic {
+                    parts.counts.rolled_back(topic);
+                }
+            }
             State::Committing => return Err(being_committed()),
-            State::Ended | State::Committed => return Ok(()),
+            State::Ended | State::Committed => {}
         }
-        parts.ops.add(view.queue_id(), newest);
-        if let Some(topic) = half.topic {
-            parts.counts.rolled_back(topic);
+        // Unlike a commit, a rollback leaves no other record from which the next master could recover it.
+        if self.is_replicated() && !parts.ops.try_flush() {
+            return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, "cannot record the rollback"));
         }
         Ok(())
+    }
+
+    /// Records the end of the newest copy, and of the original, which is all that connects them after a restart.
+    fn record_end(&self, view: &RecordView<'_>, newest: i64) {
+        self.parts.ops.add(view.queue_id(), newest);
+        if original_offset(view) != newest {
+            self.parts.ops.add(view.queue_id(), original_offset(view));
+        }
     }
 
     fn record_time(&self, view: &RecordView<'_>, topic: &str) {

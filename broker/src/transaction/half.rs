@@ -73,6 +73,15 @@ impl<'a> Half<'a> {
     }
 }
 
+/// The queue offset of the half message that the producer has sent, of which this one may be a copy.
+///
+/// A copy has that offset plus 1 in the field `preparedTransactionOffset`, which clients cannot set. In copies that Java
+/// has made it is 0.
+pub(super) fn original_offset(half: &RecordView<'_>) -> i64 {
+    let original = half.prepared_transaction_offset().saturating_sub(1);
+    if (0..half.queue_offset()).contains(&original) { original } else { half.queue_offset() }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use store::{Queue, Store};
@@ -31,9 +32,9 @@ const MAX_MOVES: usize = 1 << 18;
 pub enum State {
     /// Open, or unknown.
     Open,
-    /// Rolled back, or ended before the broker started.
+    /// Rolled back or given up. A commit still delivers it, as in Java.
     Ended,
-    /// Committed since the start of the broker.
+    /// Committed, or ended before this broker became the master: the op topic does not say how.
     Committed,
     /// The message is being appended, which may fail.
     Committing,
@@ -43,6 +44,8 @@ pub enum State {
 pub struct HalfStates {
     store: Arc<Store>,
     known: Mutex<Known>,
+    /// See [`HalfStates::is_recovered`].
+    is_recovered: AtomicBool,
 }
 
 struct Known {
@@ -58,7 +61,27 @@ impl HalfStates {
     /// An empty table; `position` is the first unchecked offset.
     pub fn new(store: Arc<Store>, position: i64) -> HalfStates {
         let queue = store.queue_or_create(names::HALF_TOPIC, 0);
-        HalfStates { store, known: Mutex::new(Known::new(queue, position)) }
+        HalfStates { store, known: Mutex::new(Known::new(queue, position)), is_recovered: AtomicBool::new(false) }
+    }
+
+    /// Whether the table has all outcomes that are in the commit log.
+    pub(super) fn is_recovered(&self) -> bool {
+        self.is_recovered.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_recovered(&self, is_recovered: bool) {
+        self.is_recovered.store(is_recovered, Ordering::Release);
+    }
+
+    /// Records an outcome from the commit log. Returns the previous state.
+    pub(super) fn restore(&self, offset: i64) -> State {
+        self.with(|known| {
+            let newest = known.newest(offset);
+            let before = known.window.state(newest);
+            known.window.set(offset, State::Committed);
+            known.window.set(newest, State::Committed);
+            before
+        })
     }
 
     /// The queue.
@@ -71,15 +94,26 @@ impl HalfStates {
     /// # Errors
     /// The state, if it is `State::Committed` or `State::Committing`.
     pub fn commit(&self, offset: i64) -> Result<Commit<'_>, State> {
+        self.commit_copy(offset, offset)
+    }
+
+    /// As [`HalfStates::commit`], for a half message with the offset of its original. That connects its copies also if
+    /// the moves are unknown, after a restart or a failover.
+    pub(super) fn commit_copy(&self, offset: i64, original: i64) -> Result<Commit<'_>, State> {
         self.with(|known| {
-            let newest = known.newest(offset);
-            match known.window.state(newest) {
-                before @ (State::Open | State::Ended) => {
-                    known.window.set(newest, State::Committing);
-                    Ok(Commit { half_states: self, offset: newest, before, done: false })
+            let [copy, original] = [offset, original].map(|offset| {
+                let newest = known.newest(offset);
+                (newest, known.window.state(newest))
+            });
+            for (_, state) in [copy, original] {
+                if matches!(state, State::Committed | State::Committing) {
+                    return Err(state);
                 }
-                state => Err(state),
             }
+            known.window.set(copy.0, State::Committing);
+            known.window.set(original.0, State::Committing);
+            let original = Some(original).filter(|original| *original != copy);
+            Ok(Commit { half_states: self, offset: copy.0, before: copy.1, original, done: false })
         })
     }
 
@@ -160,6 +194,8 @@ pub struct Commit<'h> {
     half_states: &'h HalfStates,
     offset: i64,
     before: State,
+    /// The offset and old state of its original, if no known move leads from there to `offset`.
+    original: Option<(i64, State)>,
     done: bool,
 }
 
@@ -167,6 +203,9 @@ impl Commit<'_> {
     /// The message is in the log. Returns the current offset of the half message, and whether it was open.
     pub fn done(mut self) -> (i64, bool) {
         self.done = true;
+        if let Some((original, _)) = self.original {
+            self.half_states.settle(original, State::Committed);
+        }
         (self.half_states.settle(self.offset, State::Committed), self.before == State::Open)
     }
 }
@@ -174,7 +213,9 @@ impl Commit<'_> {
 impl Drop for Commit<'_> {
     fn drop(&mut self) {
         if !self.done {
-            self.half_states.settle(self.offset, self.before);
+            for (offset, before) in self.original.into_iter().chain([(self.offset, self.before)]) {
+                self.half_states.settle(offset, before);
+            }
         }
     }
 }
@@ -298,6 +339,19 @@ mod tests {
         assert_eq!((half_states.state(13), half_states.next_open(11, 20)), (State::Ended, 14));
         // The producer changes its decision.
         assert_eq!(half_states.commit(13).ok().unwrap().done(), (13, false));
+    }
+
+    #[test]
+    fn copies_without_known_moves_are_committed_once() {
+        let dir = tempfile::tempdir().unwrap();
+        let half_states = half_states(&dir);
+        let fails = half_states.commit_copy(10, 3).ok().unwrap();
+        assert_eq!(half_states.commit(3).err(), Some(State::Committing));
+        drop(fails);
+        assert_eq!(half_states.commit_copy(12, 3).ok().unwrap().done(), (12, true));
+        for offset in [3, 10, 12] {
+            assert_eq!(half_states.commit_copy(offset, 3).err(), Some(State::Committed), "{offset}");
+        }
     }
 
     #[test]

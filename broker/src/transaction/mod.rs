@@ -14,6 +14,7 @@ mod end;
 mod half;
 mod half_states;
 mod op_topic;
+mod recovery;
 mod rules;
 mod service;
 
@@ -23,6 +24,7 @@ pub use half::Half;
 pub use half_states::HalfStates;
 pub use op_topic::{OpLog, OpLogParts};
 pub use service::CheckService;
+pub(crate) use service::OpCheckpoint;
 
 /// The group whose offsets in the two topics are the position of the transaction check.
 pub const GROUP: &str = "CID_RMQ_SYS_TRANS";

@@ -6,12 +6,14 @@
 //!
 //! The body lists queue offsets of half messages, each followed by a comma (old brokers wrote a single number).
 //! Ends are buffered: a record is written when they fill `transactionOpMsgMaxSize` bytes, and every
-//! `transactionOpBatchInterval`. A crash loses the buffered ends, and the producers are asked again.
+//! `transactionOpBatchInterval`; in controller mode also with each flush of the state log. A crash loses the buffered
+//! ends: commits are [recovered](super::recovery) from the commit log, and for rollbacks the producers are asked again.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use config::{BrokerConfig, Live};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use store::{NewMessage, Store};
 
 use crate::identity::Identity;
@@ -46,14 +48,17 @@ pub struct OpLogParts {
 /// Writes the op topic.
 pub struct OpLog {
     parts: OpLogParts,
-    /// Buffered ends of queue 0, the only queue that brokers write.
+    /// Buffered ends of queue 0, the only queue that brokers write. Locked until they are in the log.
     buffer: Mutex<Vec<u8>>,
+    /// Shared by the commits whose message may be in the log while their end is not buffered yet.
+    committing: RwLock<()>,
+    log_end: AtomicU64,
 }
 
 impl OpLog {
     /// Creates it with an empty buffer.
     pub fn new(parts: OpLogParts) -> OpLog {
-        OpLog { parts, buffer: Mutex::new(Vec::new()) }
+        OpLog { parts, buffer: Mutex::default(), committing: RwLock::default(), log_end: AtomicU64::new(0) }
     }
 
     /// Records the end of a half message. The caller dispatches afterwards.
@@ -67,42 +72,56 @@ impl OpLog {
             return;
         }
         let most = usize::try_from(self.parts.config.load().transaction_op_msg_max_size).unwrap_or(0).min(MAX_RECORD);
-        let full = {
-            let mut buffer = self.buffer.lock();
-            buffer.extend_from_slice(text);
-            buffer.push(b',');
-            if buffer.len() <= most {
-                return;
-            }
-            let room = buffer.capacity();
-            std::mem::replace(&mut *buffer, Vec::with_capacity(room))
-        };
-        self.write_or_keep(full);
+        let mut buffer = self.buffer.lock();
+        buffer.extend_from_slice(text);
+        buffer.push(b',');
+        if buffer.len() > most {
+            self.write_buffer(&mut buffer);
+        }
     }
 
     /// Writes the buffered ends; false if there are none. The caller dispatches afterwards.
     pub fn flush(&self) -> bool {
-        let buffer = std::mem::take(&mut *self.buffer.lock());
-        if buffer.is_empty() {
-            return false;
-        }
-        self.write_or_keep(buffer);
-        true
+        let mut buffer = self.buffer.lock();
+        let has_ends = !buffer.is_empty();
+        self.write_buffer(&mut buffer);
+        has_ends
     }
 
-    fn write_or_keep(&self, body: Vec<u8>) {
-        if self.write(0, &body) {
-            return;
-        }
-        let mut buffer = self.buffer.lock();
-        if buffer.len() + body.len() <= MAX_RECORD {
-            buffer.extend_from_slice(&body);
-        } else {
+    /// As [`OpLog::flush`]. Returns whether all ends so far are in the log.
+    pub(super) fn try_flush(&self) -> bool {
+        self.write_buffer(&mut self.buffer.lock())
+    }
+
+    /// To be held from before the append of a committed message until its end is added.
+    pub(super) fn begin_commit(&self) -> RwLockReadGuard<'_, ()> {
+        self.committing.read()
+    }
+
+    /// Writes the buffered ends, and returns an offset of the commit log before which every commit has its end recorded.
+    pub(super) fn checkpoint(&self) -> Option<u64> {
+        let log_offset = self.parts.store.wrote().get();
+        drop(self.committing.write());
+        self.try_flush().then_some(log_offset)
+    }
+
+    /// The end of the last written record in the commit log.
+    pub(super) fn log_end(&self) -> u64 {
+        self.log_end.load(Ordering::Acquire)
+    }
+
+    fn write_buffer(&self, buffer: &mut Vec<u8>) -> bool {
+        let is_written = buffer.is_empty() || self.write(0, buffer);
+        if is_written {
+            buffer.clear();
+        } else if buffer.len() > MAX_RECORD {
             tracing::error!(
-                bytes = body.len(),
+                bytes = buffer.len(),
                 "the ends of transactions cannot be recorded: their producers will be asked again"
             );
+            buffer.clear();
         }
+        is_written
     }
 
     fn write(&self, queue_id: i32, body: &[u8]) -> bool {
@@ -120,6 +139,7 @@ impl OpLog {
         let queue = parts.store.queue_or_create(names::OP_HALF_TOPIC, queue_id);
         match parts.store.append(&queue, &message) {
             Ok(appended) => {
+                self.log_end.fetch_max(appended.end, Ordering::AcqRel);
                 if let Some(topic) = parts.topics.get(names::OP_HALF_TOPIC) {
                     let bytes = appended.end - appended.phys_offset;
                     parts.stats.put(&topic.stats, MessageType::Normal, bytes, false);

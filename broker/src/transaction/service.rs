@@ -1,16 +1,29 @@
 //! The thread of the transaction check, which runs every `transactionCheckInterval`.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
 use super::check::{Checker, CheckerParts};
+use super::recovery;
+
+/// How far the op topic is written, as offsets of the commit log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OpCheckpoint {
+    /// The end of the last op record that this process has written.
+    pub(crate) ops_end: u64,
+    /// See [`CheckService::set_recorded_until`].
+    pub(crate) recorded_until: u64,
+}
 
 /// Runs the transaction check periodically.
 pub struct CheckService {
     parts: Arc<CheckerParts>,
+    /// See [`CheckService::set_recorded_until`].
+    recorded_until: AtomicU64,
     stopped: Mutex<bool>,
     wake: Condvar,
     thread: Mutex<Option<JoinHandle<()>>>,
@@ -21,13 +34,29 @@ impl CheckService {
     pub fn new(parts: CheckerParts) -> CheckService {
         CheckService {
             parts: Arc::new(parts),
+            recorded_until: AtomicU64::new(0),
             stopped: Mutex::new(false),
             wake: Condvar::new(),
             thread: Mutex::new(None),
         }
     }
 
-    /// Starts the thread unless it runs; the first check follows after one interval.
+    /// Notes that the op topic lists all commits before an offset of the commit log, so that recovery need not scan that
+    /// part.
+    pub(crate) fn set_recorded_until(&self, log_offset: u64) {
+        self.recorded_until.fetch_max(log_offset, Ordering::Relaxed);
+    }
+
+    /// Writes the buffered ends. The caller dispatches afterwards.
+    pub(crate) fn checkpoint(&self) -> OpCheckpoint {
+        let is_recovered = self.parts.half_states.is_recovered();
+        if let Some(log_offset) = self.parts.ops.checkpoint().filter(|_| is_recovered) {
+            self.set_recorded_until(log_offset);
+        }
+        OpCheckpoint { ops_end: self.parts.ops.log_end(), recorded_until: self.recorded_until.load(Ordering::Relaxed) }
+    }
+
+    /// Recovers the outcomes and starts the thread unless it runs; the first check follows after one interval.
     ///
     /// # Errors
     /// The system cannot start a thread.
@@ -36,6 +65,8 @@ impl CheckService {
         if running.is_some() {
             return Ok(());
         }
+        recovery::recover(&self.parts, self.recorded_until.load(Ordering::Relaxed));
+        self.parts.half_states.set_recovered(true);
         *self.stopped.lock() = false;
         let service = Arc::clone(self);
         let thread = std::thread::Builder::new().name("transactions".into()).spawn(move || service.run())?;
@@ -55,7 +86,8 @@ impl CheckService {
     /// Stops the thread and saves the ended half messages and the counters. No transaction may end afterwards.
     pub fn stop(&self) {
         self.pause();
-        self.parts.ops.flush();
+        self.checkpoint();
+        self.parts.half_states.set_recovered(false);
         self.parts.counts.persist();
     }
 

@@ -1,4 +1,8 @@
 //! The sections of the state log that are not implemented beside their tables.
 
+pub(crate) mod delay_offsets;
 pub(crate) mod deletions;
+pub(crate) mod offsets;
 pub(crate) mod settings;
+pub(crate) mod timer;
+pub(crate) mod transactions;

@@ -33,7 +33,7 @@ impl Offsets {
             let committed = entry.lock().get(QUEUE_ID).map_or(0, |position| position.committed);
             let queue = store.queue(&topic, QUEUE_ID);
             if queue.is_none_or(|queue| committed > queue.max_offset() || is_newer(&queue)) {
-                dropped |= self.committed.remove(&group, &topic);
+                dropped |= self.track_removed(self.committed.remove(&group, &topic));
             }
         }
         *self.lite_horizon.lock() = None;

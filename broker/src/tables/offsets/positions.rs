@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use store::Queue;
 
+use super::changes::{Key, Notified};
 use super::{Offsets, QueueOffsets};
 use crate::limits::{LimitExceeded, MemoryBudget, Priority, Reservation};
 
@@ -53,10 +54,12 @@ impl Position {
 /// The table's entry for a group and a topic.
 #[derive(Debug)]
 pub(super) struct Entry {
+    pub(super) key: Key,
+    pub(super) notified: Notified,
     /// Sorted by queue id.
     queues: Vec<(i32, Position)>,
     /// The end of the commit log when the group got its first position; 0 if that was before startup.
-    joined_at: u64,
+    pub(super) joined_at: u64,
     pair_bytes: usize,
     memory: Reservation,
 }
@@ -64,7 +67,8 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn new(group: &str, topic: &str, joined_at: u64) -> Mutex<Entry> {
         let pair_bytes = pair_bytes(group, topic);
-        Mutex::new(Entry { queues: Vec::new(), joined_at, pair_bytes, memory: MEMORY.reserve(pair_bytes) })
+        let (key, memory) = (Key::new(group, topic), MEMORY.reserve(pair_bytes));
+        Mutex::new(Entry { key, notified: Notified::default(), queues: Vec::new(), joined_at, pair_bytes, memory })
     }
 
     pub(super) fn get(&mut self, queue_id: i32) -> Option<&mut Position> {
@@ -135,6 +139,7 @@ impl Positions<'_> {
             return Ok(*position);
         }
         entry.check_growth()?;
+        self.offsets.track(&mut entry);
         log()?;
         let position = entry.set(queue_id, offset);
         self.offsets.mark_changed();
@@ -145,6 +150,7 @@ impl Positions<'_> {
     /// the change: a save that starts after the record contains the change.
     pub(crate) fn update<T>(&self, queue_id: i32, epoch: Epoch, change: impl FnOnce(&mut Position) -> T) -> Option<T> {
         let mut entry = self.entry.lock();
+        self.offsets.track(&mut entry);
         let position = entry.get(queue_id).filter(|known| known.epoch == epoch)?;
         let before = position.committed;
         let result = change(position);

@@ -8,6 +8,9 @@ use super::{Offsets, QueueOffsets, split_key};
 /// Pending resets of a group in a topic, by queue id.
 pub(super) type Resets = BTreeMap<i32, Reset>;
 
+/// The offsets of each [`Reset::Operator`] by `topic@group`, as they are saved.
+pub(super) type PendingResets = BTreeMap<String, QueueOffsets>;
+
 /// The queues with a [`Reset::QueueRestart`] by `topic@group`, as they are saved.
 pub(super) type RestartedQueues = BTreeMap<String, Vec<i32>>;
 
@@ -41,8 +44,11 @@ impl Offsets {
 
     /// Takes a waiting reset. The pull that takes it must return the offset to the client.
     pub fn take_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        if self.is_replica() {
+            return None;
+        }
         let reset = self.reset.with(group, topic, |queues| queues.lock().remove(&queue_id))??;
-        self.mark_changed();
+        self.mark_reset_taken(group, topic);
         Some(reset.offset())
     }
 
@@ -50,12 +56,12 @@ impl Offsets {
     pub(crate) fn redirect_pull(&self, group: &str, topic: &str, queue_id: i32, from: i64) -> Option<i64> {
         self.reset.with(group, topic, |queues| {
             let mut queues = queues.lock();
-            let reset = *queues.get(&queue_id)?;
+            let reset = *queues.get(&queue_id).filter(|_| !self.is_replica())?;
             if reset == Reset::QueueRestart && from != 0 {
                 return Some(0);
             }
             queues.remove(&queue_id);
-            self.mark_changed();
+            self.mark_reset_taken(group, topic);
             (reset != Reset::QueueRestart && self.is_enabled(reset)).then(|| reset.offset())
         })?
     }
@@ -82,20 +88,57 @@ impl Offsets {
         });
     }
 
-    pub(super) fn restarted_queues(&self) -> RestartedQueues {
-        let restarted = self.reset.all().into_iter().filter_map(|(group, topic, queues)| {
-            let queues = queues.lock();
-            let ids: Vec<_> = queues.iter().filter(|(_, it)| **it == Reset::QueueRestart).map(|(id, _)| *id).collect();
-            (!ids.is_empty()).then(|| (format!("{topic}@{group}"), ids))
+    /// The pending resets of a group in a topic: those of an operator, and the restarted queues.
+    pub(super) fn pending_resets(&self, group: &str, topic: &str) -> (QueueOffsets, Vec<i32>) {
+        let (mut resets, mut restarted) = (QueueOffsets::new(), Vec::new());
+        self.reset.with(group, topic, |queues| {
+            for (id, reset) in &*queues.lock() {
+                match reset {
+                    Reset::Operator(offset) => _ = resets.insert(*id, *offset),
+                    Reset::QueueRestart => restarted.push(*id),
+                }
+            }
         });
-        restarted.collect()
+        (resets, restarted)
     }
 
-    pub(super) fn load_restarted_queues(&self, saved: &RestartedQueues) {
-        for (key, ids) in saved {
-            if let Some((topic, group)) = split_key(key) {
-                ids.iter().for_each(|id| self.mark_restarted(group, topic, *id));
+    /// The reverse of [`Offsets::pending_resets`].
+    pub(super) fn replace_resets(&self, group: &str, topic: &str, resets: &QueueOffsets, restarted: &[i32]) {
+        let resets = resets.iter().map(|(id, offset)| (*id, Reset::Operator(*offset)));
+        let all: Resets = resets.chain(restarted.iter().map(|id| (*id, Reset::QueueRestart))).collect();
+        if all.is_empty() {
+            self.reset.remove(group, topic);
+        } else {
+            *self.reset.entry(group, topic).lock() = all;
+        }
+    }
+
+    /// The resets to save. As in Java those of an operator end with the process, unless they are replicated state.
+    pub(super) fn saved_resets(&self) -> (PendingResets, RestartedQueues) {
+        let (mut pending, mut restarted_queues) = (PendingResets::new(), RestartedQueues::new());
+        for (group, topic, _) in self.reset.all() {
+            let (resets, restarted) = self.pending_resets(&group, &topic);
+            if !resets.is_empty() && self.replicated.get().is_some() {
+                pending.insert(format!("{topic}@{group}"), resets);
+            }
+            if !restarted.is_empty() {
+                restarted_queues.insert(format!("{topic}@{group}"), restarted);
             }
         }
+        (pending, restarted_queues)
+    }
+
+    pub(super) fn load_resets(&self, pending: &PendingResets, restarted: &RestartedQueues) {
+        for key in pending.keys().chain(restarted.keys()) {
+            if let Some((topic, group)) = split_key(key) {
+                let resets = pending.get(key).cloned().unwrap_or_default();
+                self.replace_resets(group, topic, &resets, restarted.get(key).map_or(&[], Vec::as_slice));
+            }
+        }
+    }
+
+    fn mark_reset_taken(&self, group: &str, topic: &str) {
+        self.committed.with(group, topic, |entry| self.track(&mut entry.lock()));
+        self.mark_changed();
     }
 }

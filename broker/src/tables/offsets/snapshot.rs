@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
-use super::resets::RestartedQueues;
+use super::resets::{PendingResets, RestartedQueues};
 use super::{OffsetTables, Offsets, QueueOffsets, split_key};
 use crate::group_topics::GroupTopics;
 use crate::tables::saved_table::encode;
@@ -37,6 +37,7 @@ pub(super) struct LoadedFile {
     pub(super) lite_horizon: Option<u64>,
     pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,
     pub(super) offset_table: BTreeMap<String, QueueOffsets>,
+    pub(super) pending_resets: PendingResets,
     pub(super) pop_snapshot: Option<PopSnapshot>,
     pub(super) restarted_queues: RestartedQueues,
 }
@@ -48,6 +49,8 @@ struct SavedFile {
     tables: OffsetTables,
     #[serde(skip_serializing_if = "Option::is_none")]
     lite_horizon: Option<u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pending_resets: PendingResets,
     #[serde(skip_serializing_if = "Option::is_none")]
     pop_snapshot: Option<PopSnapshot>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -135,12 +138,15 @@ impl Offsets {
             let pop_snapshot =
                 source.map(|from| PopSnapshot { log_offset: from.log_end(), in_flight: from.in_flight() });
             let lite_horizon = *self.lite_horizon.lock();
-            let (restarted_queues, tables) = (self.restarted_queues(), self.tables());
+            let ((pending_resets, restarted_queues), tables) = (self.saved_resets(), self.tables());
             let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
                 if let Some(snapshot) = &pop_snapshot {
                     self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
                 }
-                return Ok(encode(&SavedFile { tables, lite_horizon, pop_snapshot, restarted_queues }, true));
+                return Ok(encode(
+                    &SavedFile { tables, lite_horizon, pending_resets, pop_snapshot, restarted_queues },
+                    true,
+                ));
             };
             self.ahead.save(log_end, tables)?;
             let source = std::io::Error::other("not replaced, because the log of messages is not on disk");

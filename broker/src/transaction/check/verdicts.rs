@@ -18,6 +18,7 @@ use crate::names;
 use crate::push::check_transaction;
 use crate::tables::topics::{PERM_READ, PERM_WRITE};
 use crate::transaction::Half;
+use crate::transaction::half::original_offset;
 use crate::transaction::half_states::State;
 use crate::transaction::rules::Verdict;
 
@@ -136,7 +137,9 @@ impl Checker {
     /// Appends the half message with the prepared properties to queue 0 of a topic.
     fn put(&mut self, topic: &str, view: &RecordView<'_>) -> Forwarded {
         let forwarder = &self.parts.forwarder;
-        let forwarded = forwarder.put(view, Destination { topic, queue_id: 0 }, &mut self.properties);
+        let prepared_transaction_offset = if topic == names::HALF_TOPIC { original_offset(view) + 1 } else { 0 };
+        let copy = NewMessage { prepared_transaction_offset, ..forward::copy_of(view) };
+        let forwarded = forwarder.put_changed(view, &copy, Destination { topic, queue_id: 0 }, &mut self.properties);
         if let Forwarded::Done(Some(appended)) = &forwarded {
             forwarder.count(topic, MessageType::Transaction, appended);
         }
@@ -182,7 +185,7 @@ impl Checker {
             store_timestamp: view.store_timestamp(),
             store_host: view.store_host(),
             reconsume_times: view.reconsume_times(),
-            prepared_transaction_offset: view.prepared_transaction_offset(),
+            prepared_transaction_offset: 0,
             body: view.body(),
             topic,
             properties: self.properties.as_bytes(),

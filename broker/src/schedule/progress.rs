@@ -1,0 +1,134 @@
+//! The progress of the delay levels, and its recovery from the commit log.
+//!
+//! Invariant of a [`DelayProgress`]: the messages before its offsets were delivered before its log offset, and all others
+//! after it. So any earlier one, together with the log, gives the exact progress: a delivered message keeps its level in
+//! the property `DELAY`, and each level delivers in order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use remoting::body::topic::DataVersion;
+use serde::{Deserialize, Serialize};
+use store::record::RecordView;
+use store::{Queue, RecordSlice, Store};
+
+use crate::forward::{Destination, destination_was_deleted, is_copy_of, scan_log};
+use crate::message::properties::Known;
+
+/// See the module documentation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct DelayProgress {
+    /// The next offset to deliver, for each level that was ever used.
+    pub(crate) offsets: BTreeMap<i32, i64>,
+    /// `None` in a file of Java or of an older release.
+    pub(crate) log_offset: Option<u64>,
+}
+
+/// Where the commit log may have deliveries that the offsets lack.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Unrecorded {
+    #[default]
+    Unknown,
+    From(u64),
+    /// This broker delivers, and is between two deliveries.
+    None,
+}
+
+/// The progress in memory.
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) version: DataVersion,
+    pub(super) offsets: BTreeMap<i32, i64>,
+    pub(super) unrecorded: Unrecorded,
+    /// The deliveries that the offsets pass are before this offset of the commit log.
+    pub(super) delivered_until: u64,
+    /// The log offset in the file.
+    pub(super) saved_log_offset: Option<u64>,
+}
+
+impl State {
+    pub(super) fn offset(&self, level: i32) -> i64 {
+        self.offsets.get(&level).copied().unwrap_or(0)
+    }
+
+    pub(super) fn log_offset(&self, store: &Store) -> Option<u64> {
+        match self.unrecorded {
+            Unrecorded::Unknown => None,
+            Unrecorded::From(offset) => Some(offset),
+            Unrecorded::None => Some(store.wrote().get()),
+        }
+    }
+
+    pub(super) fn progress(&self, store: &Store) -> DelayProgress {
+        DelayProgress { offsets: self.offsets.clone(), log_offset: self.log_offset(store) }
+    }
+
+    /// Returns whether the offsets have changed.
+    pub(super) fn replace(&mut self, mut progress: DelayProgress, max_level: i32) -> bool {
+        progress.offsets.retain(|level, _| (1..=max_level).contains(level));
+        self.unrecorded = progress.log_offset.map_or(Unrecorded::Unknown, Unrecorded::From);
+        let has_changed = self.offsets != progress.offsets;
+        if has_changed {
+            (self.offsets, self.delivered_until) = (progress.offsets, progress.log_offset.unwrap_or(0));
+        }
+        has_changed
+    }
+}
+
+impl DelayProgress {
+    /// Moves the offsets past the messages that the log has a delivery of, and returns the end of the last one. `queues`
+    /// are those of the levels.
+    pub(super) fn skip_delivered(&mut self, store: &Store, queues: &[Arc<Queue>]) -> Option<u64> {
+        let log_offset = self.log_offset?;
+        let first = |(level, queue): (i32, &Arc<Queue>)| {
+            Some((level, next_deliverable(store, queue, self.offsets.get(&level).copied().unwrap_or(0))?))
+        };
+        let mut waiting: BTreeMap<_, _> = (1..).zip(queues).filter_map(first).collect();
+        let from = waiting.values().map(|next| next.log_offset).min()?.max(log_offset);
+        let (mut found, mut end) = (0_u64, None);
+        scan_log(store, from, |offset, record| {
+            let Some(level) = delivered_level(record) else { return };
+            let Some(next) = waiting.get(&level).filter(|next| next.was_delivered_as(record)) else { return };
+            let following = next.queue_offset + 1;
+            self.offsets.insert(level, following);
+            match next_deliverable(store, &queues[level as usize - 1], following) {
+                Some(next) => waiting.insert(level, next),
+                None => waiting.remove(&level),
+            };
+            (found, end) = (found + 1, Some(offset + record.size() as u64));
+        });
+        tracing::info!(from, found, "scanned the commit log for delayed messages that were already delivered");
+        end
+    }
+}
+
+/// A message in the queue of a level.
+struct Waiting {
+    queue_offset: i64,
+    log_offset: u64,
+    record: RecordSlice,
+}
+
+impl Waiting {
+    fn was_delivered_as(&self, copy: &RecordView<'_>) -> bool {
+        RecordView::parse(&self.record).is_ok_and(|waiting| {
+            is_copy_of(copy, &waiting) && Destination::named_by(&waiting).is_ok_and(|to| to.topic == copy.topic())
+        })
+    }
+}
+
+/// The first message from an offset on that a delivery does not skip.
+fn next_deliverable(store: &Store, queue: &Queue, from: i64) -> Option<Waiting> {
+    (from.max(queue.min_offset())..queue.max_offset()).find_map(|queue_offset| {
+        let log_offset = u64::try_from(queue.entry(queue_offset)?.unit.phys).ok()?;
+        let record = store.record_at(log_offset)?;
+        let view = RecordView::parse(&record).ok()?;
+        let is_deliverable = Destination::named_by(&view).is_ok() && !destination_was_deleted(store, &view);
+        is_deliverable.then_some(Waiting { queue_offset, log_offset, record })
+    })
+}
+
+fn delivered_level(record: &RecordView<'_>) -> Option<i32> {
+    record.properties().get(Known::Delay.name())?.parse().ok()
+}

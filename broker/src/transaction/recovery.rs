@@ -1,0 +1,76 @@
+//! Recovers the outcomes of transactions before a broker serves as the master: at startup and after a failover.
+//!
+//! The op topic has most of them. A commit whose end was still buffered is found in the commit log, after its half
+//! message, whose log offset it has in `preparedTransactionOffset`.
+
+use store::record::{RecordView, sys_flag};
+use store::{Queue, RecordSlice, Store};
+
+use super::half::original_offset;
+use super::half_states::State;
+use super::{Checker, CheckerParts, op_topic};
+use crate::forward::{is_copy_of, scan_log};
+use crate::names;
+
+/// The newest op records are read even if the check has passed them, because producers may repeat their requests.
+const RECENT_OP_RECORDS: i64 = 1024;
+
+/// The op topic lists all commits before the log offset `recorded_until`.
+pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
+    let CheckerParts { store, offsets, half_states, ops, .. } = parts;
+    let half_queue = half_states.queue();
+    let position = Checker::position(offsets, &half_queue);
+    half_states.move_to(position);
+    read_op_topic(parts, &half_queue);
+    let first_open = half_states.next_open(position, half_queue.max_offset());
+    let Some(first_open) = log_offset(&half_queue, first_open) else { return };
+    let (from, mut found) = (first_open.max(recorded_until), 0_u64);
+    scan_log(store, from, |_, record| {
+        for offset in committed_half(store, record).into_iter().flatten() {
+            if half_states.restore(offset) == State::Open {
+                found += 1;
+                // A slave that acts as master cannot append.
+                if !parts.identity.role.is_slave() {
+                    ops.add(0, offset);
+                }
+            }
+        }
+    });
+    if ops.flush() {
+        store.dispatch();
+    }
+    tracing::info!(from, found, "scanned the commit log for commits that the op topic lacks");
+}
+
+fn read_op_topic(parts: &CheckerParts, half_queue: &Queue) {
+    let Some(queue) = parts.store.queue(names::OP_HALF_TOPIC, 0) else { return };
+    let end = queue.max_offset();
+    let start = Checker::position(&parts.offsets, &queue).min(end - RECENT_OP_RECORDS).max(queue.min_offset());
+    for record in (start..end).filter_map(|offset| read(&parts.store, &queue, offset)) {
+        let Ok(op) = RecordView::parse(&record) else { continue };
+        // A corrupt record must not end a half message that was sent after it.
+        let is_earlier = |offset: &i64| log_offset(half_queue, *offset).is_some_and(|at| at < op.phys_offset() as u64);
+        op_topic::offsets(&op).filter(is_earlier).for_each(|offset| _ = parts.half_states.restore(offset));
+    }
+}
+
+/// The queue offsets of the half message that a record commits, and of its original.
+fn committed_half(store: &Store, record: &RecordView<'_>) -> Option<[i64; 2]> {
+    if record.sys_flag() & sys_flag::TRANSACTION != sys_flag::TRANSACTION_COMMIT {
+        return None;
+    }
+    let half = store.record_at(u64::try_from(record.prepared_transaction_offset()).ok()?)?;
+    let half = RecordView::parse(&half).ok()?;
+    // Later copies of a committed message keep its flag, with the offset 0.
+    let is_its_half = half.topic() == names::HALF_TOPIC && half.queue_id() == 0 && is_copy_of(record, &half);
+    is_its_half.then(|| [half.queue_offset(), original_offset(&half)])
+}
+
+fn log_offset(queue: &Queue, offset: i64) -> Option<u64> {
+    let entry = (queue.min_offset()..queue.max_offset()).contains(&offset).then(|| queue.entry(offset))??;
+    u64::try_from(entry.unit.phys).ok()
+}
+
+fn read(store: &Store, queue: &Queue, offset: i64) -> Option<RecordSlice> {
+    store.record_at(log_offset(queue, offset)?)
+}
