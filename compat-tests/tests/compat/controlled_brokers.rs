@@ -34,6 +34,7 @@ fn options(kind: ServerKind, controller: &Controller) -> BrokerOptions {
         ("mappedFileSizeCommitLog", &super::replication::LOG_FILE.to_string()),
         ("registerNameServerPeriod", "10000"),
         ("timerWheelEnable", "false"),
+        ("shutdownWaitTimeSeconds", "0"),
     ])
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use broker::handlers::Commit;
 use remoting::RequestCode;
 use remoting::server::Lane;
 
 use crate::page::{self, root};
 
-/// Reads the rows below a heading, without the file and the test: `code | NAME | lane`, and for the broker the
-/// rights. The files must exist, and the tests must mention the request.
+/// Reads the rows below a heading, without the file and the test: `code | NAME | lane`, and for the broker what a
+/// replica does and the rights. The files must exist, and the tests must mention the request.
 fn requests(heading: &str, files: &str) -> BTreeSet<String> {
     let text = page::read("internals/protocol.md");
     let (_, part) = text.split_once(&format!("\n### {heading}\n")).unwrap();
@@ -52,7 +53,8 @@ fn every_request_is_listed_with_its_lane_and_rights() {
     let served = broker::handlers::routes().map(|route| {
         let rights: Vec<_> = route.access.iter().map(ToString::to_string).collect();
         assert!(!rights.is_empty(), "{} states no rights", route.code);
-        format!("{} | {}", row(route.code, route.lane), rights.join(", "))
+        let commit = if route.commit == Commit::Wait { ", commit" } else { "" };
+        format!("{} | {}{commit} | {}", row(route.code, route.lane), route.replica, rights.join(", "))
     });
     same("protocol.md, broker", &requests("Broker", "broker/src/handlers"), &served.collect());
 }
