@@ -205,6 +205,9 @@ impl Parts {
 
         let arrivals = Arc::new(Arrivals::default());
         let was_killed = AbortFile::new(&store_config.load().root_dir()).read()?.is_some();
+        if config.load().enable_controller_mode {
+            crate::replication::confirmed::note_power_loss(&store_config.load())?;
+        }
         let hides_rest = config.load().enable_controller_mode && ControllerMode::hides_rest(&store_config.load());
         let (store, unknown_topic) =
             open_store::open(&identity, hides_rest, &store_config, &topics, &filters, &arrivals)?;

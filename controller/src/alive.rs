@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::elect::{Alive, Progress};
-use crate::groups::Group;
+use crate::groups::{Group, LogStatus};
 use crate::unregistered::Unregistered;
 
 /// The time without heartbeats after which a broker is dead, unless it asks for another one.
@@ -45,6 +45,15 @@ pub struct Beat<'a> {
     pub progress: Progress,
 }
 
+/// What the heartbeat of a FerroMQ broker adds.
+#[derive(Clone, Copy, Debug)]
+pub struct LogReport {
+    /// Whether the log has lost messages, as far as the broker knows.
+    pub status: LogStatus,
+    /// The offset up to which the log is confirmed.
+    pub confirmed: i64,
+}
+
 /// The last heartbeat of a broker.
 struct Last {
     /// The id of the connection; `None` after it has closed.
@@ -53,9 +62,20 @@ struct Last {
     at: Instant,
     timeout: Duration,
     progress: Progress,
+    status: Option<LogStatus>,
+    /// The epoch of the broker's log and its confirm offset, the highest that it has reported.
+    confirmed: (i32, i64),
 }
 
 impl Last {
+    /// Returns the status of the log. A broker does not know that its store is an old backup, but its log is shorter
+    /// than it was.
+    fn status(&self) -> Option<LogStatus> {
+        let (epoch, confirmed) = self.confirmed;
+        let is_shorter = self.progress.epoch <= epoch && self.progress.max_offset < confirmed;
+        self.status.map(|status| if is_shorter { LogStatus::Incomplete } else { status })
+    }
+
     /// Returns until when the broker is alive if there are no more heartbeats.
     fn end(&self) -> Option<Instant> {
         self.link.and_then(|_| self.at.checked_add(self.timeout))
@@ -84,13 +104,35 @@ impl Heartbeats {
 
     /// Stores a heartbeat. An id belongs to one address while the broker there is alive.
     pub fn beat(&self, broker_name: &str, id: i64, beat: Beat<'_>, now: Instant) {
+        self.beat_with(broker_name, id, beat, None, now);
+    }
+
+    /// As [`Heartbeats::beat`], with the report of a FerroMQ broker.
+    pub fn beat_with(&self, broker_name: &str, id: i64, beat: Beat<'_>, log: Option<LogReport>, now: Instant) {
         let Beat { link, address, timeout, progress } = beat;
-        let last = Last { link: Some(link), address: address.to_owned(), at: now, timeout, progress };
         let mut table = self.table.lock();
-        match table.last.get_mut(broker_name) {
-            Some(brokers) if brokers.get(&id).is_some_and(|last| last.keeps_out(address, now)) => {}
-            Some(brokers) => _ = brokers.insert(id, last),
-            None => _ = table.last.insert(broker_name.to_owned(), [(id, last)].into()),
+        let brokers = table.last.entry(broker_name.to_owned()).or_default();
+        let before = brokers.get(&id);
+        if before.is_some_and(|last| last.keeps_out(address, now)) {
+            return;
+        }
+        let confirmed = (progress.epoch, log.map_or(0, |log| log.confirmed));
+        let confirmed = before.map_or(confirmed, |last| last.confirmed.max(confirmed));
+        let (address, status) = (address.to_owned(), log.map(|log| log.status));
+        brokers.insert(id, Last { link: Some(link), address, at: now, timeout, progress, status, confirmed });
+    }
+
+    /// Returns what the FerroMQ brokers of a group have last reported about their logs.
+    pub fn logs(&self, broker_name: &str) -> BTreeMap<i64, LogStatus> {
+        let table = self.table.lock();
+        let brokers = table.last.get(broker_name).into_iter().flatten();
+        brokers.filter_map(|(id, last)| Some((*id, last.status()?))).collect()
+    }
+
+    /// Notes that a broker registers. The heartbeats of its previous process no longer describe its log.
+    pub fn restarted(&self, broker_name: &str, id: i64) {
+        if let Some(last) = self.table.lock().last.get_mut(broker_name).and_then(|brokers| brokers.get_mut(&id)) {
+            last.link = None;
         }
     }
 

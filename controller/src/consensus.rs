@@ -7,7 +7,7 @@ use std::time::Instant;
 use remoting::{Buckets, Histogram, Reply, ResponseCode};
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{Answer, Command, Groups};
+use crate::groups::{Answer, Command, Entry, FormerMembers, Groups};
 use crate::raft::{Machine, Node, SubmitError};
 
 /// The version of the snapshots that this program writes.
@@ -18,6 +18,8 @@ const SNAPSHOT_VERSION: u32 = 1;
 struct Snapshot<G> {
     version: u32,
     groups: G,
+    #[serde(default)]
+    former_members: FormerMembers,
 }
 
 /// A snapshot of any version.
@@ -29,8 +31,8 @@ struct Version {
 /// Commands and answers are JSON.
 impl Machine for Groups {
     fn apply(&mut self, command: &[u8]) -> Vec<u8> {
-        let answer = match serde_json::from_slice::<Command>(command) {
-            Ok(command) => Groups::apply(self, command),
+        let answer = match Entry::decode(command) {
+            Ok(entry) => self.apply_entry(entry),
             Err(error) => {
                 tracing::error!(%error, "a command of the controllers' log is unknown; all controllers need the same version");
                 let remark = Some(format!("the command is unknown: {error}"));
@@ -41,7 +43,7 @@ impl Machine for Groups {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        json(&Snapshot { version: SNAPSHOT_VERSION, groups: self })
+        json(&Snapshot { version: SNAPSHOT_VERSION, groups: self, former_members: self.1.clone() })
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
@@ -52,7 +54,9 @@ impl Machine for Groups {
                 "the snapshot of the groups has version {version}, and this program reads {SNAPSHOT_VERSION}"
             ));
         }
-        *self = serde_json::from_slice::<Snapshot<Groups>>(snapshot).map_err(damaged)?.groups;
+        let snapshot: Snapshot<Groups> = serde_json::from_slice(snapshot).map_err(damaged)?;
+        *self = snapshot.groups;
+        self.1 = snapshot.former_members;
         Ok(())
     }
 }
@@ -105,8 +109,14 @@ impl Consensus {
     /// # Errors
     /// The answer to the request: this is not the leader, or the controllers do not agree in time.
     pub async fn submit(&self, command: Command) -> Result<Answer, Reply> {
+        self.submit_entry(&command.into()).await
+    }
+
+    /// As [`Consensus::submit`], for an entry that the leader has planned.
+    pub(crate) async fn submit_entry(&self, entry: &Entry) -> Result<Answer, Reply> {
+        let entry = entry.encode().map_err(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
         let begin = Instant::now();
-        let answer = self.node.submit(json(&command)).await;
+        let answer = self.node.submit(entry).await;
         match &answer {
             Ok(_) => self.commands.done.record(u64::try_from(begin.elapsed().as_micros()).unwrap_or(u64::MAX)),
             Err(SubmitError::NotLeader) => {}

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use crate::alive::Heartbeats;
 use crate::consensus::Consensus;
 use crate::elect::Alive;
-use crate::groups::{Answer, Command, ElectMaster, Group};
+use crate::groups::{Answer, ElectMaster, Group};
 use crate::handovers::Handovers;
 use crate::notify;
 
@@ -85,7 +85,11 @@ impl Elections {
             unclean: config.enable_elect_unclean_master,
             alive: alive.clone(),
         };
-        let answer = self.groups.submit(Command::ElectMaster(command)).await?;
+        let logs = self.heartbeats.logs(broker_name);
+        let answer = match self.groups.peek(|groups| groups.plan_election(command, &logs)) {
+            Ok(entry) => self.groups.submit_entry(&entry).await?,
+            Err(answer) => *answer,
+        };
         if let Some(result) = result(&answer) {
             *self.results.lock().entry((broker_name.to_owned(), result)).or_default() += 1;
         }

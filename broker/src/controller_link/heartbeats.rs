@@ -79,12 +79,16 @@ impl Heartbeats {
 impl ControllerLink {
     pub(super) fn heartbeat(&self, id: i64) -> Command {
         let parts = &self.parts;
-        let log = LogState {
-            epoch: self.last_epoch(),
-            end: parts.store.log_range().end,
-            confirmed: parts.controller_mode.confirm_offset(),
+        // In this order, so that the log is never shorter than the other two claim.
+        let is_complete = parts.controller_mode.is_log_complete();
+        let confirmed = parts.controller_mode.durable_confirm_offset();
+        let range = parts.store.log_range();
+        let log = match range.is_empty() && !is_complete {
+            // It has lost all of its messages, wherever it ends.
+            true => LogState { epoch: 0, end: 0, confirmed: 0 },
+            false => LogState { epoch: self.last_epoch(), end: range.end, confirmed },
         };
-        requests::heartbeat(&parts.identity, &parts.config.load(), id, log)
+        requests::heartbeat(&parts.identity, &parts.config.load(), id, log).field(requests::LOG_COMPLETE, is_complete)
     }
 
     /// Stops the heartbeats of a broker whose store takes no messages until its restart, so that the controllers do not

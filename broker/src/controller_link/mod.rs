@@ -40,6 +40,7 @@ use crate::identity::Identity;
 use crate::namesrv_link::{NamesrvLink, resolve};
 use crate::replication::ControllerMode;
 use crate::replication::claims::LivingBrokers;
+use crate::replication::lease::Renewal;
 use crate::stats::now_millis;
 
 /// The pause before a request is repeated if the registration stays in its stage.
@@ -48,6 +49,9 @@ const RETRY: Duration = Duration::from_secs(1);
 const NOTICE_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest time between two questions for the master of the group.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(200);
+
+/// How often a master renews its lease within the lease time.
+const RENEWALS_PER_LEASE: u32 = 3;
 
 /// What a [`ControllerLink`] works with.
 pub struct ControllerLinkParts {
@@ -115,6 +119,7 @@ impl ControllerLink {
     /// The files with the broker's id cannot be used.
     pub fn new(parts: ControllerLinkParts) -> Result<ControllerLink, IdentityError> {
         let files = IdentityFiles::new(&parts.identity, &parts.store_config.load());
+        parts.controller_mode.begin_provisional();
         Ok(ControllerLink {
             controllers: Controllers::new(&parts.identity, parts.config.clone()),
             heartbeats: Heartbeats::new(&parts.identity),
@@ -203,8 +208,18 @@ impl ControllerLink {
             self.heartbeats.start(*id);
             self.heartbeats.call(&self.controllers.leader().await?, self.heartbeat(*id)).await?;
         }
-        let answer = self.ask_with_handover(stage, requests::request(who, stage)).await?;
+        let mut request = requests::request(who, stage);
+        if let Stage::Joining(_) = stage {
+            request = request.field(requests::LOG_COMPLETE, self.parts.controller_mode.is_log_complete());
+        }
+        let renewal = Renewal::begin(self.lease_time());
+        let answer = self.ask_with_handover(stage, request).await?;
         let answer = requests::answer(stage, &answer)?;
+        if let Answer::Group(Group { master: Some(master), .. }) = &answer
+            && Some(master.id) == stage.id()
+        {
+            self.parts.controller_mode.lease().renew(renewal);
+        }
         let next = stage.after(&answer, || format!("{};{}", who.addr, now_millis()));
         let is_new = next != *stage;
         if is_new {
@@ -227,10 +242,12 @@ impl ControllerLink {
             }
         }
         let period = self.parts.config.load().sync_broker_metadata_period;
+        let mut period = Duration::from_millis(u64::try_from(period).unwrap_or(0));
+        if !who.role.is_slave() && !self.parts.store_config.load().all_ack_in_sync_state_set {
+            period = period.min(self.lease_time() / RENEWALS_PER_LEASE);
+        }
         Ok(match stage {
-            Stage::Member(_) => {
-                self.poll_interval(Duration::from_millis(u64::try_from(period).unwrap_or(0)).max(SHORTEST_PERIOD))
-            }
+            Stage::Member(_) => self.poll_interval(period.max(SHORTEST_PERIOD)),
             _ if is_new => Duration::ZERO,
             _ => RETRY,
         })
@@ -367,6 +384,13 @@ impl ControllerLink {
             living.insert(broker.broker_id, hosts.collect());
         }
         Ok(living)
+    }
+
+    /// How long after a request the controllers still consider this broker alive, whose last heartbeat may be older.
+    fn lease_time(&self) -> Duration {
+        let config = self.parts.config.load();
+        let millis = requests::heartbeat_timeout(&config) - i64::from(config.broker_heartbeat_interval);
+        Duration::from_millis(u64::try_from(millis).unwrap_or(0))
     }
 
     fn last_epoch(&self) -> i32 {

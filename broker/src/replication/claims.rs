@@ -8,13 +8,15 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 /// The first pause before the controller is asked again about a slave that does not count.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
+/// How long the controller's response also applies to new connections. All replicas connect after an election.
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
@@ -33,6 +35,7 @@ struct Counted {
 pub struct Claims {
     counted: Mutex<BTreeMap<i64, Counted>>,
     living: watch::Sender<LivingBrokers>,
+    answered_at: Mutex<Option<Instant>>,
     question: Notify,
 }
 
@@ -42,7 +45,7 @@ impl Claims {
         self.question.notified().await;
     }
 
-    /// Repeats the question, after the controller did not answer.
+    /// Asks the controller: again after it did not answer, or before the replicas connect.
     pub fn ask(&self) {
         self.question.notify_one();
     }
@@ -50,13 +53,16 @@ impl Claims {
     /// Takes the controller's answer.
     pub fn answer(&self, living: LivingBrokers) {
         self.living.send_replace(living);
+        *self.answered_at.lock() = Some(Instant::now());
     }
 
     /// Waits until the connection from `addr` counts as the replica `id`.
     pub(super) async fn counts(&self, id: i64, addr: SocketAddr) {
         let mut living = self.living.subscribe();
         let mut pause = FIRST_PAUSE;
-        if self.count(id, addr, None) {
+        let is_recent = self.answered_at.lock().is_some_and(|at| at.elapsed() < MAX_ANSWER_AGE);
+        let known = living.borrow().get(&id).filter(|_| is_recent).cloned();
+        if self.count(id, addr, known.as_deref()) {
             return;
         }
         loop {

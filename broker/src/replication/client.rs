@@ -9,7 +9,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use store::Store;
 use store::epochs::Epochs;
@@ -18,6 +18,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
+use super::confirmed::ConfirmedTruncation;
 use super::controller_mode::ControllerMode;
 use super::divergence::{Apart, Begin};
 use super::flow::Flow;
@@ -31,7 +32,7 @@ use program::off_worker;
 /// The longest pause between two attempts.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// The first pause.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// Time limit for connecting, and for the master's answer to the question for TLS.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// Time limit for the handshake of controller mode. A new master answers once it has its role.
@@ -48,6 +49,8 @@ enum Ended {
     Close(#[from] Close),
     #[error(transparent)]
     Apart(#[from] Apart),
+    #[error(transparent)]
+    Blocked(ConfirmedTruncation),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the master has closed the connection")]
@@ -102,16 +105,23 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
         };
         let before = ha.parts.store.log_range().end;
         let work = async {
+            let began = Instant::now();
             let error = copy(&ha, &master, &mut begin).await;
+            let error = match (error, ha.controller_mode().and_then(|mode| mode.blocked_truncation())) {
+                (Ended::Apart(_), Some(truncation)) => Ended::Blocked(truncation),
+                (error, _) => error,
+            };
             ha.compared.store(false, Ordering::Release);
             if ha.parts.store.log_range().end > before {
                 pause = FIRST_PAUSE;
                 last.clear();
+            } else if began.elapsed() > LONGEST_PAUSE {
+                pause = FIRST_PAUSE;
             }
             let text = error.to_string();
             if text == last {
                 tracing::debug!(master, error = text, "still not connected to the master");
-            } else if matches!(error, Ended::Close(_)) {
+            } else if matches!(error, Ended::Close(_) | Ended::Blocked(_)) {
                 tracing::error!(master, error = text, "the connection to the master is closed");
             } else {
                 tracing::warn!(master, error = text, "no connection to the master");
@@ -159,6 +169,7 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin) -> Ended {
     };
     let sink = ha.parts.store.sink();
     let mut follower = Follower::new(sink.range(), sink.tail(), sink.file_len(), clock::now());
+    let mut master_end = 0;
     if let Some(controller_mode) = controller_mode {
         let mut hello = controller_mode.hello(ha.parts.identity.role.id());
         hello.from_last_file &= !matches!(begin, Begin::OldestFile(_));
@@ -169,11 +180,12 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin) -> Ended {
         if let Err(apart) = controller_mode.compare(sink.range(), &master) {
             return apart.into();
         }
+        master_end = master.end;
         follower = begin.apply(follower.with_epochs(master.epochs), &controller_mode.epochs());
     }
     tracing::info!(master, ?begin, from = follower.start(), end = sink.range().end, "connected to the master");
     ha.client.lock().last_read_timestamp = now_millis();
-    let Err(ended) = run(ha, stream, &mut follower, &mut OwnLog { sink, controller_mode }).await;
+    let Err(ended) = run(ha, stream, &mut follower, master_end, &mut OwnLog { sink, controller_mode }).await;
     ha.client.lock().transferred_byte_in_second = 0;
     let Some(controller_mode) = controller_mode else { return ended };
     let next = match &ended {
@@ -187,10 +199,12 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin) -> Ended {
     ended
 }
 
+/// `master_end`: in controller mode, the end of the master's log at the handshake.
 async fn run(
     ha: &Ha,
     mut stream: TcpStream,
     follower: &mut Follower,
+    master_end: u64,
     log: &mut OwnLog<'_>,
 ) -> Result<std::convert::Infallible, Ended> {
     let mut buffer = vec![0; READ_SIZE];
@@ -203,6 +217,11 @@ async fn run(
         let waits_for_disk = log.controller_mode.is_some() && ha.parts.store.is_sync_flush();
         if waits_for_disk {
             follower.set_durable(ha.parts.store.flushed().get());
+        }
+        if let Some(controller_mode) = log.controller_mode
+            && follower.durable_position() >= master_end
+        {
+            controller_mode.caught_up();
         }
         if let Some(report) = follower.report(heartbeat, now) {
             // A master that does not read is treated like one that does not send.

@@ -18,20 +18,24 @@ use remoting::body::replica_report::MasterReport;
 use remoting::body::sync_state::SyncStateSet;
 use store::epochs::{Epoch, EpochFile, Epochs};
 use store::{Store, StoreError, Watermark};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::acks::Slave;
 use super::claims::Claims;
 use super::clock;
+use super::confirmed::{Confirmed, ConfirmedFile, ConfirmedTruncation};
 use super::divergence::{self, Apart, Begin, Removal};
 use super::feeder::FrameInfo;
 use super::follower::Close;
 use super::handshake::{Hello, MasterLog};
-use super::sync_set::Replicas;
+use super::lease::{Contact, Lease};
+use super::sync_set::{Policy, Replicas};
 
 /// The interval at which lagging replicas and epochs of deleted messages are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest time between two writes of the confirm offset.
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a master that stops waits for its replicas.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(3);
 
@@ -48,6 +52,16 @@ pub struct ControllerMode {
     alone: AtomicBool,
     /// The number of brokers in the confirmed set.
     in_sync: AtomicI32,
+    /// The number of those that are connected and keep up, including this one; 0 on a slave.
+    connected_in_sync: AtomicI32,
+    /// Notified when that number changes.
+    in_sync_changed: Notify,
+    /// Whether an election makes this broker a provisional master, see [`Replicas::set_provisional`].
+    begins_provisional: AtomicBool,
+    lease: Lease,
+    confirmed: ConfirmedFile,
+    /// The truncation that waits for an operator.
+    blocked: Mutex<Option<ConfirmedTruncation>>,
     /// All required replicas have the log up to here. Outdated while this broker is alone.
     confirm_offset: Watermark,
     /// Changes when all slaves have to connect again.
@@ -69,6 +83,7 @@ impl ControllerMode {
         if epochs.cut(store.log_range().end + 1) {
             file.write(&epochs)?;
         }
+        let confirmed = ConfirmedFile::open(&config.load(), store.log_range())?;
         Ok(ControllerMode {
             config,
             store,
@@ -78,12 +93,24 @@ impl ControllerMode {
             claims: Claims::default(),
             alone: AtomicBool::new(false),
             in_sync: AtomicI32::new(0),
+            connected_in_sync: AtomicI32::new(0),
+            in_sync_changed: Notify::new(),
+            begins_provisional: AtomicBool::new(false),
+            lease: Lease::default(),
+            confirmed,
+            blocked: Mutex::default(),
             confirm_offset: Watermark::default(),
             generation: AtomicU32::new(0),
             proposed: watch::Sender::default(),
             is_master: watch::Sender::default(),
             removal: watch::Sender::default(),
         })
+    }
+
+    /// Promises the controllers that this broker, once elected, confirms nothing before they have decided on its first
+    /// proposal. The caller must send them [`ControllerMode::proposal`].
+    pub(crate) fn begin_provisional(&self) {
+        self.begins_provisional.store(true, Ordering::Relaxed);
     }
 
     /// This broker, with the id `me`, is the master of `epoch` from the end of its log on. `set`: the replicas in sync
@@ -110,9 +137,16 @@ impl ControllerMode {
             if !replicas.become_master(me, current, set, range.end, now) {
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
+            if self.begins_provisional.load(Ordering::Relaxed) {
+                replicas.set_provisional();
+            }
         });
+        // The log of the elected master is the one that counts.
+        self.confirmed.set_complete();
+        *self.blocked.lock() = None;
         self.removal.send_replace(None);
         self.is_master.send_replace(true);
+        self.claims.ask();
         Ok(())
     }
 
@@ -124,6 +158,7 @@ impl ControllerMode {
     pub fn become_slave(&self, epoch: i32) -> io::Result<()> {
         self.check_epoch(epoch)?;
         self.is_master.send_replace(false);
+        *self.blocked.lock() = None;
         self.update(|replicas, _| replicas.become_slave());
         Ok(())
     }
@@ -188,15 +223,97 @@ impl ControllerMode {
         self.replicas.lock().known_set().clone()
     }
 
-    /// The offset up to which all replicas in sync have the log. As in Java it is the end of a master's log unless
-    /// sends wait for these replicas (`allAckInSyncStateSet`).
+    /// The offset up to which all replicas in sync have the log.
     pub fn confirm_offset(&self) -> u64 {
-        let waits_for_none = || *self.is_master.borrow() && !self.config.load().all_ack_in_sync_state_set;
-        let whole = self.is_alone() || waits_for_none();
-        if whole { self.store.log_range().end } else { self.confirm_offset.get() }
+        // The end is read first: messages that arrive once a replica is required are not confirmed.
+        let end = self.store.log_range().end;
+        if self.is_alone() { end } else { self.confirm_offset.get() }
     }
 
-    /// The number of replicas in sync, including this broker.
+    /// The confirm offset, with `SYNC_FLUSH` as far as the log is on disk.
+    pub(crate) fn durable_confirm_offset(&self) -> u64 {
+        let flushed = if self.store.is_sync_flush() { self.store.flushed().get() } else { u64::MAX };
+        self.confirm_offset().min(flushed)
+    }
+
+    /// Whether the log has all that this broker has acknowledged, see [`super::confirmed`].
+    pub fn is_log_complete(&self) -> bool {
+        self.confirmed.is_complete()
+    }
+
+    /// This slave has all that its master had when it connected.
+    pub(super) fn caught_up(&self) {
+        self.confirmed.set_complete();
+    }
+
+    /// The truncation of confirmed messages that this slave does not perform without an operator.
+    pub fn blocked_truncation(&self) -> Option<ConfirmedTruncation> {
+        *self.blocked.lock()
+    }
+
+    /// An operator permits the blocked truncation if it keeps the log up to `offset`.
+    ///
+    /// # Errors
+    /// The blocked truncation, which removes more.
+    pub(crate) fn permit_truncation(&self, offset: u64) -> Result<(), ConfirmedTruncation> {
+        let _file = self.file.lock();
+        let Some(truncation) = self.blocked_truncation() else { return Ok(()) };
+        if truncation.from < offset {
+            return Err(truncation);
+        }
+        tracing::warn!(
+            truncation.from,
+            truncation.confirmed,
+            "an operator has permitted truncating confirmed messages"
+        );
+        self.removal.send_replace(Some(Removal::From(truncation.from)));
+        Ok(())
+    }
+
+    /// The time for which the controllers elect no other master.
+    pub(crate) fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    /// Who shows that this broker is still the master.
+    #[inline]
+    pub(crate) fn contact(&self) -> Contact {
+        if self.is_alone() {
+            Contact::Controller
+        } else {
+            self.lease.contact(self.connected_in_sync() > 1, clock::now())
+        }
+    }
+
+    /// On a master: the number of in-sync replicas that are connected and keep up, including this broker.
+    #[inline]
+    pub fn connected_in_sync(&self) -> i32 {
+        self.connected_in_sync.load(Ordering::SeqCst)
+    }
+
+    /// Whether this broker is the master, with `minInSyncReplicas` connected in-sync replicas.
+    pub fn has_enough_in_sync(&self) -> bool {
+        self.connected_in_sync() >= self.config.load().min_in_sync_replicas.max(1)
+    }
+
+    /// Waits for [`ControllerMode::has_enough_in_sync`], without a timeout.
+    pub async fn enough_in_sync(&self) {
+        loop {
+            let changed = self.in_sync_changed.notified();
+            if self.has_enough_in_sync() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// On a master: the ids of the connected in-sync replicas that have the whole log.
+    pub fn caught_up_replicas(&self) -> Vec<i64> {
+        let (replicas, end) = (self.replicas.lock(), self.store.log_range().end);
+        replicas.in_sync(clock::now(), u64::MAX).filter(|(_, position)| *position >= end).map(|(id, _)| id).collect()
+    }
+
+    /// The size of the SyncStateSet, which may have members that are not connected.
     pub fn in_sync(&self) -> i32 {
         self.in_sync.load(Ordering::SeqCst)
     }
@@ -210,22 +327,65 @@ impl ControllerMode {
     /// Waits until all required replicas have the log up to `end`. Returns false if fewer than `least` brokers are in
     /// sync then, including this one.
     pub async fn confirmed_by(&self, least: i32, end: u64) -> bool {
+        if self.connected_in_sync() < self.in_sync() {
+            // A lost member leaves the set once a message waits for it.
+            self.update(|_, _| ());
+        }
         self.confirm_offset.reached(end).await && self.in_sync() >= least
     }
 
     /// On a master that takes no messages any more: waits until all required replicas have the whole log.
     pub async fn hand_over(&self) {
         let end = self.store.log_range().end;
-        let is_done = !*self.is_master.borrow() || self.is_alone();
-        if !is_done && tokio::time::timeout(HAND_OVER_LIMIT, self.confirm_offset.reached(end)).await.is_err() {
+        let is_done = !self.has_enough_in_sync() || self.is_alone();
+        if !is_done && tokio::time::timeout(HAND_OVER_LIMIT, self.confirmed_by(0, end)).await.is_err() {
             tracing::warn!("the replicas have not copied the last messages of this master");
         }
     }
 
-    /// Looks at the replicas and the epochs each second, until `stop`.
+    /// Does the periodic work until `stop`.
     pub(super) async fn run(&self, stop: &CancellationToken) {
-        while stop.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
+        stop.run_until_cancelled(async { tokio::join!(self.check_periodically(), self.save_confirm_offsets()) }).await;
+        self.note_offsets();
+        program::off_worker(|| self.confirmed.sync());
+    }
+
+    /// Updates what the file of the confirm offset gets. A log that is about to be truncated is not expected to keep its
+    /// length.
+    fn note_offsets(&self) -> Confirmed {
+        let confirm_offset = self.durable_confirm_offset();
+        let end = if self.store.is_sync_flush() { self.store.flushed().get() } else { self.store.log_range().end };
+        let end = match *self.removal.borrow() {
+            Some(Removal::From(offset)) => end.min(offset),
+            Some(Removal::All) | None => end,
+        };
+        self.confirmed.update(confirm_offset, end)
+    }
+
+    /// Writes the confirm offset soon after each change, and fsyncs it each second.
+    async fn save_confirm_offsets(&self) {
+        let mut synced_at = tokio::time::Instant::now();
+        loop {
+            let seen = self.confirm_offset.get();
+            self.note_offsets();
+            if self.confirmed.is_dirty() && synced_at.elapsed() >= INTERVAL {
+                program::off_worker(|| self.confirmed.sync());
+                synced_at = tokio::time::Instant::now();
+            } else if self.confirmed.is_dirty() {
+                program::off_worker(|| self.confirmed.write());
+            }
+            tokio::time::sleep(SAVE_INTERVAL).await;
+            let _ = tokio::time::timeout(INTERVAL, self.confirm_offset.reached(seen + 1)).await;
+        }
+    }
+
+    /// Looks at the replicas and the epochs each second.
+    async fn check_periodically(&self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
             self.update(|_, _| ());
+            // The configuration may have changed.
+            self.in_sync_changed.notify_waiters();
             let start = self.store.log_range().start;
             if self.epochs.load().list().get(1).is_some_and(|second| second.start <= start)
                 && let Err(error) = self.change_epochs(&self.file.lock(), |epochs| _ = epochs.forget(start))
@@ -243,14 +403,13 @@ impl ControllerMode {
 
     /// Whether consumers get confirmed messages only.
     pub fn hides_rest(config: &MessageStoreConfig) -> bool {
-        config.all_ack_in_sync_state_set && !config.read_un_committed
+        !config.read_un_committed
     }
 
     /// What the frames of a master carry besides the log. With `SYNC_FLUSH` the confirm offset covers only what is on
     /// the master's disk, so consumers of a slave read no message that the master may lose.
     pub(super) fn frame_info(&self) -> FrameInfo {
-        let flushed = if self.store.is_sync_flush() { self.store.flushed().get() } else { u64::MAX };
-        FrameInfo { epochs: self.epochs(), confirm_offset: self.confirm_offset().min(flushed) }
+        FrameInfo { epochs: self.epochs(), confirm_offset: self.durable_confirm_offset() }
     }
 
     /// What this broker says about its log.
@@ -266,11 +425,15 @@ impl ControllerMode {
 
     /// Changes the replicas, and applies what follows from that.
     fn update(&self, change: impl FnOnce(&mut Replicas, u64)) {
-        let hides_rest = ControllerMode::hides_rest(&self.config.load());
-        let longest_lag = u64::try_from(self.config.load().ha_max_time_slave_not_catchup).unwrap_or(0);
+        let config = self.config.load();
+        let hides_rest = ControllerMode::hides_rest(&config);
+        let longest_lag = u64::try_from(config.ha_max_time_slave_not_catchup).unwrap_or(0);
+        let min_in_sync = usize::try_from(config.min_in_sync_replicas).unwrap_or(0);
         let end = || self.store.log_range().end;
         let mut replicas = self.replicas.lock();
         let now = clock::now();
+        self.lease.note_running(now);
+        replicas.set_policy(Policy { all_ack: config.all_ack_in_sync_state_set, min_in_sync });
         change(&mut replicas, now);
         if !replicas.is_alone() && self.alone.swap(false, Ordering::SeqCst) && hides_rest {
             self.store.set_confirm_offset(end(), true);
@@ -282,8 +445,15 @@ impl ControllerMode {
         let in_sync = i32::try_from(replicas.known_set().sync_state_set.len()).unwrap_or(i32::MAX);
         self.in_sync.store(in_sync, Ordering::SeqCst);
         self.alone.store(is_alone, Ordering::SeqCst);
-        // Senders that were not alone wait for an offset before this end.
-        self.confirm_offset.advance(if is_alone { end() } else { replicas.confirm_offset() });
+        let connected = if replicas.is_master() { 1 + replicas.in_sync(now, longest_lag).count() } else { 0 };
+        let connected = i32::try_from(connected).unwrap_or(i32::MAX);
+        if self.connected_in_sync.swap(connected, Ordering::SeqCst) != connected {
+            self.in_sync_changed.notify_waiters();
+        }
+        if replicas.is_confirming() {
+            // Senders that were not alone wait for an offset before this end.
+            self.confirm_offset.advance(if is_alone { end() } else { replicas.confirm_offset() });
+        }
         self.proposed.send_if_modified(|proposed| {
             let changed = proposed.as_ref() != replicas.proposed();
             if changed {
@@ -370,7 +540,7 @@ impl ControllerMode {
         false
     }
 
-    /// Notes what must be removed after a comparison.
+    /// Notes what must be removed after a comparison, unless it is confirmed.
     ///
     /// # Errors
     /// The result of the comparison, or this broker is the master now.
@@ -380,7 +550,14 @@ impl ControllerMode {
             return Err(Apart::Elected);
         }
         let removal = found.as_ref().err().and_then(Apart::removal);
-        self.removal.send_if_modified(|before| std::mem::replace(before, removal) != removal);
+        let confirmed = self.note_offsets();
+        let is_protected = self.config.load().all_ack_in_sync_state_set;
+        let blocked = removal.and_then(|removal| confirmed.check(removal).err()).filter(|_| is_protected);
+        *self.blocked.lock() = blocked;
+        // A truncation that an operator has permitted stays.
+        let keeps = |before: &Option<Removal>| blocked.is_some() && *before == removal;
+        let removal = removal.filter(|_| blocked.is_none());
+        self.removal.send_if_modified(|before| !keeps(before) && std::mem::replace(before, removal) != removal);
         found
     }
 

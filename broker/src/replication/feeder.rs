@@ -11,7 +11,8 @@
 //! its store. When files are deleted that a slave is receiving, the connection is closed.
 //!
 //! In controller mode 0 stands for the start of the oldest file, unless the slave wants the newest one. A frame never
-//! has messages of two epochs. A new epoch is sent at once, also without messages.
+//! has messages of two epochs. A new epoch is sent at once, also without messages, and a new confirm offset after
+//! a short pause.
 //!
 //! Times are milliseconds of any one clock.
 
@@ -22,6 +23,9 @@ use thiserror::Error;
 
 use super::flow::Flow;
 use super::wire::{BadHeader, Format, Header, Packet, Reports};
+
+/// How long a new confirm offset waits for a frame with messages, in milliseconds.
+const CONFIRM_DELAY: u64 = 50;
 
 /// The configuration; it may change between two calls.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +108,9 @@ pub struct Feeder {
     info: Option<FrameInfo>,
     /// The epoch of the last frame.
     epoch: i32,
+    /// The confirm offset of the last frame.
+    sent_confirm_offset: u64,
+    last_tick: u64,
     acked: i64,
     copied: u64,
     next: Option<u64>,
@@ -123,6 +130,8 @@ impl Feeder {
             from_oldest_file: false,
             info: None,
             epoch: -1,
+            sent_confirm_offset: 0,
+            last_tick: now,
             acked: -1,
             copied: 0,
             next: None,
@@ -235,13 +244,22 @@ impl Feeder {
     /// # Errors
     /// The connection must be closed.
     pub fn tick(&mut self, idle: bool, settings: &Settings, now: u64) -> Result<Option<Frame>, Close> {
+        self.last_tick = now;
         let silent = now.saturating_sub(self.last_read);
         if silent > settings.housekeeping {
             return Err(Close::Silent(silent));
         }
         let Some(offset) = self.next.filter(|_| idle) else { return Ok(None) };
-        let due = now.saturating_sub(self.last_write) > settings.heartbeat || self.is_new_epoch(offset);
+        let pause = now.saturating_sub(self.last_write);
+        let confirms_more = self.awaits_confirm_offset()
+            && self.info.as_ref().is_some_and(|info| info.confirm_offset > self.sent_confirm_offset);
+        let due = pause > settings.heartbeat || self.is_new_epoch(offset) || confirms_more && pause >= CONFIRM_DELAY;
         Ok(due.then(|| self.make(offset, 0, now)))
+    }
+
+    /// Whether the slave has all that was sent, and does not know that it is confirmed.
+    fn awaits_confirm_offset(&self) -> bool {
+        self.info.is_some() && self.next == Some(self.copied) && self.sent_confirm_offset < self.copied
     }
 
     /// Whether the offset has another epoch than the last frame. The first frame has messages if there are any: the
@@ -256,7 +274,8 @@ impl Feeder {
         let close = self.last_read.saturating_add(settings.housekeeping);
         let beat = self.next.map_or(u64::MAX, |_| self.last_write.saturating_add(settings.heartbeat));
         let turn = if self.throttled { self.flow.turns_at() } else { u64::MAX };
-        close.min(beat).saturating_add(1).min(turn)
+        let confirm = if self.awaits_confirm_offset() { self.last_tick + CONFIRM_DELAY } else { u64::MAX };
+        close.min(beat).saturating_add(1).min(turn).min(confirm)
     }
 
     fn make(&mut self, offset: u64, len: u64, now: u64) -> Frame {
@@ -266,6 +285,7 @@ impl Feeder {
             (epoch.unwrap_or(Epoch { number: 0, start: 0 }), info.confirm_offset)
         });
         self.epoch = epoch.map_or(-1, |(epoch, _)| epoch.number);
+        self.sent_confirm_offset = epoch.map_or(0, |(_, confirm_offset)| confirm_offset);
         self.last_write = now;
         let header = Packet::header(Header { offset, len: len as u32 }, epoch);
         self.flow.add(len + header.len() as u64, now);

@@ -215,6 +215,11 @@ impl Follower {
         if self.begins.is_some() || at < self.own_end { 0 } else { self.end() }
     }
 
+    /// As [`Follower::position`], as far as the log is on disk.
+    pub fn durable_position(&self) -> u64 {
+        self.position().min(self.durable)
+    }
+
     /// The offset from which on the log is compared.
     pub fn start(&self) -> u64 {
         self.start
@@ -264,7 +269,7 @@ impl Follower {
             None if self.from_oldest_file => 0,
             None => self.start,
             Some(reported) => {
-                let position = self.position().min(self.durable);
+                let position = self.durable_position();
                 // The requested offset counts as reported, but confirms nothing.
                 if !beat && (position == reported || position == 0) {
                     return None;
@@ -298,8 +303,11 @@ impl Follower {
             // A master with more log would have sent it before the heartbeat.
             Some(at) if header.len == 0 && at == self.start && at < self.own_end => return Err(Close::NotThere(at)),
             Some(at) if header.len == 0 => self.behind |= at < self.own_end,
-            None if header.len == 0 && self.from_oldest_file => return Err(Close::NotThere(self.start)),
-            None if header.len > 0 => {
+            None if header.len == 0 && self.from_oldest_file && header.offset < self.own_end => {
+                return Err(Close::NotThere(self.start));
+            }
+            // A master that has lost all of its oldest file sends the start of its log in a heartbeat.
+            None if header.len > 0 || self.from_oldest_file => {
                 if !header.offset.is_multiple_of(self.file_len) {
                     return Err(Close::OtherFileSize(header.offset, self.file_len));
                 }

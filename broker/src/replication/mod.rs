@@ -4,13 +4,14 @@
 //! or a clock. [`acks`] knows the progress of the slaves and wakes the sends that wait for them.
 //!
 //! In controller mode connections begin with a [`handshake`], the log has [epochs](store::epochs), [`divergence`] finds
-//! what the master does not have, and [`sync_set`] decides which replicas must have a message. The rest of the broker
-//! uses [`ControllerMode`].
+//! what the master does not have, and [`sync_set`] decides which replicas must have a message. [`confirmed`] keeps
+//! confirmed messages from truncation. The rest of the broker uses [`ControllerMode`].
 
 pub mod acks;
 pub mod claims;
 mod client;
 mod clock;
+pub mod confirmed;
 mod controller_mode;
 pub mod divergence;
 mod encryption;
@@ -18,6 +19,7 @@ pub mod feeder;
 mod flow;
 pub mod follower;
 pub mod handshake;
+pub(crate) mod lease;
 mod prerequisite;
 mod pump;
 mod server;

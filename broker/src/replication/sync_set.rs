@@ -10,6 +10,13 @@
 //!
 //! The controller may refuse a replica. So lost ones are removed first, and new ones are proposed one at a time.
 //!
+//! A replica stays electable until something is confirmed without it:
+//!
+//! - With [`Policy::all_ack`] a lost member is removed only when a message waits for it. No set below
+//!   [`Policy::min_in_sync`] is proposed, and such a set confirms nothing.
+//! - A *provisional* master confirms nothing until the controller has decided on a proposal. Until then the controller
+//!   may elect the members of the set before the election.
+//!
 //! Invariant: the confirm offset never decreases while this broker is the master. Times are milliseconds of any one
 //! clock.
 
@@ -26,6 +33,22 @@ const CONNECT_TIME: u64 = 5000;
 const RETRY_TIME: u64 = 1000;
 /// How long a replica that the controller has refused is not proposed again.
 const REFUSED_TIME: u64 = 5000;
+
+/// The settings that decide when the set shrinks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Policy {
+    /// `allAckInSyncStateSet`
+    pub all_ack: bool,
+    /// `minInSyncReplicas`
+    pub min_in_sync: usize,
+}
+
+impl Policy {
+    /// The size of the smallest set that confirms messages.
+    fn smallest_set(self) -> usize {
+        if self.all_ack { self.min_in_sync } else { 0 }
+    }
+}
 
 /// A connected replica.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +70,8 @@ struct Replica {
 pub struct Replicas {
     me: i64,
     is_master: bool,
+    policy: Policy,
+    is_provisional: bool,
     /// The epoch of this master.
     epoch: Epoch,
     /// The time of the election.
@@ -72,6 +97,8 @@ impl Default for Replicas {
         Replicas {
             me: 0,
             is_master: false,
+            policy: Policy::default(),
+            is_provisional: false,
             epoch: Epoch { number: 0, start: 0 },
             since: 0,
             known_set: SyncStateSet::default(),
@@ -99,6 +126,7 @@ impl Replicas {
         *self = Replicas {
             me,
             is_master: true,
+            policy: self.policy,
             epoch,
             since: now,
             known_set: set,
@@ -107,6 +135,21 @@ impl Replicas {
             ..Replicas::default()
         };
         goes_on
+    }
+
+    /// After [`Replicas::become_master`]: the controller may still elect replicas outside a set of one.
+    pub fn set_provisional(&mut self) {
+        self.is_provisional = self.known_set.sync_state_set.len() == 1;
+    }
+
+    /// Whether the controller may still elect replicas outside the set.
+    pub fn is_provisional(&self) -> bool {
+        self.is_provisional
+    }
+
+    /// Takes the present settings.
+    pub fn set_policy(&mut self, policy: Policy) {
+        self.policy = policy;
     }
 
     /// This broker is no master any more.
@@ -120,7 +163,7 @@ impl Replicas {
         self.is_controller_behind = set.sync_state_set_epoch < self.known_set.sync_state_set_epoch;
         if set.sync_state_set_epoch > self.known_set.sync_state_set_epoch {
             self.joining.retain(|id| !set.sync_state_set.contains(id));
-            self.known_set = set;
+            (self.known_set, self.is_provisional) = (set, false);
             // The controller refuses proposals that were made for an older set.
             self.proposed = None;
         }
@@ -135,7 +178,10 @@ impl Replicas {
         if master_epoch != self.epoch.number {
             return false;
         }
-        if set.sync_state_set_epoch <= self.known_set.sync_state_set_epoch {
+        if self.is_provisional && set == self.known_set && self.proposed.as_ref() == Some(&set.sync_state_set) {
+            // A controller without former members rejects the set that it has.
+            (self.is_provisional, self.proposed) = (false, None);
+        } else if set.sync_state_set_epoch <= self.known_set.sync_state_set_epoch {
             for id in self.proposed.take().iter().flatten().filter(|id| !self.known_set.sync_state_set.contains(id)) {
                 if let Some(replica) = self.connected.get_mut(id) {
                     replica.joins_at = now + REFUSED_TIME;
@@ -194,7 +240,23 @@ impl Replicas {
 
     /// Whether this broker is the only replica that must have a message.
     pub fn is_alone(&self) -> bool {
-        self.is_master && self.required().next().is_none()
+        self.is_confirming() && self.required().next().is_none()
+    }
+
+    /// Whether the controller can elect only required replicas, and these are enough. Otherwise the confirm offset
+    /// stands still, and the part of the log that this master has inherited may not be replicated.
+    pub fn is_confirming(&self) -> bool {
+        self.is_master && !self.is_provisional && self.known_set.sync_state_set.len() >= self.policy.smallest_set()
+    }
+
+    /// The other members of the set that are connected, keep up and have the confirmed log, with their positions.
+    pub fn in_sync(&self, now: u64, longest_lag: u64) -> impl Iterator<Item = (i64, u64)> {
+        let in_sync = move |(id, replica): &(&i64, &Replica)| {
+            self.known_set.sync_state_set.contains(id)
+                && replica.position >= self.confirm_offset
+                && now.saturating_sub(replica.caught_up) <= longest_lag
+        };
+        self.connected.iter().filter(in_sync).map(|(id, replica)| (*id, replica.position))
     }
 
     /// Updates the confirm offset and makes a proposal if necessary. To be called after each change, with the current
@@ -215,7 +277,9 @@ impl Replicas {
         self.joining.retain(|id| connected.get(id).is_some_and(|replica| !lags(replica)));
         let position = |id: &i64| connected.get(id).map_or(0, |replica| replica.position);
         let everywhere = self.required().map(position).min().filter(|_| !self.alone);
-        self.confirm_offset = self.confirm_offset.max(everywhere.unwrap_or(end).min(end));
+        if self.alone || self.is_confirming() {
+            self.confirm_offset = self.confirm_offset.max(everywhere.unwrap_or(end).min(end));
+        }
         self.alone = self.is_alone();
         if self.proposed.is_some() || now < self.retry_at || !self.known_set.sync_state_set.contains(&self.me) {
             return;
@@ -226,12 +290,22 @@ impl Replicas {
             None => !self.gone.contains(id) && now <= self.since + CONNECT_TIME,
         };
         let known = &self.known_set.sync_state_set;
-        let joins = self.joining.iter().copied().find(|id| position(id) >= self.confirm_offset);
-        if self.is_controller_behind || !known.iter().all(stays) {
-            self.proposed = Some(known.iter().copied().filter(stays).collect());
-        } else if let Some(id) = joins {
-            self.proposed = Some(known.iter().copied().chain([id]).collect());
-            self.joining.remove(&id);
+        if self.is_controller_behind {
+            self.proposed = Some(known.clone());
+            return;
+        }
+        let ready = self.joining.iter().copied().filter(|id| position(id) >= self.confirm_offset);
+        let (kept, smallest) = (known.iter().filter(|id| stays(id)).count(), self.policy.smallest_set());
+        // The controller rejects a set with a dead member, so nobody joins while one is in it.
+        let is_needed = !self.policy.all_ack || end > self.confirm_offset || ready.clone().next().is_some();
+        let shrinks = kept < known.len() && is_needed;
+        let wanted = smallest.saturating_sub(kept).max(usize::from(!shrinks));
+        let joins = ready.take(wanted);
+        let added = joins.clone().count();
+        if kept + added >= smallest && (shrinks || added > 0 || self.is_provisional) {
+            let proposed: BTreeSet<i64> = known.iter().copied().filter(stays).chain(joins).collect();
+            self.joining.retain(|id| !proposed.contains(id));
+            self.proposed = Some(proposed);
         }
     }
 

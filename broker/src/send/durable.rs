@@ -5,8 +5,9 @@
 //! is stored if there are too few replicas. With `enableAutoInSyncReplicas` the connected replicas suffice, but
 //! at least `minInSyncReplicas`.
 //!
-//! In controller mode a message is refused when fewer than `minInSyncReplicas` brokers are in sync. If they become fewer
-//! during the wait for all of them (`allAckInSyncStateSet`), the answer is that of a timeout.
+//! In controller mode a message is refused when fewer than `minInSyncReplicas` brokers are in sync and connected. If
+//! they become fewer during the wait for all of them (`allAckInSyncStateSet`), the answer is that of a timeout. A master
+//! that may have been replaced waits for a replica under every setting, and rejects the message if it has none.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use store::Store;
 use super::Sender;
 use crate::message::refusal::Refusal;
 use crate::replication::Ha;
+use crate::replication::lease::Contact;
 
 /// The conditions for the answer to a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,11 +90,19 @@ impl Sender {
         let too_few = || Refusal::new(ResponseCode::SYSTEM_ERROR, "in-sync replicas not enough");
         let mut wanted = config.in_sync_replicas;
         if let Some(controller_mode) = self.parts.ha.controller_mode() {
-            if controller_mode.in_sync() < config.min_in_sync_replicas {
+            if controller_mode.connected_in_sync() < config.min_in_sync_replicas {
                 return Err(too_few());
             }
             if config.all_ack_in_sync_state_set {
                 return Ok(Copies::AllInSync(config.min_in_sync_replicas));
+            }
+            match controller_mode.contact() {
+                Contact::Controller => {}
+                Contact::Replicas => wanted = wanted.max(2),
+                Contact::None => {
+                    let remark = "this master has lost contact with the controllers and its replicas";
+                    return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark));
+                }
             }
         } else if self.parts.config.load().enable_slave_acting_master {
             let there = self.parts.ha.in_sync_replicas();

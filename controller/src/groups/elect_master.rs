@@ -59,13 +59,7 @@ impl ElectMaster {
                 group.set_master(Some(master));
                 Answer::done(group)
             }
-            Outcome::Stays(master) => Answer {
-                code: ResponseCode::CONTROLLER_MASTER_STILL_EXIST.0,
-                remark: Some(format!(
-                    "The old master {master} is still alive, not need to elect new master for broker {broker_name}"
-                )),
-                group: Some(group.clone()),
-            },
+            Outcome::Stays(master) => Answer::master_stays(group, master),
             Outcome::Wait => failed("Failed to elect a new master: not all replicas in sync have reported lately"),
             Outcome::Nobody if id.is_none() => {
                 if group.master.is_some() {

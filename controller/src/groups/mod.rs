@@ -5,12 +5,16 @@
 //!
 //! - The master's epoch grows with every change of the master, and each epoch has one master at most.
 //! - The set's epoch grows with every change of the set. A new master is alone in the set.
-//! - Without a master the set stays as it was, because only its members have all messages.
+//! - Without a master the set stays as it was, because its members have all messages.
+//!
+//! The effect of a logged command never changes, because controllers of several releases apply one log. `eligible` has
+//! the rules by which the leader chooses the command.
 
 mod alter_sync_state_set;
 mod apply_broker_id;
 mod clean_broker_data;
 mod elect_master;
+mod eligible;
 mod import;
 mod register_broker;
 #[cfg(test)]
@@ -26,6 +30,8 @@ pub use alter_sync_state_set::AlterSyncStateSet;
 pub use apply_broker_id::ApplyBrokerId;
 pub use clean_broker_data::CleanBrokerData;
 pub use elect_master::ElectMaster;
+pub(crate) use eligible::FormerMembers;
+pub use eligible::{Entry, LogStatus};
 pub use import::Import;
 pub use register_broker::RegisterBroker;
 
@@ -46,7 +52,8 @@ pub(crate) const MAX_EPOCH: i32 = 1_000_000_000;
 
 /// All groups, by the broker name that their replicas share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Groups(BTreeMap<String, Group>);
+#[serde(transparent)]
+pub struct Groups(BTreeMap<String, Group>, #[serde(skip)] pub(crate) FormerMembers);
 
 /// The brokers with one broker name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -118,6 +125,12 @@ impl Answer {
         Answer { code: code.0, remark: Some(remark.into()), group: None }
     }
 
+    fn master_stays(group: &Group, master: i64) -> Answer {
+        let name = &group.name;
+        let remark = format!("The old master {master} is still alive, not need to elect new master for broker {name}");
+        Answer { code: ResponseCode::CONTROLLER_MASTER_STILL_EXIST.0, remark: Some(remark), group: Some(group.clone()) }
+    }
+
     /// Whether the command was carried out.
     pub fn is_done(&self) -> bool {
         self.code == ResponseCode::SUCCESS.0
@@ -127,14 +140,7 @@ impl Answer {
 impl Groups {
     /// Carries out a command, or refuses it and changes nothing but [`Group::last_request`].
     pub fn apply(&mut self, command: Command) -> Answer {
-        match command {
-            Command::ApplyBrokerId(command) => command.apply(self),
-            Command::RegisterBroker(command) => command.apply(self),
-            Command::ElectMaster(command) => command.apply(self),
-            Command::AlterSyncStateSet(command) => command.apply(self),
-            Command::CleanBrokerData(command) => command.apply(self),
-            Command::Import(command) => command.apply(self),
-        }
+        self.apply_entry(command.into())
     }
 
     /// Returns a group by its broker name.

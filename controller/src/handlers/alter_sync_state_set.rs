@@ -10,7 +10,7 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender, later, missing, reply, set_of};
 use crate::elections::Elections;
-use crate::groups::{AlterSyncStateSet, Command};
+use crate::groups::AlterSyncStateSet;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONTROLLER_ALTER_SYNC_STATE_SET,
@@ -46,7 +46,8 @@ impl Handler for Alter {
                 set_epoch: set.sync_state_set_epoch,
                 number,
             };
-            let answer = elections.groups.submit(Command::AlterSyncStateSet(command)).await?;
+            let entry = elections.groups.peek(|groups| groups.plan_set(command));
+            let answer = elections.groups.submit_entry(&entry).await?;
             let changed = answer.group.as_ref();
             let epoch = changed.map_or(0, |group| group.sync_state_set_epoch);
             let reply = reply(&answer).header(&header::AlterSyncStateSetResponse { new_sync_state_set_epoch: epoch });

@@ -8,10 +8,14 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{FieldError, Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender};
-use crate::alive::{Beat, DEFAULT_TIMEOUT, Heartbeats};
+use crate::alive::{Beat, DEFAULT_TIMEOUT, Heartbeats, LogReport};
 use crate::consensus::Consensus;
 use crate::elect::Progress;
+use crate::groups::LogStatus;
 use crate::unregistered::Broker;
+
+/// A field of heartbeats and registrations that only FerroMQ brokers send.
+const LOG_COMPLETE: &str = "logComplete";
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::BROKER_HEARTBEAT,
@@ -44,7 +48,9 @@ impl Handler for BrokerHeartbeat {
             let timeout = request.heartbeat_timeout_mills;
             let timeout = timeout.map_or(DEFAULT_TIMEOUT, |ms| Duration::from_millis(u64::try_from(ms).unwrap_or(0)));
             let beat = Beat { link: cx.conn().id(), address: &request.broker_addr, timeout, progress };
-            self.heartbeats.beat(name, id, beat, Instant::now());
+            let confirmed = request.confirm_offset.unwrap_or(0);
+            let log = log_status(cx).map(|status| LogReport { status, confirmed });
+            self.heartbeats.beat_with(name, id, beat, log, Instant::now());
         } else {
             self.heartbeats.unregistered.record(name, Broker::from_heartbeat(id, &request), Instant::now());
         }
@@ -54,6 +60,12 @@ impl Handler for BrokerHeartbeat {
     fn bad_header(&self, _: FieldError) -> Reply {
         invalid()
     }
+}
+
+/// Returns what a request reports about the broker's log.
+pub(super) fn log_status(cx: &Cx<'_>) -> Option<LogStatus> {
+    let is_complete = cx.request().fields.get(LOG_COMPLETE)?.to_cow() == "true";
+    Some(if is_complete { LogStatus::Complete } else { LogStatus::Incomplete })
 }
 
 fn invalid() -> Reply {

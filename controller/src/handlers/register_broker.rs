@@ -7,9 +7,10 @@ use remoting::header::{RegisterBrokerToController, RegisterBrokerToControllerRes
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
+use super::broker_heartbeat::log_status;
 use super::{Route, Sender, later, missing, reply, set_of};
 use crate::elections::Elections;
-use crate::groups::{Command, RegisterBroker};
+use crate::groups::RegisterBroker;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONTROLLER_REGISTER_BROKER,
@@ -25,12 +26,13 @@ struct Register {
 impl Handler for Register {
     type Request<'a> = RegisterBrokerToController<'a>;
 
-    fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let Some(broker_name) = request.broker_name else { return missing("brokerName") };
         let Some(id) = request.broker_id else { return missing("brokerId") };
         let Some(address) = request.broker_address else { return missing("brokerAddress") };
         let (cluster, broker_name) = (request.cluster_name.unwrap_or_default().into_owned(), broker_name.into_owned());
         let (elections, address) = (self.elections.clone(), address.into_owned());
+        let log = log_status(cx);
         later(async move {
             let alive = elections.alive(&broker_name).await?;
             if elections.heartbeats.is_elsewhere(&broker_name, id, &address, Instant::now()) {
@@ -47,7 +49,8 @@ impl Handler for Register {
                 return Err(Reply::error(ResponseCode::CONTROLLER_INVALID_REQUEST, remark));
             }
             let command = RegisterBroker { broker_name: broker_name.clone(), id, address, alive };
-            let answer = elections.groups.submit(Command::RegisterBroker(command)).await?;
+            elections.heartbeats.restarted(&broker_name, id);
+            let answer = elections.groups.submit_entry(&command.plan(log)).await?;
             if answer.is_done() {
                 elections.heartbeats.started(&broker_name, Instant::now());
             }

@@ -44,7 +44,13 @@ pub(super) const RESET_FLUSH_OFFSET: Route = Route {
     replica: OnReplica::Serve,
     commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Update])],
-    create: |parts| Arc::new(ResetFlushOffset { identity: parts.identity.clone(), store: parts.store.clone() }),
+    create: |parts| {
+        Arc::new(ResetFlushOffset {
+            identity: parts.identity.clone(),
+            store: parts.store.clone(),
+            ha: parts.ha.clone(),
+        })
+    },
 };
 
 pub(super) const EPOCHS: Route = Route {
@@ -126,10 +132,12 @@ impl Handler for HaState {
     }
 }
 
-/// Receives the master's flush offset on a slave. It has no effect on a master.
+/// Receives the master's flush offset on a slave. It has no effect on a master. In controller mode it permits a blocked
+/// truncation from that offset on.
 struct ResetFlushOffset {
     identity: Arc<Identity>,
     store: Arc<Store>,
+    ha: Arc<Ha>,
 }
 
 impl Handler for ResetFlushOffset {
@@ -137,6 +145,11 @@ impl Handler for ResetFlushOffset {
 
     fn handle(&self, _: &mut Cx<'_>, request: ResetMasterFlushOffset) -> Outcome {
         if let Some(offset) = request.master_flush_offset.filter(|_| self.identity.role.is_slave()) {
+            if let (Some(controller_mode), Ok(offset)) = (self.ha.controller_mode(), u64::try_from(offset))
+                && let Err(truncation) = controller_mode.permit_truncation(offset)
+            {
+                return Reply::error(ResponseCode::SYSTEM_ERROR, truncation.to_string()).into();
+            }
             self.store.set_master_flushed(offset);
         }
         Reply::ok().into()

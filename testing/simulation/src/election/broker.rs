@@ -5,9 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use broker::controller_link::registration::Stage;
+use broker::replication::confirmed::Confirmed;
 use broker::replication::divergence::{Apart, Begin, Removal, has_record};
 use broker::replication::follower::Close;
-use broker::replication::sync_set::Replicas;
+use broker::replication::sync_set::{Policy, Replicas};
 use store::epochs::Epochs;
 
 use super::registration::{Proposals, Registration};
@@ -21,8 +22,10 @@ const LONGEST_LAG: u64 = 15_000;
 pub(super) struct Rules {
     /// `allAckInSyncStateSet`. Without it a master waits for no replica, and its last messages may be lost.
     pub(super) all_ack: bool,
-    /// Whether machines lose power. Then the brokers have `flushDiskType=SYNC_FLUSH`, and only synced data counts.
-    pub(super) loses_power: bool,
+    /// `flushDiskType=SYNC_FLUSH`: only synced data counts.
+    pub(super) sync_flush: bool,
+    /// Whether disks lose acknowledged messages: the unsynced tail in a power loss, any tail, or the whole log.
+    pub(super) loses_data: bool,
     /// `minInSyncReplicas`
     pub(super) min_in_sync: usize,
 }
@@ -34,6 +37,9 @@ pub(super) struct Broker {
     pub(super) log: MemoryLog,
     /// The log is on disk up to here.
     pub(super) synced: u64,
+    /// What it knows about its log; the file may be older, see [`Broker::save`].
+    pub(super) confirmed: Confirmed,
+    saved: Confirmed,
     pub(super) stage: Stage,
     /// The time of the next start, while no process runs.
     pub(super) starts_at: Option<u64>,
@@ -53,6 +59,8 @@ pub(super) struct Process {
     pub(super) replicas: Replicas,
     /// Whether messages are acknowledged without a replica.
     is_alone: bool,
+    /// The number of connected in-sync replicas, including this broker.
+    connected_in_sync: usize,
     /// All required replicas have the log up to here.
     confirmed: u64,
     /// Consumers get the log up to here at most. Those that read from a slave before its first frame are left out: the
@@ -67,7 +75,9 @@ pub(super) struct Process {
     pub(super) begin: Begin,
     /// What must be removed from the log.
     pub(super) removal: Option<Removal>,
-    /// The time at which the process ends for that.
+    /// A removal of confirmed messages, which waits for an operator.
+    pub(super) blocked: Option<Removal>,
+    /// The time at which the process ends for a removal.
     pub(super) stops_at: Option<u64>,
     /// The master whose log is another one. The next connection is to another master, or after the restart.
     pub(super) apart_from: Option<String>,
@@ -92,6 +102,8 @@ impl Broker {
             address,
             log: MemoryLog::default(),
             synced: 0,
+            confirmed: Confirmed::default(),
+            saved: Confirmed::default(),
             stage: Stage::New,
             starts_at: None,
             stands_still_until: 0,
@@ -121,7 +133,7 @@ impl Broker {
 
     /// Returns the end of the log that survives what may happen.
     pub(super) fn safe_end(&self) -> u64 {
-        if self.rules.loses_power { self.synced } else { self.log.end() }
+        if self.rules.sync_flush { self.synced } else { self.log.end() }
     }
 
     /// The process ends, and another one starts at a time.
@@ -130,12 +142,34 @@ impl Broker {
         (self.starts_at, self.stands_still_until) = (Some(starts_at), 0);
     }
 
+    /// Writes the file of the confirm offset.
+    pub(super) fn save(&mut self) {
+        self.confirmed.offset = self.confirmed.offset.max(self.confirm_offset());
+        self.confirmed.end = match self.process.removal {
+            Some(Removal::From(offset)) => self.safe_end().min(offset),
+            _ => self.safe_end(),
+        };
+        self.saved = self.confirmed;
+    }
+
+    /// The file has the present end of the log.
+    pub(super) fn note_end(&mut self) {
+        self.saved.end = self.saved.end.max(self.log.end());
+    }
+
+    /// The machine has lost power, as `note_power_loss`.
+    pub(super) fn note_power_loss(&mut self) {
+        self.saved.is_complete &= self.rules.sync_flush || !self.rules.all_ack;
+    }
+
     /// Starts when it is time.
     pub(super) fn start(&mut self, now: u64) {
         if self.starts_at.is_some_and(|time| time <= now) {
             self.starts_at = None;
             let end = self.log.end();
             self.epochs().cut(end + 1);
+            self.confirmed = self.saved.recovered(self.log.start()..end);
+            self.saved = self.confirmed;
             self.stage = match &self.stage {
                 Stage::Electing(id) | Stage::Member(id) => Stage::Joining(*id),
                 stage => stage.clone(),
@@ -151,14 +185,14 @@ impl Broker {
 
     /// A producer sends a message. It is refused while too few replicas are in sync.
     pub(super) fn send(&mut self, serial: u64, len: u64) -> bool {
-        let Rules { all_ack, loses_power, min_in_sync } = self.rules;
-        if self.in_sync() < min_in_sync {
+        let Rules { all_ack, sync_flush, min_in_sync, .. } = self.rules;
+        if self.process.connected_in_sync < min_in_sync {
             return false;
         }
         self.log.send(serial, len);
         let end = self.log.end();
         let needs_replicas = all_ack && (min_in_sync > 1 || !self.process.is_alone);
-        if needs_replicas || loses_power {
+        if needs_replicas || sync_flush {
             self.process.waiting.push(Sent { end, needs_replicas });
         } else {
             self.process.acknowledged.push(end);
@@ -195,6 +229,12 @@ impl Broker {
         self.process.readable = self.process.readable.max(end);
     }
 
+    /// Returns the end of what consumers can read, without the unconfirmed tail that a broker has inherited as a new
+    /// master. That tail is readable at once, and is lost if the master fails before any replica has joined it.
+    pub(super) fn readable_and_confirmed(&self) -> u64 {
+        self.process.readable.min(self.confirm_offset())
+    }
+
     /// The store changes from copies to messages, as `Store::set_copied_after`: the whole log becomes readable first.
     pub(super) fn accept_messages(&mut self) {
         self.sync();
@@ -207,13 +247,16 @@ impl Broker {
         let end = self.log.end();
         let process = &mut self.process;
         let replicas = &mut process.replicas;
+        replicas.set_policy(Policy { all_ack: self.rules.all_ack, min_in_sync: self.rules.min_in_sync });
         replicas.settle(end, now, LONGEST_LAG);
+        process.connected_in_sync = 1 + replicas.in_sync(now, LONGEST_LAG).count();
         process.is_alone = replicas.is_alone();
         let confirmed = if process.is_alone { end } else { replicas.confirm_offset() };
-        process.confirmed = process.confirmed.max(confirmed);
+        if replicas.is_confirming() {
+            process.confirmed = process.confirmed.max(confirmed);
+        }
         if replicas.is_master() {
-            let waits = self.rules.all_ack && !process.is_alone;
-            process.read_limit = if waits { replicas.confirm_offset() } else { u64::MAX };
+            process.read_limit = if process.is_alone { u64::MAX } else { replicas.confirm_offset() };
         }
         self.dispatch();
         self.answer_producers();
@@ -221,8 +264,7 @@ impl Broker {
 
     /// Returns the confirm offset that a master tells its slaves.
     pub(super) fn confirm_offset(&self) -> u64 {
-        let waits = self.rules.all_ack && !self.process.is_alone;
-        self.safe_end().min(if waits { self.process.confirmed } else { u64::MAX })
+        self.safe_end().min(if self.process.is_alone { u64::MAX } else { self.process.confirmed })
     }
 
     /// Notes what must be removed after a comparison with a master's log, as `ControllerMode::note`.
@@ -230,7 +272,10 @@ impl Broker {
         if self.process.leads {
             return Err(Apart::Elected);
         }
-        self.process.removal = found.as_ref().err().and_then(Apart::removal);
+        self.confirmed.offset = self.confirmed.offset.max(self.confirm_offset());
+        let removal = found.as_ref().err().and_then(Apart::removal);
+        self.process.blocked = removal.filter(|removal| self.rules.all_ack && self.confirmed.check(*removal).is_err());
+        self.process.removal = removal.filter(|_| self.process.blocked.is_none());
         found
     }
 
@@ -249,6 +294,7 @@ impl Broker {
     /// What a running broker does each second, as `ControllerMode::run`.
     pub(super) fn look(&mut self, now: u64) {
         self.update(now);
+        self.save();
         let start = self.log.start();
         if self.log.epochs.list().get(1).is_some_and(|second| second.start <= start) {
             self.epochs().forget(start);
@@ -258,7 +304,7 @@ impl Broker {
     /// The master has confirmed its log up to `offset`, and this slave has the part up to `position`.
     pub(super) fn master_confirmed(&mut self, offset: u64, position: u64) {
         self.process.confirmed = self.process.confirmed.max(offset.min(position));
-        self.process.read_limit = if self.rules.all_ack { offset } else { u64::MAX };
+        self.process.read_limit = offset;
         self.dispatch();
         self.answer_producers();
     }

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use broker::controller_link::registration::{Answer, Group, Master, Stage};
 use controller::alive::{Beat, Heartbeats};
-use controller::elect::{Alive, Progress};
-use controller::groups::{self, AlterSyncStateSet, ApplyBrokerId, Command, ElectMaster, Groups, RegisterBroker};
+use controller::elect::Alive;
+use controller::groups::{
+    self, AlterSyncStateSet, ApplyBrokerId, Command, ElectMaster, Groups, LogStatus, RegisterBroker,
+};
 use remoting::ResponseCode;
 
-use super::network::{Reply, Request};
+use super::network::{Heartbeat, Reply, Request};
 
 const CLUSTER: &str = "c";
 const NAME: &str = "a";
@@ -28,6 +30,8 @@ pub(super) struct Controller {
     pub(super) stands_still_until: u64,
     /// Whether there was an election since the brokers were told.
     pub(super) has_elected: bool,
+    /// How many of these chose a former member of the set.
+    pub(super) former_elected: u64,
 }
 
 impl Controller {
@@ -40,6 +44,7 @@ impl Controller {
             looked_at: 0,
             stands_still_until: 0,
             has_elected: false,
+            former_elected: 0,
         }
     }
 
@@ -49,6 +54,10 @@ impl Controller {
 
     pub(super) fn group(&self) -> Option<&groups::Group> {
         self.groups.get(NAME)
+    }
+
+    pub(super) fn is_electable(&self, id: i64) -> bool {
+        self.groups.is_electable(NAME, id)
     }
 
     fn alive(&self, now: u64) -> Alive {
@@ -61,10 +70,10 @@ impl Controller {
     }
 
     /// A heartbeat of the broker `id` arrives on a connection.
-    pub(super) fn beat(&self, id: i64, address: &str, connection: u64, progress: Progress, now: u64) {
-        if self.groups.has(NAME, id) {
-            let beat = Beat { link: connection, address, timeout: TIMEOUT, progress };
-            self.heartbeats.beat(NAME, id, beat, self.at(now));
+    pub(super) fn beat(&self, id: i64, address: &str, heartbeat: Heartbeat, now: u64) {
+        if let Some(link) = heartbeat.connection.filter(|_| self.groups.has(NAME, id)) {
+            let beat = Beat { link, address, timeout: TIMEOUT, progress: heartbeat.progress };
+            self.heartbeats.beat_with(NAME, id, beat, Some(heartbeat.log), self.at(now));
         }
     }
 
@@ -92,9 +101,18 @@ impl Controller {
 
     fn elect(&mut self, id: Option<i64>, is_designated: bool, now: u64) -> groups::Answer {
         let alive = self.alive(now);
+        let alive_ids: Vec<i64> = alive.heard.keys().copied().collect();
         let command = ElectMaster { broker_name: NAME.to_owned(), id, is_designated, unclean: false, alive };
-        let answer = self.groups.apply(Command::ElectMaster(command));
+        let is_former =
+            |id: &i64| self.is_electable(*id) && self.group().is_some_and(|group| !group.sync_state_set.contains(id));
+        let former: Vec<i64> = alive_ids.into_iter().filter(is_former).collect();
+        let answer = match self.groups.plan_election(command, &self.heartbeats.logs(NAME)) {
+            Ok(entry) => self.groups.apply_entry(entry),
+            Err(answer) => *answer,
+        };
         self.has_elected |= answer.is_done();
+        let elected = answer.group.as_ref().filter(|_| answer.is_done()).and_then(|group| group.master);
+        self.former_elected += u64::from(elected.is_some_and(|id| former.contains(&id)));
         answer
     }
 
@@ -102,13 +120,13 @@ impl Controller {
     pub(super) fn answer(&mut self, address: &str, request: Request, now: u64) -> Reply {
         match request {
             Request::Stage(stage, heartbeat) => {
-                if let (Some((connection, progress)), Some(id)) = (heartbeat, stage.id()) {
-                    self.beat(id, address, connection, progress, now);
+                if let Stage::Electing(id) = stage {
+                    self.beat(id, address, heartbeat, now);
                 }
-                self.answer_stage(address, &stage, now).map_or(Reply::Refused, Reply::Stage)
+                self.answer_stage(address, &stage, heartbeat.log.status, now).map_or(Reply::Refused, Reply::Stage)
             }
             Request::AlterSet { master, epoch, set, number } => {
-                let answer = self.groups.apply(Command::AlterSyncStateSet(AlterSyncStateSet {
+                let entry = self.groups.plan_set(AlterSyncStateSet {
                     broker_name: NAME.to_owned(),
                     master,
                     master_epoch: epoch,
@@ -116,14 +134,15 @@ impl Controller {
                     set_epoch: set.sync_state_set_epoch,
                     alive: self.alive(now),
                     number: Some(number),
-                }));
+                });
+                let answer = self.groups.apply_entry(entry);
                 answer.group.map_or(Reply::SetRefused, |group| Reply::Set(group.sync_state()))
             }
         }
     }
 
     /// `None`: the broker cannot use the answer.
-    fn answer_stage(&mut self, address: &str, stage: &Stage, now: u64) -> Option<Answer> {
+    fn answer_stage(&mut self, address: &str, stage: &Stage, log: LogStatus, now: u64) -> Option<Answer> {
         match stage {
             Stage::New => Some(Answer::NextId(self.groups.next_id(NAME))),
             Stage::Applying(application) => {
@@ -139,12 +158,14 @@ impl Controller {
                 if self.heartbeats.is_elsewhere(NAME, *id, address, self.at(now)) {
                     return None;
                 }
-                let answer = self.groups.apply(Command::RegisterBroker(RegisterBroker {
+                let registration = RegisterBroker {
                     broker_name: NAME.to_owned(),
                     id: *id,
                     address: address.to_owned(),
                     alive: self.alive(now),
-                }));
+                };
+                self.heartbeats.restarted(NAME, *id);
+                let answer = self.groups.apply_entry(registration.plan(Some(log)));
                 if answer.is_done() {
                     self.heartbeats.started(NAME, self.at(now));
                 }

@@ -24,6 +24,8 @@ pub(super) struct Link {
     pub(super) master: usize,
     /// The start of the master's log when it last sent something. The slave may read that after the master's restart.
     pub(super) master_start: u64,
+    /// The end of the master's log at the handshake.
+    master_end: u64,
     /// The slave's id.
     id: i64,
     addr: SocketAddr,
@@ -52,6 +54,7 @@ impl Link {
             slave: places.0,
             master: places.1,
             master_start: master.log.start(),
+            master_end: master.log.end(),
             id,
             addr,
             up: Pipe::default(),
@@ -154,6 +157,7 @@ impl Link {
     pub(super) fn report(&mut self, slave: &mut Broker, now: u64) -> bool {
         let Some(Reading::Log(follower)) = &mut self.reading else { return true };
         follower.set_durable(slave.safe_end());
+        slave.confirmed.is_complete |= follower.durable_position() >= self.master_end;
         if let Some(report) = follower.report(SETTINGS.heartbeat, now) {
             self.up.push(&report);
         }

@@ -2,8 +2,9 @@
 //!
 //! In the first part of a run, the network loses data in single directions, and messages of the controller come late
 //! and twice. Brokers are killed or lose power with all that is not synced, and brokers and controller stand still and
-//! go on. Masters are replaced, also while they do not know it. In the second part everything works, and all logs must
-//! become the same.
+//! go on. Masters are replaced, also while they do not know it. All brokers go down and return in any order. In some
+//! runs disks lose acknowledged messages: the tail of the log, or all of it. In the second part everything works, and
+//! all logs must become the same.
 //!
 //! [`invariants`] has one file for each rule that holds at any time.
 
@@ -32,6 +33,11 @@ const COUNTED: &[&str] = &[
     "refused messages",
     "acknowledged messages",
     "losses of power",
+    "lost tails",
+    "lost logs",
+    "outages of all brokers",
+    "elections of former members",
+    "elections of incomplete logs",
     "deletions of files",
     "cuts",
     "removed logs",
@@ -76,6 +82,7 @@ pub(crate) fn run(seed: u64, tells: bool) -> Counts {
     while let Err(reason) = invariants::repaired::check(&world.brokers, world.controller.group()) {
         assert!(steps < REPAIR, "{reason}, although everything has worked for {steps} steps");
         (0..50).for_each(|_| world.step(false));
+        (0..BROKERS).for_each(|place| world.override_truncation(place));
         steps += 50;
     }
     invariants::epochs::check(&world.brokers);
@@ -88,7 +95,8 @@ impl World {
         let mut random = Random::new(seed);
         let rules = Rules {
             all_ack: !random.one_in(4),
-            loses_power: random.one_in(2),
+            sync_flush: random.one_in(2),
+            loses_data: random.one_in(2),
             min_in_sync: 1 + random.below(2) as usize,
         };
         let world = World {
@@ -128,6 +136,9 @@ impl World {
             self.announce();
         }
         for place in 0..BROKERS {
+            if self.brokers[place].starts_at.is_some_and(|time| time <= self.now) {
+                self.network.forget_requests(place);
+            }
             self.brokers[place].start(self.now);
             if self.brokers[place].works(self.now) {
                 self.work(place, sends);
@@ -145,6 +156,7 @@ impl World {
     /// Tells the brokers that there was an election.
     fn announce(&mut self) {
         if std::mem::take(&mut self.controller.has_elected) {
+            self.counts.add("elections of former members", std::mem::take(&mut self.controller.former_elected));
             for place in 0..BROKERS {
                 self.network.send(self.now, &mut self.random, (CONTROLLER, place), Message::Elected);
             }
@@ -169,7 +181,11 @@ impl World {
                 Message::Answer(..) | Message::Elected if !self.brokers[to].runs() => {}
                 Message::Elected => self.brokers[to].ask_soon(now),
                 Message::Answer(number, reply) => {
+                    let was_complete = self.brokers[to].confirmed.is_complete;
                     let change = self.brokers[to].take_reply(number, reply, now);
+                    if !was_complete && matches!(change, Change::Leads { .. }) {
+                        self.counts.add("elections of incomplete logs", 1);
+                    }
                     self.change_role(to, change);
                     self.observe(to);
                 }
@@ -228,15 +244,15 @@ impl World {
         if let Some(request) = broker.next_request(number, now) {
             self.network.send(now, &mut self.random, (place, CONTROLLER), Message::Ask(number, request));
         }
-        if let (Some(connection), Some(id)) = (broker.process.heartbeats, broker.id())
+        if let (Some(_), Some(id)) = (broker.process.heartbeats, broker.id())
             && self.random.one_in(5)
             && self.network.passes(place, CONTROLLER)
             && now >= self.controller.stands_still_until
         {
-            self.controller.beat(id, &broker.address, connection, broker.progress(), now);
+            self.controller.beat(id, &broker.address, broker.heartbeat(), now);
         }
         if broker.process.epoch.is_some() && self.random.one_in(5) {
-            self.invariants.reads(&broker.log, broker.process.readable);
+            self.invariants.reads(&broker.log, broker.readable_and_confirmed());
         }
         self.observe(place);
         if self.random.one_in(6) {
@@ -251,7 +267,10 @@ impl World {
             self.counts.add("acknowledged messages", acknowledged.len() as u64);
         }
         for end in acknowledged.into_iter().filter(|_| self.rules.all_ack) {
-            invariants::copies::check(&self.brokers, place, end, self.controller.group());
+            // With a disk that has lost the message since, the acknowledgement may be late.
+            if !self.rules.loses_data {
+                invariants::copies::check(&self.brokers, place, end, &self.controller);
+            }
             self.invariants.acknowledged.add(&self.brokers[place].log, end);
         }
         self.invariants.confirm_offset.check(place, &self.brokers[place]);

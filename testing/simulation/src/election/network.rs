@@ -2,6 +2,7 @@
 //! and messages come late and twice.
 
 use broker::controller_link::registration::{Answer, Stage};
+use controller::alive::LogReport;
 use controller::elect::Progress;
 use remoting::body::sync_state::SyncStateSet;
 
@@ -21,11 +22,20 @@ pub(super) enum Message {
     Elected,
 }
 
+/// What a broker reports about itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Heartbeat {
+    /// The connection for heartbeats, if it has one.
+    pub(super) connection: Option<u64>,
+    pub(super) progress: Progress,
+    pub(super) log: LogReport,
+}
+
 /// A request to the controller.
 #[derive(Clone, Debug)]
 pub(super) enum Request {
-    /// The request of a stage of the registration. Before an election it also brings a heartbeat on a connection.
-    Stage(Stage, Option<(u64, Progress)>),
+    /// The request of a stage of the registration. Before an election a heartbeat precedes it.
+    Stage(Stage, Heartbeat),
     /// A master proposes other replicas in sync (1001).
     AlterSet { master: i64, epoch: i32, set: SyncStateSet, number: i64 },
 }
@@ -70,6 +80,11 @@ impl Network {
 
     pub(super) fn heal(&mut self) {
         self.cut = Default::default();
+    }
+
+    /// A broker starts. Its previous process has no connections any more, apart from late requests for a set.
+    pub(super) fn forget_requests(&mut self, place: usize) {
+        self.mail.retain(|mail| mail.from != place || !matches!(mail.message, Message::Ask(_, Request::Stage(..))));
     }
 
     /// From now on everything arrives soon.

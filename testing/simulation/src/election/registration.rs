@@ -2,11 +2,13 @@
 //! follows them as `broker::controller_link` and `RoleSwitch` do.
 
 use broker::controller_link::registration::{Answer, Current, Duty, Group, Stage};
+use controller::alive::LogReport;
 use controller::elect::Progress;
+use controller::groups::LogStatus;
 use store::epochs::Epoch;
 
 use super::broker::Broker;
-use super::network::{Reply, Request};
+use super::network::{Heartbeat, Reply, Request};
 
 /// The time limit of a request.
 const TIMEOUT: u64 = 3000;
@@ -71,10 +73,9 @@ impl Broker {
             call.asked = Some((number, now));
             if let Stage::Electing(_) = self.stage {
                 // Only living brokers are elected.
-                let connection = *self.process.heartbeats.get_or_insert(number);
-                return Some(Request::Stage(self.stage.clone(), Some((connection, self.progress()))));
+                self.process.heartbeats.get_or_insert(number);
             }
-            return Some(Request::Stage(self.stage.clone(), None));
+            return Some(Request::Stage(self.stage.clone(), self.heartbeat()));
         }
         let proposals = &mut self.process.proposals;
         if !proposals.call.is_due(now) {
@@ -82,18 +83,27 @@ impl Broker {
         }
         let id = self.stage.id().filter(|_| self.process.heartbeats.is_some())?;
         let request = if std::mem::take(&mut proposals.is_refused) {
-            Request::Stage(Stage::Member(id), None)
+            Request::Stage(Stage::Member(id), self.heartbeat())
         } else {
             let (epoch, set) = self.process.replicas.proposal()?;
             Request::AlterSet { master: id, epoch, set, number: number as i64 }
         };
-        proposals.call.asked = Some((number, now));
+        self.process.proposals.call.asked = Some((number, now));
         Some(request)
     }
 
-    /// Returns what a heartbeat says of the log.
-    pub(super) fn progress(&self) -> Progress {
-        Progress { epoch: self.last_epoch(), max_offset: self.log.end() as i64, priority: 0 }
+    /// As `ControllerLink::heartbeat`.
+    pub(super) fn heartbeat(&self) -> Heartbeat {
+        let status = if self.confirmed.is_complete { LogStatus::Complete } else { LogStatus::Incomplete };
+        let (epoch, end, confirmed) = match self.log.is_empty() && status == LogStatus::Incomplete {
+            true => (0, 0, 0),
+            false => (self.last_epoch(), self.log.end(), self.confirm_offset()),
+        };
+        Heartbeat {
+            connection: self.process.heartbeats,
+            progress: Progress { epoch, max_offset: end as i64, priority: 0 },
+            log: LogReport { status, confirmed: confirmed as i64 },
+        }
     }
 
     /// Asks the controller as soon as possible, because there may be another master.
@@ -196,7 +206,8 @@ impl Broker {
         let epoch = epochs.last().unwrap_or(Epoch { number: group.epoch, start: end });
         let goes_on = self.process.replicas.become_master(id, epoch, group.set.clone(), end, now);
         (self.process.epoch, self.process.leads, self.process.master) = (Some(group.epoch), true, None);
-        self.process.removal = None;
+        self.process.replicas.set_provisional();
+        (self.process.removal, self.process.blocked, self.confirmed.is_complete) = (None, None, true);
         self.update(now);
         Change::Leads { goes_on }
     }

@@ -29,7 +29,7 @@ impl World {
                 let time = self.random.below(3000);
                 self.restart(place, time);
             }
-            9 if self.rules.loses_power => self.lose_power(place),
+            9 if self.rules.sync_flush || self.rules.loses_data => self.lose_power(place),
             10 => {
                 let until = self.now + self.random.below(30_000);
                 self.brokers[place].stands_still_until = until;
@@ -50,6 +50,9 @@ impl World {
                 self.announce();
             }
             14..16 => self.delete_files(place),
+            16 if self.rules.loses_data && self.random.one_in(2) => self.damage(place),
+            17 if self.random.one_in(3) => self.take_all_down(),
+            18 => self.override_truncation(place),
             _ => {}
         }
     }
@@ -71,13 +74,58 @@ impl World {
         let (synced, end) = (broker.synced, broker.log.end());
         broker.log.cut(synced + self.random.below(end - synced + 1));
         broker.synced = broker.log.end();
+        broker.note_power_loss();
+        self.invariants.forget_lost(&self.brokers);
         self.counts.add("losses of power", 1);
         self.say(|| format!("{place} loses power, and of its log {synced}..{end}"));
     }
 
+    /// A broker is killed, and its disk loses the tail of the log or all of it.
+    fn damage(&mut self, place: usize) {
+        let time = self.random.below(20_000);
+        // A disk that loses fsynced data is not noticed if the file of the offsets is older than that data.
+        self.brokers[place].note_end();
+        self.restart(place, time);
+        let broker = &mut self.brokers[place];
+        let is_whole = self.random.one_in(3);
+        let before = broker.log.start()..broker.log.end();
+        broker.log.cut(if is_whole { 0 } else { before.end.saturating_sub(self.random.below(2 * FILE)) });
+        let end = broker.log.end();
+        broker.synced = broker.synced.min(end);
+        self.invariants.forget_lost(&self.brokers);
+        self.counts.add(if is_whole { "lost logs" } else { "lost tails" }, 1);
+        self.say(|| format!("{place} loses its log {before:?} from {end} on"));
+    }
+
+    /// The brokers go down one after the other within seconds, and return in any order.
+    fn take_all_down(&mut self) {
+        let first = self.random.below(BROKERS as u64) as usize;
+        let step = 1 + self.random.below(BROKERS as u64 - 1) as usize;
+        for place in (0..BROKERS).map(|turn| (first + turn * step) % BROKERS) {
+            match self.random.below(3) {
+                0 if self.rules.loses_data => self.damage(place),
+                1 if self.rules.loses_data || self.rules.sync_flush => self.lose_power(place),
+                _ => self.restart(place, 0),
+            }
+            self.brokers[place].starts_at = Some(self.now + 5000 + self.random.below(30_000));
+            let sends = self.random.one_in(2);
+            (0..self.random.below(12)).for_each(|_| self.step(sends));
+        }
+        self.counts.add("outages of all brokers", 1);
+    }
+
+    /// An operator permits a blocked truncation. Only a log that a lost one has replaced can need that.
+    pub(super) fn override_truncation(&mut self, place: usize) {
+        let Some(removal) = self.brokers[place].process.blocked.take() else { return };
+        assert!(self.rules.loses_data, "broker {place} must remove confirmed messages: {removal:?}");
+        self.say(|| format!("an operator lets {place} remove {removal:?}"));
+        self.brokers[place].process.removal = Some(removal);
+        self.must_remove(place, 0);
+    }
+
     /// Log files expire. As in the store, the file with the last record that consumers can read stays.
     fn delete_files(&mut self, place: usize) {
-        let (start, readable) = (self.brokers[place].log.start(), self.brokers[place].process.readable);
+        let (start, readable) = (self.brokers[place].log.start(), self.brokers[place].readable_and_confirmed());
         let before = start + self.random.below(readable.saturating_sub(start) + 1);
         let before = if self.random.one_in(2) { readable } else { before };
         let before = before.min(readable.saturating_sub(1)) / FILE * FILE;
@@ -103,6 +151,7 @@ impl World {
     /// A broker restarts without what must be removed from its log, as `Running::restart`.
     pub(super) fn remove_messages(&mut self, place: usize) {
         let (time, removal) = (self.random.below(1000), self.brokers[place].process.removal);
+        self.brokers[place].save();
         self.restart(place, time);
         let Some(removal) = removal else { return };
         let is_killed = self.random.one_in(5);

@@ -1,10 +1,11 @@
-//! Every master has all messages that were acknowledged before, at the same offsets.
+//! Every master has all messages that were acknowledged before, at the same offsets. Only a message that is on no
+//! disk any more is excused.
 
 use super::known_log::KnownLog;
 use crate::log::MemoryLog;
 
 #[derive(Default)]
-pub(in crate::election) struct Acknowledged(KnownLog);
+pub(in crate::election) struct Acknowledged(pub(super) KnownLog);
 
 impl Acknowledged {
     /// A message that ends at `end` is acknowledged.

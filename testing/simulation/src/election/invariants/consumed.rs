@@ -4,7 +4,7 @@ use super::known_log::KnownLog;
 use crate::log::MemoryLog;
 
 #[derive(Default)]
-pub(in crate::election) struct Consumed(KnownLog);
+pub(in crate::election) struct Consumed(pub(super) KnownLog);
 
 impl Consumed {
     /// Consumers read a log up to `end`.

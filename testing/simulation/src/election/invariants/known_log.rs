@@ -18,6 +18,14 @@ impl KnownLog {
         is_same
     }
 
+    /// Forgets the end that none of the logs has any more.
+    pub(super) fn keep_surviving<'a>(&mut self, logs: impl Iterator<Item = &'a MemoryLog>) {
+        let kept =
+            |log: &MemoryLog| self.0.iter().rposition(|mark| !log.is_empty() && log.mark(mark.end) == Some(*mark));
+        let count = logs.filter_map(kept).max().map_or(0, |last| last + 1);
+        self.0.truncate(count);
+    }
+
     /// Whether a log has all of it.
     pub(super) fn is_in(&self, log: &MemoryLog) -> bool {
         log.mark(self.end()) == mark_at(&self.0, self.end())

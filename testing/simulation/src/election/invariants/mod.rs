@@ -10,7 +10,7 @@ pub(super) mod one_master;
 pub(super) mod removed_logs;
 pub(super) mod repaired;
 
-use super::broker::Rules;
+use super::broker::{Broker, Rules};
 use crate::log::MemoryLog;
 
 /// The rules that need to know what was before.
@@ -28,10 +28,18 @@ impl Invariants {
         Invariants { rules, acknowledged, confirm_offset, consumed, one_master }
     }
 
-    /// Consumers read a log up to `end`. They may read what is lost later if messages do not wait for replicas.
+    /// Consumers read a log up to `end`. Without all-ack a power loss can take what they have read.
     pub(super) fn reads(&mut self, log: &MemoryLog, end: u64) {
-        if self.rules.all_ack {
+        if self.rules.all_ack || !self.rules.loses_data {
             self.consumed.read(log, end);
+        }
+    }
+
+    /// A disk has lost data. Messages that no other disk has are gone, whichever master is elected.
+    pub(super) fn forget_lost(&mut self, brokers: &[Broker]) {
+        if self.rules.loses_data {
+            self.acknowledged.0.keep_surviving(brokers.iter().map(|broker| &broker.log));
+            self.consumed.0.keep_surviving(brokers.iter().map(|broker| &broker.log));
         }
     }
 
@@ -39,8 +47,8 @@ impl Invariants {
     pub(super) fn deletes(&mut self, log: &MemoryLog, before: u64) {
         if self.rules.all_ack {
             self.acknowledged.add(log, before);
-            self.consumed.read(log, before);
         }
+        self.reads(log, before);
     }
 
     /// Checks the log of a new master.
