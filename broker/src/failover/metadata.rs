@@ -154,7 +154,7 @@ impl MetadataSync {
     }
 
     /// Whether the tables of the current master are polled.
-    pub(super) fn polls(&self) -> bool {
+    pub(crate) fn polls(&self) -> bool {
         self.state_log.is_none() || self.is_polled.load(Ordering::SeqCst)
     }
 

@@ -4,7 +4,6 @@
 mod acting_master;
 mod copied_counter;
 mod deleted_queues;
-mod lock_owners;
 mod lock_quorum;
 mod master_client;
 pub mod master_services;
@@ -22,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 
 pub use acting_master::{ActingMaster, ActingMasterParts, MinBrokerChanged};
 pub use copied_counter::CopiedCounter;
-pub(crate) use lock_owners::LockOwners;
 pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
 pub(crate) use master_client::STATE_LOG_FIELD;
 pub use master_client::{HaInfo, MasterClient, SyncError};
@@ -150,11 +148,14 @@ impl Slave {
     /// In controller mode: asks the elected master for its replication address until it reports it, which it does once
     /// it has taken its role.
     pub async fn find_elected(&self) {
-        let mut delay = FIRST_PROBE_DELAY;
+        let (mut delay, mut was_denied) = (FIRST_PROBE_DELAY, false);
         loop {
             match self.find_log().await {
                 Ok(true) => return,
                 Ok(false) => {}
+                Err(error) if users::is_denied(&error) && !std::mem::replace(&mut was_denied, true) => {
+                    tracing::error!(%error, "the master rejects this replica, {}", users::CREDENTIALS_HINT);
+                }
                 Err(error) => tracing::debug!(%error, "the master does not report its replication address"),
             }
             tokio::time::sleep(delay).await;

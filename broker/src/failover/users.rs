@@ -18,6 +18,14 @@ use crate::replication::Prerequisite;
 use crate::state_log::{self, ApplyError, Collected, Entries, Section, SectionId, Value};
 use crate::users::NO_DIRECTORY;
 
+/// The advice to the operator when the master has denied a request of this replica.
+pub(super) const CREDENTIALS_HINT: &str = "which stays out of sync; innerClientAuthenticationCredentials must be those \
+    of a super user there";
+
+pub(super) fn is_denied(error: &SyncError) -> bool {
+    matches!(error, SyncError::Refused { code, .. } if *code == ResponseCode::NO_PERMISSION.0)
+}
+
 /// The section of the state log that has the markers.
 pub(crate) struct UserMarkers {
     is_changed: Arc<AtomicBool>,
@@ -104,10 +112,9 @@ impl MetadataSync {
             // A master without pages writes no markers: these are older than its term, and its users are polled.
             Ok(Fetched::Pages | Fetched::List(_)) => Ok(()),
             Err(SyncError::Refused { remark, .. }) if remark == NO_DIRECTORY => Ok(()),
-            Err(error @ SyncError::Refused { code, .. }) if code == ResponseCode::NO_PERMISSION.0 => Err(format!(
-                "cannot fetch the users from the master, so this replica stays out of sync; \
-                 innerClientAuthenticationCredentials must be those of a super user there: {error}"
-            )),
+            Err(error) if is_denied(&error) => {
+                Err(format!("the master rejects this replica, {CREDENTIALS_HINT}: {error}"))
+            }
             Err(error) => Err(format!("cannot fetch the users from the master: {error}")),
         }
     }

@@ -12,13 +12,14 @@ use crate::controller_link::{ControllerLink, ControllerLinkParts, IdentityError}
 use crate::failover::master_services::MasterServices;
 use crate::failover::sections::delay_offsets::DelayOffsetsSection;
 use crate::failover::sections::deletions::DeletionsSection;
+use crate::failover::sections::locks::LocksSection;
 use crate::failover::sections::offsets::OffsetsSection;
 use crate::failover::sections::settings::{SettingsSection, TopicsSection};
 use crate::failover::sections::timer::TimerSection;
 use crate::failover::sections::transactions::TransactionsSection;
 use crate::failover::{
-    ActingMaster, ActingMasterParts, LockOwners, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave,
-    SyncParts, UserMarkers,
+    ActingMaster, ActingMasterParts, MetadataSync, RoleSwitch, RoleSwitchParts, SendRelay, Slave, SyncParts,
+    UserMarkers,
 };
 use crate::identity::Members;
 use crate::namesrv_link::NamesrvLink;
@@ -56,7 +57,7 @@ pub(super) fn open_state_log(
 
 /// Loads the owners of queue locks, and registers their section.
 pub(super) fn replicate_locks(dir: &Path, clients: &Clients, state_log: &Arc<StateLog>) -> Result<(), StoreError> {
-    let owners = LockOwners::load(dir, clients.locks.clone())?;
+    let owners = LocksSection::load(dir, clients.locks.clone())?;
     owners.follow_role(state_log);
     state_log.register(SectionId::Locks, Arc::new(owners));
     Ok(())

@@ -183,6 +183,13 @@ async fn replicas_enforce_a_change_at_once_or_leave_the_in_sync_set() {
     assert_ne!(cluster.request_election(second).await.code, 0);
     let has_explained = async || cluster.log(second).contains("must be those of a super user").then_some(());
     cluster.wait("the replica's error message", has_explained).await;
+
+    // It says so after a restart, too, and joins once it can log in.
+    cluster.kill(second);
+    let before = cluster.log(second).len();
+    cluster.spawn(second);
+    let has_explained = async || cluster.log(second)[before..].contains("must be those of a super user").then_some(());
+    cluster.wait("the restarted replica's error message", has_explained).await;
     admin.ok(create_user("inner2", "Super")).await;
     cluster.wait_until_all_in_sync().await;
 }

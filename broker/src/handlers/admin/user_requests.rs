@@ -10,8 +10,8 @@ use crate::users::{NO_DIRECTORY, Users};
 /// What a replica does with a change. `mqadmin -c` sends it to every broker, and a master without a state log would reject
 /// the repetition, so under such a master the replica changes its own users.
 pub(super) const CHANGE_ON_REPLICA: OnReplica = OnReplica::ForwardIf(|parts| {
-    let state_log = parts.state_log.clone();
-    Box::new(move |_| state_log.as_ref().is_some_and(|state_log| state_log.is_in_use()))
+    let sync = parts.slave.sync.clone();
+    Box::new(move |_| !sync.polls())
 });
 
 /// Answers with what `ask` returns. It gets the name of the sender, or `None` if senders are not checked.

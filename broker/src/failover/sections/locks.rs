@@ -14,14 +14,14 @@ use crate::state_log::{ApplyError, Collected, Entries, Section, StateLog, Value}
 use crate::stats::now_millis;
 use crate::tables::saved_table::{SavedTable, encode};
 
-pub(crate) struct LockOwners {
+pub(crate) struct LocksSection {
     locks: Arc<QueueLocks>,
     file: SavedTable,
 }
 
-impl LockOwners {
+impl LocksSection {
     /// Loads the saved owners into `locks`. `dir` is `config/` of the store.
-    pub(crate) fn load(dir: &Path, locks: Arc<QueueLocks>) -> Result<LockOwners, StoreError> {
+    pub(crate) fn load(dir: &Path, locks: Arc<QueueLocks>) -> Result<LocksSection, StoreError> {
         let file = SavedTable::new(dir.join("queueLocks.json"));
         for (key, client) in file.load::<BTreeMap<String, String>>()?.unwrap_or_default() {
             match parse_key(&key) {
@@ -29,7 +29,7 @@ impl LockOwners {
                 None => tracing::warn!(key, file = %file.path().display(), "skipping an invalid queue lock"),
             }
         }
-        Ok(LockOwners { locks, file })
+        Ok(LocksSection { locks, file })
     }
 
     /// Makes the role of the locks follow that of the state log.
@@ -43,7 +43,7 @@ impl LockOwners {
     }
 }
 
-impl Section for LockOwners {
+impl Section for LocksSection {
     fn changes(&self, out: &mut Entries<'_>) {
         for (id, owner) in self.locks.take_changes() {
             self.file.changed();
@@ -106,10 +106,10 @@ mod tests {
         ids.iter().map(|id| MessageQueue::new("T", "bk1", *id)).collect()
     }
 
-    fn owners(dir: &Path, limit: usize, role: &Arc<Mutex<LockRole>>) -> LockOwners {
+    fn owners(dir: &Path, limit: usize, role: &Arc<Mutex<LockRole>>) -> LocksSection {
         let (locks, role) = (Arc::new(QueueLocks::new(limit)), role.clone());
         locks.set_role_source(move || *role.lock());
-        LockOwners::load(dir, locks).unwrap()
+        LocksSection::load(dir, locks).unwrap()
     }
 
     #[test]
