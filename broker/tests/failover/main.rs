@@ -11,4 +11,5 @@ mod handover;
 mod locks;
 mod messages;
 mod operating;
+mod progress;
 mod users;
