@@ -170,14 +170,9 @@ impl RoleSwitch {
 
     /// A new master has no in-sync replicas at first. Its writes wait for them rather than fail.
     fn open_after_rejoin(&self, controller_mode: Arc<ControllerMode>, closure: Closure) {
-        let (identity, required) = (self.parts.identity.clone(), self.parts.store_config.load().min_in_sync_replicas);
+        let identity = self.parts.identity.clone();
         tokio::spawn(async move {
-            let rejoined = async {
-                while controller_mode.in_sync() < required {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-            };
-            let _ = tokio::time::timeout(REJOIN_TIMEOUT, rejoined).await;
+            let _ = tokio::time::timeout(REJOIN_TIMEOUT, controller_mode.enough_in_sync()).await;
             identity.role.writes().open(closure);
         });
     }

@@ -74,7 +74,7 @@ impl Handover {
         self.is_stopping.store(true, Ordering::SeqCst);
         let role = &self.parts.identity.role;
         if !role.is_slave() {
-            let has_candidate = self.controller_mode.in_sync() > 1;
+            let has_candidate = self.controller_mode.connected_in_sync() > 1;
             if !has_candidate || self.link.mastership(role.epoch()).await == Mastership::Unknown {
                 return tracing::warn!(has_candidate, "no handover: it needs an in-sync replica and the controllers");
             }
