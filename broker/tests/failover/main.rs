@@ -12,4 +12,5 @@ mod locks;
 mod messages;
 mod operating;
 mod progress;
+mod tables;
 mod users;
