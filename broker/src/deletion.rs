@@ -186,10 +186,14 @@ impl Deleter {
         self.retries.assign_owners()?;
         let deletion = self.topics.deletion_lock.exclusive(select);
         let targets = &deletion.targets;
-        if self.identity.role.is_slave() {
+        if self.identity.role.is_slave() && !self.state_log.as_ref().is_some_and(|log| log.is_in_use()) {
             // The master may still have them. A recorded deletion would drop their messages after a failover.
             self.remove(targets, || targets.topics.iter().for_each(|topic| self.store.delete_topic(topic)))?;
             return Ok(Targets::default());
+        }
+        if let Some(state_log) = &self.state_log {
+            // Fails before there is an intent, which a successor would carry out.
+            state_log.check_replicas()?;
         }
         let deleted = self.announce(targets).and_then(|()| {
             self.store.deletions().set_pending(targets.clone())?;
@@ -202,8 +206,6 @@ impl Deleter {
     /// Waits until the replicas know the intent to delete.
     fn announce(&self, targets: &Targets) -> Result<(), DeleteError> {
         let Some(state_log) = &self.state_log else { return Ok(()) };
-        // Fails early if too few replicas are in sync: an intent in the log may be carried out.
-        state_log.check_replicas()?;
         self.topics.deletion_log.set_intent(Some(targets.clone()));
         state_log.flush_only(&[SectionId::Deletions])?;
         Ok(off_worker(|| tokio::runtime::Handle::current().block_on(state_log.confirm()))?)

@@ -215,6 +215,7 @@ impl RoleSwitch {
             if was_polling {
                 self.create_unknown_topics();
             }
+            parts.popper.reload_former_names();
             parts.popper.restore_offsets();
             if let Err(error) = parts.popper.take_over_used_kv_store() {
                 tracing::error!(%error, "popped messages cannot be taken over from RocksDB");
@@ -256,6 +257,8 @@ impl RoleSwitch {
                 // The log of the elected master does not have what this broker would add now.
                 parts.store.set_copied(true)?;
                 parts.slave.sync.state_log.iter().for_each(|state_log| state_log.demote());
+                // A deletion in progress takes its position from the end of the log, before any record of the next master.
+                drop(parts.topics.deletion_lock.running.lock());
                 controller_mode.become_slave(epoch).map_err(ChangeError::Epoch)?;
             }
             // The services record their progress in the log.

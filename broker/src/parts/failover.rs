@@ -51,7 +51,7 @@ pub(super) fn open_state_log(
         return store.set_marked(false).map(|()| None);
     }
     let sender = sender.clone();
-    let state_log = StateLog::open(dir, store.clone(), config.clone(), Box::new(move |end| sender.durable_state(end)))?;
+    let state_log = StateLog::open(dir, store.clone(), config.clone(), Box::new(move |end| sender.durable_state(end)));
     Ok(Some(Arc::new(state_log)))
 }
 

@@ -165,9 +165,9 @@ impl Popper {
             start: handle.start,
             topic: place.topic.into(),
         };
-        if !self.former_names.revive_topics.is_empty() && Timestamp(handle.pop_time) < *self.serving_since.lock() {
+        if !self.former_names.revive_topics().is_empty() && Timestamp(handle.pop_time) < *self.serving_since.lock() {
             // The handle does not say which cluster name its checkpoint has.
-            for topic in &self.former_names.revive_topics {
+            for topic in self.former_names.revive_topics() {
                 self.log.put_ack_into(topic, handle.revive_queue, &ack, handle.invisible_time)?;
             }
         }

@@ -5,15 +5,16 @@
 //! topics that every broker saves for its two names.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use remoting::body::fastjson;
 use serde::{Deserialize, Serialize};
 use store::Store;
 use store::record::RecordView;
 
-use super::PopperParts;
 use super::clock::Timestamp;
 use super::record::{CHECK_POINT, CheckPoint};
+use super::{Popper, PopperParts};
 use crate::message::properties::Known;
 use crate::names::{REVIVE_PREFIX, SYNC_MEMBER_PREFIX, TIMER_TOPIC};
 use crate::tables::saved_table::{SavedTable, encode};
@@ -21,10 +22,22 @@ use crate::tables::saved_table::{SavedTable, encode};
 /// The most timer records that are searched, at the first startup with a name.
 const MAX_RECORDS: usize = 100_000;
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct FormerNames {
     brokers: BTreeMap<String, Timestamp>,
-    pub(super) revive_topics: Vec<String>,
+    revive_topics: Vec<String>,
+    /// Replaces these names if replication has brought others since the startup.
+    replicated: OnceLock<Box<FormerNames>>,
+}
+
+impl Popper {
+    /// Finds the former names that a replica has learned from its master's topics. Called at a promotion.
+    pub(crate) fn reload_former_names(&self) {
+        let names = FormerNames::load(&self.parts, self.log.topic());
+        if names != self.former_names {
+            _ = self.former_names.replicated.set(Box::new(names));
+        }
+    }
 }
 
 /// The file.
@@ -76,12 +89,22 @@ impl FormerNames {
         FormerNames {
             brokers: names.former_broker_names.into_iter().map(|(name, until)| (name, Timestamp(until))).collect(),
             revive_topics: names.revive_topics.into_iter().filter(|topic| topic != revive_topic).collect(),
+            replicated: OnceLock::new(),
         }
+    }
+
+    fn current(&self) -> &FormerNames {
+        self.replicated.get().map_or(self, |names| names)
+    }
+
+    /// The revive topics of former cluster names.
+    pub(super) fn revive_topics(&self) -> &[String] {
+        &self.current().revive_topics
     }
 
     /// When the store gave up a broker name; `None` if it is not a former name.
     pub(super) fn used_until(&self, broker: &str) -> Option<Timestamp> {
-        self.brokers.get(broker).copied()
+        self.current().brokers.get(broker).copied()
     }
 }
 

@@ -172,7 +172,7 @@ impl Popper {
 
     /// The revive topic, and those of former cluster names.
     pub(super) fn revive_topics(&self) -> impl Iterator<Item = &str> {
-        self.former_names.revive_topics.iter().map(String::as_str).chain([self.log.topic()])
+        self.former_names.revive_topics().iter().map(String::as_str).chain([self.log.topic()])
     }
 
     /// Saves the state of ordered queues.

@@ -127,15 +127,15 @@ impl StateLog {
         store: Arc<Store>,
         config: Arc<Live<MessageStoreConfig>>,
         durability: Box<Durability>,
-    ) -> Result<StateLog, StoreError> {
-        let mut position = PositionFile::load(dir, store.clone())?;
+    ) -> StateLog {
+        let mut position = PositionFile::load(dir, store.clone());
         // The log may have been truncated.
         let start = position.get().map(|saved| saved.min(store.log_range().end));
         // A full disk must not prevent the startup.
         if let Err(error) = position.set(start) {
             tracing::error!(%error, "cannot save the position of the state log, trying again");
         }
-        Ok(StateLog {
+        StateLog {
             store,
             config,
             durability,
@@ -146,7 +146,7 @@ impl StateLog {
             is_master: AtomicBool::new(false),
             written: AtomicU64::new(0),
             position: Mutex::new(position),
-        })
+        }
     }
 
     /// Adds a section, before the first [`StateLog::catch_up`].
@@ -202,11 +202,6 @@ impl StateLog {
     pub(crate) fn commit(&self) -> impl Future<Output = Result<(), CommitError>> + Send + use<> {
         let confirmed = self.flush().map(|()| self.confirm());
         async move { confirmed?.await }
-    }
-
-    /// As [`StateLog::commit`], for threads that may block. They must be in the context of the runtime.
-    pub(crate) fn commit_blocking(&self) -> Result<(), CommitError> {
-        off_worker(|| tokio::runtime::Handle::current().block_on(self.commit()))
     }
 
     /// Applies the readable records that are not applied yet. Does nothing on a master.

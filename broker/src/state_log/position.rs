@@ -25,10 +25,14 @@ pub(super) struct PositionFile {
 }
 
 impl PositionFile {
-    pub(super) fn load(dir: &Path, store: Arc<Store>) -> Result<PositionFile, StoreError> {
+    pub(super) fn load(dir: &Path, store: Arc<Store>) -> PositionFile {
         let file = SavedTable::new(dir.join("stateLog.json"));
-        let saved = if store.is_marked() { file.load::<Saved>()?.map(|saved| saved.log_offset) } else { None };
-        Ok(PositionFile { file, store, saved })
+        let loaded = if store.is_marked() { file.load::<Saved>() } else { Ok(None) };
+        let saved = loaded.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the position of the state log; no records are replayed");
+            None
+        });
+        PositionFile { file, store, saved: saved.map(|saved| saved.log_offset) }
     }
 
     pub(super) fn get(&self) -> Option<u64> {

@@ -85,7 +85,7 @@ impl Node {
         config: Arc<Live<MessageStoreConfig>>,
         file: Arc<Mutex<Map>>,
     ) -> Node {
-        let log = StateLog::open(&dir.path().join("config"), store, config, Box::new(|_| Ok(None))).unwrap();
+        let log = StateLog::open(&dir.path().join("config"), store, config, Box::new(|_| Ok(None)));
         let map = Mutex::new(file.lock().clone());
         let section = Arc::new(MapSection { map, file, ..MapSection::default() });
         section.changed.enable();

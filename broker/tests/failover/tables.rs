@@ -29,6 +29,10 @@ async fn settings(client: &Client) -> [Value; 3] {
     [topics, groups, json(client, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE).await]
 }
 
+async fn epoch_of_topics(client: &Client) -> i64 {
+    json(client, RequestCode::GET_ALL_TOPIC_CONFIG).await["dataVersion"]["stateVersion"].as_i64().unwrap()
+}
+
 async fn log_end(client: &Client) -> u64 {
     json(client, RequestCode::GET_BROKER_EPOCH_CACHE).await["maxOffset"].as_u64().unwrap()
 }
@@ -82,8 +86,10 @@ async fn acknowledged_settings_survive_a_failover_and_reach_an_empty_replica() {
     assert_eq!(groups["forbiddenTable"]["grown"]["fifo"], 1);
     assert_eq!(modes["messageRequestModeMap"]["grown"]["new"]["mode"], "POP");
 
+    let old_epoch = epoch_of_topics(&master).await;
     let failover = cluster.fail_over(Fault::Kill).await;
     let master = cluster.client(failover.new);
+    assert!(epoch_of_topics(&master).await > old_epoch);
     assert_eq!(settings(&master).await, acknowledged);
     assert_eq!(master.bodies("grown", 3).await, ["in a new queue"]);
 
@@ -128,6 +134,16 @@ async fn deletions_apply_at_their_position_in_the_log() {
         delete_topic("reused"),
         create_topic("reused", 2),
         message("reused", 0, "", "new"),
+        create_topic("was_compacted", 1).field("attributes", "+cleanup.policy=COMPACTION"),
+        message("was_compacted", 0, "KEYS=k", "old"),
+        delete_topic("was_compacted"),
+        create_topic("was_compacted", 1),
+        message("was_compacted", 0, "KEYS=k", "new"),
+        create_topic("compacted", 1),
+        message("compacted", 0, "KEYS=k", "old"),
+        delete_topic("compacted"),
+        create_topic("compacted", 1).field("attributes", "+cleanup.policy=COMPACTION"),
+        message("compacted", 0, "KEYS=k", "new"),
         delete_topic("deleted"),
     ] {
         master.ok(request).await;
@@ -137,7 +153,9 @@ async fn deletions_apply_at_their_position_in_the_log() {
         for (name, queue_id) in [("deleted", 0), ("deleted", 1), ("empty", 0), ("empty", 1), ("reused", 1)] {
             assert_eq!(master.max_offset(name, queue_id).await, 0, "{name} {queue_id}");
         }
-        assert_eq!(master.bodies("reused", 0).await, ["new"]);
+        for name in ["reused", "was_compacted", "compacted"] {
+            assert_eq!(master.bodies(name, 0).await, ["new"], "{name}");
+        }
         assert_eq!(master.bodies("kept", 0).await, ["old 0", "old 1"]);
         assert_eq!(master.offset("G", "kept", 0).await, None);
     };

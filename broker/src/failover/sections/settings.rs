@@ -131,3 +131,32 @@ pub(super) fn configure_store(store: &Store, topics: &TopicTable, name: &str) {
         tracing::error!(topic = name, %error, "the store cannot apply the topic's attributes");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use config::{BrokerConfig, Live, MessageStoreConfig};
+
+    use super::*;
+    use crate::state_log::replicate;
+    use crate::tables::topics::Ownership;
+
+    #[test]
+    fn owners_of_retry_topics_and_their_removal_reach_the_file_of_a_replica() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let load = |index: usize| {
+            let config = Arc::new(Live::new(BrokerConfig::default()));
+            TopicTable::load(dirs[index].path(), config, &MessageStoreConfig::default()).unwrap()
+        };
+        let (master, replica) = (load(0), load(1));
+        let [from, to] = [&master, &replica].map(|topics| SettingsSection::new(topics.retry_owners.clone()));
+        let names = ["kept", "deleted"].map(|topic| master.claim_pop_retry_topic("a_b", topic).unwrap());
+        master.retry_owners.set("%RETRY%shared", Ownership::Shared);
+        replicate(|out| from.changes(out), &to, Collected(0));
+        assert_eq!(replica.retry_owners.get("%RETRY%shared"), Some(Ownership::Shared));
+        assert!(replica.retry_owner(&names[1]).is_some());
+        master.delete(&names[1]);
+        replicate(|out| from.changes(out), &to, Collected(0));
+        to.save().unwrap();
+        assert_eq!(load(1).retry_owners.recorded(), [(names[0].clone(), master.retry_owner(&names[0]).unwrap())]);
+    }
+}

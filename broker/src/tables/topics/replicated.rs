@@ -46,6 +46,8 @@ impl Replicated for TopicTable {
 
     fn set_version(&self, version: DataVersion) {
         let mut topics = self.topics.write();
+        // A new master has set its epoch before it applies the last records.
+        let version = DataVersion { state_version: version.state_version.max(topics.version.state_version), ..version };
         if std::mem::replace(&mut topics.version, version) != version {
             self.count();
         }
