@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use remoting::client::Client;
+use remoting::client::{Client, ClientError};
 use remoting::header::Empty;
 use remoting::server::{Budget, Cx, Handler, Lane, Limits, Outcome, Router, Server, ServerOptions};
 use remoting::{Command, Reply, RequestCode, ResponseCode, SerializeType};
@@ -764,4 +764,14 @@ async fn one_way_requests_to_a_server_that_does_not_read_have_a_limit() {
     })
     .await;
     client.close();
+}
+
+#[tokio::test]
+async fn the_user_timeout_ends_a_large_request_to_a_server_that_does_not_read() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = Client::with_user_timeout(Default::default(), Duration::from_millis(100)).fork(None);
+    let request = Command::request(RequestCode::REGISTER_BROKER).body(vec![0; 8 << 20]);
+    // Shorter than the default user timeout.
+    let result = client.call(&listener.local_addr().unwrap().to_string(), request, Duration::from_secs(4)).await;
+    assert!(matches!(result, Err(ClientError::Broken(_))), "{result:?}");
 }

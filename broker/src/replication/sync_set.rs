@@ -321,12 +321,14 @@ impl Replicas {
         Some((self.epoch.number, SyncStateSet { sync_state_set, sync_state_set_epoch }))
     }
 
-    /// What controllers that have lost their data need from a master. `None` on a replica.
+    /// What controllers that have lost their data need from a master. `None` on a replica, and on a provisional master,
+    /// which does not know who may replace it.
     pub(super) fn master_report(&self) -> Option<MasterReport> {
         let is_complete = |id: &i64| {
-            *id == self.me || self.connected.get(id).is_some_and(|replica| replica.position >= self.confirm_offset)
+            let has_confirmed_log = |replica: &Replica| replica.position >= self.confirm_offset;
+            *id == self.me || self.connected.get(id).is_some_and(has_confirmed_log)
         };
-        self.is_master.then(|| MasterReport {
+        (self.is_master && !self.is_provisional).then(|| MasterReport {
             sync_state_set: self.known_set.sync_state_set.iter().copied().filter(is_complete).collect(),
             sync_state_set_epoch: self.known_set.sync_state_set_epoch,
             possible_successors: self.required().copied().collect(),

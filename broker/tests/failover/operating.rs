@@ -11,6 +11,7 @@ const TOPIC: &str = "Operated";
 
 async fn start() -> Cluster {
     let builder = Cluster::builder().key("metricsExporterType", "PROM");
+    let builder = builder.key("enableShutdownGracefully", true).key("shutdownWaitTimeSeconds", 60);
     let cluster = builder.controller_key("scanNotActiveBrokerInterval", 100).start().await;
     let client = cluster.master_client().await;
     client.create_topic(TOPIC, 1).await;
@@ -54,7 +55,7 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
     let master = cluster.master().await;
     let (replica, old_ids) = (cluster.others(master)[0], ids(&cluster).await);
     cluster.kill(replica);
-    cluster.wait_until_all_in_sync().await;
+    assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
     cluster.wipe(replica);
     // The controller still takes the master for alive, but it sends nothing.
     cluster.client(master).update_config("controllerHeartBeatTimeoutMills", 120_000).await;
@@ -72,6 +73,9 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
     let replaced = async || Some(ids(&cluster).await).filter(|ids| ids.len() == 3);
     let new_ids = cluster.wait("the removal of the old id", replaced).await;
     assert_eq!(new_ids.iter().filter(|(id, _)| old_ids.contains_key(id)).count(), 2);
+
+    cluster.terminate(master);
+    wait_for_probe(&cluster, master, 503, "stopping").await;
 }
 
 /// As a supervisor does it that starts the next broker when the previous one is ready.

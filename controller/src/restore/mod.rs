@@ -13,7 +13,7 @@ use remoting::{Reply, ResponseCode};
 use self::plan::{Authority, Obstacle};
 use crate::elect::Alive;
 use crate::elections::Elections;
-use crate::groups::{Answer, ApplyBrokerId, CleanBrokerData, Command, Group, Import};
+use crate::groups::{Answer, ApplyBrokerId, CleanBrokerData, Command, Group, Groups, Import};
 use crate::unregistered::Broker;
 
 /// How long a group's brokers are heard before it is restored, so that all running ones are included.
@@ -86,9 +86,10 @@ pub(crate) async fn maintain(elections: Elections) {
                 tracing::debug!(broker_name = name, id = broker.id, remark = reply.remark, "a replica was not added");
             }
         }
-        let has_replaced_ids = |group: &&Group| !replaced_ids(group, &heartbeats.of(group, now)).is_empty();
-        let names: Vec<_> =
-            groups.peek(|groups| groups.iter().filter(has_replaced_ids).map(|group| group.name.clone()).collect());
+        let names: Vec<_> = groups.peek(|groups| {
+            let has_replaced_ids = |group: &&Group| !replaced_ids(groups, group, &heartbeats.of(group, now)).is_empty();
+            groups.iter().filter(has_replaced_ids).map(|group| group.name.clone()).collect()
+        });
         for name in names {
             if let Err(reply) = remove_replaced_ids(&elections, &name).await {
                 tracing::debug!(broker_name = name, remark = reply.remark, "replaced ids were not removed");
@@ -98,9 +99,9 @@ pub(crate) async fn maintain(elections: Elections) {
 }
 
 async fn remove_replaced_ids(elections: &Elections, name: &str) -> Result<(), Reply> {
-    let Some(group) = elections.groups.read(|groups| groups.get(name).cloned()).await? else { return Ok(()) };
-    let alive = elections.heartbeats.of(&group, Instant::now());
-    let ids = replaced_ids(&group, &alive);
+    let alive = elections.alive(name).await?;
+    let find = |groups: &Groups| groups.get(name).map(|group| replaced_ids(groups, group, &alive));
+    let ids = elections.groups.peek(find).unwrap_or_default();
     // An empty list would remove the whole group.
     if !ids.is_empty() {
         let command = CleanBrokerData { broker_name: name.to_owned(), ids: ids.clone(), even_living: false, alive };
@@ -112,12 +113,13 @@ async fn remove_replaced_ids(elections: &Elections, name: &str) -> Result<(), Re
 
 /// Returns the dead replicas that cannot be elected, and at whose address a living one has got its id. A broker that
 /// has only moved to the address of another one replaces nothing.
-fn replaced_ids(group: &Group, alive: &Alive) -> BTreeSet<i64> {
+fn replaced_ids(groups: &Groups, group: &Group, alive: &Alive) -> BTreeSet<i64> {
     let is_taken = |address: &str| {
         let mut living = alive.heard.keys().filter_map(|id| group.replicas.get(id));
         living.any(|replica| replica.address == address && replica.check_code.split(';').next() == Some(address))
     };
-    let is_dispensable = |id: i64| group.master.is_some() && !alive.may_live(id) && !group.sync_state_set.contains(&id);
+    let is_dispensable =
+        |id: i64| group.master.is_some() && !alive.may_live(id) && !groups.is_electable(&group.name, id);
     let replaced = group.replicas.iter().filter(|(id, replica)| is_dispensable(**id) && is_taken(&replica.address));
     replaced.map(|(id, _)| *id).collect()
 }
@@ -145,10 +147,13 @@ mod tests {
         let mut replicas = vec![(1, replica("a", "x")), (2, replica("a", "a")), (7, replica("c", "c"))];
         replicas.extend((3..=6).map(|id| (id, replica("b", "b"))));
         let (replicas, sync_state_set) = (replicas.into_iter().collect(), [1, 4].into());
-        let group = Group { replicas, master: Some(1), sync_state_set, ..Group::default() };
+        let group =
+            Group { name: "g".into(), next_id: 8, replicas, master: Some(1), sync_state_set, ..Group::default() };
+        let mut groups = Groups::default();
+        assert!(groups.apply(Command::Import(Import { groups: vec![group.clone()] })).is_done());
         let heard = [1, 6].map(|id| (id, Progress::default())).into();
         let alive = Alive { heard, unknown: [5].into(), ..Alive::default() };
-        assert_eq!(replaced_ids(&group, &alive), [3].into());
-        assert_eq!(replaced_ids(&Group { master: None, ..group }, &alive), BTreeSet::new());
+        assert_eq!(replaced_ids(&groups, &group, &alive), [3].into());
+        assert_eq!(replaced_ids(&groups, &Group { master: None, ..group }, &alive), BTreeSet::new());
     }
 }

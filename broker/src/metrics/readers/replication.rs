@@ -39,6 +39,13 @@ pub(in crate::metrics) fn is_in_sync(scrape: &Scrape, series: &mut Series<'_>) {
 pub(in crate::metrics) fn in_sync_replicas(scrape: &Scrape, series: &mut Series<'_>) {
     let parts = scrape.parts();
     if let Some(controller_mode) = parts.ha.controller_mode().filter(|_| !parts.identity.role.is_slave()) {
-        series.add(&[], i64::from(controller_mode.in_sync()));
+        series.add(&[], i64::from(controller_mode.connected_in_sync()));
+    }
+}
+
+/// In controller mode.
+pub(in crate::metrics) fn is_truncation_blocked(scrape: &Scrape, series: &mut Series<'_>) {
+    if let Some(controller_mode) = scrape.parts().ha.controller_mode() {
+        series.add(&[], u8::from(controller_mode.blocked_truncation().is_some()));
     }
 }
