@@ -62,6 +62,8 @@ struct Last {
     at: Instant,
     timeout: Duration,
     progress: Progress,
+    /// Whether the log may have grown unnoticed. The broker counts as silent until its next heartbeat.
+    is_outdated: bool,
     status: Option<LogStatus>,
     /// The epoch of the broker's log and its confirm offset, the highest that it has reported.
     confirmed: (i32, i64),
@@ -119,7 +121,10 @@ impl Heartbeats {
         let confirmed = (progress.epoch, log.map_or(0, |log| log.confirmed));
         let confirmed = before.map_or(confirmed, |last| last.confirmed.max(confirmed));
         let (address, status) = (address.to_owned(), log.map(|log| log.status));
-        brokers.insert(id, Last { link: Some(link), address, at: now, timeout, progress, status, confirmed });
+        brokers.insert(
+            id,
+            Last { link: Some(link), address, at: now, timeout, progress, is_outdated: false, status, confirmed },
+        );
     }
 
     /// Returns what the FerroMQ brokers of a group have last reported about their logs.
@@ -129,10 +134,15 @@ impl Heartbeats {
         brokers.filter_map(|(id, last)| Some((*id, last.status()?))).collect()
     }
 
-    /// Notes that a broker registers. The heartbeats of its previous process no longer describe its log.
-    pub fn restarted(&self, broker_name: &str, id: i64) {
-        if let Some(last) = self.table.lock().last.get_mut(broker_name).and_then(|brokers| brokers.get_mut(&id)) {
-            last.link = None;
+    /// Notes that a broker registers. The heartbeats of its previous process no longer describe its log. If it has lost
+    /// messages and an election follows, the exact lengths of the other logs matter, so they have to report again.
+    pub fn restarted(&self, group: &Group, id: i64, log: Option<LogStatus>) {
+        let compares_logs = log == Some(LogStatus::Incomplete) && group.master.is_none_or(|master| master == id);
+        for (other, last) in self.table.lock().last.get_mut(&group.name).into_iter().flatten() {
+            last.is_outdated |= compares_logs;
+            if *other == id {
+                last.link = None;
+            }
         }
     }
 
@@ -175,7 +185,7 @@ impl Heartbeats {
             match heard.and_then(|brokers| brokers.get(id)) {
                 Some(last) if last.is_alive(now) => {
                     alive.heard.insert(*id, last.progress);
-                    if last.is_silent(now) {
+                    if last.is_silent(now) || last.is_outdated {
                         alive.silent.insert(*id);
                     }
                 }
@@ -198,7 +208,11 @@ impl Heartbeats {
     pub fn listen_again(&self, now: Instant) {
         let mut table = self.table.lock();
         table.since = now;
-        table.last.values_mut().flat_map(BTreeMap::values_mut).for_each(|last| last.at = now);
+        table
+            .last
+            .values_mut()
+            .flat_map(BTreeMap::values_mut)
+            .for_each(|last| (last.at, last.is_outdated) = (now, true));
     }
 
     /// Returns the next time at which a broker may turn out to be dead.
@@ -305,6 +319,24 @@ mod tests {
         assert!(!elsewhere("copy", 1), "a broker comes back with another address");
         beat("copy", 8);
         assert!(elsewhere("original", 1));
+    }
+
+    #[test]
+    fn a_log_that_is_shorter_than_it_was_reported_is_incomplete() {
+        let start = Instant::now();
+        let heartbeats = Heartbeats::new(start);
+        let beat = |id, epoch, max_offset| {
+            let beat = Beat { progress: Progress { epoch, max_offset, priority: 0 }, ..from("x", 7, SECOND) };
+            let log = LogReport { status: LogStatus::Complete, confirmed: max_offset };
+            heartbeats.beat_with("a", id, beat, Some(log), start);
+            heartbeats.logs("a")[&id] == LogStatus::Complete
+        };
+        let logs = [(3, 500), (3, 400), (2, 300), (3, 500), (4, 450)];
+        assert_eq!(logs.map(|(epoch, end)| beat(1, epoch, end)), [true, false, false, true, true]);
+        beat(2, 4, 450);
+        heartbeats.restarted(&group(), 1, Some(LogStatus::Incomplete));
+        let Alive { heard, silent, .. } = heartbeats.of(&group(), start);
+        assert_eq!((Vec::from_iter(heard.into_keys()), silent), (vec![2], [2].into()));
     }
 
     #[test]

@@ -432,6 +432,20 @@ mod tests {
     }
 
     #[test]
+    fn a_new_confirm_offset_is_sent_without_messages() {
+        let info = FrameInfo { epochs: epochs(&[(1, 1024)]), confirm_offset: 4000 };
+        let mut feeder = Feeder::with_epochs(false, info.clone(), 0);
+        feeder.received(&Packet::report(Format::Epochs, 4000), LOG, 0).unwrap();
+        feeder.frame(1000, &SETTINGS, 0).unwrap();
+        feeder.received(&Packet::report(Format::Epochs, 5000), LOG, 0).unwrap();
+        assert_eq!((feeder.tick(true, &SETTINGS, 1), feeder.wakes_at(&SETTINGS)), (Ok(None), 1 + CONFIRM_DELAY));
+        feeder.set_info(FrameInfo { confirm_offset: 5000, ..info });
+        let beat = feeder.tick(true, &SETTINGS, CONFIRM_DELAY).unwrap().unwrap();
+        assert_eq!(EpochHeader::decode(beat.header.first_chunk().unwrap()).unwrap().confirm_offset, 5000);
+        assert!(feeder.wakes_at(&SETTINGS) > SETTINGS.heartbeat);
+    }
+
+    #[test]
     fn a_log_without_epochs_is_not_sent() {
         let mut feeder = Feeder::with_epochs(false, FrameInfo::default(), 0);
         assert!(feeder.received(&Packet::report(Format::Epochs, 2000), LOG, 0).unwrap());

@@ -499,6 +499,58 @@ mod tests {
         assert_eq!(report(&mut replicas, 3, 5020), Some(vec![1, 3, 4]));
     }
 
+    const SAFE: Policy = Policy { all_ack: true, min_in_sync: 2 };
+
+    fn connect(replicas: &mut Replicas, id: i64, position: u64) {
+        replicas.joined(id, from(id as u16), 0);
+        replicas.reported(id, from(id as u16), position, position, 0);
+        replicas.settle(position, 0, LAG);
+    }
+
+    #[test]
+    fn a_lost_member_stays_until_a_message_can_be_confirmed_without_it() {
+        let mut replicas = master_of(&[1, 2, 3]);
+        replicas.set_policy(SAFE);
+        [2, 3].into_iter().for_each(|id| connect(&mut replicas, id, 1000));
+        replicas.left(3, from(3));
+        replicas.settle(1000, 0, LAG);
+        assert_eq!((proposed(&replicas), replicas.in_sync(0, LAG).count()), (None, 1));
+        replicas.settle(1100, 0, LAG);
+        assert_eq!(proposed(&replicas), Some(vec![1, 2]));
+        replicas.take_set(set(6, &[1, 2]));
+        replicas.left(2, from(2));
+        replicas.settle(1100, 0, LAG);
+        assert_eq!((proposed(&replicas), replicas.in_sync(0, LAG).count()), (None, 0), "the set would be too small");
+        connect(&mut replicas, 3, 1100);
+        assert_eq!((proposed(&replicas), replicas.confirm_offset()), (Some(vec![1, 3]), 1000));
+    }
+
+    #[test]
+    fn a_provisional_master_confirms_nothing() {
+        let provisional = |policy| {
+            let mut replicas = Replicas::default();
+            replicas.set_policy(policy);
+            replicas.become_master(1, Epoch { number: 3, start: 1000 }, set(5, &[1]), 1000, 0);
+            replicas.set_provisional();
+            replicas.settle(1100, 0, LAG);
+            assert_eq!((replicas.confirm_offset(), replicas.is_alone()), (1000, false));
+            replicas
+        };
+        let mut replicas = provisional(Policy { min_in_sync: 1, ..SAFE });
+        assert_eq!(proposed(&replicas), Some(vec![1]));
+        assert!(!replicas.set_refused(4, set(6, &[2]), 0) && replicas.is_provisional());
+        assert!(replicas.set_refused(3, set(5, &[1]), 0) && replicas.is_alone());
+
+        let mut replicas = provisional(Policy { min_in_sync: 3, ..SAFE });
+        connect(&mut replicas, 2, 1100);
+        assert_eq!(proposed(&replicas), None);
+        connect(&mut replicas, 3, 1100);
+        assert_eq!((proposed(&replicas), replicas.confirm_offset()), (Some(vec![1, 2, 3]), 1000));
+        replicas.take_set(set(6, &[1, 2, 3]));
+        replicas.settle(1100, 0, LAG);
+        assert_eq!(replicas.confirm_offset(), 1100);
+    }
+
     #[test]
     fn who_does_not_join() {
         let mut replicas = master_of(&[1]);

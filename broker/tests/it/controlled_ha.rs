@@ -201,8 +201,10 @@ async fn a_message_is_confirmed_by_all_that_may_be_elected() {
 
     // The slave is gone: the controller must confirm that before a message counts.
     let dir = slave.stop().await;
-    master.proposes(&[1]).await;
+    until(|| master.controller_mode().connected_in_sync() == 1).await;
+    assert!(master.controller_mode().proposal().is_none(), "it has all messages");
     let end = master.send("late");
+    master.proposes(&[1]).await;
     assert!(!master.is_confirmed(end, Duration::from_millis(50)).await);
     assert_eq!((master.readable(), master.controller_mode().in_sync()), (2, 2));
     assert!(master.controller_mode().confirm_offset() < end);

@@ -299,6 +299,117 @@ fn imported_groups_go_on_with_their_master() {
     }
 }
 
+/// The groups of this release, and of one that reads only the commands of the same log.
+struct MixedQuorum {
+    new: Groups,
+    old: Groups,
+}
+
+impl MixedQuorum {
+    fn new(set: &[i64]) -> MixedQuorum {
+        MixedQuorum { new: started(set), old: started(set) }
+    }
+
+    fn apply(&mut self, entry: &Entry) -> i32 {
+        let bytes = entry.encode().unwrap();
+        self.old.apply(serde_json::from_slice(&bytes).unwrap());
+        let answer = self.new.apply_entry(Entry::decode(&bytes).unwrap());
+        assert_eq!(self.new.0, self.old.0, "{entry:?}");
+        answer.code
+    }
+
+    /// Plans a command as the leader does. All brokers are FerroMQ's.
+    fn plan(&self, command: Command, incomplete: &[i64]) -> Result<Entry, i32> {
+        let status = |id| if incomplete.contains(&id) { LogStatus::Incomplete } else { LogStatus::Complete };
+        match command {
+            Command::ElectMaster(election) => {
+                let logs = (1..=4).map(|id| (id, status(id))).collect();
+                self.new.plan_election(election, &logs).map_err(|answer| answer.code)
+            }
+            Command::AlterSyncStateSet(request) => Ok(self.new.plan_set(request)),
+            Command::RegisterBroker(registration) => {
+                let log = status(registration.id);
+                Ok(registration.plan(Some(log)))
+            }
+            command => Ok(command.into()),
+        }
+    }
+
+    fn submit(&mut self, command: Command, incomplete: &[i64]) -> i32 {
+        self.plan(command, incomplete).map_or_else(|code| code, |entry| self.apply(&entry))
+    }
+
+    /// Returns the new master, if there is one.
+    fn elect(&mut self, offsets: &[(i64, i64)], incomplete: &[i64]) -> Option<i64> {
+        let code = self.submit(elect(None, false, alive(offsets)), incomplete);
+        group(&self.new).master.filter(|_| code == 0)
+    }
+
+    fn electable(&self) -> Vec<i64> {
+        (1..=4).filter(|id| self.new.is_electable(NAME, *id)).collect()
+    }
+}
+
+#[test]
+fn former_members_are_electable_until_the_first_request_of_a_new_master() {
+    for (set, electable) in [(&[2][..], &[2][..]), (&[2, 3], &[2, 3])] {
+        let mut quorum = MixedQuorum::new(&[1, 2, 3]);
+        assert_eq!(quorum.elect(&[(3, 9)], &[]), Some(3));
+        assert_eq!(quorum.elect(&[(2, 9)], &[]), Some(2), "3 has died at once");
+        assert_eq!(quorum.electable(), [1, 2, 3]);
+        let mut restored = Groups::default();
+        crate::raft::Machine::restore(&mut restored, &crate::raft::Machine::snapshot(&quorum.new)).unwrap();
+        assert_eq!(restored, quorum.new);
+
+        let overtaken = quorum.plan(elect(None, false, alive(&[(1, 9)])), &[]).unwrap();
+        assert_eq!(quorum.submit(numbered(1, alter(2, (3, 4), set, alive(&[(3, 9)]))), &[]), 0);
+        assert_eq!(quorum.electable(), electable);
+        assert_eq!(quorum.new.apply_entry(overtaken).code, 2012);
+        assert_eq!(quorum.elect(&[(1, 9)], &[]), None);
+    }
+    // A Java master acknowledges at once.
+    let mut quorum = MixedQuorum::new(&[1, 2, 3]);
+    let Command::ElectMaster(election) = elect(None, false, alive(&[(2, 9)])) else { unreachable!() };
+    let entry = quorum.new.plan_election(election, &[(3, LogStatus::Complete)].into()).unwrap();
+    assert_eq!((quorum.apply(&entry), quorum.electable()), (0, vec![2]));
+}
+
+#[test]
+fn an_incomplete_log_wins_only_against_all_others() {
+    let restarted = || {
+        let mut quorum = MixedQuorum::new(&[1, 2]);
+        assert_eq!(quorum.submit(register(1, alive(&[])), &[1]), 0);
+        quorum
+    };
+    for (logs, incomplete, elected) in [
+        (&[(1, 9), (2, 5)][..], &[1][..], Some(2)),
+        (&[(1, 9)], &[1], None),
+        (&[(1, 9), (3, 1)], &[1], None),
+        (&[(1, 9), (2, 5)], &[1, 2], None),
+        (&[(1, 9), (2, 5), (3, 1)], &[1, 2], Some(1)),
+        (&[(1, 0), (2, 5), (3, 7)], &[1, 2], Some(3)),
+    ] {
+        assert_eq!(restarted().elect(logs, incomplete), elected, "{logs:?} {incomplete:?}");
+    }
+    // The operator's ways out.
+    let only = || alive(&[(1, 9)]);
+    let mut quorum = restarted();
+    assert_eq!(quorum.submit(elect(Some(1), true, only()), &[1]), 2012);
+    assert_eq!(quorum.submit(clean(&[2, 3], false, only()), &[1]), 0);
+    assert_eq!(quorum.elect(&[(1, 9)], &[1]), Some(1));
+    let Command::ElectMaster(election) = elect(Some(1), false, only()) else { unreachable!() };
+    assert_eq!(restarted().submit(Command::ElectMaster(ElectMaster { unclean: true, ..election }), &[1]), 0);
+}
+
+#[test]
+fn a_replica_that_restarts_with_a_complete_log_stays_electable() {
+    for (incomplete, electable) in [(&[][..], &[1, 2][..]), (&[2], &[1])] {
+        let mut quorum = MixedQuorum::new(&[1, 2]);
+        assert_eq!(quorum.submit(register(2, alive(&[(1, 9)])), incomplete), 0);
+        assert_eq!(quorum.electable(), electable);
+    }
+}
+
 /// One of the commands, about the replicas 1 to 4, in any order.
 fn any_command() -> impl Strategy<Value = Command> {
     let progress =
@@ -325,6 +436,16 @@ fn any_command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
+    #[test]
+    fn controllers_of_an_earlier_release_reach_the_same_state(
+        commands in prop::collection::vec((any_command(), prop::collection::vec(1_i64..5, 0..3)), 0..30),
+    ) {
+        let mut quorum = MixedQuorum::new(&[1, 2, 3]);
+        for (command, incomplete) in commands {
+            quorum.submit(command, &incomplete);
+        }
+    }
+
     /// Each epoch has one master and one set, whatever happens in whatever order.
     #[test]
     fn an_epoch_has_one_master(commands in prop::collection::vec(any_command(), 0..200)) {

@@ -49,7 +49,11 @@ impl Handler for Register {
                 return Err(Reply::error(ResponseCode::CONTROLLER_INVALID_REQUEST, remark));
             }
             let command = RegisterBroker { broker_name: broker_name.clone(), id, address, alive };
-            elections.heartbeats.restarted(&broker_name, id);
+            elections.groups.peek(|groups| {
+                if let Some(group) = groups.get(&broker_name) {
+                    elections.heartbeats.restarted(group, id, log);
+                }
+            });
             let answer = elections.groups.submit_entry(&command.plan(log)).await?;
             if answer.is_done() {
                 elections.heartbeats.started(&broker_name, Instant::now());

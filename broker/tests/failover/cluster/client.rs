@@ -133,7 +133,7 @@ impl Client {
     }
 
     /// Returns how many replicas are connected to this master and in sync.
-    pub(super) async fn in_sync_connections(&self) -> Option<usize> {
+    pub async fn in_sync_connections(&self) -> Option<usize> {
         let response = self.try_call(Command::request(RequestCode::GET_BROKER_HA_STATUS)).await.ok()?;
         let status = (response.code == 0).then(|| json(&response))?;
         let connections = status["haConnectionInfo"].as_array().filter(|_| status["master"] == true)?;

@@ -164,7 +164,9 @@ impl Controller {
                     address: address.to_owned(),
                     alive: self.alive(now),
                 };
-                self.heartbeats.restarted(NAME, *id);
+                if let Some(group) = self.group() {
+                    self.heartbeats.restarted(group, *id, Some(log));
+                }
                 let answer = self.groups.apply_entry(registration.plan(Some(log)));
                 if answer.is_done() {
                     self.heartbeats.started(NAME, self.at(now));

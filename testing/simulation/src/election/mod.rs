@@ -213,7 +213,10 @@ impl World {
             self.counts.add("masters", 1);
             let broker = &self.brokers[place];
             self.invariants.one_master.add(broker.last_epoch(), place);
-            self.invariants.check_master(&broker.log);
+            // A master that was replaced before it learned of its election confirms nothing.
+            if self.controller.group().is_some_and(|group| group.master == broker.id()) {
+                self.invariants.check_master(&broker.log);
+            }
         }
     }
 

@@ -169,6 +169,10 @@ impl World {
         if !is_killed {
             broker.epochs().cut(end);
         }
+        if removal == Removal::All {
+            // These messages have expired.
+            self.invariants.forget_lost(&self.brokers);
+        }
         self.counts.add(if removal == Removal::All { "removed logs" } else { "cuts" }, 1);
         self.say(|| format!("{place} removes {removal:?} of its log {before:?}, which ends at {end} now"));
     }

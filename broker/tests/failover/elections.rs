@@ -1,0 +1,243 @@
+//! No election discards acknowledged messages, and no replica truncates them on its own.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use remoting::{Command, RequestCode};
+
+use crate::cluster::{Cluster, Fault};
+use crate::common::message;
+
+/// Starts three brokers, and sends one message.
+async fn cluster_with_message() -> (Cluster, usize) {
+    let cluster = Cluster::start().await;
+    let master = cluster.master().await;
+    cluster.client(master).create_topic("T", 1).await;
+    cluster.client(master).send("T", 0, "", "first").await;
+    (cluster, master)
+}
+
+/// Sends until the broker rejects the message for a reason.
+async fn wait_for_rejection(cluster: &Cluster, broker: usize, reason: &str) {
+    let client = cluster.client(broker);
+    let is_rejected = async || client.call(message("Probe", 0, "", "x")).await.remark?.contains(reason).then_some(());
+    cluster.wait(reason, is_rejected).await;
+}
+
+async fn wait_for_connections(cluster: &Cluster, master: usize, count: usize) {
+    let client = cluster.client(master);
+    cluster
+        .wait("the replicas' connections", async || client.in_sync_connections().await.filter(|n| *n == count))
+        .await;
+}
+
+async fn wait_for_bodies(cluster: &Cluster, broker: usize, expected: &[impl AsRef<str>]) {
+    let client = cluster.client(broker);
+    let has_all = async || (client.max_offset("T", 0).await == expected.len() as i64).then_some(());
+    cluster.wait("all messages", has_all).await;
+    assert!(client.bodies("T", 0).await.iter().map(String::as_str).eq(expected.iter().map(AsRef::as_ref)));
+}
+
+/// Waits until a broker that was started has registered and sends heartbeats.
+async fn wait_until_alive(cluster: &Cluster, broker: usize) {
+    let is_alive = async || {
+        let info = cluster.replicas_info().await?;
+        let mut replicas = info.in_sync_replicas.iter().chain(&info.not_in_sync_replicas);
+        replicas
+            .any(|replica| replica.alive && replica.broker_address == cluster.addr(broker).to_string())
+            .then_some(())
+    };
+    cluster.wait("heartbeats", is_alive).await;
+}
+
+fn log_files(store: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<_> = fs::read_dir(store.join("commitlog")).unwrap().map(|file| file.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+/// Zeroes the commit log from a message's body on.
+fn lose_tail(store: &Path, body: &str) {
+    for path in log_files(store) {
+        let bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(body.len()).position(|part| part == body.as_bytes()) {
+            let file = fs::OpenOptions::new().write(true).open(path).unwrap();
+            return file.write_all_at(&vec![0; bytes.len() - at], at as u64).unwrap();
+        }
+    }
+    panic!("{body} is not in the log");
+}
+
+/// The broker does not start with consume queues and no commit log.
+fn lose_log(store: &Path) {
+    ["commitlog", "consumequeue"].iter().for_each(|dir| fs::remove_dir_all(store.join(dir)).unwrap());
+}
+
+/// The first file has expired, and a power loss has taken the second.
+fn lose_all_records(store: &Path) {
+    let files = log_files(store);
+    fs::remove_file(&files[0]).unwrap();
+    fs::write(&files[1], vec![0; 1 << 20]).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_last_master_that_has_lost_messages_does_not_win() {
+    let (mut cluster, mut master) = cluster_with_message().await;
+    let mut sent = vec!["first".to_owned()];
+    let damages: [(usize, fn(&Path)); 3] =
+        [(10, |store| lose_tail(store, "message 5 ")), (10, lose_log), (100_000, lose_all_records)];
+    for (size, damage) in damages {
+        for _ in 0..13 {
+            sent.push(format!("message {} {}", sent.len(), "x".repeat(size)));
+            cluster.client(master).send("T", 0, "", sent.last().unwrap()).await;
+        }
+        let replicas = cluster.others(master);
+        replicas.iter().for_each(|replica| cluster.kill(*replica));
+        wait_for_connections(&cluster, master, 0).await;
+        wait_for_rejection(&cluster, master, "in-sync replicas not enough").await;
+        cluster.kill(master);
+        damage(&cluster.store(master));
+
+        cluster.start_broker(master).await;
+        wait_until_alive(&cluster, master).await;
+        replicas.iter().for_each(|replica| cluster.spawn(*replica));
+        let old = std::mem::replace(&mut master, cluster.wait_until_all_in_sync().await);
+        assert_ne!(master, old);
+        wait_for_bodies(&cluster, master, &sent).await;
+    }
+    cluster.client(master).send("T", 0, "", "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_that_went_down_before_the_master_serve_without_it() {
+    let (mut cluster, master) = cluster_with_message().await;
+    let replicas = cluster.others(master);
+    for (replica, left) in replicas.iter().zip([1, 0]) {
+        cluster.kill(*replica);
+        wait_for_connections(&cluster, master, left).await;
+    }
+    cluster.kill(master);
+    replicas.iter().for_each(|replica| cluster.spawn(*replica));
+    let master = cluster.wait_until_all_in_sync().await;
+    cluster.client(master).send("T", 0, "", "second").await;
+    wait_for_bodies(&cluster, master, &["first", "second"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn former_members_replace_a_new_master_that_no_replica_has_joined() {
+    let (mut cluster, first) = cluster_with_message().await;
+    let [second, third] = cluster.others(first)[..] else { unreachable!() };
+    cluster.kill(third);
+    wait_for_connections(&cluster, first, 1).await;
+    cluster.kill(first);
+    assert_eq!(cluster.master().await, second);
+    cluster.freeze(second);
+    for broker in [first, third] {
+        cluster.spawn(broker);
+        wait_until_alive(&cluster, broker).await;
+    }
+    cluster.kill(second);
+    let master = cluster.wait_until_all_in_sync().await;
+    cluster.client(master).send("T", 0, "", "second").await;
+    wait_for_bodies(&cluster, master, &["first", "second"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_replica_is_elected_and_only_an_operator_truncates_confirmed_messages() {
+    let builder = Cluster::builder().brokers(2).key("minInSyncReplicas", 1);
+    let mut cluster = builder.start().await;
+    let first = cluster.master().await;
+    let second = 1 - first;
+    cluster.client(first).create_topic("T", 1).await;
+    cluster.client(first).send("T", 0, "", "both").await;
+
+    // The controller still considers the frozen master alive when the replica registers.
+    cluster.freeze(first);
+    cluster.kill(second);
+    cluster.start_broker(second).await;
+    wait_until_alive(&cluster, second).await;
+    cluster.kill(first);
+    assert_eq!(cluster.master().await, second);
+
+    // An unclean election loses a message that only the second broker has.
+    let confirmed = cluster.store(second).join("brokerIdentity-confirmed");
+    let sent = cluster.client(second).send("T", 0, "", "only here").await;
+    let offset = u64::from_str_radix(&sent.get("msgId").unwrap()[16..], 16).unwrap();
+    let is_saved = async || fs::read_to_string(&confirmed).ok()?[..20].parse::<u64>().ok().filter(|at| *at > offset);
+    cluster.wait("the saved confirm offset", is_saved).await;
+    cluster.freeze(second);
+    cluster.start_broker(first).await;
+    wait_until_alive(&cluster, first).await;
+    let unclean =
+        Command::request(RequestCode::UPDATE_CONTROLLER_CONFIG).body(b"enableElectUncleanMaster=true".to_vec());
+    cluster.controller_client().ok(unclean).await;
+    cluster.kill(second);
+    assert_eq!(cluster.master().await, first);
+    cluster.client(first).send("T", 0, "", "new").await;
+
+    const HINT: &str = "resetMasterFlushOffset -b THIS_BROKER -o ";
+    for startups in 1..=2 {
+        cluster.start_broker(second).await;
+        cluster
+            .wait("the reason", async || (cluster.log(second).matches(HINT).count() >= startups).then_some(()))
+            .await;
+        assert_eq!(cluster.in_sync().await, [first].into());
+        if startups == 1 {
+            cluster.kill(second);
+        }
+    }
+    assert_eq!(cluster.client(second).max_offset("T", 0).await, 2);
+    let from: u64 = cluster.log(second).split(HINT).nth(1).unwrap().split('`').next().unwrap().parse().unwrap();
+    let permit = |from: u64| Command::request(RequestCode::RESET_MASTER_FLUSH_OFFSET).field("masterFlushOffset", from);
+    assert_eq!(cluster.client(second).call(permit(from + 1)).await.code, 1, "more has to be truncated");
+    cluster.client(second).ok(permit(from)).await;
+    cluster.wait_until_all_in_sync().await;
+    cluster.elect(second).await;
+    wait_for_bodies(&cluster, second, &["both", "new"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_all_ack_readers_wait_for_the_replicas_and_a_replaced_master_acknowledges_nothing() {
+    let builder = Cluster::builder().brokers(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
+    let mut cluster = builder.start().await;
+    let master = cluster.master().await;
+    let client = cluster.client(master);
+    client.create_topic("T", 1).await;
+    cluster.freeze(1 - master);
+    client.send("T", 0, "", "first").await;
+    assert_eq!(client.max_offset("T", 0).await, 0);
+    cluster.resume(1 - master);
+    wait_for_bodies(&cluster, master, &["first"]).await;
+
+    // The short heartbeat timeout of the fault applies to the lease from its next renewal on.
+    client.update_config("controllerHeartBeatTimeoutMills", 1000).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    let new = cluster.fail_over(Fault::Freeze).await.new;
+    cluster.stop_controller().await;
+    let send = tokio::spawn(async move { client.call(message("T", 0, "", "late")).await });
+    cluster.resume(master);
+    assert_ne!(send.await.unwrap().code, 0);
+    wait_for_bodies(&cluster, new, &["first"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_all_ack_a_master_serves_without_controllers_while_it_has_a_replica() {
+    let builder = Cluster::builder().brokers(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
+    let mut cluster = builder.start().await;
+    let master = cluster.master().await;
+    let client = cluster.client(master);
+    client.create_topic("T", 1).await;
+    client.update_config("controllerHeartBeatTimeoutMills", 1000).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    cluster.stop_controller().await;
+    cluster.kill(1 - master);
+    wait_for_rejection(&cluster, master, "lost contact with the controllers and its replicas").await;
+    cluster.start_controller().await;
+    cluster.recover(1 - master).await;
+    cluster.stop_controller().await;
+    // The lease ends meanwhile.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    client.send("T", 0, "", "served").await;
+    wait_for_bodies(&cluster, master, &["served"]).await;
+}
