@@ -3,8 +3,8 @@
 
 use crate::operation::Color::{Blue, Red};
 use crate::operation::{
-    Case, Consumer, Departure, Filter, GROUPS, Millis, Op, Owner, Pick, PopArgs, Protocol, Settings, Start, TOPICS,
-    Wake,
+    Case, Change, Consumer, Delay, Departure, Disk, Failover, Filter, GROUPS, Millis, Op, Outcome, Owner, Pick,
+    PopArgs, Protocol, Settings, Start, Stop, TOPICS, Target, Topology, Wake,
 };
 
 const OPS_PER_CASE: usize = 60;
@@ -25,7 +25,7 @@ const BASIC: [Kind; 2] = [
     ("Pop", 20, |g| Op::Pop(g.pop())),
 ];
 
-const OPTIONAL: [Kind; 22] = [
+const OPTIONAL: [Kind; 18] = [
     ("WaitingPop", 3, |g| Op::WaitingPop(g.pop(), g.choose(&[Wake::Arrival, Wake::Timeout]))),
     ("SteadyLoad", 1, |g| Op::SteadyLoad(g.consumer())),
     ("ChangeInvisible", 12, |g| Op::ChangeInvisible(g.pick(), g.choose(&INVISIBLE_TIMES))),
@@ -44,10 +44,41 @@ const OPTIONAL: [Kind; 22] = [
     ("SaveOffsets", 3, |_| Op::SaveOffsets),
     ("SaveOrder", 2, |_| Op::SaveOrder),
     ("ScrapeMetrics", 3, |_| Op::ScrapeMetrics),
+];
+
+const SINGLE_BROKER: [Kind; 4] = [
     ("Restart", 3, |g| Op::Restart(g.choose(&DOWNTIMES))),
     ("Crash", 5, |g| Op::Crash(g.choose(&DOWNTIMES))),
     ("RenameBroker", 2, |_| Op::RenameBroker),
     ("RenameCluster", 2, |_| Op::RenameCluster),
+];
+
+const REPLICA_GROUP: [Kind; 10] = [
+    ("SendLater", 6, |g| Op::SendLater {
+        topic: g.consumer().1,
+        queue: g.queue(),
+        color: g.choose(&[Red, Blue]),
+        delay: g.choose(&[Delay::Level(1), Delay::Level(2), Delay::Level(4), Delay::Timer(1000), Delay::Timer(7000)]),
+    }),
+    ("Prepare", 7, |g| Op::Prepare { topic: g.consumer().1, queue: g.queue(), color: g.choose(&[Red, Blue]) }),
+    ("CheckTransactions", 2, |g| {
+        Op::CheckTransactions(g.choose(&[None, None, Some(Outcome::Commit), Some(Outcome::Rollback)]))
+    }),
+    ("Admin", 7, |g| Op::Admin(g.change())),
+    ("Stop", 2, |_| Op::FailOver(Failover::Stop)),
+    ("Crash", 3, |_| Op::FailOver(Failover::Crash)),
+    ("IdleCrash", 2, |_| Op::FailOver(Failover::IdleCrash)),
+    ("StopReplica", 2, |g| Op::StopReplica(g.below(2), g.choose(&[Stop::Graceful, Stop::Crash]))),
+    ("StartReplica", 2, |_| Op::StartReplica(Disk::Kept)),
+    ("Wipe", 4, |_| Op::StartReplica(Disk::Wiped)),
+];
+
+/// In every case of a replica group.
+const REPLICA_GROUP_BASIC: [Kind; 2] = [
+    ("Elect", 4, |g| Op::FailOver(Failover::Elect(g.below(2), g.choose(&[Target::Master, Target::Demoted])))),
+    ("EndTransaction", 5, |g| {
+        Op::EndTransaction(g.below(3), g.choose(&[Outcome::Commit, Outcome::Commit, Outcome::Rollback]))
+    }),
 ];
 
 /// For cases with owners.
@@ -58,13 +89,14 @@ const RENEWAL: [Kind; 3] = [
 ];
 
 /// `skipped` names operations to leave out, and `Lag` for that invariant. Odd seeds use gRPC.
-pub fn case(seed: u64, skipped: &[&str]) -> Case {
+pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     let mut g = Generator { state: seed, consumers: Vec::new(), filters: Vec::new(), owners: &[] };
     let (protocol, starts) = match seed % 2 {
         0 => (Protocol::Remoting, [Start::First, Start::First, Start::LastIfExpired, Start::Last]),
         _ => (Protocol::Grpc, [Start::LastIfExpired, Start::LastIfExpired, Start::LastIfExpired, Start::Last]),
     };
     let settings = Settings {
+        topology,
         protocol,
         sync_flush: g.below(3) == 0,
         retry_topic_v2: g.below(2) == 0,
@@ -78,9 +110,14 @@ pub fn case(seed: u64, skipped: &[&str]) -> Case {
     g.owners = g.choose(&[&[][..], &[Owner::Ann], &[Owner::Ann, Owner::Bob]]);
     let has_owners = !g.owners.is_empty();
     let renewal = RENEWAL.into_iter().filter(|(name, ..)| has_owners && !skipped.contains(name));
-    let optional = OPTIONAL.into_iter().filter(|(name, ..)| g.below(3) > 0 && !skipped.contains(name));
-    let weighted: Vec<_> =
-        optional.chain(renewal).chain(BASIC).flat_map(|(_, weight, make)| vec![make; weight]).collect();
+    let (special, basic): (&[Kind], &[Kind]) = match topology {
+        Topology::SingleBroker => (&SINGLE_BROKER, &[]),
+        Topology::ReplicaGroup => (&REPLICA_GROUP, &REPLICA_GROUP_BASIC),
+    };
+    let optional = OPTIONAL.iter().chain(special).filter(|(name, ..)| g.below(3) > 0 && !skipped.contains(name));
+    let basic = basic.iter().filter(|(name, ..)| !skipped.contains(name)).chain(&BASIC);
+    let kinds = optional.copied().chain(renewal).chain(basic.copied());
+    let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; weight]).collect();
     Case { settings, ops: (0..OPS_PER_CASE).map(|_| g.choose(&weighted)(&mut g)).collect() }
 }
 
@@ -120,6 +157,17 @@ impl Generator {
     /// 0 is the start of a queue, and -1 its end.
     fn offset(&mut self) -> i64 {
         self.choose(&[0, 0, 1, 4, -3, -1, -1])
+    }
+
+    fn change(&mut self) -> Change {
+        match self.below(6) {
+            0 => Change::PutTopic(self.choose(&[1, 4, 6])),
+            1 => Change::SendToTopic,
+            2 => Change::DeleteTopic,
+            3 => Change::PutGroup(self.below(100)),
+            4 => Change::DeleteGroup,
+            _ => Change::SetRequestMode(self.consumer(), self.choose(&[-1, 1, 2])),
+        }
     }
 
     fn pick(&mut self) -> Pick {

@@ -1,5 +1,5 @@
-//! Compares a broker with a reference model of consumption, on seeded random sequences of operations.
-//! CONTRIBUTING.md lists the environment variables.
+//! Compares a broker, and a replica group across elections, with a reference model of consumption, on seeded random
+//! sequences of operations. CONTRIBUTING.md lists the environment variables.
 //!
 //! This is a program of its own because it sets the clock of the process.
 
@@ -20,7 +20,7 @@ mod violation;
 use std::env;
 use std::ops::Range;
 
-const DEFAULT_SEEDS: Range<u64> = 0..24;
+use operation::Topology;
 
 fn seeds(default: Range<u64>) -> Range<u64> {
     let Ok(value) = env::var("MODEL_SEEDS") else { return default };
@@ -33,11 +33,24 @@ fn seeds(default: Range<u64>) -> Range<u64> {
 
 #[test]
 fn random_sequences_match_the_model() {
+    check(Topology::SingleBroker, seeds(0..24));
+}
+
+#[test]
+fn a_replica_group_matches_the_model_across_elections() {
+    check(Topology::ReplicaGroup, seeds(0..6));
+}
+
+fn check(topology: Topology, seeds: Range<u64>) {
+    if let Ok(filter) = env::var("FERROMQ_LOG") {
+        // It fails if the other test has come first.
+        _ = tracing_subscriber::fmt().with_env_filter(filter).try_init();
+    }
     let skipped = env::var("MODEL_SKIP").unwrap_or_default();
     let skipped: Vec<&str> = skipped.split(',').collect();
-    for seed in seeds(DEFAULT_SEEDS) {
+    for seed in seeds {
         println!("MODEL_SEEDS={seed}");
-        let case = generate::case(seed, &skipped);
+        let case = generate::case(seed, topology, &skipped);
         if let Err(failure) = runner::run(&case) {
             println!("{}; shrinking", failure.violation);
             let (case, failure) = shrink::shrink(case, failure);

@@ -19,6 +19,7 @@ pub struct Case {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
+    pub topology: Topology,
     pub protocol: Protocol,
     pub sync_flush: bool,
     pub retry_topic_v2: bool,
@@ -26,6 +27,13 @@ pub struct Settings {
     /// The initial number of queues of each topic.
     pub queues: i32,
     pub check_lag: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topology {
+    SingleBroker,
+    /// Three brokers in controller mode, with `allAckInSyncStateSet=true` and `minInSyncReplicas=2`.
+    ReplicaGroup,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +128,66 @@ pub enum Wake {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Delay {
+    /// A level from 1 to 4.
+    Level(usize),
+    Timer(Millis),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Commit,
+    Rollback,
+}
+
+/// A change of metadata that consumption does not depend on. Topic and group are spare ones, which may stay deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// With the number of queues.
+    PutTopic(i32),
+    /// Creates the topic if it is missing.
+    SendToTopic,
+    DeleteTopic,
+    /// With `retryMaxTimes`.
+    PutGroup(usize),
+    DeleteGroup,
+    /// With `popShareQueueNum`.
+    SetRequestMode(Consumer, i32),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Graceful,
+    Crash,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disk {
+    Kept,
+    Wiped,
+}
+
+/// How the master loses its role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Failover {
+    /// `mqadmin electMaster` for one of the replicas.
+    Elect(usize, Target),
+    /// A graceful shutdown.
+    Stop,
+    /// As `kill -9`.
+    Crash,
+    /// The same after the window of batched state has passed.
+    IdleCrash,
+}
+
+/// Where writes go after an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    Master,
+    Demoted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Op {
     Send {
         topic: Topic,
@@ -180,6 +248,37 @@ pub enum Op {
     Restart(Millis),
     /// As `kill -9`, with the downtime.
     Crash(Millis),
+    SendLater {
+        topic: Topic,
+        queue: i32,
+        color: Color,
+        delay: Delay,
+    },
+    /// Sends a half message.
+    Prepare {
+        topic: Topic,
+        queue: i32,
+        color: Color,
+    },
+    /// Ends one of the open transactions.
+    EndTransaction(usize, Outcome),
+    /// The broker checks the open transactions. `None`: the producer does not know their outcome.
+    CheckTransactions(Option<Outcome>),
+    Admin(Change),
+    /// A stopped replica starts first. A master that stops stays stopped.
+    FailOver(Failover),
+    /// A stopped replica starts first.
+    StopReplica(usize, Stop),
+    StartReplica(Disk),
+}
+
+impl Delay {
+    pub fn millis(self) -> Millis {
+        match self {
+            Delay::Level(level) => [1000, 5000, 10_000, 30_000][level - 1],
+            Delay::Timer(millis) => millis,
+        }
+    }
 }
 
 impl Filter {

@@ -9,11 +9,19 @@ use crate::operation::Pick::*;
 use crate::operation::Protocol::*;
 use crate::operation::Start::*;
 use crate::operation::Topic::*;
+use crate::operation::Topology::*;
 use crate::operation::{Case, Consumer, Millis, Op, PopArgs, Settings};
 use crate::runner::run;
 
-const ASYNC: Settings =
-    Settings { protocol: Remoting, sync_flush: false, retry_topic_v2: false, start: First, queues: 1, check_lag: true };
+const ASYNC: Settings = Settings {
+    topology: SingleBroker,
+    protocol: Remoting,
+    sync_flush: false,
+    retry_topic_v2: false,
+    start: First,
+    queues: 1,
+    check_lag: true,
+};
 const SYNC: Settings = Settings { sync_flush: true, ..ASYNC };
 const SHOP: Consumer = (Shop, Orders);
 const FIFO: Consumer = (Fifo, Orders);

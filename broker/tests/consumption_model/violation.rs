@@ -18,6 +18,10 @@ pub enum Invariant {
     Lag,
     /// A valid request succeeds.
     Response,
+    /// Topics, groups and request modes are as their last acknowledged change left them.
+    Metadata,
+    /// A replica group has a master, and its running brokers are in sync.
+    Availability,
 }
 
 #[derive(Clone, Debug)]

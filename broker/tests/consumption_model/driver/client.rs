@@ -15,6 +15,8 @@ pub struct Client {
     settings: Settings,
     remoting: RemotingClient,
     grpc: Option<GrpcClient>,
+    /// Receives the calls that belong to no session instead of `grpc`.
+    replica_grpc: Option<GrpcClient>,
 }
 
 impl Deref for Client {
@@ -37,7 +39,16 @@ impl Client {
             Protocol::Remoting => None,
             Protocol::Grpc => Some(GrpcClient::connect(addr, broker).await),
         };
-        Client { settings, remoting: RemotingClient::connect(addr, broker, settings).await, grpc }
+        Client { settings, remoting: RemotingClient::connect(addr, broker, settings).await, grpc, replica_grpc: None }
+    }
+
+    /// Sends writes to a replica, as clients with an old route do, or with `None` to the master.
+    pub async fn write_to_replica(&mut self, addr: Option<SocketAddr>) {
+        self.remoting.write_to_replica(addr).await;
+        self.replica_grpc = match addr.zip(self.grpc.as_ref()) {
+            Some((addr, grpc)) => Some(GrpcClient::connect(addr, grpc.broker).await),
+            None => None,
+        };
     }
 
     /// Whether an owner is a gRPC client. The other one always uses remoting.
@@ -57,16 +68,21 @@ impl Client {
         self.grpc.as_mut().filter(|_| condition)
     }
 
+    fn grpc_writer(&self) -> Option<&GrpcClient> {
+        self.replica_grpc.as_ref().or(self.grpc.as_ref())
+    }
+
     /// `queues` is the number of the topic's queues. Over gRPC the server chooses one.
     pub async fn send(&mut self, topic: Topic, queue: i32, queues: i32, message: Message) -> Checked {
-        match self.grpc_if(queues == 1) {
+        match self.grpc_writer().filter(|_| queues == 1) {
             Some(grpc) => grpc.send(topic, message).await,
             None => self.remoting.send(topic, queue, message).await,
         }
     }
 
     pub async fn pop(&mut self, args: PopArgs, owner: Option<ClientId>) -> Checked<Vec<Delivery>> {
-        match self.grpc_if(self.is_receive(args)) {
+        let grpc = if owner.is_some() { self.grpc.as_ref() } else { self.grpc_writer() };
+        match grpc.filter(|_| self.is_receive(args)) {
             Some(grpc) => grpc.receive(args, owner).await,
             None => self.remoting.pop(args, owner).await,
         }
@@ -88,7 +104,7 @@ impl Client {
     }
 
     pub async fn ack(&mut self, delivery: Delivery) -> Checked {
-        match &mut self.grpc {
+        match self.grpc_writer() {
             Some(grpc) => grpc.ack(&[delivery]).await.remove(0),
             None => self.remoting.ack(delivery).await,
         }
@@ -96,14 +112,14 @@ impl Client {
 
     /// Acknowledges messages of one batch. Returns a result for each.
     pub async fn batch_ack(&mut self, deliveries: &[Delivery]) -> Vec<Checked> {
-        match &mut self.grpc {
+        match self.grpc_writer() {
             Some(grpc) => grpc.ack(deliveries).await,
             None => vec![self.remoting.batch_ack(deliveries).await; deliveries.len()],
         }
     }
 
     pub async fn change_invisible(&mut self, delivery: Delivery, invisible: Millis) -> Checked<Delivery> {
-        match &mut self.grpc {
+        match self.grpc_writer() {
             Some(grpc) => grpc.change_invisible(delivery, invisible).await,
             None => self.remoting.change_invisible(delivery, invisible).await,
         }

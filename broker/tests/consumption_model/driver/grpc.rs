@@ -19,7 +19,7 @@ const LONG_POLL: Millis = 3_600_000;
 
 pub struct GrpcClient {
     addr: SocketAddr,
-    broker: Name,
+    pub broker: Name,
     client: Client,
     waiting: Option<JoinHandle<Checked<Vec<Delivery>>>>,
 }

@@ -1,8 +1,10 @@
-//! The system under test: a broker in this process, and a client for each protocol.
+//! The system under test: brokers in this process, and a client for each protocol.
 
 mod client;
+mod control_plane;
 mod grpc;
 mod metrics;
+mod node;
 mod remoting;
 mod server;
 mod snapshot;
@@ -11,8 +13,9 @@ use std::fmt;
 
 pub use self::client::Client;
 pub use self::metrics::Metrics;
-pub use self::remoting::Commit;
-pub use self::server::{Server, temp_dir};
+pub use self::node::temp_dir;
+pub use self::remoting::{Commit, Half, Producer, SPARE};
+pub use self::server::Server;
 pub use self::snapshot::Snapshot;
 use crate::model::{ClientId, Message, QueueId};
 use crate::operation::{Color, Consumer, Filter, Group, Millis, Settings};

@@ -7,8 +7,8 @@ use super::lease::{Lease, LeaseId, State};
 use super::ordered::OrderLock;
 use super::position::{Offset, Position};
 use super::queue::Queue;
-use super::{ClientId, Event, Extent, Stop};
-use crate::operation::{Filter, Group, Millis, PopArgs, Start};
+use super::{ClientId, Event, Extent};
+use crate::operation::{Filter, Group, Millis, PopArgs, Start, Stop};
 use crate::violation::{Checked, Invariant};
 
 #[derive(Clone)]

@@ -4,6 +4,7 @@
 //! that was not durable survives a crash. So the model checks that an observed result is allowed, and continues from it.
 
 mod cursor;
+mod deferred;
 mod lease;
 mod ordered;
 mod position;
@@ -14,6 +15,7 @@ mod subscription;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::cursor::Cursor;
+pub use self::deferred::Deferred;
 pub use self::lease::{Lease, LeaseId};
 pub use self::queue::{Message, QueueId};
 pub use self::renewal::{ClientId, Event, Renewal};
@@ -31,15 +33,10 @@ pub enum Extent {
     Partial,
 }
 
-#[derive(Clone, Copy)]
-pub enum Stop {
-    Graceful,
-    Crash,
-}
-
 pub struct Model {
     pub subscriptions: BTreeMap<Consumer, Subscription>,
     pub members: BTreeSet<(Group, ClientId)>,
+    pub deferred: Vec<Deferred>,
     /// The number of client ids that an owner has given up.
     former_ids: BTreeMap<(Group, Owner), u32>,
     settings: Settings,
@@ -48,8 +45,8 @@ pub struct Model {
 
 impl Model {
     pub fn new(settings: Settings) -> Model {
-        let (subscriptions, members, former_ids) = Default::default();
-        let mut model = Model { subscriptions, members, former_ids, settings, sent: 0 };
+        let (subscriptions, members, deferred, former_ids) = Default::default();
+        let mut model = Model { subscriptions, members, deferred, former_ids, settings, sent: 0 };
         TOPICS.into_iter().for_each(|topic| model.create_topic(topic));
         model
     }
@@ -76,11 +73,13 @@ impl Model {
         GROUPS.into_iter().for_each(|group| self.of((group, topic)).resize(queues));
     }
 
-    pub fn send(&mut self, topic: Topic, queue: i32, color: Color) -> Message {
-        let message = Message { id: self.sent, color };
+    pub fn message(&mut self, color: Color) -> Message {
         self.sent += 1;
+        Message { id: self.sent - 1, color }
+    }
+
+    pub fn append(&mut self, topic: Topic, queue: i32, message: Message) {
         GROUPS.into_iter().for_each(|group| self.of((group, topic)).append(queue, message));
-        message
     }
 
     pub fn client_id(&self, group: Group, owner: Owner) -> ClientId {

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use super::Extent;
 use super::cursor::Cursor;
 use super::lease::{Lease, State};
 use super::position::Offset;
 use super::queue::{Message, Queue, QueueId};
-use super::{Extent, Stop};
-use crate::operation::{Filter, Millis, PopArgs, Start};
+use crate::operation::{Filter, Millis, PopArgs, Start, Stop};
 use crate::violation::{Checked, Invariant};
 
 pub struct Subscription {

@@ -1,6 +1,8 @@
 //! Applies each operation to the broker and to the model.
 
 mod acks;
+mod deferred;
+mod failover;
 mod offsets;
 mod owners;
 mod pops;
@@ -11,12 +13,16 @@ use std::fmt;
 use parking_lot::Mutex;
 
 use self::acks::Receipt;
+use self::deferred::Transactions;
 use crate::driver::{Client, Server};
-use crate::model::{Model, QueueId, Stop};
-use crate::operation::{Case, Color, Consumer, GROUPS, Millis, Op, RENEWAL_LIMIT, Settings, TOPICS, Topic};
+use crate::model::{ClientId, Model, QueueId};
+use crate::operation::{
+    Case, Color, Consumer, Disk, GROUPS, Group, Millis, Op, Outcome, RENEWAL_LIMIT, Settings, Stop, TOPICS, Topic,
+    Topology,
+};
 use crate::violation::{Checked, Violation};
 
-/// Longer than every invisible time.
+/// Longer than every invisible time and every delay.
 const ALL_TIMEOUTS: Millis = 40_000;
 
 pub struct Failure {
@@ -33,6 +39,9 @@ struct Runner {
     model: Model,
     /// Every handle so far, by lease id.
     receipts: Vec<Receipt>,
+    transactions: Transactions,
+    /// Every client that has been a member of a group.
+    known_clients: BTreeSet<(Group, ClientId)>,
     executed: usize,
     trace: Vec<String>,
 }
@@ -40,7 +49,7 @@ struct Runner {
 /// Held by the test that sets the clock of the process.
 pub static CLOCK: Mutex<()> = Mutex::new(());
 
-/// Runs a case on a new broker.
+/// Runs a case on new brokers.
 pub fn run(case: &Case) -> Result<(), Failure> {
     let _clock = CLOCK.lock();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -49,7 +58,9 @@ pub fn run(case: &Case) -> Result<(), Failure> {
         let server = Server::start(settings).await;
         let client = Client::connect(server.addr(), server.broker, settings).await;
         let model = Model::new(settings);
-        let mut runner = Runner { settings, server, client, model, receipts: vec![], executed: 0, trace: vec![] };
+        let (receipts, transactions, known_clients, trace) = Default::default();
+        let mut runner =
+            Runner { settings, server, client, model, receipts, transactions, known_clients, executed: 0, trace };
         let result = runner.run(&case.ops).await;
         drop(runner.client);
         runner.server.stop().await;
@@ -60,10 +71,10 @@ pub fn run(case: &Case) -> Result<(), Failure> {
 impl Runner {
     async fn run(&mut self, ops: &[Op]) -> Checked {
         for topic in TOPICS {
-            self.client.put_topic(topic, self.settings.queues).await;
+            self.client.put_topic(topic, self.settings.queues).await?;
         }
         for group in GROUPS {
-            self.client.create_group(group).await;
+            self.client.create_group(group).await?;
         }
         for op in ops {
             self.executed += 1;
@@ -72,6 +83,9 @@ impl Runner {
             self.check_lag().await?;
         }
         self.trace.push("Finally everything times out, and is consumed".into());
+        if ops.iter().any(|op| matches!(op, Op::Prepare { .. } | Op::CheckTransactions(_))) {
+            self.check_transactions(Some(Outcome::Commit)).await?;
+        }
         let has_owners =
             ops.iter().any(|op| matches!(op, Op::Pop(args) | Op::WaitingPop(args, _) if args.owner.is_some()));
         self.advance(if has_owners { RENEWAL_LIMIT + ALL_TIMEOUTS } else { ALL_TIMEOUTS }).await?;
@@ -120,18 +134,19 @@ impl Runner {
                 self.model.of(by).cursor(queue).reset(offset);
             }
             Op::Resize(topic, queues) => {
-                self.client.put_topic(topic, queues).await;
+                self.client.put_topic(topic, queues).await?;
                 self.model.resize(topic, queues);
             }
             Op::RecreateTopic(topic) => {
                 self.client.delete_topic(topic).await?;
-                self.client.put_topic(topic, self.settings.queues).await;
+                self.client.put_topic(topic, self.settings.queues).await?;
                 self.model.create_topic(topic);
+                self.discard_deferred(topic);
                 self.orphan_receipts(|by| by.1 == topic);
             }
             Op::RecreateGroup { group, clean_offset } => {
                 self.client.delete_group(group, clean_offset).await?;
-                self.client.create_group(group).await;
+                self.client.create_group(group).await?;
                 TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).filter = None);
                 if clean_offset {
                     TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).clear());
@@ -142,13 +157,24 @@ impl Runner {
             Op::ExpireLog => self.expire_log().await?,
             Op::Advance(by) => self.advance(by).await?,
             Op::Flush => self.advance(0).await?,
-            Op::SaveOffsets => self.save_offsets(),
+            Op::SaveOffsets => self.save_offsets().await?,
             Op::SaveOrder => self.server.save_order(),
             Op::ScrapeMetrics => self.check_metrics().await?,
             Op::RenameBroker => self.server.broker.rename(),
             Op::RenameCluster => self.server.cluster.rename(),
             Op::Restart(downtime) => self.restart(Stop::Graceful, downtime).await?,
             Op::Crash(downtime) => self.restart(Stop::Crash, downtime).await?,
+            Op::SendLater { topic, queue, color, delay } => self.send_later(topic, queue, color, delay).await?,
+            Op::Prepare { topic, queue, color } => self.prepare(topic, queue, color).await?,
+            Op::EndTransaction(index, outcome) => self.end_transaction(index, outcome).await?,
+            Op::CheckTransactions(outcome) => self.check_transactions(outcome).await?,
+            Op::Admin(change) => self.change(change).await?,
+            Op::FailOver(failover) => self.fail_over(failover).await?,
+            Op::StopReplica(replica, stop) => {
+                self.client.write_to_replica(None).await;
+                self.server.stop_replica(replica, stop).await?;
+            }
+            Op::StartReplica(disk) => self.server.start_replica(disk).await?,
         }
         Ok(())
     }
@@ -162,23 +188,30 @@ impl Runner {
     async fn send(&mut self, topic: Topic, queue: i32, color: Color) -> Checked {
         let queue = self.model.wrap_queue(topic, queue);
         let queues = self.model.of((GROUPS[0], topic)).queues;
-        self.client.send(topic, queue, queues, self.model.send(topic, queue, color)).await?;
+        let message = self.model.message(color);
+        self.model.append(topic, queue, message);
+        self.client.send(topic, queue, queues, message).await?;
         self.server.await_dispatch().await;
         Ok(())
     }
 
     async fn advance(&mut self, by: Millis) -> Checked {
-        self.server.advance(by);
+        self.server.advance(self.model.unambiguous_step(self.server.now(), by));
         self.model.flush();
         let now = self.server.now();
         self.model.cursors().for_each(|cursor| cursor.lock.advance(now));
-        self.check_retries().await
+        self.check_background_work().await
+    }
+
+    async fn check_background_work(&mut self) -> Checked {
+        self.check_retries().await?;
+        self.check_deliveries().await
     }
 
     async fn check_retries(&mut self) -> Checked {
         let revived = self.server.await_retries().await;
         for (by, subscription) in &mut self.model.subscriptions {
-            let retries = self.server.retries(*by, subscription.cursor(QueueId::Retry).queue.end());
+            let retries = self.server.messages(*by, QueueId::Retry, subscription.cursor(QueueId::Retry).queue.end())?;
             if !retries.is_empty() {
                 let ids: Vec<u64> = retries.iter().map(|message| message.id).collect();
                 self.trace.push(format!("    {by:?} retries messages {ids:?}"));
@@ -188,15 +221,22 @@ impl Runner {
         Ok(())
     }
 
-    fn save_offsets(&mut self) {
+    async fn save_offsets(&mut self) -> Checked {
+        match self.settings.topology {
+            Topology::SingleBroker => {}
+            Topology::ReplicaGroup => self.await_batched_state().await?,
+        }
         self.server.save_offsets();
         self.model.cursors().for_each(|cursor| cursor.position.save());
+        Ok(())
     }
 
     async fn expire_log(&mut self) -> Checked {
-        // Retention takes hours, so the periodic work has run.
-        self.advance(0).await?;
-        self.save_offsets();
+        // Retention takes hours, so no replica is still stopped, no message waits, and the periodic work has run.
+        self.server.start_replica(Disk::Kept).await?;
+        self.end_all_transactions(Outcome::Commit).await?;
+        self.advance(if self.model.deferred.is_empty() { 0 } else { ALL_TIMEOUTS }).await?;
+        self.save_offsets().await?;
         self.server.expire_log().await;
         for (by, subscription) in &mut self.model.subscriptions {
             for (id, cursor) in &mut subscription.cursors {
@@ -210,6 +250,11 @@ impl Runner {
     async fn restart(&mut self, stop: Stop, downtime: Millis) -> Checked {
         self.server.restart(stop, downtime).await;
         self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
+        self.recover(stop).await
+    }
+
+    /// Checks the state after a startup or an election, and continues from it.
+    async fn recover(&mut self, stop: Stop) -> Checked {
         for (by, subscription) in &mut self.model.subscriptions {
             let mut offsets = BTreeMap::new();
             for id in subscription.cursors.keys() {
@@ -221,7 +266,13 @@ impl Runner {
             subscription.recover(stop, &offsets).map_err(|violation| violation.at(by))?;
         }
         self.model.start_grace_period(self.server.now());
-        self.check_retries().await
+        // A former master may still have gRPC sessions.
+        for (group, client) in self.known_clients.clone() {
+            if self.server.is_member(group, client) {
+                self.joined(group, client);
+            }
+        }
+        self.check_background_work().await
     }
 }
 

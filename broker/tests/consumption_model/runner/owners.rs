@@ -14,6 +14,7 @@ impl Runner {
     }
 
     pub(super) fn joined(&mut self, group: Group, client: ClientId) {
+        self.known_clients.insert((group, client));
         self.model.members.insert((group, client));
         self.model.follow(group, client, Event::Joined, self.server.now());
     }

@@ -1,5 +1,8 @@
 //! A client of the remoting protocol.
 
+mod admin;
+mod deferred;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,6 +13,8 @@ use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
 use serde_json::json;
 
+pub use self::admin::SPARE;
+pub use self::deferred::{Half, Producer};
 use super::{Delivery, Handle, Name, client_name, decode, expression_of, locate};
 use crate::common::{self, Peer, number};
 use crate::model::{ClientId, Message, QueueId};
@@ -20,7 +25,6 @@ const PULL_NOT_FOUND: i32 = 19;
 const PULL_OFFSET_MOVED: i32 = 21;
 const QUERY_NOT_FOUND: i32 = 22;
 const POLLING_TIMEOUT: i32 = 210;
-const READ_WRITE: i32 = 6;
 const LONG_POLL: Millis = 3_600_000;
 
 pub enum Commit {
@@ -32,6 +36,8 @@ pub struct RemotingClient {
     broker: Name,
     settings: Settings,
     peer: Peer,
+    /// Receives the writes instead of `peer`.
+    replica: Option<Peer>,
     /// The connection for long polling.
     poller: Peer,
     addr: SocketAddr,
@@ -51,30 +57,31 @@ impl Handle {
 impl RemotingClient {
     pub async fn connect(addr: SocketAddr, broker: Name, settings: Settings) -> RemotingClient {
         let (peer, poller) = (Peer::connect(addr).await, Peer::connect(addr).await);
-        RemotingClient { broker, settings, peer, poller, addr, members: BTreeMap::new() }
+        RemotingClient { broker, settings, peer, replica: None, poller, addr, members: BTreeMap::new() }
     }
 
-    async fn call(&mut self, request: Command) -> Checked<Command> {
+    pub async fn write_to_replica(&mut self, addr: Option<SocketAddr>) {
+        self.replica = match addr {
+            Some(addr) => Some(Peer::connect(addr).await),
+            None => None,
+        };
+    }
+
+    fn writer(&mut self) -> &mut Peer {
+        self.replica.as_mut().unwrap_or(&mut self.peer)
+    }
+
+    async fn write(&mut self, request: Command) -> Checked<Command> {
+        success(self.writer().call(request).await)
+    }
+
+    async fn read(&mut self, request: Command) -> Checked<Command> {
         success(self.peer.call(request).await)
     }
 
     fn request(&self, code: RequestCode, by: Consumer, queue: QueueId) -> Command {
         let (topic, id) = locate(self.settings, by, queue);
         Command::request(code).field("consumerGroup", format!("{:?}", by.0)).field("topic", topic).field("queueId", id)
-    }
-
-    pub async fn put_topic(&mut self, topic: Topic, queues: i32) {
-        self.peer.create_topic(&format!("{topic:?}"), queues, READ_WRITE).await;
-    }
-
-    pub async fn delete_topic(&mut self, topic: Topic) -> Checked {
-        let request = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", format!("{topic:?}"));
-        self.call(request).await.map(drop)
-    }
-
-    pub async fn create_group(&mut self, group: Group) {
-        let settings = format!(r#","consumeMessageOrderly":{},"retryMaxTimes":1000"#, group == Group::Fifo);
-        self.peer.create_group(&format!("{group:?}"), &settings).await;
     }
 
     pub async fn heartbeat(&mut self, group: Group, client: ClientId) -> Checked {
@@ -100,14 +107,8 @@ impl RemotingClient {
         Ok(())
     }
 
-    pub async fn delete_group(&mut self, group: Group, clean_offset: bool) -> Checked {
-        let request = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", format!("{group:?}"));
-        self.call(request.field("cleanOffset", clean_offset)).await.map(drop)
-    }
-
-    pub async fn send(&mut self, topic: Topic, queue: i32, Message { id, color }: Message) -> Checked {
-        let properties = format!("TAGS={color:?};color={color:?};");
-        self.call(common::message(&format!("{topic:?}"), queue, &properties, &id.to_string())).await.map(drop)
+    pub async fn send(&mut self, topic: Topic, queue: i32, message: Message) -> Checked {
+        self.write(send_request(topic, queue, message, "")).await.map(drop)
     }
 
     fn pop_request(&self, args: PopArgs, owner: Option<ClientId>, poll_time: Millis) -> Command {
@@ -129,7 +130,8 @@ impl RemotingClient {
     }
 
     pub async fn pop(&mut self, args: PopArgs, owner: Option<ClientId>) -> Checked<Vec<Delivery>> {
-        deliveries(args, self.broker, self.peer.call(self.pop_request(args, owner, 0)).await)
+        let request = self.pop_request(args, owner, 0);
+        deliveries(args, self.broker, self.writer().call(request).await)
     }
 
     pub async fn start_waiting_pop(&mut self, args: PopArgs, owner: Option<ClientId>) {
@@ -147,7 +149,7 @@ impl RemotingClient {
     }
 
     pub async fn ack(&mut self, delivery: Delivery) -> Checked {
-        self.call(self.handle_request(RequestCode::ACK_MESSAGE, delivery)).await.map(drop)
+        self.write(self.handle_request(RequestCode::ACK_MESSAGE, delivery)).await.map(drop)
     }
 
     /// Acknowledges messages of one batch.
@@ -164,12 +166,12 @@ impl RemotingClient {
             "r": handle.retry_flag.to_string(), "so": handle.start, "pt": handle.pop_time, "it": handle.invisible,
             "rq": handle.revive_queue, "b": BASE64_STANDARD.encode(bits),
         }]});
-        self.call(Command::request(RequestCode::BATCH_ACK_MESSAGE).body(body.to_string())).await.map(drop)
+        self.write(Command::request(RequestCode::BATCH_ACK_MESSAGE).body(body.to_string())).await.map(drop)
     }
 
     pub async fn change_invisible(&mut self, delivery: Delivery, invisible: Millis) -> Checked<Delivery> {
         let request = self.handle_request(RequestCode::CHANGE_MESSAGE_INVISIBLETIME, delivery);
-        let response = self.call(request.field("invisibleTime", invisible)).await?;
+        let response = self.write(request.field("invisibleTime", invisible)).await?;
         let Handle { retry_flag, broker, .. } = delivery.handle;
         Ok(Delivery { handle: Handle::new(&response, delivery.offset, retry_flag, broker), ..delivery })
     }
@@ -206,7 +208,7 @@ impl RemotingClient {
 
     pub async fn commit(&mut self, by: Consumer, queue: QueueId, offset: i64) -> Checked<Commit> {
         let request = self.request(RequestCode::UPDATE_CONSUMER_OFFSET, by, queue).field("commitOffset", offset);
-        Ok(match self.call(request).await?.remark.as_deref() {
+        Ok(match self.write(request).await?.remark.as_deref() {
             Some("Offset has been previously reset") => Commit::IgnoredAfterReset,
             _ => Commit::Applied,
         })
@@ -219,14 +221,14 @@ impl RemotingClient {
             .field("offset", offset)
             .field("timestamp", -1)
             .field("isForce", true);
-        self.call(request).await.map(drop)
+        self.write(request).await.map(drop)
     }
 
     /// The lag that `mqadmin consumerProgress` shows.
     pub async fn lag(&mut self, by: Consumer) -> Checked<BTreeMap<QueueId, i64>> {
         let request = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", format!("{:?}", by.0));
         let retry_topic = locate(self.settings, by, QueueId::Retry).0;
-        let response = self.call(request.field("topicList", format!("{:?};{retry_topic}", by.1))).await?;
+        let response = self.read(request.field("topicList", format!("{:?};{retry_topic}", by.1))).await?;
         let stats: ConsumeStats = fastjson::from_slice(&response.body).unwrap();
         let lags = stats.offset_table.into_iter().map(|(key, offsets)| {
             let queue = if key.0.topic.as_ref() == Some(&retry_topic) {
@@ -238,6 +240,11 @@ impl RemotingClient {
         });
         Ok(lags.collect())
     }
+}
+
+fn send_request(topic: Topic, queue: i32, Message { id, color }: Message, properties: &str) -> Command {
+    let properties = format!("TAGS={color:?};color={color:?};{properties}");
+    common::message(&format!("{topic:?}"), queue, &properties, &id.to_string())
 }
 
 fn success(response: Command) -> Checked<Command> {

@@ -1,0 +1,85 @@
+//! Delayed and timed messages, and transactions.
+
+use std::net::SocketAddr;
+
+use remoting::{Command, RequestCode};
+use serde_json::json;
+use store::record::MessageId;
+use test_support::LIMIT;
+
+use super::{RemotingClient, send_request};
+use crate::common::{Peer, number, set};
+use crate::driver::decode;
+use crate::model::Message;
+use crate::operation::{Delay, Millis, Outcome, Topic};
+use crate::violation::Checked;
+
+const PRODUCER_GROUP: &str = "PG";
+const TRANSACTION_PREPARED: i32 = 4;
+const TRANSACTION_COMMIT: i32 = 8;
+const TRANSACTION_ROLLBACK: i32 = 12;
+
+/// The position of a half message.
+#[derive(Clone, Copy)]
+pub struct Half {
+    queue_offset: i64,
+    log_offset: i64,
+    is_from_check: bool,
+}
+
+/// A connection that receives transaction checks.
+pub struct Producer(Peer);
+
+impl Producer {
+    pub async fn join(addr: SocketAddr) -> Producer {
+        let mut peer = Peer::connect(addr).await;
+        // The broker may not have noticed yet that the last connection is closed; this one replaces it.
+        let body = json!({"clientID": "producer", "producerDataSet": [{"groupName": PRODUCER_GROUP}]});
+        assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body.to_string())).await.code, 0);
+        Producer(peer)
+    }
+
+    /// `None`: none comes.
+    pub async fn next_check(&mut self) -> Option<(Message, Half)> {
+        let check = self.0.next(LIMIT).await?;
+        let [queue_offset, log_offset] = ["tranStateTableOffset", "commitLogOffset"].map(|name| number(&check, name));
+        Some((decode(&check.body)[0], Half { queue_offset, log_offset, is_from_check: true }))
+    }
+}
+
+impl RemotingClient {
+    pub async fn send_later(
+        &mut self,
+        topic: Topic,
+        queue: i32,
+        message: Message,
+        delay: Delay,
+        now: Millis,
+    ) -> Checked {
+        let property = match delay {
+            Delay::Level(level) => format!("DELAY={level};"),
+            Delay::Timer(millis) => format!("TIMER_DELIVER_MS={};", now + millis),
+        };
+        self.write(send_request(topic, queue, message, &property)).await.map(drop)
+    }
+
+    pub async fn prepare(&mut self, topic: Topic, queue: i32, message: Message, now: Millis) -> Checked<Half> {
+        let request = send_request(topic, queue, message, &format!("TRAN_MSG=true;PGROUP={PRODUCER_GROUP};"));
+        // It is old enough for a check at once.
+        let response = self.write(set(set(request, "bornTimestamp", now - 1), "sysFlag", TRANSACTION_PREPARED)).await?;
+        let log_offset = MessageId::parse(response.get("msgId").unwrap()).unwrap().phys_offset as i64;
+        Ok(Half { queue_offset: number(&response, "queueOffset"), log_offset, is_from_check: false })
+    }
+
+    pub async fn end_transaction(&mut self, half: Half, outcome: Outcome) -> Checked {
+        let flag = if outcome == Outcome::Commit { TRANSACTION_COMMIT } else { TRANSACTION_ROLLBACK };
+        let request = Command::request(RequestCode::END_TRANSACTION)
+            .field("producerGroup", PRODUCER_GROUP)
+            .field("tranStateTableOffset", half.queue_offset)
+            .field("commitLogOffset", half.log_offset)
+            .field("commitOrRollback", flag)
+            .field("fromTransactionCheck", half.is_from_check)
+            .field("msgId", "id");
+        self.write(request).await.map(drop)
+    }
+}

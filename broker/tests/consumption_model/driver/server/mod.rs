@@ -1,0 +1,282 @@
+//! The brokers with their clock, their files and their periodic work: everything that a client cannot do.
+
+mod replicas;
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use broker::parts::Parts;
+use config::{FlushDiskType, MetricsExporterType, ProxySetup};
+use store::Store;
+use test_support::LIMIT;
+
+use super::control_plane::ControlPlane;
+use super::node::Node;
+use super::{Metrics, Name, client_name, decode, locate};
+use crate::common::{self, Peer};
+use crate::model::{ClientId, Message, QueueId};
+use crate::operation::{
+    Consumer, Group, Millis, PopArgs, Protocol, RENEWAL_LIMIT, RENEWED_INVISIBLE_TIME, Settings, Start, Stop, Topology,
+};
+use crate::violation::{Checked, Invariant};
+
+const START_TIME: Millis = 1_700_000_000_000;
+const TIMER_PRECISION: Millis = 100;
+/// A timed-out message is retried this much later.
+const REVIVE_DELAY: Millis = 2000;
+const LOG_FILE_SIZE: u64 = 256 * 1024;
+const NO_TRANSACTION_CHECKS: Millis = 3_600_000;
+
+pub struct Server {
+    /// The names for the next startup.
+    pub broker: Name,
+    pub cluster: Name,
+    settings: Settings,
+    nodes: Vec<Node>,
+    /// The index of the master in `nodes`, and its parts.
+    master: usize,
+    parts: Option<Arc<Parts>>,
+    control_plane: Option<ControlPlane>,
+    now: Millis,
+}
+
+impl Server {
+    pub async fn start(settings: Settings) -> Server {
+        let (broker, cluster) = (Name("bk", 1), Name("C", 1));
+        let (brokers, control_plane) = match settings.topology {
+            Topology::SingleBroker => (1, None),
+            Topology::ReplicaGroup => (3, Some(ControlPlane::start().await)),
+        };
+        let nodes = (0..brokers).map(|_| Node::new()).collect();
+        let mut server =
+            Server { broker, cluster, settings, nodes, master: 0, parts: None, control_plane, now: START_TIME };
+        server.move_clock(0);
+        for node in 0..brokers {
+            server.open(node).await;
+        }
+        match settings.topology {
+            Topology::SingleBroker => server.parts = Some(server.nodes[0].parts().await),
+            Topology::ReplicaGroup => server.await_master().await.unwrap(),
+        }
+        server
+    }
+
+    async fn open(&mut self, node: usize) {
+        let node = &mut self.nodes[node];
+        let setup = common::setup(node.dir(), |setup| {
+            if let Some(control_plane) = &self.control_plane {
+                control_plane.configure(setup);
+            }
+            let (broker, store) = (&mut setup.broker, &mut setup.store);
+            (broker.broker_name, broker.broker_cluster_name) = (self.broker.to_string(), self.cluster.to_string());
+            broker.enable_retry_topic_v2 = self.settings.retry_topic_v2;
+            broker.init_pop_offset_by_check_msg_in_mem = self.settings.start != Start::Last;
+            broker.enable_property_filter = true;
+            broker.subscription_expired_timeout = i64::from(i32::MAX);
+            broker.channel_expired_timeout = i64::from(i32::MAX);
+            broker.revive_interval = 10;
+            broker.metrics_exporter_type = MetricsExporterType::Prometheus;
+            broker.metrics_prom_exporter_host = "127.0.0.1".into();
+            broker.metrics_prom_exporter_port = node.metrics_port().into();
+            broker.transaction_time_out = 0;
+            broker.transaction_check_max = i32::MAX;
+            broker.transaction_check_interval = NO_TRANSACTION_CHECKS;
+            store.flush_disk_type = if self.settings.sync_flush { FlushDiskType::Sync } else { FlushDiskType::Async };
+            store.timer_precision_ms = TIMER_PRECISION as i32;
+            store.mapped_file_size_commit_log = LOG_FILE_SIZE as i32;
+            store.mapped_file_size_timer_log = 52 * 1024;
+            store.mapped_file_size_consume_queue = 6000;
+            store.clean_resource_interval = 1000;
+            store.delete_commit_log_files_interval = 0;
+            store.delete_consume_queue_files_interval = 0;
+        });
+        let proxy = (self.settings.protocol == Protocol::Grpc).then(|| {
+            let mut setup = ProxySetup::default();
+            let proxy = &mut setup.proxy;
+            (proxy.grpc_server_port, proxy.remoting_listen_port) = (0, 0);
+            proxy.enable_topic_message_type_check = false;
+            proxy.min_invisible_time_mills_for_recv = 0;
+            proxy.default_invisible_time_mills = RENEWED_INVISIBLE_TIME;
+            proxy.renew_max_time_millis = RENEWAL_LIMIT;
+            proxy.grpc_client_consumer_min_long_polling_timeout_millis = 0;
+            proxy.grpc_client_consumer_max_long_polling_timeout_millis = i64::from(i32::MAX);
+            setup
+        });
+        node.start(setup, proxy).await;
+    }
+
+    pub async fn stop(mut self) {
+        self.parts = None;
+        // The master is the last, so that it has no successor to wait for.
+        self.nodes.rotate_left(self.master + 1);
+        for node in self.nodes.iter_mut().filter(|node| node.addr().is_some()) {
+            node.stop(Stop::Graceful).await;
+        }
+        if let Some(control_plane) = self.control_plane {
+            control_plane.stop().await;
+        }
+    }
+
+    /// Restarts a single broker.
+    pub async fn restart(&mut self, stop: Stop, downtime: Millis) {
+        self.parts = None;
+        self.nodes[0].stop(stop).await;
+        self.move_clock(downtime);
+        self.open(0).await;
+        self.parts = Some(self.nodes[0].parts().await);
+    }
+
+    fn parts(&self) -> &Parts {
+        self.parts.as_ref().unwrap()
+    }
+
+    fn store(&self) -> &Store {
+        &self.parts().store
+    }
+
+    /// The address of the master.
+    pub fn addr(&self) -> SocketAddr {
+        self.nodes[self.master].addr().unwrap()
+    }
+
+    pub fn now(&self) -> Millis {
+        self.now
+    }
+
+    /// Runs the flushes that are due on the way, and moves the clock.
+    pub fn advance(&mut self, by: Millis) {
+        self.parts().popper.settle(self.now + by, false);
+        self.move_clock(by);
+    }
+
+    pub fn move_clock(&mut self, by: Millis) {
+        self.now += by;
+        store::clock::manual::set(self.now);
+    }
+
+    /// Waits for the retries that are due. Messages that timed out before the returned time are in their retry topics.
+    pub async fn await_retries(&self) -> Millis {
+        let due = self.now - self.now % TIMER_PRECISION - REVIVE_DELAY;
+        poll("retries", || {
+            self.wake_timer();
+            self.parts().popper.revived() >= due
+        })
+        .await;
+        self.await_dispatch().await;
+        due
+    }
+
+    /// The timer does not notice that the clock has moved.
+    pub fn wake_timer(&self) {
+        self.parts().timer.as_ref().unwrap().arrived();
+    }
+
+    /// On return with `false`, no check is in progress.
+    pub fn set_transaction_checks(&self, on: bool) {
+        let interval = if on { 20 } else { NO_TRANSACTION_CHECKS };
+        self.parts().checks.stop();
+        self.parts().config.update(&[("transactionCheckInterval", interval.to_string())]).unwrap();
+        self.parts().checks.start().unwrap();
+    }
+
+    /// A send is acknowledged before its message is in the consume queue.
+    pub async fn await_dispatch(&self) {
+        let end = self.store().wrote().get();
+        self.store().catch_up();
+        poll("the dispatch", || self.store().dispatched() >= end).await;
+    }
+
+    /// Reads the messages of a queue behind those that the model knows, without side effects on the group.
+    pub fn messages(&self, by: Consumer, queue: QueueId, from: i64) -> Checked<Vec<Message>> {
+        let (topic, id) = locate(self.settings, by, queue);
+        let queue = self.store().queue(&topic, id);
+        let end = queue.as_ref().map_or(0, |queue| queue.max_offset());
+        Invariant::NoLoss.require(end >= from, || format!("{topic}:{id} ends at {end}, not at {from}"))?;
+        let Some(queue) = queue else { return Ok(Vec::new()) };
+        let record = |offset| self.store().record_at(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
+        Ok((from..end).flat_map(|offset| decode(&record(offset))).collect())
+    }
+
+    pub fn is_waiting(&self, PopArgs { by: (group, topic), queue, .. }: PopArgs) -> bool {
+        self.parts().popper.waiting(&format!("{topic:?}"), &format!("{group:?}"), queue.unwrap_or(-1)) > 0
+    }
+
+    pub fn is_member(&self, group: Group, client: ClientId) -> bool {
+        self.parts().clients.consumers.has_member(&format!("{group:?}"), &client_name(group, client))
+    }
+
+    pub async fn await_departure(&self, group: Group, client: ClientId) {
+        poll("a departure", || !self.is_member(group, client)).await;
+    }
+
+    pub fn save_offsets(&self) {
+        // A save fails if the disk is slow.
+        self.store().sync_all().unwrap();
+        self.parts().offsets.persist().unwrap();
+    }
+
+    pub fn save_order(&self) {
+        self.parts().popper.save_order();
+    }
+
+    pub async fn metrics(&self) -> Metrics {
+        Metrics::scrape(self.settings, self.nodes[self.master].metrics_port()).await
+    }
+
+    fn last_log_file(&self) -> u64 {
+        self.store().log_range().end / LOG_FILE_SIZE * LOG_FILE_SIZE
+    }
+
+    pub async fn roll_log(&self) {
+        let mut peer = Peer::connect(self.addr()).await;
+        let before = self.last_log_file();
+        while self.last_log_file() == before {
+            peer.put("Filler", 0, "", &"x".repeat(LOG_FILE_SIZE as usize / 4)).await;
+        }
+    }
+
+    pub async fn expire_log(&self) {
+        if self.store().log_range().start == self.last_log_file() {
+            self.roll_log().await;
+        }
+        let start = self.last_log_file();
+        self.await_replication().await;
+        for node in self.nodes.iter().filter(|node| node.addr().is_some()) {
+            expire_log(node, start).await;
+        }
+    }
+
+    pub fn min_offset(&self, by: Consumer, queue: QueueId) -> i64 {
+        let (topic, id) = locate(self.settings, by, queue);
+        self.store().queue(&topic, id).map_or(0, |queue| queue.min_offset())
+    }
+}
+
+/// Deletes the commit log files before `start`.
+async fn expire_log(node: &Node, start: u64) {
+    let parts = node.parts().await;
+    let store = &parts.store;
+    poll("the dispatch", || store.dispatched() >= start).await;
+    store.sync_all().unwrap();
+    for offset in (store.log_range().start..start).step_by(LOG_FILE_SIZE as usize) {
+        let file = File::open(node.dir().join(format!("commitlog/{offset:020}"))).unwrap();
+        file.set_modified(UNIX_EPOCH).unwrap();
+    }
+    store.delete_expired_files();
+    let is_trimmed = |queue: &store::Queue| {
+        let min = queue.min_offset();
+        min == queue.max_offset() || queue.entry(min).is_some_and(|entry| entry.unit.phys as u64 >= start)
+    };
+    let queues: Vec<_> = store.topics().iter().flat_map(|topic| store.queues_of(topic)).collect();
+    poll("expiry", || store.log_range().start == start && queues.iter().all(|queue| is_trimmed(queue))).await;
+}
+
+async fn poll(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}

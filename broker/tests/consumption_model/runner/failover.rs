@@ -1,0 +1,79 @@
+//! Changes of the master, and the metadata that must survive them.
+
+use serde_json::{Value, json};
+
+use super::Runner;
+use crate::driver::{Client, SPARE};
+use crate::model::MAX_POP_TIME_LEAD;
+use crate::operation::{Change, Disk, Failover, Stop, Target};
+use crate::violation::{Checked, Invariant};
+
+impl Runner {
+    pub(super) async fn fail_over(&mut self, failover: Failover) -> Checked {
+        self.server.start_replica(Disk::Kept).await?;
+        // An election takes time, in which nothing is flushed.
+        self.server.move_clock(self.model.unambiguous_step(self.server.now(), MAX_POP_TIME_LEAD));
+        self.check_background_work().await?;
+        if failover == Failover::IdleCrash {
+            self.advance(0).await?;
+            self.await_batched_state().await?;
+        }
+        // Only a crash within the window of batched state may differ from a graceful restart.
+        let stop = if failover == Failover::Crash { Stop::Crash } else { Stop::Graceful };
+        let before = self.metadata(stop).await?;
+        let mut stale_route = None;
+        match failover {
+            Failover::Elect(replica, target) => {
+                let demoted = self.server.elect(replica).await?;
+                stale_route = Some(demoted).filter(|_| target == Target::Demoted);
+            }
+            Failover::Stop => self.server.stop_master(Stop::Graceful).await?,
+            Failover::Crash | Failover::IdleCrash => self.server.stop_master(Stop::Crash).await?,
+        }
+        self.trace.push(format!("    the master is {}", self.server.addr()));
+        self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
+        self.client.write_to_replica(stale_route).await;
+        let after = self.metadata(stop).await?;
+        let differences = before.iter().filter(|entry| !after.contains(entry));
+        let (lost, new): (Vec<_>, Vec<_>) =
+            (differences.collect(), after.iter().filter(|entry| !before.contains(entry)).collect());
+        Invariant::Metadata.require(lost.is_empty() && new.is_empty(), || format!("{lost:?} became {new:?}"))?;
+        match stop {
+            Stop::Graceful => self.transactions.flush(),
+            Stop::Crash => self.transactions.crash(),
+        }
+        self.recover(stop).await
+    }
+
+    /// Waits until the replicas have the state that the master batches. The response to an admin change does that.
+    pub(super) async fn await_batched_state(&mut self) -> Checked {
+        self.client.touch_metadata(self.executed).await?;
+        self.transactions.flush();
+        Ok(())
+    }
+
+    /// Retry topics that have no message yet are batched state.
+    async fn metadata(&mut self, stop: Stop) -> Checked<Vec<(String, Value)>> {
+        let entries = self.client.metadata().await?.into_iter();
+        Ok(entries.filter(|(name, _)| stop == Stop::Graceful || !name.contains("%RETRY%")).collect())
+    }
+
+    /// Makes a change, and checks that the master has it.
+    pub(super) async fn change(&mut self, change: Change) -> Checked {
+        self.client.change(change).await?;
+        self.server.await_dispatch().await;
+        let (name, field, expected) = match change {
+            Change::PutTopic(queues) => (format!("topic {SPARE}"), "/readQueueNums".into(), Some(json!(queues))),
+            Change::SendToTopic => (format!("topic {SPARE}"), "/topicName".into(), Some(json!(SPARE))),
+            Change::DeleteTopic => (format!("topic {SPARE}"), String::new(), None),
+            Change::PutGroup(retries) => (format!("group {SPARE}"), "/retryMaxTimes".into(), Some(json!(retries))),
+            Change::DeleteGroup => (format!("group {SPARE}"), String::new(), None),
+            Change::SetRequestMode((group, topic), shared) => {
+                (format!("modes {topic:?}"), format!("/{group:?}/popShareQueueNum"), Some(json!(shared)))
+            }
+        };
+        let metadata = self.client.metadata().await?;
+        let found = metadata.get(&name).and_then(|entry| entry.pointer(&field));
+        Invariant::Metadata.require(found == expected.as_ref(), || format!("{name}{field} is {found:?}"))
+    }
+}
