@@ -15,6 +15,8 @@ pub struct Connection {
     socket: TcpStream,
     buffer: Vec<u8>,
     opaque: i32,
+    /// Requests of the broker that arrived before a response.
+    requests: Vec<Command>,
 }
 
 impl Connection {
@@ -36,7 +38,7 @@ impl Connection {
         let socket = TcpStream::connect_timeout(&address, limit)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(limit))?;
-        Ok(Connection { socket, buffer: Vec::new(), opaque: 0 })
+        Ok(Connection { socket, buffer: Vec::new(), opaque: 0, requests: Vec::new() })
     }
 
     /// Sends all requests at once, and calls `each` with the number of the request and its answer in the order
@@ -74,6 +76,11 @@ impl Connection {
         answer.ok_or_else(|| ErrorKind::UnexpectedEof.into())
     }
 
+    /// Returns the requests that the broker has sent since the last call.
+    pub fn take_requests(&mut self) -> Vec<Command> {
+        std::mem::take(&mut self.requests)
+    }
+
     fn answer(&mut self) -> io::Result<Command> {
         loop {
             let bad = |error: String| io::Error::new(ErrorKind::InvalidData, error);
@@ -86,6 +93,7 @@ impl Connection {
                 if answer.is_response() {
                     return Ok(answer);
                 }
+                self.requests.push(answer);
                 continue;
             }
             let mut bytes = [0; 64 << 10];

@@ -1,6 +1,6 @@
 //! The machines in their network, under load.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::until;
 
@@ -9,31 +9,64 @@ use super::group;
 use super::load::{self, Load};
 use super::machine::{Machine, brokers};
 use super::network::Network;
+use super::state::{self, LossWindows, StateCounts, StateLoad};
 use super::verify::{self, Counts};
 
 /// The number of machines.
 pub const MACHINES: usize = 3;
 /// Each has a queue of its own.
 const PRODUCERS: usize = 6;
-/// Nothing acknowledged may be lost with these settings.
-const SAFE: [(&str, &str); 3] =
-    [("allAckInSyncStateSet", "true"), ("minInSyncReplicas", "2"), ("flushDiskType", "ASYNC_FLUSH")];
+const SETTINGS: [(&str, &str); 8] = [
+    // Nothing acknowledged may be lost with these.
+    ("allAckInSyncStateSet", "true"),
+    ("minInSyncReplicas", "2"),
+    ("flushDiskType", "ASYNC_FLUSH"),
+    // The broker keeps users, although it authenticates nobody.
+    (
+        "authenticationMetadataProvider",
+        "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
+    ),
+    ("transactionCheckInterval", "1000"),
+    ("transactionTimeOut", "1000"),
+    ("transactionCheckMax", "1000000"),
+    ("shutdownWaitTimeSeconds", "1"),
+];
 
-/// A running group with its producers.
+/// A running group with its clients.
 pub struct Cluster {
     load: Load,
+    state: StateLoad,
+    windows: LossWindows,
     machines: Vec<Machine>,
     network: Network,
 }
 
 impl Cluster {
-    /// Starts the servers and the producers.
+    /// Starts the servers and the clients.
     pub fn start(network: Network) -> Cluster {
-        let mut machines: Vec<_> = (0..MACHINES).map(|number| Machine::new(number, MACHINES, &SAFE)).collect();
+        let mut machines: Vec<_> = (0..MACHINES).map(|number| Machine::new(number, MACHINES, &SETTINGS)).collect();
         machines.iter_mut().for_each(|machine| machine.start(&network));
         let master = wait_until_in_sync(&mut machines);
         group::create_topic(load::TOPIC, PRODUCERS, &brokers(MACHINES)[master], MACHINES);
-        Cluster { load: Load::start(MACHINES, PRODUCERS), machines, network }
+        state::TOPICS.iter().for_each(|topic| group::create_topic(topic, 1, &brokers(MACHINES)[master], MACHINES));
+        let (load, state) = (Load::start(MACHINES, PRODUCERS), StateLoad::start(MACHINES));
+        Cluster { load, state, windows: LossWindows::default(), machines, network }
+    }
+
+    /// Returns a machine.
+    pub fn machine(&self, machine: usize) -> &Machine {
+        &self.machines[machine]
+    }
+
+    /// Elects the broker of a machine.
+    pub fn elect(&self, machine: usize) {
+        println!("  {} machine {machine}: elected", time_of_day());
+        group::elect(&brokers(MACHINES)[machine], MACHINES);
+    }
+
+    /// Allows the loss of the batched state that was acknowledged from shortly before `start` until now.
+    pub fn allow_batched_loss(&mut self, start: Instant) {
+        self.windows.add(start..Instant::now());
     }
 
     /// Begins a fault of a machine.
@@ -59,15 +92,16 @@ impl Cluster {
         wait_until_in_sync(&mut self.machines)
     }
 
-    /// Stops everything, and compares what the brokers have with what the producers know.
-    pub fn verify(mut self) -> Counts {
+    /// Stops everything, and compares what the brokers have with what the clients know.
+    pub fn verify(mut self) -> (Counts, StateCounts) {
         let master = self.wait_until_whole();
         let mut counts = verify::messages(&brokers(MACHINES)[master], &self.load.stop());
+        let state = self.state.verify(&brokers(MACHINES)[master], &self.windows);
         self.machines.iter_mut().for_each(Machine::stop_broker);
         for pair in self.machines.windows(2) {
             verify::logs(&mut counts, &pair[0].store(), &pair[1].store());
         }
-        counts
+        (counts, state)
     }
 }
 

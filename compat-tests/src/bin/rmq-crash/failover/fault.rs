@@ -1,9 +1,43 @@
-//! What happens to a machine.
+//! What happens to a machine, or to the whole group.
 
 use rustix::process::Signal;
 
 use super::machine::Machine;
 use super::network::{Cut, Network};
+
+/// What happens in a round.
+#[derive(Clone, Copy, Debug)]
+pub enum Scenario {
+    /// One machine fails.
+    Single(Fault),
+    /// `mqadmin electMaster`.
+    Elect,
+    /// A broker is killed, and starts with an empty store.
+    WipeBroker,
+    /// The replicas are killed, then the master, which loses the tail of its commit log.
+    LoseLogTail,
+    /// The replicas are stopped, then the master, which loses its commit log.
+    LoseLog,
+    /// The replicas are killed, then the master. Only the replicas start.
+    LoseLastMaster,
+}
+
+impl Scenario {
+    /// Returns all scenarios.
+    pub fn all() -> impl Iterator<Item = Scenario> {
+        let others =
+            [Scenario::Elect, Scenario::WipeBroker, Scenario::LoseLogTail, Scenario::LoseLog, Scenario::LoseLastMaster];
+        ALL.into_iter().map(Scenario::Single).chain(others)
+    }
+
+    /// Returns its name for `--fault`.
+    pub fn name(self) -> String {
+        match self {
+            Scenario::Single(fault) => format!("{fault:?}"),
+            _ => format!("{self:?}"),
+        }
+    }
+}
 
 /// A fault of one machine.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +61,7 @@ pub enum Fault {
 }
 
 /// All faults.
-pub const ALL: [Fault; 8] = [
+const ALL: [Fault; 8] = [
     Fault::KillBroker,
     Fault::StopBroker,
     Fault::FreezeBroker,

@@ -16,9 +16,9 @@ pub const TOPIC: &str = "Failover";
 /// Between two messages of a producer.
 const PACE: Duration = Duration::from_millis(5);
 /// As the clients' `sendMsgTimeout`.
-const SEND_LIMIT: Duration = Duration::from_secs(3);
+pub const SEND_LIMIT: Duration = Duration::from_secs(3);
 /// Between two questions for the route.
-const ROUTE_PACE: Duration = Duration::from_millis(100);
+pub const ROUTE_PACE: Duration = Duration::from_millis(100);
 /// Codes after which a message is in the log of the master, and perhaps nowhere else: FLUSH_DISK_TIMEOUT,
 /// SLAVE_NOT_AVAILABLE and FLUSH_SLAVE_TIMEOUT.
 const PERHAPS: [i32; 3] = [10, 11, 12];

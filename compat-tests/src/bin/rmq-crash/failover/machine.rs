@@ -1,5 +1,7 @@
 //! A machine with a name server, which has a controller in it, and a broker.
 
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -108,6 +110,29 @@ impl Machine {
     /// Sends a signal to the broker: `STOP` freezes it, `CONT` lets it go on.
     pub fn signal_broker(&self, signal: Signal) {
         self.broker.iter().for_each(|broker| broker.signal(signal));
+    }
+
+    /// Removes the store of a stopped broker, or a directory in it.
+    ///
+    /// # Panics
+    /// It is missing.
+    pub fn remove(&self, directory: &str) {
+        std::fs::remove_dir_all(self.store().join(directory)).expect("a directory of the store");
+    }
+
+    /// Zeroes the last bytes of a stopped broker's commit log, as a power loss can.
+    ///
+    /// # Panics
+    /// The log cannot be changed.
+    pub fn lose_tail(&self, bytes: usize) {
+        let files = std::fs::read_dir(self.store().join("commitlog")).expect("a commit log");
+        let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
+        paths.sort();
+        let last_byte = |path: &PathBuf| std::fs::read(path).expect("a log file").iter().rposition(|byte| *byte != 0);
+        let (path, last) = paths.iter().rev().find_map(|path| Some((path, last_byte(path)?))).expect("a record");
+        let start = (last + 1).saturating_sub(bytes);
+        let file = File::options().write(true).open(path).expect("a log file");
+        file.write_all_at(&vec![0; last + 1 - start], start as u64).expect("a write");
     }
 
     /// The first server that has ended by itself, with its output.

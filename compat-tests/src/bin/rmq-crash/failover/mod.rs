@@ -1,5 +1,6 @@
 //! `cargo xtask crash failover`: three machines with a controller and a broker each. Machines are killed, frozen and
-//! cut off under load. It measures how long the group takes no messages, and checks at the end what it kept.
+//! cut off under load. It measures how long the group takes no messages, and checks at the end what it kept:
+//! messages, and the state of [`state`].
 
 mod cluster;
 mod fault;
@@ -7,6 +8,7 @@ mod group;
 mod load;
 mod machine;
 mod network;
+mod state;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -17,7 +19,7 @@ use structopt::StructOpt;
 
 use crate::random::Random;
 use cluster::{Cluster, MACHINES};
-use fault::Fault;
+use fault::{Fault, Scenario};
 use network::Network;
 
 /// The time in which the group should take messages again after a fault that closes connections.
@@ -26,12 +28,14 @@ const AIM_CLOSED: Duration = Duration::from_secs(3);
 const AIM_SILENT: Duration = Duration::from_secs(17);
 /// The interval at which Java's clients ask for the route.
 const ROUTE_INTERVAL: Duration = Duration::from_secs(30);
+/// What a power loss takes of the commit log: some hundred acknowledged messages.
+const LOST_TAIL_BYTES: usize = 64 * 1024;
 
 /// Options of the run.
 #[derive(StructOpt)]
 pub struct Options {
-    /// Number of rounds; eight rounds have each fault once
-    #[structopt(long, default_value = "24")]
+    /// Number of rounds; 13 rounds have each fault once
+    #[structopt(long, default_value = "26")]
     rounds: u32,
     /// Only this fault, such as KillBroker
     #[structopt(long)]
@@ -47,9 +51,9 @@ pub struct Options {
 /// The random choices of a run.
 struct Choices {
     random: Random,
-    faults: Vec<Fault>,
-    /// The faults that come before any is repeated.
-    unused: Vec<Fault>,
+    scenarios: Vec<Scenario>,
+    /// The scenarios that come before any is repeated.
+    unused: Vec<Scenario>,
     longest_pause: u64,
 }
 
@@ -64,9 +68,10 @@ struct Outage {
 
 /// Runs the rounds.
 pub fn run(options: &Options, seed: u64) -> ExitCode {
-    let is_chosen = |fault: &Fault| options.fault.as_ref().is_none_or(|one| *one == format!("{fault:?}"));
-    let faults: Vec<Fault> = fault::ALL.into_iter().filter(is_chosen).collect();
-    assert!(!faults.is_empty(), "--fault takes one of {:?}", fault::ALL);
+    let possible = || Scenario::all().filter(|scenario| !options.overlap || matches!(scenario, Scenario::Single(_)));
+    let is_chosen = |scenario: &Scenario| options.fault.as_ref().is_none_or(|one| *one == scenario.name());
+    let scenarios: Vec<_> = possible().filter(is_chosen).collect();
+    assert!(!scenarios.is_empty(), "--fault takes one of {:?}", possible().map(Scenario::name).collect::<Vec<_>>());
     let network = match Network::create(MACHINES) {
         Ok(network) => network,
         Err(error) => {
@@ -75,44 +80,107 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
         }
     };
     println!("seed={seed}");
-    let mut choices = Choices { random: Random::new(seed), faults, unused: Vec::new(), longest_pause: options.longest };
+    let mut choices =
+        Choices { random: Random::new(seed), scenarios, unused: Vec::new(), longest_pause: options.longest };
     let mut cluster = Cluster::start(network);
     let mut outages = Vec::new();
     for round in 1..=options.rounds {
-        let play = if options.overlap { overlapping_faults } else { single_fault };
+        let play = if options.overlap { overlapping_faults } else { one_scenario };
         let outage = play(&mut cluster, &mut choices);
         println!("round {round}: {}, messages again after {:.2?}", outage.cause, outage.time);
         outages.push(outage);
     }
-    let counts = cluster.verify();
+    let (counts, state) = cluster.verify();
     print_table(outages);
-    println!("{counts}");
-    if counts.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!("{counts}\n{state}");
+    if counts.is_good() && state.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn one_scenario(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
+    let master = cluster.wait_until_whole();
+    // Gives the clients time for changes that must survive the fault.
+    choices.pause();
+    match choices.scenario() {
+        Scenario::Elect => {
+            let since = Instant::now();
+            cluster.elect((master + 1 + choices.below(MACHINES - 1)) % MACHINES);
+            cluster.wait_until_writable();
+            Outage { cause: Scenario::Elect.name(), aim: AIM_CLOSED, time: since.elapsed() }
+        }
+        scenario @ Scenario::Single(fault) => single_fault(cluster, choices, master, scenario, fault),
+        scenario @ Scenario::WipeBroker => single_fault(cluster, choices, master, scenario, Fault::KillBroker),
+        scenario => whole_group_fault(cluster, choices, master, scenario),
+    }
 }
 
 /// One machine fails. The group has to take messages before the repair.
-fn single_fault(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
-    let master = cluster.wait_until_whole();
-    let fault = choices.fault();
+fn single_fault(
+    cluster: &mut Cluster,
+    choices: &mut Choices,
+    master: usize,
+    scenario: Scenario,
+    fault: Fault,
+) -> Outage {
     // Five faults of six hit the master.
     let hit = if choices.below(4) > 0 { master } else { choices.below(MACHINES) };
     let since = Instant::now();
     cluster.fail(hit, fault);
+    if hit == master && matches!(fault, Fault::KillBroker | Fault::KillMachine) {
+        cluster.allow_batched_loss(since);
+    }
     cluster.wait_until_writable();
     let time = since.elapsed();
     choices.pause();
+    if let Scenario::WipeBroker = scenario {
+        cluster.machine(hit).remove("");
+    }
     cluster.repair(hit, fault);
-    let cause = format!("{fault:?} of {}", if hit == master { "the master" } else { "a slave" });
+    if hit == master && !fault.closes_connections() {
+        // A master that is cut off accepts batched state until it knows of the election.
+        cluster.wait_until_whole();
+        cluster.allow_batched_loss(since);
+    }
+    let cause = format!("{} of {}", scenario.name(), if hit == master { "the master" } else { "a slave" });
     Outage { cause, aim: if fault.closes_connections() { AIM_CLOSED } else { AIM_SILENT }, time }
+}
+
+/// All brokers fail, the master last. Only the replicas keep all acknowledged messages.
+fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize, scenario: Scenario) -> Outage {
+    let fault = if let Scenario::LoseLog = scenario { Fault::StopBroker } else { Fault::KillBroker };
+    let (start, replicas) = (Instant::now(), (1..MACHINES).map(|distance| (master + distance) % MACHINES));
+    for machine in replicas.clone().chain([master]) {
+        cluster.fail(machine, fault);
+        choices.pause();
+    }
+    match scenario {
+        Scenario::LoseLogTail => cluster.machine(master).lose_tail(LOST_TAIL_BYTES),
+        Scenario::LoseLog => cluster.machine(master).remove("commitlog"),
+        _ => {}
+    }
+    if !matches!(scenario, Scenario::LoseLastMaster) {
+        cluster.repair(master, fault);
+        choices.pause();
+    }
+    replicas.for_each(|machine| cluster.repair(machine, fault));
+    let since = Instant::now();
+    cluster.allow_batched_loss(start);
+    cluster.wait_until_writable();
+    let time = since.elapsed();
+    if let Scenario::LoseLastMaster = scenario {
+        cluster.repair(master, fault);
+    }
+    Outage { cause: format!("{}, from the replicas' startup", scenario.name()), aim: AIM_SILENT, time }
 }
 
 /// Machines fail one after the other. The group has to take messages after the last repair.
 fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     cluster.wait_until_whole();
+    let start = Instant::now();
     let (mut healthy, mut failed) = ((0..MACHINES).collect(), Vec::new());
     let count = 2 + choices.below(MACHINES - 1);
     for _ in 0..count {
-        let (hit, fault) = (choices.take(&mut healthy), choices.fault());
+        let hit = choices.take(&mut healthy);
+        let Scenario::Single(fault) = choices.scenario() else { unreachable!("only faults of one machine overlap") };
         choices.pause();
         cluster.fail(hit, fault);
         failed.push((hit, fault));
@@ -124,7 +192,10 @@ fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     }
     let since = Instant::now();
     cluster.wait_until_writable();
-    Outage { cause: format!("{count} machines, from the last repair"), aim: AIM_SILENT, time: since.elapsed() }
+    let time = since.elapsed();
+    cluster.wait_until_whole();
+    cluster.allow_batched_loss(start);
+    Outage { cause: format!("{count} machines, from the last repair"), aim: AIM_SILENT, time }
 }
 
 impl Choices {
@@ -136,9 +207,9 @@ impl Choices {
         items.swap_remove(self.below(items.len()))
     }
 
-    fn fault(&mut self) -> Fault {
+    fn scenario(&mut self) -> Scenario {
         if self.unused.is_empty() {
-            self.unused.clone_from(&self.faults);
+            self.unused.clone_from(&self.scenarios);
         }
         let at = self.below(self.unused.len());
         self.unused.swap_remove(at)

@@ -68,7 +68,7 @@ pub fn messages(master: &str, outcomes: &[Vec<Outcome>]) -> Counts {
     let mut counts = Counts::default();
     let mut connection = Connection::open(master).expect("the master answers");
     for (producer, outcomes) in outcomes.iter().enumerate() {
-        let stored = read(&mut connection, producer);
+        let stored = read(&mut connection, TOPIC, producer);
         let mut places = vec![None; outcomes.len()];
         let mut last = None;
         for (offset, message) in &stored {
@@ -138,13 +138,13 @@ pub fn logs(counts: &mut Counts, one: &Path, other: &Path) {
 }
 
 /// All messages of a queue with their offsets.
-fn read(connection: &mut Connection, queue: usize) -> Vec<(i64, String)> {
+pub fn read(connection: &mut Connection, topic: &str, queue: usize) -> Vec<(i64, String)> {
     let mut messages = Vec::new();
     let mut next = 0;
     loop {
         let request = Command::request(RequestCode::PULL_MESSAGE)
             .field("consumerGroup", "failover_consumers")
-            .field("topic", TOPIC)
+            .field("topic", topic)
             .field("queueId", queue)
             .field("queueOffset", next)
             .field("maxMsgNums", 512)
@@ -170,7 +170,7 @@ fn read(connection: &mut Connection, queue: usize) -> Vec<(i64, String)> {
 }
 
 /// Counts a problem, and prints the first ones of its kind.
-fn problem(count: &mut u64, what: impl FnOnce() -> String) {
+pub fn problem(count: &mut u64, what: impl FnOnce() -> String) {
     *count += 1;
     if *count <= MAX_PRINTED {
         println!("PROBLEM {}", what());
