@@ -24,7 +24,6 @@ pub(crate) enum SectionId {
     Timer,
     Transactions,
     Pops,
-    OrderedPops,
     Locks,
 }
 
