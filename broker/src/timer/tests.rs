@@ -610,3 +610,25 @@ fn the_precision_may_change() {
     }
     assert_eq!(seen, ["a", "c", "b"]);
 }
+
+#[test]
+fn a_failover_within_a_slot_repeats_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let master = Bench::open(&dir.path().join("master"), start());
+    let mut worker = master.worker();
+    let keys: Vec<_> = (0..super::worker::BATCH + 10).map(|n| format!("{n:03}")).collect();
+    keys.iter().for_each(|key| master.send(key, 2000, &[]));
+    settle(&mut worker, master.now());
+    master.save(false);
+    worker.turn(master.now() + 3000);
+    assert_eq!(master.keys().len(), super::worker::BATCH);
+
+    let replica = Bench::open(&master.killed("replica"), master.now() + 3000);
+    let mut worker = replica.worker();
+    replica.timer.set_delivering(false);
+    assert!(replica.timer.follow_progress(master.timer.replicated_checkpoint().progress));
+    assert_eq!(settle(&mut worker, replica.now()), Some(i64::MAX), "a due slot does not wake a replica");
+    replica.timer.set_delivering(true);
+    settle(&mut worker, replica.now());
+    assert_eq!(replica.keys(), keys);
+}

@@ -76,12 +76,14 @@ pub struct Checker {
     properties: Properties,
     /// The next offset to read in the op topic.
     next_op: i64,
+    /// The position that the last pass has reached, and the end of its records, while they are not durable.
+    pending: Option<(i64, u64)>,
 }
 
 impl Checker {
     /// Creates it before its first pass.
     pub fn new(parts: Arc<CheckerParts>) -> Checker {
-        Checker { parts, read: ReadResult::default(), properties: Properties::default(), next_op: 0 }
+        Checker { parts, read: ReadResult::default(), properties: Properties::default(), next_op: 0, pending: None }
     }
 
     /// The offset of the group in a queue; the minimum offset if it has none.
@@ -95,6 +97,10 @@ impl Checker {
         let rw = PERM_READ | PERM_WRITE;
         let topic = self.parts.topics.create_if_absent(TopicConfig::new(names::HALF_TOPIC, 1, rw));
         if topic.read_queue_nums <= 0 {
+            return;
+        }
+        // Another pass from the old position would copy the same half messages again.
+        if !self.finish_pending() {
             return;
         }
         // Buffered ends would be asked for otherwise.
@@ -114,15 +120,11 @@ impl Checker {
         // The old half messages may be skipped only when their copies, their ends and the committed messages are
         // equally safe.
         self.flush_ops();
-        let end = if position == first { appended } else { self.parts.store.wrote().get() };
-        if !wait_until_durable(&self.parts.store, end, CONFIRM_TIMEOUT) {
-            tracing::warn!(position, "the transaction check stops here until the log is flushed and replicated");
+        self.pending = (position != first).then(|| (position, self.parts.store.wrote().get()));
+        if !self.finish_pending() {
             return;
         }
         let offsets = self.parts.offsets.clone();
-        if position != first {
-            offsets.set(GROUP, names::HALF_TOPIC, 0, position);
-        }
         let op_position = self.skip_done_ops(&op_queue, first_op..op_end, position..half_end);
         if op_position != first_op {
             offsets.set(GROUP, names::OP_HALF_TOPIC, 0, op_position);
@@ -138,6 +140,18 @@ impl Checker {
         }
         tracing::debug!(from = first, to = position, ops = op_position, "open transactions were checked");
         self.read.records.clear();
+    }
+
+    /// Sets the position of the last pass once its records are durable. Returns false if they are not.
+    fn finish_pending(&mut self) -> bool {
+        let Some((position, end)) = self.pending else { return true };
+        if !wait_until_durable(&self.parts.store, end, CONFIRM_TIMEOUT) {
+            tracing::warn!(position, "the transaction check stops here until the log is flushed and replicated");
+            return false;
+        }
+        self.parts.offsets.set(GROUP, names::HALF_TOPIC, 0, position);
+        self.pending = None;
+        true
     }
 
     fn flush_ops(&self) {
@@ -280,7 +294,7 @@ impl Checker {
     fn state(&self, view: &RecordView<'_>, half: &Half<'_>) -> State {
         let copied = half.prepared_offset.and_then(|of| of.parse().ok());
         let offsets = [view.queue_offset(), original_offset(view)].into_iter().chain(copied);
-        let mut states = offsets.map(|offset| self.parts.half_states.state(offset));
+        let mut states = offsets.map(|offset| self.parts.half_states.newest_state(offset));
         states.find(|state| *state != State::Open).unwrap_or(State::Open)
     }
 }

@@ -165,6 +165,11 @@ impl HalfStates {
         self.with(|known| known.window.state(offset))
     }
 
+    /// The state of the newest known copy of a half message.
+    pub(super) fn newest_state(&self, offset: i64) -> State {
+        self.with(|known| known.window.state(known.newest(offset)))
+    }
+
     /// The first open offset in `from..to`; otherwise `to`.
     pub fn next_open(&self, from: i64, to: i64) -> i64 {
         self.with(|known| known.window.next_open(from, to))
@@ -331,7 +336,10 @@ mod tests {
         assert_eq!(half_states.moved(3, 10), State::Open);
         assert_eq!(half_states.moved(10, 12), State::Open);
         assert_eq!(half_states.commit(3).ok().unwrap().done(), (12, true));
-        assert_eq!(half_states.commit(12).err(), Some(State::Committed));
+        assert_eq!(
+            (half_states.commit(12).err(), half_states.newest_state(3)),
+            (Some(State::Committed), State::Committed)
+        );
         assert_eq!(half_states.end(10), (12, State::Committed));
         // It ended while it was being moved.
         assert_eq!(half_states.end(11), (11, State::Open));

@@ -42,6 +42,10 @@ async fn no_failover_repeats_or_loses_progress() {
         let new = cluster.fail_over(fault).await.new;
 
         let master = cluster.client(new);
+        // Repeated deliveries would come before those of new messages, which are due after all others.
+        for (topic, delay) in DELAYS {
+            master.send(topic, 1, delay, &format!("{fault:?}")).await;
+        }
         check_offsets(&master, round, fault).await;
         transactions.check(&cluster, new, &mut committed).await;
         cluster.recover(old).await;
@@ -62,10 +66,6 @@ async fn send_delayed(master: &Client, sent: &mut Vec<String>) {
 }
 
 async fn check_delayed(cluster: &Cluster, master: &Client, sent: &[String], fault: Fault) {
-    // Repeated deliveries would come before that of a new message, which is due after all others.
-    for (topic, delay) in DELAYS {
-        master.send(topic, 1, delay, &format!("{fault:?}")).await;
-    }
     for (topic, _) in DELAYS {
         let has_arrived = async || master.bodies(topic, 1).await.contains(&format!("{fault:?}")).then_some(());
         cluster.wait("the last delayed message", has_arrived).await;
