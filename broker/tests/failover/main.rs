@@ -12,6 +12,7 @@ mod handover;
 mod locks;
 mod messages;
 mod operating;
+mod pops;
 mod progress;
 mod tables;
 mod users;

@@ -135,6 +135,26 @@ async fn automatic_renewal_lasts_while_the_owner_is_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_renewed_batch_survives_a_restart() {
+    let (mut broker, mut peer) = start(&[], |_| {}).await;
+    let heartbeat = json!({"clientID": "c1", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": []}]});
+    ok(&mut peer, Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_string().into_bytes())).await;
+    ok(&mut peer, subscribe(C1, &["a"])).await;
+    send_all(&mut peer, "a", &["0", "1"]).await;
+    let held = take(&mut peer, set(pop(C1), "invisibleTime", 1).field("autoRenewClientId", "c1")).await;
+    send_all(&mut peer, "a", &["2"]).await;
+    for (message, next) in [(&held[1], &[][..]), (&held[0], &[("2", 0)])] {
+        broker.restart(lite::enable, |_| {}).await;
+        let mut peer = broker.connect().await;
+        ok(&mut peer, subscribe(C2, &["a"])).await;
+        assert_eq!(take(&mut peer, pop(C2)).await, []);
+        ok(&mut peer, ack("G", message)).await;
+        assert_eq!(counts(&take(&mut peer, pop(C2)).await), next);
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_reset_by_options_attributes_and_operators() {
     let resets = [("lite.sub.reset.offset.exclusive", "true"), ("lite.sub.reset.offset.unsubscribe", "true")];
     let (broker, mut peer) = start(&[("lite.sub.model", "Exclusive"), resets[0], resets[1]], |_| {}).await;

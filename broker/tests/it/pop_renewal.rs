@@ -135,7 +135,7 @@ async fn the_messages_of_an_owner_that_has_left_wait_for_a_writable_store() {
 async fn malformed_fields_are_rejected() {
     let (broker, mut peer) = start(1, |_| {}).await;
     send(&mut peer, "T", 0, &["x"]).await;
-    for (field, value) in [("autoRenewClientId", "a\u{2}b"), ("autoRenewLimit", "-1"), ("autoRenewLimit", "soon")] {
+    for (field, value) in [("autoRenewClientId", "a\u{2}b"), ("autoRenewLimit", "-1"), ("autoRenewId", "x")] {
         assert_eq!(peer.call(set(renewed("G"), field, value)).await.code, 29, "{value}");
     }
     let response = peer.call(renewed("G").field("autoRenewLimit", u64::MAX)).await;

@@ -85,6 +85,12 @@ impl GrpcClient {
                     _ => {}
                 }
             }
+            if owner.is_some() && !deliveries.is_empty() {
+                // The next receive confirms this one. Its invalid filter keeps it from taking messages.
+                let filter = proto::FilterExpression { r#type: proto::FilterType::Sql.into(), expression: "(".into() };
+                let next = proto::ReceiveMessageRequest { filter_expression: Some(filter), ..request };
+                let _: Vec<proto::ReceiveMessageResponse> = client.collect("ReceiveMessage", &next).await.unwrap();
+            }
             Ok(deliveries)
         }
     }

@@ -43,6 +43,10 @@ impl Runner {
 
     fn check_pop(&mut self, args: PopArgs, deliveries: &[Delivery], extent: Extent) -> Checked<Vec<LeaseId>> {
         self.trace.push(format!("    got {deliveries:?}"));
+        if args.owner.is_some() && self.client.is_receive(args) {
+            // The flush writes the confirmation of the receive.
+            self.server.advance(0);
+        }
         let mut leases = Vec::new();
         for delivery in deliveries {
             let has_no_timeout = args.owner.is_some() && args.by.0 != Group::Fifo;

@@ -224,6 +224,25 @@ async fn a_renewed_handle_outlives_its_invisible_time_and_a_restart() {
     it.stop().await;
 }
 
+/// A new connection says nothing about the responses on the old one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receive_is_not_renewed_if_its_connection_ends_with_the_response() {
+    let mut it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 500).await.and_topic("NORMAL").await;
+    it.admin.create_group("Fifo", r#","consumeMessageOrderly":true"#).await;
+    it.admin.put("T", 0, "", "lost").await;
+    let requests = [push(), proto::ReceiveMessageRequest { group: resource("Fifo"), ..push() }];
+    for request in &requests {
+        take_one(&it.client, request).await;
+    }
+    let client = connect(it.running.addr(), "c1").await;
+    assert_eq!(attempt(&take_one(&client, &requests[1]).await), ("lost", 2));
+    assert_eq!(probe(&client, &requests[1]).await, Code::MessageNotFound);
+    // A concurrent message comes two seconds after its invisible time.
+    assert_eq!(attempt(&take_one(&client, &requests[0]).await), ("lost", 2));
+    assert_eq!(probe(&client, &requests[1]).await, Code::MessageNotFound);
+    it.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_continues_after_its_topic_and_group_are_recreated() {
     let mut it = Fixture::start().await;
