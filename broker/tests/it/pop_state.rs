@@ -292,3 +292,19 @@ async fn an_existing_group_starts_a_new_queue_at_its_first_message() {
     }
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demotion_ends_long_polls_and_forgets_what_is_in_flight() {
+    let (broker, mut peer) = start(1, |_| {}).await;
+    fill(&mut peer, "T", 0, 2).await;
+    let parts = broker.running().parts();
+    for request in [pop("G", "T", 0), pop("Ordered", "T", 0).field("order", true)] {
+        assert_eq!(taken(&peer.call(set(request, "invisibleTime", 600_000)).await).len(), 2);
+    }
+    let waiting = peer.send(set(pop("G", "T", 0), "pollTime", 600_000)).await;
+    until(|| parts.popper.waiting("T", "G", 0) == 1).await;
+    parts.role_switch.take(1, broker::failover::NewRole::Slave { id: 1, master: None }).await.unwrap();
+    assert_eq!(peer.answer(waiting).await.code, 210);
+    assert!(["G", "Ordered"].iter().all(|group| parts.popper.taken(group, "T", 0).is_none()));
+    broker.stop().await;
+}
