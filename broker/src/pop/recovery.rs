@@ -117,8 +117,7 @@ impl Popper {
         let PopperParts { store, offsets, .. } = &self.parts;
         let topics: Vec<_> = self.revive_topics().collect();
         let was_killed = self.was_killed.swap(false, Ordering::Relaxed);
-        let positions_from =
-            offsets.take_copied_at().or_else(|| was_killed.then(|| first_unsaved(store, offsets, &topics)));
+        let positions_from = offsets.copied_at().or_else(|| was_killed.then(|| first_unsaved(store, offsets, &topics)));
         let in_flight_from = self.restore_logged().or(positions_from);
         let from = positions_from.into_iter().chain(in_flight_from).min()?;
         for (phys, record) in records_from(store, &topics, from) {
@@ -151,6 +150,8 @@ impl Popper {
             }
             offsets.mark_changed();
         }
+        // Not before: a save during the replay must not claim to reflect the whole log.
+        offsets.take_copied_at();
         positions_from
     }
 

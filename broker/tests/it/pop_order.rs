@@ -70,6 +70,7 @@ async fn one_batch_at_a_time() {
 async fn handles_of_unknown_groups_leave_nothing_behind() {
     let broker = fast().await;
     let mut peer = with_messages(&broker).await;
+    peer.wait_for_offset("T", 0, 5).await;
     let forged = "0 0 0 999 0 bk1 0 1";
     assert_eq!(peer.call(ack("Forged", "T", forged)).await.code, 0);
     let changed = peer.call(change("Forged", "T", forged, 200)).await;

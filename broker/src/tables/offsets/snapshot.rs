@@ -112,6 +112,11 @@ impl Offsets {
         *self.copied_at.lock() = Some(log_offset);
     }
 
+    /// The offset of [`Offsets::set_copied_at`].
+    pub(crate) fn copied_at(&self) -> Option<u64> {
+        *self.copied_at.lock()
+    }
+
     /// Takes the offset of [`Offsets::set_copied_at`], when the replica is promoted.
     pub(crate) fn take_copied_at(&self) -> Option<u64> {
         self.copied_at.lock().take()
@@ -135,8 +140,11 @@ impl Offsets {
         self.file.try_save(|| {
             // The log offset is read first: replaying a record that the tables already reflect is harmless.
             let source = self.source.get();
-            let pop_snapshot =
-                source.map(|from| PopSnapshot { log_offset: from.log_end(), in_flight: from.in_flight() });
+            let pop_snapshot = source.map(|from| PopSnapshot {
+                // A replica has not replayed the pops after its copy.
+                log_offset: self.copied_at().unwrap_or_else(|| from.log_end()),
+                in_flight: from.in_flight(),
+            });
             let lite_horizon = *self.lite_horizon.lock();
             let ((pending_resets, restarted_queues), tables) = (self.saved_resets(), self.tables());
             let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
