@@ -140,7 +140,12 @@ async fn pops_and_acknowledgements_survive_each_fault() {
         master.ack("held", "T", held).await;
         cluster.recover(failover.old).await;
         if fault == Fault::Elect {
-            // The old master has kept its memory.
+            let forwarded = cluster.client(failover.old).pop(ordered("forwarded")).await;
+            assert_eq!(
+                (offsets(&forwarded), offsets(&master.pop(ordered("forwarded")).await)),
+                (vec![0, 1, 2], vec![])
+            );
+            // The old master has not restarted.
             cluster.elect(failover.old).await;
             round.check_finished(&cluster.client(failover.old)).await;
         } else {
