@@ -15,6 +15,15 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
+/// Returns the path of a program of an earlier release.
+///
+/// # Panics
+/// `FERROMQ_RELEASE_BIN_DIR` is not set.
+pub fn released(name: &str) -> PathBuf {
+    let directory = std::env::var_os("FERROMQ_RELEASE_BIN_DIR").expect("FERROMQ_RELEASE_BIN_DIR is set");
+    workspace().join(directory).join(name)
+}
+
 /// Returns the root of the workspace.
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a crate inside the workspace")

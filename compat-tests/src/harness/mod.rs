@@ -5,6 +5,7 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `FERROMQ_BIN_DIR` | directory with `mqnamesrv` and `mqbroker`; by default `cargo build --workspace` builds them |
+//! | `FERROMQ_RELEASE_BIN_DIR` | directory with `mqbroker` and `mqcontroller` of an earlier release, for the rolling upgrade |
 //! | `COMPAT_SERVER=java` | the same tests against the Java servers (5.5.0, downloaded from Maven Central) |
 //! | `COMPAT_SDKS=all` | every gRPC SDK against every front end, instead of a selection |
 //! | `COMPAT_KEEP=1` | keeps the temporary directories and prints their paths |

@@ -102,7 +102,7 @@ impl Proxy {
         let file = options.write(home.path());
         let arguments = [Path::new("-pc"), &file];
         let mut process = match kind {
-            ServerKind::FerroMq => {
+            ServerKind::FerroMq | ServerKind::Release => {
                 let mut command = Command::new(binaries::binary("mqproxy"));
                 command.args(arguments).current_dir(home.path()).env("RMQ_PROXY_HOME", home.path());
                 Process::start("mqproxy", command, &log)
@@ -127,7 +127,9 @@ impl Proxy {
     #[track_caller]
     pub fn stop(mut self) {
         match self.kind {
-            ServerKind::FerroMq => self.kind.check_stopped("the proxy", self.process.terminate(STOP_LIMIT)),
+            ServerKind::FerroMq | ServerKind::Release => {
+                self.kind.check_stopped("the proxy", self.process.terminate(STOP_LIMIT))
+            }
             ServerKind::Java => self.process.kill(),
         }
     }

@@ -30,6 +30,8 @@ const SMALL_JVM: [&str; 3] = ["-Xms256m", "-Xmx512m", "-Dtls.server.mode=disable
 pub enum ServerKind {
     /// The programs of this workspace.
     FerroMq,
+    /// The programs of an earlier release, from `FERROMQ_RELEASE_BIN_DIR`.
+    Release,
     /// Apache RocketMQ 5.5.0.
     Java,
 }
@@ -48,8 +50,9 @@ impl ServerKind {
     pub(super) fn spawn(self, server: &str, conf: &str, serialize: &str, jvm: &[String], home: &Scratch) -> Process {
         let (directory, conf, log) = (home.path(), home.join(conf), home.join(&format!("{server}.log")));
         match self {
-            Self::FerroMq => {
-                let mut command = Command::new(binaries::binary(server));
+            Self::FerroMq | Self::Release => {
+                let find = if self == Self::Release { binaries::released } else { binaries::binary };
+                let mut command = Command::new(find(server));
                 command.arg("-c").arg(conf).current_dir(directory);
                 let proxy = home.join(ProxyOptions::FILE);
                 if proxy.exists() {

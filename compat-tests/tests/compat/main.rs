@@ -10,6 +10,7 @@ mod crash_rounds;
 mod dledger;
 mod examples;
 mod failover_clients;
+mod failover_upgrade;
 mod go_clients;
 mod grpc_descriptors;
 mod grpc_sdks;

@@ -71,7 +71,7 @@ impl Group {
         assert!(acked.count > 0);
         for broker in self.slaves.iter_mut().chain([&mut self.master]) {
             match broker.kind() {
-                ServerKind::FerroMq => broker.stop(),
+                ServerKind::FerroMq | ServerKind::Release => broker.stop(),
                 // A clean stop of Java's broker can take more than a minute; after a kill the system still
                 // keeps all written pages.
                 ServerKind::Java => broker.kill(),

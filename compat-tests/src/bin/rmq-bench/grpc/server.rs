@@ -42,7 +42,7 @@ impl Server {
         );
         fs::write(&conf, settings)?;
         let (process, grpc_port) = match kind {
-            ServerKind::FerroMq => {
+            ServerKind::FerroMq | ServerKind::Release => {
                 let mut command = Command::new(binaries::binary("mqbroker"));
                 command.arg("-c").arg(conf).env("ROCKETMQ_HOME", &home);
                 (Process::start("mqbroker", command, &log), broker_port)
