@@ -151,7 +151,7 @@ fn failover(_: &[String]) -> Result<(), String> {
     if let Err(why) = namespaces::TOOLS.provide() {
         println!("{why}");
     }
-    let arguments = ["failover", "--rounds", "8", "--longest", "1000", "--seed", "1"];
+    let arguments = ["failover", "--rounds", "13", "--longest", "1000", "--seed", "1"];
     run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", directory()))
 }
 

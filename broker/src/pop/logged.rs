@@ -164,7 +164,7 @@ impl Section for Popper {
 
     fn save(&self) -> Result<(), StoreError> {
         self.save_order();
-        self.parts.offsets.persist()
+        self.parts.offsets.persist_changes()
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod ahead;
 mod changes;
+mod journal;
 mod lite;
 mod positions;
 mod requests;
@@ -27,6 +28,7 @@ use store::lmq::{PREFIX as LMQ_PREFIX, is_lmq, split_lite};
 use self::ahead::AheadFile;
 use self::changes::Changes;
 pub(crate) use self::changes::Tracker;
+use self::journal::Journal;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Position, Positions};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
@@ -53,6 +55,8 @@ pub struct Offsets {
     config: Arc<Live<BrokerConfig>>,
     file: SavedTable,
     ahead: AheadFile,
+    /// Locked during a save.
+    journal: Mutex<Journal>,
     committed: Table,
     pulled: GroupTopics<PullState>,
     reset: GroupTopics<Mutex<Resets>>,
@@ -112,11 +116,13 @@ impl Offsets {
     /// The file and its backup are damaged.
     pub fn load_light(dir: &Path, config: Arc<Live<BrokerConfig>>) -> Result<Offsets, StoreError> {
         let file = SavedTable::new(dir.join("lmqConsumerOffset.json"));
-        let shape = match read(&file)? {
+        let mut shape = match read(&file)? {
             Some(shape) => Some(shape),
             None => read(&SavedTable::new(dir.join("consumerOffset.json")))?,
         };
-        Ok(Offsets::of(file, shape, config, true))
+        let mut journal = Journal::beside(file.path());
+        shape.iter_mut().try_for_each(|shape| journal.replay(shape))?;
+        Ok(Offsets { journal: Mutex::new(journal), ..Offsets::of(file, shape, config, true) })
     }
 
     fn of(file: SavedTable, shape: Option<LoadedFile>, config: Arc<Live<BrokerConfig>>, light: bool) -> Offsets {
@@ -131,6 +137,7 @@ impl Offsets {
         let offsets = Offsets {
             config,
             ahead: AheadFile::beside(file.path()),
+            journal: Mutex::new(Journal::beside(file.path())),
             file,
             committed,
             pulled: GroupTopics::new(usize::MAX),

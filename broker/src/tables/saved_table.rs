@@ -144,6 +144,16 @@ impl SavedTable {
     /// # Errors
     /// Also those of `encode`. The file stays as it is then.
     pub fn try_save(&self, encode: impl FnOnce() -> Result<Vec<u8>, StoreError>) -> Result<(), StoreError> {
+        self.save_with(|| {
+            let text = encode()?;
+            let pause = Duration::from_secs_f64(text.len() as f64 / PERIODIC_SAVE_RATE);
+            *self.next_periodic_save.lock() = Instant::now() + pause;
+            self.file.save(&String::from_utf8_lossy(&text))
+        })
+    }
+
+    /// As [`SavedTable::try_save`], but `write` makes the changes durable itself.
+    pub(crate) fn save_with(&self, write: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
         off_worker(|| {
             let _one_at_a_time = self.saving.lock();
             if !self.is_behind() && self.path().exists() {
@@ -152,12 +162,7 @@ impl SavedTable {
             let save = self.next.load(Ordering::SeqCst);
             // Set before the table is read: a later change belongs to the next save.
             self.next.store(save + 1, Ordering::SeqCst);
-            let write = |text: Vec<u8>| {
-                let pause = Duration::from_secs_f64(text.len() as f64 / PERIODIC_SAVE_RATE);
-                *self.next_periodic_save.lock() = Instant::now() + pause;
-                self.file.save(&String::from_utf8_lossy(&text))
-            };
-            let result = encode().and_then(write);
+            let result = write();
             self.failed.store(result.is_err(), Ordering::Relaxed);
             match result {
                 Ok(()) => self.saved.store(save, Ordering::Release),

@@ -69,7 +69,7 @@ impl Section for OffsetsSection {
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        self.offsets.persist()
+        self.offsets.persist_changes()
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
     fn only_changed_entries_are_collected() {
         let dir = tempfile::tempdir().unwrap();
         let offsets = section(&dir, 0).offsets;
-        offsets.enable_tracker(Tracker::Lite);
+        offsets.enable_tracker(Tracker::Journal);
         let changed = |tracker| {
             let mut keys = Vec::new();
             offsets.take_changes(tracker, |key, _| keys.push(key.as_str().to_owned()));
@@ -147,12 +147,12 @@ mod tests {
             keys
         };
         (0..1000).for_each(|n| offsets.set("G", &format!("%LMQ%$P${n}"), 0, 1));
-        assert_eq!([Tracker::StateLog, Tracker::Lite].map(|tracker| changed(tracker).len()), [1000; 2]);
+        assert_eq!([Tracker::StateLog, Tracker::Journal].map(|tracker| changed(tracker).len()), [1000; 2]);
         for (topic, offset) in [("%LMQ%$P$1", 1), ("%LMQ%$P$2", 2), ("%LMQ%$P$2", 3), ("T", 1)] {
             assert!(offsets.commit("G", topic, 0, offset));
         }
         assert_eq!(changed(Tracker::StateLog), ["%LMQ%$P$2@G", "T@G"]);
-        assert_eq!(changed(Tracker::Lite), ["%LMQ%$P$2@G"]);
+        assert_eq!(changed(Tracker::Journal), ["%LMQ%$P$2@G", "T@G"]);
     }
 
     #[test]

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use store::lmq::split_lite;
 
 use super::positions::Entry;
 use super::{Offsets, QueueOffsets, split_key};
@@ -19,19 +18,15 @@ use super::{Offsets, QueueOffsets, split_key};
 pub(crate) enum Tracker {
     /// Replication: all entries, while this broker is the master.
     StateLog,
-    /// The entries of lite topics, in every role.
-    Lite,
+    /// The journal of a large table, in every role.
+    Journal,
 }
 
 impl Tracker {
-    const ALL: [Tracker; 2] = [Tracker::StateLog, Tracker::Lite];
+    const ALL: [Tracker; 2] = [Tracker::StateLog, Tracker::Journal];
 
     fn bit(self) -> u8 {
         1 << self as u8
-    }
-
-    fn covers(self, key: &Key) -> bool {
-        self == Tracker::StateLog || split_lite(key.topic()).is_some()
     }
 }
 
@@ -174,7 +169,7 @@ impl Offsets {
         if self.is_replica() {
             trackers &= !Tracker::StateLog.bit();
         }
-        for tracker in Tracker::ALL.into_iter().filter(|tracker| trackers & tracker.bit() != 0 && tracker.covers(key)) {
+        for tracker in Tracker::ALL.into_iter().filter(|tracker| trackers & tracker.bit() != 0) {
             self.changes.keys[tracker as usize].lock().insert(key.clone());
         }
         trackers

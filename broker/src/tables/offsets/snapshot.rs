@@ -1,15 +1,18 @@
 //! Saves the offsets, together with the point in the commit log from which recovery replays pops.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
 
+use program::off_worker;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
+use super::journal::{Journal, MIN_JOURNALED_ENTRIES};
 use super::resets::{PendingResets, RestartedQueues};
-use super::{OffsetTables, Offsets, QueueOffsets, split_key};
+use super::{OffsetTables, Offsets, QueueOffsets, Tracker, split_key};
 use crate::group_topics::GroupTopics;
 use crate::tables::saved_table::encode;
 
@@ -34,11 +37,14 @@ pub(crate) trait SnapshotSource: Send + Sync {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct LoadedFile {
     pub(super) data_version: DataVersion,
+    pub(super) journal_id: Option<u64>,
     pub(super) lite_horizon: Option<u64>,
     pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,
     pub(super) offset_table: BTreeMap<String, QueueOffsets>,
     pub(super) pending_resets: PendingResets,
     pub(super) pop_snapshot: Option<PopSnapshot>,
+    /// Only in the journal.
+    pub(super) removed: Vec<String>,
     pub(super) restarted_queues: RestartedQueues,
 }
 
@@ -48,11 +54,15 @@ struct SavedFile {
     #[serde(flatten)]
     tables: OffsetTables,
     #[serde(skip_serializing_if = "Option::is_none")]
+    journal_id: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     lite_horizon: Option<u64>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pending_resets: PendingResets,
     #[serde(skip_serializing_if = "Option::is_none")]
     pop_snapshot: Option<PopSnapshot>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    removed: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     restarted_queues: RestartedQueues,
 }
@@ -127,9 +137,31 @@ impl Offsets {
         let _ = self.source.set(Box::new(source));
     }
 
-    /// As [`Offsets::persist`], for the periodic save: a large table pauses after each save.
+    /// As [`Offsets::persist_changes`], for the periodic save: a large file pauses after each save.
     pub(crate) fn persist_if_due(&self, now: Instant) -> Result<(), StoreError> {
-        if self.file.is_due(now) { self.persist() } else { Ok(()) }
+        if self.file.is_due(now) { self.persist_changes() } else { Ok(()) }
+    }
+
+    /// As [`Offsets::persist`], but the changes of a large table go to its journal, which Java does not read.
+    pub(crate) fn persist_changes(&self) -> Result<(), StoreError> {
+        off_worker(|| {
+            let mut journal = self.journal.lock();
+            let Some(id) = journal.id else { return self.save_whole(&mut journal) };
+            let saved = self.file.save_with(|| {
+                let (mut tables, mut removed) = (OffsetTables::default(), Vec::new());
+                let mut line = self.saved_file(Some(id), || {
+                    self.take_changes(Tracker::Journal, |key, value| match value {
+                        Some(value) => _ = tables.offset_table.insert(key.as_str().to_owned(), value.offsets),
+                        None => removed.push(key.as_str().to_owned()),
+                    });
+                    OffsetTables { data_version: self.data_version(), ..tables }
+                });
+                line.removed = removed;
+                self.pass_barrier(&line).map_err(|_| self.not_flushed())?;
+                journal.append(encode(&line, false))
+            });
+            saved.inspect_err(|_| journal.id = None)
+        })
     }
 
     /// Saves the tables if they have changed.
@@ -137,31 +169,64 @@ impl Offsets {
     /// # Errors
     /// The file cannot be written, or the log is not on disk; the next call tries again.
     pub fn persist(&self) -> Result<(), StoreError> {
+        off_worker(|| self.save_whole(&mut self.journal.lock()))
+    }
+
+    fn save_whole(&self, journal: &mut Journal) -> Result<(), StoreError> {
+        if journal.has_lines {
+            self.file.changed();
+        }
+        let mut written = None;
         self.file.try_save(|| {
-            // The log offset is read first: replaying a record that the tables already reflect is harmless.
-            let source = self.source.get();
-            let pop_snapshot = source.map(|from| PopSnapshot {
-                // A replica has not replayed the pops after its copy.
-                log_offset: self.copied_at().unwrap_or_else(|| from.log_end()),
-                in_flight: from.in_flight(),
-            });
-            let lite_horizon = *self.lite_horizon.lock();
-            let ((pending_resets, restarted_queues), tables) = (self.saved_resets(), self.tables());
-            let Err(log_end) = self.barrier.get().map_or(Ok(()), |barrier| barrier()) else {
-                if let Some(snapshot) = &pop_snapshot {
-                    self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
-                }
-                return Ok(encode(
-                    &SavedFile { tables, lite_horizon, pending_resets, pop_snapshot, restarted_queues },
-                    true,
-                ));
-            };
-            self.ahead.save(log_end, tables)?;
-            let source = std::io::Error::other("not replaced, because the log of messages is not on disk");
-            Err(StoreError::Io { path: self.file.path().to_owned(), source })
+            journal.id = None;
+            let id =
+                (self.light && self.count() >= MIN_JOURNALED_ENTRIES).then(|| RandomState::new().hash_one(()) >> 1);
+            if id.is_some() {
+                self.enable_tracker(Tracker::Journal);
+            }
+            self.take_changes(Tracker::Journal, |_, _| ());
+            let file = self.saved_file(id, || self.tables());
+            if let Err(log_end) = self.pass_barrier(&file) {
+                self.ahead.save(log_end, file.tables)?;
+                return Err(self.not_flushed());
+            }
+            let text = encode(&file, true);
+            written = Some((id, text.len()));
+            Ok(text)
         })?;
+        if let Some((id, size)) = written {
+            journal.restart(id, size);
+        }
         self.ahead.remove();
         Ok(())
+    }
+
+    fn saved_file(&self, journal_id: Option<u64>, tables: impl FnOnce() -> OffsetTables) -> SavedFile {
+        // The log offset is read first: replaying a record that the tables already reflect is harmless.
+        let source = self.source.get();
+        let pop_snapshot = source.map(|from| PopSnapshot {
+            // A replica has not replayed the pops after its copy.
+            log_offset: self.copied_at().unwrap_or_else(|| from.log_end()),
+            in_flight: from.in_flight(),
+        });
+        let lite_horizon = *self.lite_horizon.lock();
+        let ((pending_resets, restarted_queues), tables) = (self.saved_resets(), tables());
+        let removed = Vec::new();
+        SavedFile { tables, journal_id, lite_horizon, pending_resets, pop_snapshot, removed, restarted_queues }
+    }
+
+    /// Waits until the commit log that `file` needs is on disk. The error is the end of a log that is not.
+    fn pass_barrier(&self, file: &SavedFile) -> Result<(), u64> {
+        self.barrier.get().map_or(Ok(()), |barrier| barrier())?;
+        if let Some(snapshot) = &file.pop_snapshot {
+            self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
+        }
+        Ok(())
+    }
+
+    fn not_flushed(&self) -> StoreError {
+        let source = std::io::Error::other("not replaced, because the log of messages is not on disk");
+        StoreError::Io { path: self.file.path().to_owned(), source }
     }
 }
 

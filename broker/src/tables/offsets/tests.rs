@@ -211,3 +211,42 @@ fn offsets_ahead_of_the_disk_count_if_the_log_is_whole() {
         }
     }
 }
+
+#[test]
+fn a_large_table_journals_its_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let load = || Offsets::load_light(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
+    let [file, journal] = ["json", "journal"].map(|kind| dir.path().join(format!("lmqConsumerOffset.{kind}")));
+    let lite = |number: usize| format!("%LMQ%$P${number}");
+    let state = |table: &Offsets| [0, 1, 2].map(|number| table.query("G", &lite(number), 0));
+    let table = load();
+    (0..journal::MIN_JOURNALED_ENTRIES).for_each(|number| table.set("G", &lite(number), 0, 1));
+    table.persist_changes().unwrap();
+    let whole = std::fs::read_to_string(&file).unwrap();
+
+    table.set("G", &lite(0), 0, 5);
+    table.remove_topic(&lite(1));
+    table.persist_changes().unwrap();
+    table.set("G", &lite(1), 0, 0);
+    table.persist_changes().unwrap();
+    let lines = std::fs::read(&journal).unwrap();
+    assert!(lines.len() < 1000 && std::fs::read_to_string(&file).unwrap() == whole);
+    let first = lines.iter().position(|byte| *byte == b'\n').unwrap();
+    for (length, expected) in [
+        (first, [Some(1), Some(1), Some(1)]),
+        (first + 9, [Some(5), None, Some(1)]),
+        (lines.len(), [Some(5), Some(0), Some(1)]),
+    ] {
+        std::fs::write(&journal, &lines[..length]).unwrap();
+        assert_eq!(state(&load()), expected, "{length} bytes");
+    }
+
+    // Java saves the file without the id.
+    std::fs::write(&file, whole.replace("journalId", "unknown")).unwrap();
+    assert_eq!(state(&load()), [Some(1); 3]);
+    // A graceful shutdown leaves everything in Java's file, also without a change since the startup.
+    std::fs::write(&file, whole).unwrap();
+    load().persist().unwrap();
+    assert!(!journal.exists());
+    assert_eq!(state(&load()), [Some(5), Some(0), Some(1)]);
+}
