@@ -39,10 +39,10 @@ impl Events {
         self.0.get(kind).unwrap_or(&NONE)
     }
 
-    /// Whether a group has every acknowledged message that was sent before `time`, and there are at least `least`.
-    pub fn has_all(&self, group: &str, time: u64, least: usize) -> bool {
+    /// Whether a group has every acknowledged message that was sent before `time`.
+    pub fn has_all(&self, group: &str, time: u64) -> bool {
         let mut sent = self.of("sent").iter().filter(|(_, times)| times[0] < time);
-        sent.clone().count() >= least && sent.all(|(number, _)| self.of(group).contains_key(number))
+        sent.all(|(number, _)| self.of(group).contains_key(number))
     }
 
     /// The number of acknowledged sends that began after `time`.
@@ -85,5 +85,5 @@ fn pauses_losses_and_duplicates_are_counted() {
     let (producer, consumer) = (events.producer(15), events.consumer("g", 15));
     assert_eq!((producer.pause.as_millis(), producer.failed), (35, 1));
     assert_eq!((consumer.pause.as_millis(), consumer.lost, consumer.duplicates), (185, 1, 1));
-    assert!(events.has_all("g", 50, 1) && !events.has_all("g", 51, 1));
+    assert!(events.has_all("g", 50) && !events.has_all("g", 51));
 }

@@ -48,7 +48,12 @@ pub fn observe(cluster: &mut Cluster, settings: Settings, fault: fn(&mut Cluster
     };
     let since = std::thread::scope(|scope| {
         let _stop = grpc.as_ref().map(|grpc| grpc.run(scope));
-        until("consumers that keep up", || holds(&|events, group| events.has_all(group, now() - 500, MIN_SENDS)));
+        // Each round is shorter than the one before, which has left a backlog.
+        for least in [MIN_SENDS, 2 * MIN_SENDS, 3 * MIN_SENDS] {
+            until("the first sends", || holds(&|events, _| events.sent_since(0) >= least));
+            let time = now();
+            until("their delivery", || holds(&|events, group| events.has_all(group, time)));
+        }
         let since = now();
         fault(cluster);
         let end = now() + settings.tail.as_millis() as u64;
@@ -56,7 +61,7 @@ pub fn observe(cluster: &mut Cluster, settings: Settings, fault: fn(&mut Cluster
         std::fs::write(scratch.join("stop-sending"), "").unwrap();
         grpc.iter().for_each(|grpc| grpc.is_sending.store(false, Ordering::Relaxed));
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
-        while !holds(&|events, group| events.has_all(group, u64::MAX, 0)) && Instant::now() < deadline {}
+        while !holds(&|events, group| events.has_all(group, u64::MAX)) && Instant::now() < deadline {}
         since
     });
     std::fs::write(scratch.join("stop"), "").unwrap();
