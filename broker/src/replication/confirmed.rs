@@ -48,7 +48,7 @@ pub struct Confirmed {
 #[error(
     "replication has stopped: the master lacks the commit log from offset {from} on, but it was confirmed up to \
      {confirmed}, and this replica may have the last copy of acknowledged messages. To discard them, run `mqadmin \
-     resetMasterFlushOffset -b THIS_BROKER -o {from}`; see docs/replication.md"
+     resetMasterFlushOffset -b THIS_BROKER -o {from}`; see docs/failover.md"
 )]
 pub struct ConfirmedTruncation {
     /// The first offset that would be removed.
