@@ -244,6 +244,10 @@ impl Running {
         self.forward_until_routes_are_refreshed(was_master).await;
         // GO_AWAY makes a client connect to the same address again, so it must not come earlier.
         self.grace_period.wait().await;
+        if let Some(relay) = &self.parts.send_relay {
+            relay.long_polls.end().await;
+            self.parts.puller.release_all();
+        }
     }
 
     async fn forward_until_routes_are_refreshed(&self, was_master: bool) {

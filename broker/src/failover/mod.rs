@@ -25,7 +25,7 @@ pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
 pub(crate) use master_client::STATE_LOG_FIELD;
 pub use master_client::{HaInfo, MasterClient, SyncError};
 pub use metadata::{MetadataSync, SyncParts};
-pub(crate) use relay::{LocalHandler, is_not_master};
+pub(crate) use relay::{LocalHandler, LongPolls, is_not_master};
 pub use relay::{Relay, SendRelay, is_passed_on};
 pub use role_switch::{ChangeError, NewRole, RoleSwitch, RoleSwitchParts};
 pub(crate) use users::UserMarkers;

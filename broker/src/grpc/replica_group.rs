@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::forwarding::OtherBrokers;
 use super::local::LocalBroker;
-use crate::failover::{Slave, is_not_master};
+use crate::failover::{LongPolls, Slave, is_not_master};
 use crate::identity::Identity;
 use crate::message::refusal::Refusal;
 use crate::parts::Parts;
@@ -29,6 +29,7 @@ pub(super) struct Master {
     slave: Arc<Slave>,
     others: Arc<OtherBrokers>,
     has_controller: bool,
+    long_polls: LongPolls,
     /// The last master, by address.
     known: Mutex<Option<(String, Arc<dyn Broker>)>>,
 }
@@ -42,7 +43,15 @@ enum Server<'a> {
 impl Master {
     pub(super) fn new(parts: &Parts, others: Arc<OtherBrokers>) -> Master {
         let (identity, slave) = (parts.identity.clone(), parts.slave.clone());
-        Master { identity, slave, others, has_controller: parts.send_relay.is_some(), known: Mutex::default() }
+        let long_polls = parts.send_relay.as_ref().map(|relay| relay.long_polls.clone()).unwrap_or_default();
+        Master {
+            identity,
+            slave,
+            others,
+            long_polls,
+            has_controller: parts.send_relay.is_some(),
+            known: Mutex::default(),
+        }
     }
 
     /// `None` on the master itself, and while there is none.
@@ -147,7 +156,11 @@ impl Broker for ReplicaGroup {
     }
 
     fn receive<'a>(&'a self, caller: &'a Caller, request: &'a Receive<'a>) -> Pending<'a, Vec<Delivery>> {
-        on_master!(self.receive | pop(caller, request))
+        let receive: Pending<'a, Vec<Delivery>> = on_master!(self.receive | pop(caller, request));
+        if !self.master.has_controller || self.master.identity.role.writes().enter().is_some() {
+            return receive;
+        }
+        Box::pin(async { self.master.long_polls.run(receive).await.unwrap_or_else(|| Ok(Vec::new())) })
     }
 
     fn acknowledge<'a>(&'a self, caller: &'a Caller, lease: Lease<'a>) -> Pending<'a, ()> {

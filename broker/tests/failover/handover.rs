@@ -210,12 +210,30 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     assert!(cluster.wait_for_exit(old).await.success());
 
     // A stopping master takes batched state along, and does not stay without clients.
+    cluster.set_key(old, "shutdownWaitTimeSeconds", 2);
     cluster.start_broker(old).await;
     cluster.wait_until_all_in_sync().await;
     at_new.commit_offset("PUSH", "T", 0, 4).await;
     drop(at_new);
     cluster.stop(new).await;
     assert_eq!(cluster.master_client().await.offset("PUSH", "T", 0).await, Some(4));
+
+    // At the end of the period, long polls get an empty response rather than a closed connection.
+    cluster.start_broker(new).await;
+    if cluster.wait_until_all_in_sync().await != old {
+        cluster.elect(old).await;
+    }
+    let mut peer = Peer::connect(cluster.addr(old)).await;
+    let pull = set(set(pull("PUSH", "U", 0, 0, "*"), "sysFlag", 4 | 2 | 1), "suspendTimeoutMillis", 600_000);
+    let pop = set(requests::pop("POP", "U", 0), "pollTime", 600_000);
+    assert_eq!(peer.call(requests::query_offset("PUSH", "T", 0)).await.code, 0);
+    cluster.terminate(old);
+    let is_master = async |peer: &mut Peer| peer.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == 0;
+    cluster.wait("the handover", async || (!is_master(&mut peer).await).then_some(())).await;
+    let (pull, pop) = (peer.send(pull).await, peer.send(pop).await);
+    assert_eq!(peer.answer(pull).await.code, ResponseCode::PULL_NOT_FOUND.0);
+    assert_eq!(peer.answer(pop).await.code, ResponseCode::POLLING_TIMEOUT.0);
+    assert!(cluster.wait_for_exit(old).await.success());
 }
 
 fn signed(user: &str, request: Command) -> Command {

@@ -8,7 +8,9 @@
 //! | `session` | a client's connection, with the heartbeat that introduces it to a master |
 //! | `upstream` | the connection to the master on behalf of one client |
 //! | `queue` | the requests of a session that wait or are in flight |
+//! | `long_polls` | the end of forwarded long polls at shutdown |
 
+mod long_polls;
 mod queue;
 mod session;
 mod upstream;
@@ -24,6 +26,7 @@ use remoting::server::{ConnHandle, Cx, Outcome};
 use remoting::{Command, Reply, Request, ResponseCode};
 use tokio::sync::Semaphore;
 
+pub(crate) use self::long_polls::LongPolls;
 pub(crate) use self::queue::LocalHandler;
 use self::session::Session;
 use super::Slave;
@@ -65,6 +68,7 @@ pub struct Relay {
     /// By the id of the connection.
     sessions: Mutex<HashMap<u64, Arc<Session>>>,
     heartbeat_bytes: Arc<Semaphore>,
+    pub(crate) long_polls: LongPolls,
 }
 
 /// The earlier name of [`Relay`].
@@ -74,7 +78,14 @@ impl Relay {
     /// Creates it; the first forwarded request opens a connection.
     pub fn new(identity: Arc<Identity>, slave: Arc<Slave>) -> Relay {
         let heartbeat_bytes = Arc::new(Semaphore::new(MAX_HEARTBEAT_BYTES));
-        Relay { client: identity.client_for_passing_on(), identity, slave, sessions: Mutex::default(), heartbeat_bytes }
+        Relay {
+            client: identity.client_for_passing_on(),
+            identity,
+            slave,
+            sessions: Mutex::default(),
+            long_polls: LongPolls::default(),
+            heartbeat_bytes,
+        }
     }
 
     /// Forwards a request if this broker is a replica that knows its master. `None`: this broker responds.
@@ -102,7 +113,7 @@ impl Relay {
     /// Takes a request that this broker cannot serve now. `local` serves it if this broker becomes the master.
     pub(crate) fn defer(&self, cx: &Cx<'_>, local: Option<Arc<dyn LocalHandler>>) -> Outcome {
         let Some(job) = queue::Job::new(cx, local) else { return Refusal::busy().into() };
-        self.session(cx.conn()).enqueue(job);
+        self.session(cx.conn()).enqueue(job, &self.long_polls);
         Outcome::Parked
     }
 

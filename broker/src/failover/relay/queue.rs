@@ -17,7 +17,9 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::long_polls::{LongPolls, empty_response};
 use super::session::Session;
+use super::upstream::Upstream;
 use super::{is_not_master, is_passed_on, not_master};
 use crate::message::refusal::Refusal;
 use crate::role::{Destination, HOLD_TIMEOUT, WritePermit};
@@ -90,6 +92,7 @@ type Call = Pin<Box<dyn Future<Output = Option<(u64, Job)>> + Send>>;
 /// See the module documentation.
 pub(super) struct Queue {
     session: Arc<Session>,
+    long_polls: LongPolls,
     /// By their order of arrival.
     waiting: BTreeMap<u64, Job>,
     arrived: u64,
@@ -102,9 +105,10 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(session: Arc<Session>) -> Queue {
+    pub(super) fn new(session: Arc<Session>, long_polls: LongPolls) -> Queue {
         Queue {
             session,
+            long_polls,
             waiting: BTreeMap::new(),
             arrived: 0,
             in_flight: FuturesUnordered::new(),
@@ -163,16 +167,7 @@ impl Queue {
                 Destination::Master(_) if now < self.paused_until => self.paused_until,
                 Destination::Master(master) => match self.session.upstream(master).await {
                     Ok(upstream) => {
-                        let disconnected = self.disconnected.clone();
-                        self.in_flight.push(Box::pin(async move {
-                            let timeout = RESPONSE_TIMEOUT + job.poll_time.unwrap_or_default();
-                            let call = upstream.call(job.request.request(), timeout);
-                            let result = match job.poll_time {
-                                Some(_) => disconnected.run_until_cancelled(call).await?,
-                                None => call.await,
-                            };
-                            Some((number, finish(job, result)?))
-                        }));
+                        self.forward(number, job, upstream);
                         continue;
                     }
                     Err(error) => {
@@ -190,6 +185,23 @@ impl Queue {
             job.give_up();
         }
         None
+    }
+
+    fn forward(&mut self, number: u64, job: Job, upstream: Arc<Upstream>) {
+        let (disconnected, long_polls) = (self.disconnected.clone(), self.long_polls.clone());
+        self.in_flight.push(Box::pin(async move {
+            let call = upstream.call(job.request.request(), RESPONSE_TIMEOUT + job.poll_time.unwrap_or_default());
+            let result = match job.poll_time {
+                Some(_) => disconnected.run_until_cancelled(long_polls.run(call)).await?,
+                None => Some(call.await),
+            };
+            let Some(result) = result else {
+                let reply = empty_response(job.request.request());
+                job.request.respond(&reply);
+                return None;
+            };
+            Some((number, finish(job, result)?))
+        }));
     }
 }
 

@@ -14,6 +14,7 @@ use serde::Deserialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
+use super::long_polls::LongPolls;
 use super::queue::{Job, Queue};
 use super::upstream::Upstream;
 use crate::identity::Identity;
@@ -61,11 +62,11 @@ impl Session {
     }
 
     /// Adds a request behind the others of this connection.
-    pub(super) fn enqueue(self: &Arc<Self>, job: Job) {
+    pub(super) fn enqueue(self: &Arc<Self>, job: Job, long_polls: &LongPolls) {
         let mut state = self.state.lock();
         let jobs = state.jobs.get_or_insert_with(|| {
             let (jobs, received) = mpsc::unbounded_channel();
-            tokio::spawn(Queue::new(self.clone()).run(received));
+            tokio::spawn(Queue::new(self.clone(), long_polls.clone()).run(received));
             jobs
         });
         // The task ends only after the sender.
