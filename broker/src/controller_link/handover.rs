@@ -24,8 +24,11 @@ pub(crate) enum Mastership {
 impl ControllerLink {
     /// Sends the request of a stage, and notes whether the response asks for a handover.
     pub(super) async fn ask_with_handover(&self, stage: &Stage, request: Command) -> Result<Command, StepError> {
-        let Stage::Member(id) = stage else { return Ok(self.controllers.ask(request).await?) };
-        let response = self.controllers.ask(request.field(HANDOVER_QUERY, id)).await?;
+        let role = &self.parts.identity.role;
+        if role.is_slave() || !matches!(stage, Stage::Member(_)) {
+            return Ok(self.controllers.ask(request).await?);
+        }
+        let response = self.controllers.ask(request.field(HANDOVER_QUERY, role.epoch())).await?;
         if response.get(HANDOVER_REQUESTED) == Some("true") {
             self.handover_request.notify_one();
         }

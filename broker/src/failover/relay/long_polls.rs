@@ -8,6 +8,7 @@ use std::time::Duration;
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 /// How long the end waits until the polls have responded.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,8 +23,12 @@ pub(crate) struct LongPolls {
 impl LongPolls {
     /// Runs a poll. `None`: the broker is stopping, and the caller responds at once.
     pub(crate) async fn run<F: Future>(&self, poll: F) -> Option<F::Output> {
-        let _running = self.running.token();
         self.ended.run_until_cancelled(poll).await
+    }
+
+    /// [`LongPolls::end`] waits until the result is dropped. A stopping server does not wait for long polls.
+    pub(super) fn track(&self) -> TaskTrackerToken {
+        self.running.token()
     }
 
     /// Ends all polls, also later ones.

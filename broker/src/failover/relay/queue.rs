@@ -190,6 +190,7 @@ impl Queue {
     fn forward(&mut self, number: u64, job: Job, upstream: Arc<Upstream>) {
         let (disconnected, long_polls) = (self.disconnected.clone(), self.long_polls.clone());
         self.in_flight.push(Box::pin(async move {
+            let _running = job.poll_time.map(|_| long_polls.track());
             let call = upstream.call(job.request.request(), RESPONSE_TIMEOUT + job.poll_time.unwrap_or_default());
             let result = match job.poll_time {
                 Some(_) => disconnected.run_until_cancelled(long_polls.run(call)).await?,
