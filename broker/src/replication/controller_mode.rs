@@ -291,6 +291,12 @@ impl ControllerMode {
         self.connected_in_sync.load(Ordering::SeqCst)
     }
 
+    /// The ids of the other replicas that [`ControllerMode::connected_in_sync`] counts.
+    pub(super) fn connected_in_sync_ids(&self) -> BTreeSet<i64> {
+        let longest_lag = u64::try_from(self.config.load().ha_max_time_slave_not_catchup).unwrap_or(0);
+        self.replicas.lock().in_sync(clock::now(), longest_lag).map(|(id, _)| id).collect()
+    }
+
     /// Whether this broker is the master, with `minInSyncReplicas` connected in-sync replicas.
     pub fn has_enough_in_sync(&self) -> bool {
         self.connected_in_sync() >= self.config.load().min_in_sync_replicas.max(1)

@@ -197,13 +197,14 @@ impl Ha {
         }
         let gap = i64::from(self.parts.store_config.load().ha_max_gap_not_in_sync);
         let sync_set = self.controller_mode().map(|controller_mode| controller_mode.known_set().sync_state_set);
+        let in_sync = self.controller_mode().map(|controller_mode| controller_mode.connected_in_sync_ids());
         let slaves = self.acks.slaves();
         let of = |slave: &Arc<acks::Slave>| {
             let acked = slave.acked.load(Ordering::Relaxed);
             HaConnectionInfo {
                 addr: slave.addr.to_string(),
                 diff: offset - acked,
-                in_sync: sync_set.as_ref().map_or_else(
+                in_sync: in_sync.as_ref().map_or_else(
                     || is_near(acked, end, gap),
                     |set| set.contains(&slave.id) && slave.copied.load(Ordering::Relaxed) > 0,
                 ),

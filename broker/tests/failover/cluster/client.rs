@@ -138,6 +138,7 @@ impl Client {
         let status = (response.code == 0).then(|| json(&response))?;
         let connections = status["haConnectionInfo"].as_array().filter(|_| status["master"] == true)?;
         // `inSync` of a connection is false while the log is empty.
-        Some(connections.len().min(status["inSyncSlaveNums"].as_u64()? as usize))
+        let in_sync = connections.iter().filter(|it| it["inSync"] == true || status["masterCommitLogMaxOffset"] == 0);
+        Some(in_sync.count().min(status["inSyncSlaveNums"].as_u64()? as usize))
     }
 }
