@@ -86,7 +86,8 @@ impl LoggedCheckpoints {
 
     /// Makes the next flush of the state log compare, after a change that has no record.
     pub(super) fn mark_outdated(&mut self) {
-        self.next_comparison = None;
+        // The records of the change may not be dispatched yet, so their number proves nothing.
+        (self.next_comparison, self.records) = (None, None);
     }
 }
 

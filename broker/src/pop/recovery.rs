@@ -83,7 +83,7 @@ impl Popper {
             // Nothing expires until the redelivery has looked at it.
             self.set_revived(0);
             let replayed_from = self.restore_pops();
-            self.restore_ordered_batches(replayed_from.is_some());
+            self.restore_ordered_batches(replayed_from);
         }
         // Once a queue has new messages, a crash would leave no sign that the saved offset is stale.
         if rewound > 0
@@ -194,7 +194,7 @@ impl Popper {
     }
 
     /// Blocks the ordered queues again whose batches are in the journal. Lite topics take theirs from it later.
-    fn restore_ordered_batches(&self, are_offsets_old: bool) {
+    fn restore_ordered_batches(&self, replayed_from: Option<u64>) {
         let PopperParts { store, offsets, order, .. } = &self.parts;
         self.journal().open(self.log.clone(), store.clone(), self.revive_topics(), |record, phys| {
             let place @ Place { topic, group, queue_id } = record.place();
@@ -205,7 +205,8 @@ impl Popper {
             })?;
             // Acknowledgements need a position, and the first one of a queue may not have been saved. A later one can
             // be missing if the journal is written ahead of it.
-            let is_ahead = are_offsets_old && (self.is_in_controller_mode() || split_lite(topic).is_some());
+            let is_ahead = replayed_from
+                .is_some_and(|from| (self.is_in_controller_mode() && from <= phys) || split_lite(topic).is_some());
             let position = offsets.position(group, topic, queue_id);
             if position.is_none_or(|position| is_ahead && position.committed < batch.resume_offset()) {
                 offsets.set(group, topic, queue_id, batch.resume_offset());
