@@ -131,7 +131,9 @@ impl Popper {
                     if moves {
                         restore_position(store, offsets, &point);
                     }
-                    if counts {
+                    // The entries reflect the original of such a copy. If they lack it, a reset has ended its count.
+                    let is_copy = point.next.is_none() && in_flight_from.is_some_and(|from| log_end < from);
+                    if counts && (!is_copy || self.is_in_flight(&point)) {
                         self.restore_checkpoint(&point, owned);
                     }
                 }
@@ -168,6 +170,12 @@ impl Popper {
             }
         }
         if self.is_in_controller_mode() { logged.log_offset } else { std::mem::take(&mut *logged).log_offset }
+    }
+
+    fn is_in_flight(&self, point: &CheckPoint<'_>) -> bool {
+        let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
+        let queue = self.topics.find_queue(&point.topic, &point.group, point.queue_id);
+        queue.is_some_and(|(_, queue)| queue.lock().in_flight.get(id).is_some())
     }
 
     fn restore_checkpoint(&self, point: &CheckPoint<'_>, owned: Option<Owned>) {
