@@ -2,12 +2,14 @@
 
 use crate::operation::Color::*;
 use crate::operation::Departure::*;
+use crate::operation::Failover::Elect;
 use crate::operation::Group::*;
 use crate::operation::Op::*;
 use crate::operation::Owner::*;
 use crate::operation::Pick::*;
 use crate::operation::Protocol::*;
 use crate::operation::Start::*;
+use crate::operation::Target::*;
 use crate::operation::Topic::*;
 use crate::operation::Topology::*;
 use crate::operation::{Case, Consumer, Millis, Op, PopArgs, Settings};
@@ -23,6 +25,7 @@ const ASYNC: Settings = Settings {
     check_lag: true,
 };
 const SYNC: Settings = Settings { sync_flush: true, ..ASYNC };
+const GROUP: Settings = Settings { topology: ReplicaGroup, ..ASYNC };
 const SHOP: Consumer = (Shop, Orders);
 const FIFO: Consumer = (Fifo, Orders);
 const ACK_BATCH: Op = BatchAck(Any(0), u32::MAX);
@@ -175,4 +178,11 @@ fn a_disconnected_owner_has_a_grace_period_and_an_unregistered_one_has_none() {
         let end = [Advance(35_000), look, Leave(by.0, Ann, Unregister), join, Advance(3500), look];
         check(ASYNC, &[&gap[..], &end].concat());
     }
+}
+
+#[test]
+fn a_handover_keeps_a_reset_of_renewed_messages_and_a_rewind_behind_an_ordered_batch() {
+    let reset_renewed = [send(5), renewed(SHOP, 3), Ack(Open(1)), reset(SHOP, 4), renewed((Audit, Orders), 2)];
+    let rewind = [pop(FIFO, 1, 9000), Ack(Open(0)), pop(FIFO, 2, 9000), commit(FIFO, 0)];
+    check(GROUP, &[&reset_renewed[..], &rewind, &[FailOver(Elect(0, Master))]].concat());
 }

@@ -1,7 +1,7 @@
 //! Messages that reach their queue after the send: delayed, timed and transactional ones.
 
 use super::{Message, Model};
-use crate::operation::{Millis, Topic};
+use crate::operation::{Group, Millis, Topic};
 use crate::violation::{Checked, Invariant};
 
 /// The timer rounds delivery times, so the clock never stops this close to one.
@@ -32,8 +32,11 @@ impl Model {
 
     /// Checks a message that the broker has appended by itself.
     pub fn deliver(&mut self, topic: Topic, queue: i32, message: Message, now: Millis) -> Checked {
+        let queues = self.subscriptions[&(Group::Shop, topic)].queues;
         let is_expected = |deferred: &Deferred| {
-            (deferred.topic, deferred.queue, deferred.message) == (topic, queue, message)
+            (deferred.topic, deferred.message) == (topic, message)
+                // If the topic has lost the queue, the message may move to another one.
+                && (deferred.queue == queue || deferred.queue >= queues)
                 && deferred.due.is_some_and(|due| due <= now)
         };
         let index = self.deferred.iter().position(is_expected).ok_or_else(|| {

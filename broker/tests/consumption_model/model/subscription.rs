@@ -8,7 +8,7 @@ use super::cursor::Cursor;
 use super::lease::{Lease, State};
 use super::position::Offset;
 use super::queue::{Message, Queue, QueueId};
-use crate::operation::{Filter, Millis, PopArgs, Start, Stop};
+use crate::operation::{Filter, Millis, PopArgs, Start, Stop, Topology};
 use crate::violation::{Checked, Invariant};
 
 pub struct Subscription {
@@ -128,14 +128,22 @@ impl Subscription {
         Ok(())
     }
 
-    /// Checks the consumer offsets after a startup.
-    pub fn recover(&mut self, stop: Stop, offsets: &BTreeMap<QueueId, Offset>) -> Checked {
+    /// Checks the consumer offsets after a startup or an election.
+    pub fn recover(&mut self, topology: Topology, stop: Stop, offsets: &BTreeMap<QueueId, Offset>) -> Checked {
         let has_position = offsets.range(..QueueId::Retry).any(|(_, offset)| offset.is_some());
         self.filter = None;
         for (id, cursor) in &mut self.cursors {
-            if *id != QueueId::Retry {
-                cursor.is_added = has_position && cursor.queue.end() > cursor.queue.min;
-                cursor.start = Some(if has_position { Start::First } else { self.start });
+            match (topology, stop) {
+                _ if *id == QueueId::Retry => {}
+                // A replica knows which queues had messages when the group came.
+                (Topology::ReplicaGroup, Stop::Graceful) => {}
+                (Topology::ReplicaGroup, Stop::Crash) if has_position => {
+                    cursor.start = cursor.start.filter(|start| *start == Start::First);
+                }
+                _ => {
+                    cursor.is_added = has_position && cursor.queue.end() > cursor.queue.min;
+                    cursor.start = Some(if has_position { Start::First } else { self.start });
+                }
             }
             cursor.recover(stop, offsets[id]).map_err(|violation| violation.at(id))?;
         }

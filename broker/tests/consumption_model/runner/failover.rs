@@ -4,13 +4,19 @@ use serde_json::{Value, json};
 
 use super::Runner;
 use crate::driver::{Client, SPARE};
-use crate::model::MAX_POP_TIME_LEAD;
-use crate::operation::{Change, Disk, Failover, Stop, Target};
+use crate::model::{ClientId, MAX_POP_TIME_LEAD};
+use crate::operation::{Change, Departure, Disk, Failover, Stop, Target};
 use crate::violation::{Checked, Invariant};
 
 impl Runner {
     pub(super) async fn fail_over(&mut self, failover: Failover) -> Checked {
         self.server.start_replica(Disk::Kept).await?;
+        if matches!(failover, Failover::Elect(..) | Failover::Stop) {
+            // A demoted master passes its members on, and the model could not tell when they arrive or leave.
+            for (group, ClientId(owner, _)) in self.model.members.clone() {
+                self.leave(group, owner, Departure::Disconnect).await?;
+            }
+        }
         // An election takes time, in which nothing is flushed.
         self.server.move_clock(self.model.unambiguous_step(self.server.now(), MAX_POP_TIME_LEAD));
         self.check_background_work().await?;

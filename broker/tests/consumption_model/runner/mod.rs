@@ -232,11 +232,16 @@ impl Runner {
     }
 
     async fn expire_log(&mut self) -> Checked {
-        // Retention takes hours, so no replica is still stopped, no message waits, and the periodic work has run.
+        // Retention takes hours, so no replica is stopped or behind, no message waits, and the periodic work has run.
         self.server.start_replica(Disk::Kept).await?;
         self.end_all_transactions(Outcome::Commit).await?;
         self.advance(if self.model.deferred.is_empty() { 0 } else { ALL_TIMEOUTS }).await?;
         self.save_offsets().await?;
+        if self.settings.topology == Topology::ReplicaGroup {
+            // This change follows all other state in the log.
+            self.client.touch_metadata(0).await?;
+            self.server.await_applied_groups().await;
+        }
         self.server.expire_log().await;
         for (by, subscription) in &mut self.model.subscriptions {
             for (id, cursor) in &mut subscription.cursors {
@@ -263,7 +268,7 @@ impl Runner {
             if offsets.values().any(Option::is_some) {
                 self.trace.push(format!("    {by:?} is at {offsets:?}"));
             }
-            subscription.recover(stop, &offsets).map_err(|violation| violation.at(by))?;
+            subscription.recover(self.settings.topology, stop, &offsets).map_err(|violation| violation.at(by))?;
         }
         self.model.start_grace_period(self.server.now());
         // A former master may still have gRPC sessions.

@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use test_support::LIMIT;
+use remoting::{Command, RequestCode};
+use test_support::{LIMIT, eventually};
 
 use super::{Server, poll};
+use crate::common::Peer;
+use crate::common::client::json;
 use crate::driver::control_plane::ControlPlane;
+use crate::driver::node::Node;
 use crate::operation::{Disk, Stop};
 use crate::violation::{Checked, Invariant};
 
@@ -66,6 +70,17 @@ impl Server {
         for node in self.nodes.iter().filter(|node| node.addr().is_some()) {
             let parts = node.parts().await;
             poll("replication", || parts.store.wrote().get() >= end).await;
+        }
+    }
+
+    /// Waits until the running replicas have applied the master's last change of a group.
+    pub async fn await_applied_groups(&self) {
+        let groups = async |addr| {
+            let request = Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
+            json(&Peer::connect(addr).await.call(request).await)["subscriptionGroupTable"].take()
+        };
+        for addr in self.nodes.iter().filter_map(Node::addr) {
+            eventually(async || groups(addr).await == groups(self.addr()).await).await;
         }
     }
 

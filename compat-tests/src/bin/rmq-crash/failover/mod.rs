@@ -154,7 +154,10 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
     }
     match scenario {
         Scenario::LoseLogTail => cluster.machine(master).lose_tail(LOST_TAIL_BYTES),
-        Scenario::LoseLog => cluster.machine(master).remove("commitlog"),
+        // With consume queues but no commit log a broker does not start.
+        Scenario::LoseLog => {
+            ["commitlog", "consumequeue"].into_iter().for_each(|it| cluster.machine(master).remove(it))
+        }
         _ => {}
     }
     if !matches!(scenario, Scenario::LoseLastMaster) {
