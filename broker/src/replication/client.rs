@@ -133,6 +133,10 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
                 // The broker restarts without these messages.
                 std::future::pending().await
             }
+            if let Ended::Blocked(_) = error {
+                // Only another master or an operator changes this, and each connection costs the master a snapshot.
+                std::future::pending().await
+            }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
         };

@@ -294,6 +294,10 @@ impl World {
         }
         let port = self.number() as u16;
         let link = Link::open((slave, master), id, port, &mut self.brokers[master], self.now);
+        // The master appends a snapshot of its state for each slave that connects. It matters if the log has nothing else.
+        if self.brokers[master].log.is_empty() {
+            self.brokers[master].log.send(port.into(), 0);
+        }
         // The master closes the older connection of this slave.
         self.links.retain(|link| (link.slave, link.master) != (slave, master));
         self.links.push(link);

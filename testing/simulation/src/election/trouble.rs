@@ -66,10 +66,16 @@ impl World {
         self.brokers[place].end(self.now + time);
     }
 
+    /// As [`World::restart`], and what the broker has sent to its slaves no longer arrives.
+    fn crash_machine(&mut self, place: usize, time: u64) {
+        self.restart(place, time);
+        self.links.retain(|link| link.master != place);
+    }
+
     /// A machine loses power, and all that is not synced. Some of it may be on disk.
     fn lose_power(&mut self, place: usize) {
         let time = self.random.below(20_000);
-        self.restart(place, time);
+        self.crash_machine(place, time);
         let broker = &mut self.brokers[place];
         let (synced, end) = (broker.synced, broker.log.end());
         broker.log.cut(synced + self.random.below(end - synced + 1));
@@ -85,7 +91,7 @@ impl World {
         let time = self.random.below(20_000);
         // A disk that loses fsynced data is not noticed if the file of the offsets is older than that data.
         self.brokers[place].note_end();
-        self.restart(place, time);
+        self.crash_machine(place, time);
         let broker = &mut self.brokers[place];
         let is_whole = self.random.one_in(3);
         let before = broker.log.start()..broker.log.end();
