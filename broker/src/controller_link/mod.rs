@@ -319,20 +319,22 @@ impl ControllerLink {
             };
             number += 1;
             // After an answer the same proposal may be made again, for another set.
-            let result = self.alter_set(requests::alter_set(&self.parts.identity, id, epoch, &set, number), id).await;
+            let result =
+                self.alter_set(requests::alter_set(&self.parts.identity, id, epoch, &set, number), id, epoch).await;
             let was_failing = std::mem::replace(&mut is_failing, result.is_err());
             if let Err(error) = result {
                 if !was_failing {
                     tracing::warn!(%error, "the controllers do not confirm the replicas in sync, trying again");
                 }
-                tokio::time::sleep(RETRY).await;
+                // The first proposal after an election does not wait.
+                let _ = tokio::time::timeout(RETRY, wanted.changed()).await;
             }
         }
     }
 
     /// Proposes a set. After a refusal the controller is asked which one it has, because an earlier proposal without an
-    /// answer may have succeeded.
-    async fn alter_set(&self, proposal: Command, id: i64) -> Result<(), StepError> {
+    /// answer may have succeeded. `epoch` is that of the proposal: its rejection says nothing about those of a later one.
+    async fn alter_set(&self, proposal: Command, id: i64, epoch: i32) -> Result<(), StepError> {
         let controller_mode = &self.parts.controller_mode;
         let refusal = match requests::altered_set(&self.controllers.ask(proposal).await?) {
             Ok(set) => {
@@ -347,7 +349,7 @@ impl ControllerLink {
         let Answer::Group(group) = requests::answer(&question, &answer)? else { return Err(refusal.into()) };
         // There may be another master.
         self.notified();
-        if !controller_mode.set_refused(group.epoch, group.set.clone()) {
+        if group.epoch != epoch || !controller_mode.set_refused(group.epoch, group.set.clone()) {
             return Err(refusal.into());
         }
         tracing::info!(%refusal, set = ?group.set, "the controller has not changed the replicas in sync");

@@ -170,6 +170,7 @@ impl Replicas {
     }
 
     /// The controller has refused the proposal, and after that it had `set`. Another proposal follows after a moment.
+    /// The proposal must have been made in `master_epoch`.
     /// The set is needed: an earlier request for the same proposal may have succeeded without an answer.
     ///
     /// Returns false, and changes nothing, if the group had another `master_epoch` then. The replicas of a later

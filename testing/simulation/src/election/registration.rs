@@ -50,6 +50,8 @@ pub(super) struct Proposals {
     call: Call,
     /// After a refusal the broker asks which replicas are in sync.
     is_refused: bool,
+    /// The master's epoch in the last proposal.
+    epoch: i32,
 }
 
 /// A change of the role.
@@ -86,6 +88,7 @@ impl Broker {
             Request::Stage(Stage::Member(id), self.heartbeat())
         } else {
             let (epoch, set) = self.process.replicas.proposal()?;
+            proposals.epoch = epoch;
             Request::AlterSet { master: id, epoch, set, number: number as i64 }
         };
         self.process.proposals.call.asked = Some((number, now));
@@ -132,7 +135,7 @@ impl Broker {
                 return Change::None;
             }
             Reply::Stage(Answer::Group(group)) => {
-                if !self.process.replicas.set_refused(group.epoch, group.set, now) {
+                if group.epoch != proposals.epoch || !self.process.replicas.set_refused(group.epoch, group.set, now) {
                     proposals.call.next = now + RETRY;
                 }
                 self.ask_soon(now);
