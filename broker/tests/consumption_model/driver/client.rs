@@ -51,6 +51,10 @@ impl Client {
         };
     }
 
+    pub fn calls_replica_over_grpc(&self) -> bool {
+        self.replica_grpc.is_some()
+    }
+
     /// Whether an owner is a gRPC client. The other one always uses remoting.
     pub fn has_session(&self, owner: Owner) -> bool {
         self.grpc.is_some() && owner == Owner::Ann

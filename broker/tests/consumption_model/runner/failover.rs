@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Runner;
 use crate::driver::{Client, SPARE};
 use crate::model::{ClientId, MAX_POP_TIME_LEAD};
-use crate::operation::{Change, Departure, Disk, Failover, Stop, Target};
+use crate::operation::{Change, Departure, Disk, Failover, Stop, Target, Topology};
 use crate::violation::{Checked, Invariant};
 
 impl Runner {
@@ -56,6 +56,21 @@ impl Runner {
         self.client.touch_metadata(self.executed).await?;
         self.transactions.flush();
         Ok(())
+    }
+
+    /// Waits until the running replicas have applied all state. A response shows only that they have stored it.
+    pub(super) async fn await_replicas(&mut self) -> Checked {
+        if self.settings.topology == Topology::ReplicaGroup {
+            // Its version differs from every earlier one, and its record follows all others.
+            self.client.touch_metadata(usize::from(u16::MAX) + self.executed).await?;
+            self.server.await_applied_groups().await;
+        }
+        Ok(())
+    }
+
+    /// The gRPC service of a demoted master chooses queues by its own topic table.
+    pub(super) async fn await_route(&mut self) -> Checked {
+        if self.client.calls_replica_over_grpc() { self.await_replicas().await } else { Ok(()) }
     }
 
     /// Retry topics that have no message yet are batched state.

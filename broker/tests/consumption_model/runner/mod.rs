@@ -136,12 +136,14 @@ impl Runner {
             Op::Resize(topic, queues) => {
                 self.client.put_topic(topic, queues).await?;
                 self.model.resize(topic, queues);
+                self.await_route().await?;
             }
             Op::RecreateTopic(topic) => {
                 self.client.delete_topic(topic).await?;
                 self.client.put_topic(topic, self.settings.queues).await?;
                 self.model.create_topic(topic);
                 self.discard_deferred(topic);
+                self.await_route().await?;
                 self.orphan_receipts(|by| by.1 == topic);
             }
             Op::RecreateGroup { group, clean_offset } => {
@@ -237,11 +239,7 @@ impl Runner {
         self.end_all_transactions(Outcome::Commit).await?;
         self.advance(if self.model.deferred.is_empty() { 0 } else { ALL_TIMEOUTS }).await?;
         self.save_offsets().await?;
-        if self.settings.topology == Topology::ReplicaGroup {
-            // This change follows all other state in the log.
-            self.client.touch_metadata(0).await?;
-            self.server.await_applied_groups().await;
-        }
+        self.await_replicas().await?;
         self.server.expire_log().await;
         for (by, subscription) in &mut self.model.subscriptions {
             for (id, cursor) in &mut subscription.cursors {

@@ -173,10 +173,11 @@ impl Table {
             Table::RequestModes => listed("popShareQueueNum"),
             Table::Users => {
                 let request = Command::request(RequestCode::AUTH_GET_USER).field("username", &name);
-                let user: Option<Value> = fastjson::from_slice(&link.call(request).expect("a user, or none").body).ok();
-                user.map(
-                    |user| if user["userStatus"] == "disable" { Version::Updated } else { Version::Created } as i64,
-                )
+                let body = link.call(request).expect("a user, or none").body;
+                let user: Value =
+                    if body.is_empty() { Value::Null } else { fastjson::from_slice(&body).expect("JSON") };
+                let status = user["userStatus"].as_str();
+                status.map(|status| if status == "disable" { Version::Updated } else { Version::Created } as i64)
             }
             Table::Offsets => {
                 let request =
