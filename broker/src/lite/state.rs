@@ -163,7 +163,10 @@ impl State {
 
     /// Removes the messages and offsets of a lite topic. Its subscriptions stay for the next one of this name.
     pub(super) fn remove_topic(&mut self, name: &str, now: i64) {
-        self.offsets.remove_topic(name);
+        // In controller mode the master replicates the removal.
+        if !self.offsets.is_replica() {
+            self.offsets.remove_topic(name);
+        }
         let Some(topic) = self.topics.get_mut(name) else { return };
         topic.queue = None;
         if let Some(parent) = split_lite(name).and_then(|(parent, _)| self.parents.get_mut(parent)) {
