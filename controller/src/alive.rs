@@ -134,13 +134,13 @@ impl Heartbeats {
         brokers.filter_map(|(id, last)| Some((*id, last.status()?))).collect()
     }
 
-    /// Notes that a broker registers. The heartbeats of its previous process no longer describe its log. If it has lost
+    /// Notes that a broker registers. A FerroMQ broker's earlier heartbeats no longer describe its log. If it has lost
     /// messages and an election follows, the exact lengths of the other logs matter, so they have to report again.
     pub fn restarted(&self, group: &Group, id: i64, log: Option<LogStatus>) {
         let compares_logs = log == Some(LogStatus::Incomplete) && group.master.is_none_or(|master| master == id);
         for (other, last) in self.table.lock().last.get_mut(&group.name).into_iter().flatten() {
             last.is_outdated |= compares_logs;
-            if *other == id {
+            if *other == id && (log.is_some() || last.status.is_some()) {
                 last.link = None;
             }
         }
