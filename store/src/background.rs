@@ -84,6 +84,8 @@ pub(crate) struct Core {
     compaction: Option<Arc<Compaction>>,
     /// The log is readable up to here at most, see [`crate::Store::set_confirm_offset`].
     pub(crate) read_limit: AtomicU64,
+    /// See [`crate::Store::limit_retention`].
+    pub(crate) retention_limit: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
     /// Called when the log may have grown, see [`crate::Store::on_growth`].
     pub(crate) on_growth: OnceLock<Box<dyn Fn() + Send + Sync>>,
     retention: Retention,
@@ -144,6 +146,7 @@ impl Core {
             syncer: Mutex::new(Some(syncer)),
             compaction: None,
             read_limit: AtomicU64::new(u64::MAX),
+            retention_limit: OnceLock::new(),
             on_growth: OnceLock::new(),
             retention: Retention::default(),
             checkpoint_pending: false,

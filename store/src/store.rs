@@ -344,6 +344,20 @@ impl Store {
         self.core.apply_deletion(targets, deletion)
     }
 
+    /// Lets a replica's queue that never had an entry continue at `next`, the end of the master's expired messages.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn begin_queue_at(&self, topic: &str, id: i32, next: i64) -> Result<(), StoreError> {
+        self.core.begin_queue_at(topic, id, next)
+    }
+
+    /// Sets a function that returns an offset of the commit log from which retention must keep the files for now. Only
+    /// the first call has an effect.
+    pub fn limit_retention(&self, limit: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+        let _ = self.core.retention_limit.set(Box::new(limit));
+    }
+
     /// Deletes the light queues that still end at their given offset, and records that in [`Store::deletions`].
     /// `forget` is called with each of them before its name can get a new message; it must not append or dispatch.
     ///

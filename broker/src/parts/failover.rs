@@ -14,6 +14,7 @@ use crate::failover::sections::delay_offsets::DelayOffsetsSection;
 use crate::failover::sections::deletions::DeletionsSection;
 use crate::failover::sections::locks::LocksSection;
 use crate::failover::sections::offsets::OffsetsSection;
+use crate::failover::sections::queue_ends::QueueEndsSection;
 use crate::failover::sections::settings::{SettingsSection, TopicsSection};
 use crate::failover::sections::timer::TimerSection;
 use crate::failover::sections::transactions::TransactionsSection;
@@ -70,6 +71,7 @@ pub(super) fn register_sections(parts: &Parts) {
     state_log.register(SectionId::Groups, Arc::new(SettingsSection::new(parts.groups.clone())));
     state_log.register(SectionId::RetryOwners, Arc::new(SettingsSection::new(parts.topics.retry_owners.clone())));
     state_log.register(SectionId::Topics, Arc::new(TopicsSection::new(parts.topics.clone(), parts.store.clone())));
+    state_log.register(SectionId::QueueEnds, Arc::new(QueueEndsSection(parts.store.clone())));
     state_log.register(SectionId::StaticTopics, Arc::new(SettingsSection::new(parts.static_topics.clone())));
     state_log.register(SectionId::RequestModes, Arc::new(SettingsSection::new(parts.request_modes.clone())));
     state_log.register(SectionId::Pops, parts.popper.clone());
@@ -92,6 +94,8 @@ pub(super) fn register_sections(parts: &Parts) {
     }
     state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone())));
     state_log.catch_up();
+    let weak = Arc::downgrade(state_log);
+    parts.store.limit_retention(move || weak.upgrade()?.first_unapplied());
 }
 
 /// Creates them. `sync` has the tables that a slave copies.

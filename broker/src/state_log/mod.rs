@@ -217,6 +217,12 @@ impl StateLog {
         }
     }
 
+    /// The log offset of the first readable record that is not applied yet. Retention must keep it.
+    pub(crate) fn first_unapplied(&self) -> Option<u64> {
+        let Mode::Apply(replay) = &*self.mode.lock() else { return None };
+        replay.next_record(&*self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE)?)
+    }
+
     /// Whether the broker writes the state log.
     pub(crate) fn is_master(&self) -> bool {
         self.is_master.load(Ordering::SeqCst)

@@ -38,6 +38,11 @@ impl Replay {
         self.snapshots.values().map(|snapshot| snapshot.start).fold(self.applied, u64::min)
     }
 
+    /// The log offset of the first record of `queue` that is not applied yet.
+    pub(super) fn next_record(&self, queue: &Queue) -> Option<u64> {
+        log_offset(queue, first_offset_from(queue, self.applied))
+    }
+
     /// Applies the records that `queue` has now.
     pub(super) fn run(&mut self, store: &Store, queue: &Queue, sections: &Sections) {
         if !u64::try_from(queue.max_phys()).is_ok_and(|end| end > self.applied) {
@@ -47,7 +52,7 @@ impl Replay {
         let end = queue.max_offset();
         for offset in first_offset_from(queue, self.applied)..end {
             let Some(start) = log_offset(queue, offset) else { continue };
-            // Retention may have removed the record. The snapshot that follows each connection replaces it.
+            // Retention may have removed it before a restart. The snapshot that follows each connection replaces it.
             let Some(bytes) = store.record_at(start) else { continue };
             self.applied = start + bytes.len() as u64;
             let Some(view) = RecordView::parse(&bytes).ok().filter(RecordView::body_crc_fits) else {

@@ -340,3 +340,33 @@ fn unknown_and_invalid_parts_of_records_are_skipped() {
     replica.copy(&master, usize::MAX);
     assert_eq!(replica.map().keys().collect::<Vec<_>>(), ["c", "d", "kept"]);
 }
+
+#[test]
+fn retention_keeps_the_records_that_are_not_applied() {
+    let (master, replica) = (Node::master(), Arc::new(Node::replica()));
+    master.fill(0..150);
+    let (store, source) = (&replica.log.store, master.log.store.source());
+    let (mut sink, mut at) = (store.sink(), 0);
+    while let Some(part) = source.slice(at).filter(|part| !part.is_empty()) {
+        sink.append(at, &part).unwrap();
+        at += part.len() as u64;
+    }
+    sink.dispatch();
+    store.catch_up();
+    assert_eq!((master.log.first_unapplied(), replica.log.first_unapplied()), (None, Some(0)));
+
+    let (weak, (asked, rounds)) = (Arc::downgrade(&replica), std::sync::mpsc::channel());
+    store.limit_retention(move || weak.upgrade()?.log.first_unapplied().inspect(|_| _ = asked.send(())));
+    replica.log.config.update(&[("fileReservedTime", "0")]).unwrap();
+    // The third round begins after the end of one that was asked to delete.
+    for _ in 0..3 {
+        store.delete_expired_files();
+        rounds.recv_timeout(Duration::from_secs(60)).unwrap();
+    }
+    replica.log.catch_up();
+    assert_eq!((replica.map(), replica.log.first_unapplied()), (master.map(), None));
+    test_support::wait_for("the expiry", || {
+        store.delete_expired_files();
+        store.log_range().start > 0
+    });
+}

@@ -41,6 +41,12 @@ fn a_replica_group_matches_the_model_across_elections() {
     check(Topology::ReplicaGroup, seeds(0..6));
 }
 
+/// An empty replica is elected after all messages of a queue have expired.
+#[test]
+fn a_wiped_replica_continues_expired_queues() {
+    check(Topology::ReplicaGroup, 203..204);
+}
+
 fn check(topology: Topology, seeds: Range<u64>) {
     if let Ok(filter) = env::var("FERROMQ_LOG") {
         // It fails if the other test has come first.

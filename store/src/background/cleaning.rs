@@ -18,12 +18,15 @@ impl Core {
         while !self.stopped() {
             let interval = u64::try_from(self.options.config.load().clean_resource_interval).unwrap_or(0).max(1000);
             let sleep = |time: Duration| self.pause_cleaning(time);
+            // Read first: the limit considers all records that are dispatched by then.
+            let dispatched = self.dispatcher.position();
+            let limit = self.retention_limit.get().and_then(|limit| limit());
             let round = Round {
                 config: &self.options.config.load_full(),
                 log: &self.log,
                 queues: &self.queues,
                 index: self.index.as_deref(),
-                dispatched: self.dispatcher.position(),
+                dispatched: limit.map_or(dispatched, |limit| dispatched.min(limit + 1)),
                 sleep: &sleep,
             };
             if let Err(error) = self.cleaner.round(&round) {

@@ -56,7 +56,11 @@ impl Core {
     /// See [`crate::Store::apply_deletion`].
     pub(crate) fn apply_deletion(&self, targets: &Targets, deletion: Deletion) -> Result<(), StoreError> {
         let Some(_change) = self.begin_change() else { return Ok(()) };
-        let is_old = |queue: &Arc<Queue>| u64::try_from(queue.max_phys()).is_ok_and(|end| end <= deletion.log_offset);
+        let is_old = |queue: &Arc<Queue>| match u64::try_from(queue.max_phys()) {
+            Ok(end) => end <= deletion.log_offset,
+            // It has no record, but may begin at the end of its expired ones.
+            Err(_) => queue.max_offset() > 0,
+        };
         let result = self.dispatcher.paused(|| {
             self.deletions.record(targets, deletion, &self.log);
             let queues = targets.topics.iter().flat_map(|topic| self.queues.of_topic(topic)).filter(is_old);
@@ -65,6 +69,19 @@ impl Core {
         self.note_files();
         self.dispatch();
         result
+    }
+
+    /// See [`crate::Store::begin_queue_at`].
+    pub(crate) fn begin_queue_at(&self, topic: &str, id: i32, next: i64) -> Result<(), StoreError> {
+        let Some(_change) = self.begin_change() else { return Ok(()) };
+        let queue = self.queues.get_or_create(topic, id);
+        if next <= 0 || queue.max_offset() > 0 {
+            return Ok(());
+        }
+        let begun = self.dispatcher.paused(|| if queue.max_offset() == 0 { queue.begin_empty(next) } else { Ok(()) });
+        self.note_files();
+        self.dispatch();
+        begun.and_then(|()| queue.flush())
     }
 
     /// See [`crate::Store::expire_queues`].
