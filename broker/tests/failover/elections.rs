@@ -85,7 +85,8 @@ fn lose_all_records(store: &Path) {
 async fn a_last_master_that_has_lost_messages_does_not_win() {
     let (mut cluster, mut master) = cluster_with_message().await;
     let mut sent = vec!["first".to_owned()];
-    let damages: [(usize, fn(&Path)); 3] =
+    type Damage = fn(&Path);
+    let damages: [(usize, Damage); 3] =
         [(10, |store| lose_tail(store, "message 5 ")), (10, lose_log), (100_000, lose_all_records)];
     for (size, damage) in damages {
         for _ in 0..13 {

@@ -128,7 +128,8 @@ mod tests {
     fn only_later_calls_on_its_connection_confirm_a_response() {
         use Call::{Heartbeat, Receive};
         // The response went to port 1, for queue 0 and attempt "a". Calls have a second and a port.
-        let cases: [(&[(u64, u16, Call)], usize); 9] = [
+        type Calls<'a> = &'a [(u64, u16, Call)];
+        let cases: [(Calls<'_>, usize); 9] = [
             (&[(0, 1, Receive(0, "b")), (0, 1, Receive(0, "c"))], 1),
             (&[(0, 1, Receive(0, ""))], 1),
             (&[(0, 1, Receive(1, "b"))], 0),

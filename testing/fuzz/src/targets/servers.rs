@@ -36,7 +36,7 @@ pub(super) struct Served {
 
 enum Server {
     Broker(Box<broker::Running>),
-    Namesrv(namesrv::Running),
+    Namesrv(Box<namesrv::Running>),
 }
 
 /// Returns the configuration of a broker with small files on a free port.
@@ -73,7 +73,7 @@ impl Served {
         setup.namesrv.kv_config_path = root.join("kvConfig.json").to_string_lossy().into_owned();
         setup.namesrv.config_store_path = root.join("namesrv.conf").to_string_lossy().into_owned();
         let running = runtime.block_on(namesrv::start(setup)).expect("a name server starts");
-        Served { runtime, addr: running.addr(), server: Server::Namesrv(running) }
+        Served { runtime, addr: running.addr(), server: Server::Namesrv(Box::new(running)) }
     }
 
     pub(super) fn connect(&self) -> Peer {
