@@ -38,7 +38,7 @@ pub struct NettyServerConfig {
     "enableShutdownGracefully" enable_shutdown_gracefully: bool = false, static,
         "Respond with GO_AWAY for `shutdownWaitTimeSeconds` before the ports close. Clients up to 5.3.1 are served meanwhile.";
     "shutdownWaitTimeSeconds" shutdown_wait_time_seconds: i32 = 30, static,
-        "Length of a graceful shutdown, in s. In controller mode a stopping master forwards requests for so long and a sixth more: set it to the clients' route refresh interval.";
+        "Length of a graceful shutdown, in s. In controller mode a stopping master forwards for a sixth longer.";
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, inert,
         "Use Netty's own epoll.";
 }}

@@ -108,7 +108,7 @@ enum StepError {
     SameId(String),
     #[error("the store takes no messages ({0}), so another replica has to become the master. See the errors above")]
     StoreFailed(&'static str),
-    #[error("no replica that has all messages is alive, so the group has no master")]
+    #[error("the group has no master yet: the controllers wait for an electable replica")]
     NoCandidate,
 }
 

@@ -42,7 +42,7 @@ pub(super) fn introduction(dir: &Path, namesrv: &str, controller: &str) -> Strin
          Or in another terminal, with the tools of Apache RocketMQ:\n  \
          NAMESRV_ADDR={namesrv} sh bin/tools.sh org.apache.rocketmq.example.quickstart.Producer\n  \
          sh bin/mqadmin getSyncStateSet -a {controller} -b {BROKER_NAME}\n  \
-         sh bin/mqadmin electMaster -a {controller} -c {CLUSTER_NAME} -n {BROKER_NAME} -b ID\n  \
+         sh bin/mqadmin electMaster -a {controller} -c {CLUSTER_NAME} -bn {BROKER_NAME} -b ID\n  \
          kill -USR1 {pid}    starts all servers that are not running\n\n\
          Ctrl-C stops everything.\n",
         dir = dir.display(),
