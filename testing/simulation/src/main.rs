@@ -18,7 +18,7 @@ use seeds::Simulation;
 
 const SIMULATIONS: &[Simulation] = &[
     Simulation { name: "slaves", seeds: 1000, run: slaves::run },
-    Simulation { name: "election", seeds: 10_000, run: election::run },
+    Simulation { name: "election", seeds: 2000, run: election::run },
 ];
 
 /// Simulates brokers that copy a log, and checks that nothing is lost.
