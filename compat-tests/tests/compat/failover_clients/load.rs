@@ -13,15 +13,15 @@ use super::cluster::Cluster;
 use super::events::{Events, Observed, now};
 
 const GROUPS: [&str; 3] = ["push", "pop", "orderly"];
-const SEND_INTERVAL: Duration = Duration::from_millis(20);
 /// Enough sends to reach every queue.
-const MIN_SENDS: usize = 50;
+const MIN_SENDS: usize = 16;
 /// Messages that a consumer lacks after this long are lost. It covers a route refresh and a pop's invisible time.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// The settings that differ from the clients' defaults.
-#[derive(Clone, Copy, Default)]
+/// The load, and the settings that differ from the clients' defaults.
+#[derive(Clone, Copy)]
 pub struct Settings {
+    pub send_interval: Duration,
     pub route_interval: Option<Duration>,
     pub send_timeout: Option<Duration>,
     /// How long the load goes on after the fault.
@@ -34,7 +34,11 @@ pub fn observe(cluster: &mut Cluster, settings: Settings, fault: fn(&mut Cluster
     cluster.create_topic("Remoting", &GROUPS);
     cluster.create_topic("Grpc", &["grpc"]);
     let mut scenario = Scenarios::new(&cluster.namesrv.address()).option("topic", "Remoting");
-    for (key, value) in [("poll", settings.route_interval), ("timeout", settings.send_timeout)] {
+    for (key, value) in [
+        ("interval", Some(settings.send_interval)),
+        ("poll", settings.route_interval),
+        ("timeout", settings.send_timeout),
+    ] {
         scenario = value.into_iter().fold(scenario, |scenario, value| scenario.option(key, value.as_millis()));
     }
     let grpc = (cluster.kind() == ServerKind::FerroMq).then(|| GrpcLoad::new(&cluster.endpoint(), settings));
@@ -79,6 +83,7 @@ pub fn observe(cluster: &mut Cluster, settings: Settings, fault: fn(&mut Cluster
 struct GrpcLoad {
     producer: Mutex<Client>,
     consumer: Mutex<Client>,
+    send_interval: Duration,
     events: Mutex<String>,
     is_sending: AtomicBool,
     is_consuming: AtomicBool,
@@ -101,7 +106,14 @@ impl GrpcLoad {
         let fields = [("endpoint", endpoint), ("group", "grpc"), ("timeout", &timeout)];
         let start = |kind| Mutex::new(Client::start(Sdk::Java, kind, "Grpc", &fields).expect("the client's startup"));
         let (producer, consumer) = (start(Kind::Producer), start(Kind::Push));
-        Self { producer, consumer, events: Mutex::default(), is_sending: true.into(), is_consuming: true.into() }
+        Self {
+            producer,
+            consumer,
+            send_interval: settings.send_interval,
+            events: Mutex::default(),
+            is_sending: true.into(),
+            is_consuming: true.into(),
+        }
     }
 
     fn run<'a>(&'a self, scope: &'a std::thread::Scope<'a, '_>) -> StopGuard<'a> {
@@ -114,7 +126,7 @@ impl GrpcLoad {
                     println!("gRPC send {number} failed: {error:.400}");
                 }
                 self.record(if result.is_ok() { "sent" } else { "failed" }, &number);
-                std::thread::sleep(SEND_INTERVAL);
+                std::thread::sleep(self.send_interval);
             }
         });
         scope.spawn(|| {

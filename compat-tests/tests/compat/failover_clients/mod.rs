@@ -12,8 +12,12 @@ use cluster::Cluster;
 use load::{Settings, observe};
 
 /// The clients' default timeout of three seconds is too short for a busy machine.
-const PATIENT: Settings =
-    Settings { route_interval: None, send_timeout: Some(Duration::from_secs(30)), tail: Duration::ZERO };
+const PATIENT: Settings = Settings {
+    send_interval: Duration::from_millis(100),
+    route_interval: None,
+    send_timeout: Some(Duration::from_secs(30)),
+    tail: Duration::ZERO,
+};
 
 #[test]
 fn a_rolling_restart_fails_no_send_and_loses_and_repeats_no_message() {
@@ -39,7 +43,12 @@ mod pauses {
 
     fn measure(name: &str, groups: usize, route_interval: Option<Duration>, fault: fn(&mut Cluster)) {
         // The clients refresh their routes once more.
-        let settings = Settings { route_interval, send_timeout: None, tail: Duration::from_secs(35) };
+        let settings = Settings {
+            send_interval: Duration::from_millis(20),
+            route_interval,
+            send_timeout: None,
+            tail: Duration::from_secs(35),
+        };
         let observed = observe(&mut Cluster::start(ServerKind::chosen(), groups), settings, fault);
         let cells = observed.iter().map(|(client, seen)| {
             let counts = [(seen.failed, "failed"), (seen.lost, "lost"), (seen.duplicates, "twice")];

@@ -21,8 +21,6 @@ import org.apache.rocketmq.remoting.exception.RemotingException;
 
 /** Clients with default settings, which record what they see while a test restarts brokers. */
 final class FailoverScenarios {
-    private static final long SEND_INTERVAL_MILLIS = 20;
-
     private FailoverScenarios() {
     }
 
@@ -31,7 +29,7 @@ final class FailoverScenarios {
     }
 
     /**
-     * {@code --topic --directory [--poll --timeout]}: sends until the file {@code stop-sending} exists, and consumes with
+     * {@code --topic --directory --interval [--poll --timeout]}: sends until the file {@code stop-sending} exists, and consumes with
      * the groups {@code push}, {@code pop} and {@code orderly} until {@code stop} does. Each line of {@code events} is
      * {@code sending|sent|failed|GROUP NUMBER MILLIS}.
      */
@@ -58,7 +56,7 @@ final class FailoverScenarios {
                 System.out.println("send " + body + " failed: " + e.toString().replace('\n', ' '));
                 record(events, "failed", body);
             }
-            Thread.sleep(SEND_INTERVAL_MILLIS);
+            Thread.sleep(Long.parseLong(context.option("interval")));
         }
         Check.await(context, "the end of the test", 600, () -> Files.exists(directory.resolve("stop")));
         return number + " sends";
