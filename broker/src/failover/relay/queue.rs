@@ -213,11 +213,27 @@ fn finish(job: Job, result: Result<Command, ClientError>) -> Option<Job> {
         Ok(response) => response.into(),
         Err(ClientError::Connect { .. }) => return Some(job),
         Err(_) if job.local.as_ref().is_some_and(|local| local.is_repeatable()) => return Some(job),
-        // "Busy" would promise that nothing was done.
-        Err(error) => {
-            Reply::error(ResponseCode::SYSTEM_ERROR, format!("the master may have carried out the request: {error}"))
-        }
+        Err(error) => unknown_outcome(&error),
     };
     job.request.respond(&reply);
     None
+}
+
+/// The response to a request that the master may have received. "Busy" would promise that nothing was done. Clients tell
+/// it from a rejection by the start of its remark.
+fn unknown_outcome(error: &ClientError) -> Reply {
+    let remark = format!("the master may have stored the message or applied the change: {error}");
+    Reply::error(ResponseCode::SYSTEM_ERROR, remark)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_has_the_released_code_and_remark() {
+        let reply = unknown_outcome(&ClientError::Broken("master:10911".to_owned()));
+        assert_eq!(reply.code, 1);
+        assert!(reply.remark.unwrap().starts_with("the master may have stored the message"));
+    }
 }
