@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use remoting::RequestCode;
-use remoting::header::{FieldSpec, SendMessage, SendMessageV2};
-use remoting::server::{AnyHandler, Cx, Handler, Lane, Outcome};
+use remoting::header::{SendMessage, SendMessageV2};
+use remoting::server::{Cx, Handler, Lane, Outcome};
 
-use crate::failover::SendRelay;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::light_queues;
 use crate::handlers::route::{Commit, OnReplica, Route};
-use crate::parts::Parts;
 use crate::send::Sender;
 
 pub(super) const ROUTE: Route = Route {
@@ -22,7 +20,7 @@ pub(super) const ROUTE: Route = Route {
         Access::Topic(Names::Field("topic"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "topic", "properties", "batch")),
     ],
-    create: |parts| or_relay(parts, Arc::new(Send { sender: parts.sender.clone() })),
+    create: |parts| Arc::new(Send { sender: parts.sender.clone() }),
 };
 
 pub(super) const ROUTE_V2: Route = Route {
@@ -34,7 +32,7 @@ pub(super) const ROUTE_V2: Route = Route {
         Access::Topic(Names::Field("b"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "b", "i", "m")),
     ],
-    create: |parts| or_relay(parts, Arc::new(SendV2 { sender: parts.sender.clone() })),
+    create: |parts| Arc::new(SendV2 { sender: parts.sender.clone() }),
 };
 
 pub(super) const BATCH: Route = Route {
@@ -45,29 +43,6 @@ pub(super) const BATCH: Route = Route {
     access: ROUTE_V2.access,
     create: ROUTE_V2.create,
 };
-
-/// In controller mode `handler` answers only what a slave does not pass on to its master.
-fn or_relay(parts: &Parts, handler: Arc<dyn AnyHandler>) -> Arc<dyn AnyHandler> {
-    match parts.send_relay.clone() {
-        Some(relay) => Arc::new(Relayed { relay, handler }),
-        None => handler,
-    }
-}
-
-struct Relayed {
-    relay: Arc<SendRelay>,
-    handler: Arc<dyn AnyHandler>,
-}
-
-impl AnyHandler for Relayed {
-    fn fields(&self) -> &'static [FieldSpec] {
-        self.handler.fields()
-    }
-
-    fn serve(&self, cx: &mut Cx<'_>) -> Outcome {
-        self.relay.pass_on(cx).unwrap_or_else(|| self.handler.serve(cx))
-    }
-}
 
 /// The request with long field names.
 struct Send {
