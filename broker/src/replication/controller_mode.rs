@@ -313,12 +313,6 @@ impl ControllerMode {
         }
     }
 
-    /// On a master: the ids of the connected in-sync replicas that have the whole log.
-    pub fn caught_up_replicas(&self) -> Vec<i64> {
-        let (replicas, end) = (self.replicas.lock(), self.store.log_range().end);
-        replicas.in_sync(clock::now(), u64::MAX).filter(|(_, position)| *position >= end).map(|(id, _)| id).collect()
-    }
-
     /// The size of the SyncStateSet, which may have members that are not connected.
     pub fn in_sync(&self) -> i32 {
         self.in_sync.load(Ordering::SeqCst)
