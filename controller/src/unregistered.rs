@@ -10,7 +10,7 @@ use remoting::header::BrokerHeartbeat;
 use crate::groups::{FIRST_ID, MAX_ALL, MAX_EPOCH, MAX_REPLICAS, fit};
 
 /// A broker is forgotten after this time without a heartbeat or a report. It sends one each second.
-const EXPIRY: Duration = Duration::from_secs(5);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a broker has said about its role.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ struct Entry {
 
 impl Entry {
     fn is_current(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last_seen) <= EXPIRY
+        now.saturating_duration_since(self.last_seen) <= HEARTBEAT_TIMEOUT
     }
 }
 
@@ -137,11 +137,11 @@ mod tests {
     fn a_report_outlasts_heartbeats_but_not_silence() {
         let (table, start) = (Unregistered::default(), Instant::now());
         table.record("a", broker(1, 6, Role::NotMaster), start);
-        table.record("a", broker(1, 5, Role::Unreported), start + EXPIRY);
-        table.record("ab", broker(2, 5, Role::Unreported), start + EXPIRY);
+        table.record("a", broker(1, 5, Role::Unreported), start + HEARTBEAT_TIMEOUT);
+        table.record("ab", broker(2, 5, Role::Unreported), start + HEARTBEAT_TIMEOUT);
         let expected = Broker { log: (5, 0), ..broker(1, 6, Role::NotMaster) };
-        assert_eq!(table.of("a", start + EXPIRY), (vec![expected], EXPIRY));
-        assert_eq!(table.of("a", start + EXPIRY * 3), (Vec::new(), Duration::ZERO));
+        assert_eq!(table.of("a", start + HEARTBEAT_TIMEOUT), (vec![expected], HEARTBEAT_TIMEOUT));
+        assert_eq!(table.of("a", start + HEARTBEAT_TIMEOUT * 3), (Vec::new(), Duration::ZERO));
     }
 
     #[test]

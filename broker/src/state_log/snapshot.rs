@@ -11,7 +11,7 @@ use super::{CommitError, StateLog};
 use crate::replication::Snapshots;
 
 /// The number of snapshots that a master writes without a pause.
-const BURST: u32 = 8;
+const MAX_SNAPSHOT_BURST: u32 = 8;
 /// The shortest interval of further ones.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// Larger snapshots have a longer interval, so that a flapping replica adds at most this to the log.
@@ -29,7 +29,7 @@ pub(super) struct Throttle {
 impl Throttle {
     fn delay(&self, now: Instant) -> Duration {
         let (full_at, interval) = self.full_at.unwrap_or((now, Duration::ZERO));
-        full_at.saturating_duration_since(now).saturating_sub(interval * (BURST - 1))
+        full_at.saturating_duration_since(now).saturating_sub(interval * (MAX_SNAPSHOT_BURST - 1))
     }
 
     fn count(&mut self, bytes: usize, now: Instant) {
@@ -113,12 +113,12 @@ mod tests {
         for (bytes, interval) in [(1000, 5), (64 << 20, 256)] {
             let (mut throttle, start) = (Throttle::default(), Instant::now());
             let mut now = start;
-            let times = (0..BURST + 3).map(|_| {
+            let times = (0..MAX_SNAPSHOT_BURST + 3).map(|_| {
                 now += throttle.delay(now);
                 throttle.count(bytes, now);
                 (now - start).as_secs()
             });
-            let expected = [0; BURST as usize].into_iter().chain([interval, 2 * interval, 3 * interval]);
+            let expected = [0; MAX_SNAPSHOT_BURST as usize].into_iter().chain([interval, 2 * interval, 3 * interval]);
             assert_eq!(times.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
         }
     }

@@ -12,7 +12,7 @@ use cluster::Cluster;
 use load::{Settings, observe};
 
 /// The clients' default timeout of three seconds is too short for a busy machine.
-const PATIENT: Settings = Settings {
+const LONG_SEND_TIMEOUT: Settings = Settings {
     send_interval: Duration::from_millis(100),
     route_interval: None,
     send_timeout: Some(Duration::from_secs(30)),
@@ -21,7 +21,7 @@ const PATIENT: Settings = Settings {
 
 #[test]
 fn a_rolling_restart_fails_no_send_and_loses_and_repeats_no_message() {
-    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 1), PATIENT, Cluster::restart_in_turn);
+    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 1), LONG_SEND_TIMEOUT, Cluster::restart_in_turn);
     println!("{observed:#?}");
     for (client, seen) in &observed {
         assert_eq!((seen.failed, seen.lost, seen.duplicates), (0, 0, 0), "{client}");
@@ -30,7 +30,7 @@ fn a_rolling_restart_fails_no_send_and_loses_and_repeats_no_message() {
 
 #[test]
 fn with_two_replica_groups_a_crash_fails_no_send_and_loses_no_message() {
-    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 2), PATIENT, Cluster::kill_machine);
+    let observed = observe(&mut Cluster::start(ServerKind::FerroMq, 2), LONG_SEND_TIMEOUT, Cluster::kill_machine);
     println!("{observed:#?}");
     for (client, seen) in &observed {
         assert_eq!((seen.failed, seen.lost), (0, 0), "{client}");
