@@ -87,10 +87,8 @@ impl Master {
                 let destination = changes.borrow_and_update().clone();
                 let deadline = match destination {
                     Destination::Master(address) => return Ok(Server::Master(self.broker_at(&address))),
-                    Destination::Local => match writes.enter() {
-                        Some(permit) => return Ok(Server::Local(permit)),
-                        None => end,
-                    },
+                    Destination::Local if let Some(permit) = writes.enter() => return Ok(Server::Local(permit)),
+                    Destination::Local => end,
                     Destination::Unknown { deadline } => deadline.min(end),
                 };
                 if timeout_at(deadline, changes.changed()).await.is_err() {

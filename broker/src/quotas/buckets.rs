@@ -48,7 +48,7 @@ impl Buckets {
         let later = |full_at: u64| full_at.max(now).saturating_add(take.time);
         let shard = self.shard(take.bucket);
         if let Some(full_at) = shard.read().get(&take.bucket) {
-            _ = full_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(later(at)));
+            full_at.update(Ordering::Relaxed, Ordering::Relaxed, later);
             return;
         }
         let mut shard = shard.write();

@@ -157,10 +157,9 @@ impl Durable {
                     (Copies::AllInSync(least), Some(controller_mode)) => {
                         controller_mode.confirmed_by(least, self.end).await
                     }
-                    (Copies::Any(slaves), _) => match self.ha.replicated(slaves) {
-                        Some(mark) => mark.reached(self.end).await,
-                        None => std::future::pending().await,
-                    },
+                    (Copies::Any(slaves), _) if let Some(mark) = self.ha.replicated(slaves) => {
+                        mark.reached(self.end).await
+                    }
                     _ => std::future::pending().await,
                 }
             };

@@ -53,9 +53,7 @@ fn json(text: &str) -> Markup {
     let mut output = String::new();
     while let Some(token) = tokens.next() {
         let piece = match token {
-            "{" | "[" if matches!(tokens.peek(), Some(&("}" | "]"))) => {
-                html! { (token) (tokens.next().unwrap_or_default()) }
-            }
+            "{" | "[" if let Some(end) = tokens.next_if(|next| matches!(*next, "}" | "]")) => html! { (token) (end) },
             "{" | "[" => {
                 depth += 1;
                 html! { (token) (line_break(depth)) }
