@@ -12,7 +12,7 @@ macro_rules! contracts {
 
             use crate::Allocation;
 
-            const LEN: u64 = 1 << 20;
+            const FILE_SIZE: u64 = 1 << 20;
 
             #[test]
             fn an_allocation_changes_only_its_range_or_is_rejected() {
@@ -33,18 +33,18 @@ macro_rules! contracts {
             #[test]
             fn written_bytes_are_never_in_a_hole() {
                 let file = tempfile::tempfile().unwrap();
-                file.set_len(LEN).unwrap();
-                let written = LEN / 2 + 5;
+                file.set_len(FILE_SIZE).unwrap();
+                let written = FILE_SIZE / 2 + 5;
                 file.write_all_at(&[7], written).unwrap();
                 let data = next_data(&file, 1).unwrap().unwrap();
                 assert!((data..next_hole(&file, data).unwrap()).contains(&written));
-                assert_eq!(next_data(&file, LEN).unwrap(), None);
+                assert_eq!(next_data(&file, FILE_SIZE).unwrap(), None);
             }
 
             #[test]
             fn a_sync_needs_no_alignment() {
                 let file = tempfile::tempfile().unwrap();
-                file.set_len(LEN).unwrap();
+                file.set_len(FILE_SIZE).unwrap();
                 let map = memmap2::MmapRaw::map_raw(&file).unwrap();
                 assert!(sync_mapping(&map, &file, 4097..70_001).is_ok());
             }

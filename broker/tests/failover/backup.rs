@@ -104,7 +104,7 @@ async fn check(cluster: &Cluster, client: &Client, before: &Facts, after: &Facts
 
     // Open transactions can still be committed.
     for half in before.open.values() {
-        client.ok(half.end(load::COMMIT)).await;
+        client.ok(half.end(store::record::sys_flag::TRANSACTION_COMMIT)).await;
     }
     let expected: BTreeSet<_> = before.due.iter().chain(before.open.keys()).cloned().collect();
     let all_delivered = async || {

@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use remoting::{Command, RequestCode, ResponseCode};
-use store::record::{MessageId, RecordView, sys_flag};
+use store::record::{RecordView, sys_flag};
 
-use crate::cluster::{Client, Cluster, Fault, requests};
+use crate::cluster::{Client, Cluster, Fault, Half, requests};
 use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, records, set};
 
 const COMMIT: i32 = sys_flag::TRANSACTION_COMMIT;
@@ -102,34 +102,10 @@ async fn check_offsets(master: &Client, round: i64, fault: Fault) {
     assert_eq!(redirect, (ResponseCode::PULL_OFFSET_MOVED, round % 3), "the pending reset after {fault:?}");
 }
 
-/// The position of a half message.
-#[derive(Clone, Copy)]
-struct Half {
-    queue_offset: i64,
-    log_offset: i64,
-}
-
-impl Half {
-    fn request(body: &str) -> Command {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
-        let request = message("Committed", 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY={body};"), body);
-        set(set(request, "bornTimestamp", now), "sysFlag", sys_flag::TRANSACTION_PREPARED)
-    }
-
-    fn of_response(response: &Command) -> Half {
-        let id = MessageId::parse(response.get("msgId").unwrap()).unwrap();
-        Half { queue_offset: number(response, "queueOffset"), log_offset: id.phys_offset as i64 }
-    }
-
-    fn end(self, outcome: i32) -> Command {
-        Command::request(RequestCode::END_TRANSACTION)
-            .field("producerGroup", "PG")
-            .field("tranStateTableOffset", self.queue_offset)
-            .field("commitLogOffset", self.log_offset)
-            .field("commitOrRollback", outcome)
-            .field("fromTransactionCheck", true)
-            .field("msgId", "id")
-    }
+fn half_message(body: &str) -> Command {
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let request = message("Committed", 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY={body};"), body);
+    set(set(request, "bornTimestamp", now), "sysFlag", sys_flag::TRANSACTION_PREPARED)
 }
 
 async fn join_producer_group(producer: &mut Peer) {
@@ -141,7 +117,7 @@ async fn join_producer_group(producer: &mut Peer) {
 async fn next_check(producer: &mut Peer) -> (String, Half) {
     let check = producer.next(LIMIT).await.expect("a transaction check");
     let body = String::from_utf8(RecordView::parse(&check.body).unwrap().body().to_vec()).unwrap();
-    (body, Half { queue_offset: number(&check, "tranStateTableOffset"), log_offset: number(&check, "commitLogOffset") })
+    (body, Half::of_check(&check))
 }
 
 /// The transactions of one round.
@@ -156,7 +132,7 @@ struct Transactions {
 impl Transactions {
     async fn begin(cluster: &Cluster, master: usize, round: i64) -> Transactions {
         let (mut producer, master) = (Peer::connect(cluster.addr(master)).await, cluster.client(master));
-        let prepare = async |name: &str| Half::of_response(&master.ok(Half::request(&format!("{name}{round}"))).await);
+        let prepare = async |name: &str| Half::of_response(&master.ok(half_message(&format!("{name}{round}"))).await);
         join_producer_group(&mut producer).await;
         let original = prepare("checked").await;
         let (_, copy) = next_check(&mut producer).await;
@@ -218,8 +194,8 @@ async fn a_single_broker_finds_deliveries_and_commits_in_its_log_after_a_crash()
     peer.call(twin.clone()).await;
     peer.wait_for_offset("Delayed", 0, 2).await;
     assert_eq!(peer.call(requests::delete_topic("Deleted")).await.code, 0);
-    let committed = Half::of_response(&peer.call(Half::request("committed")).await);
-    peer.call(Half::request("open")).await;
+    let committed = Half::of_response(&peer.call(half_message("committed")).await);
+    peer.call(half_message("open")).await;
     assert_eq!(peer.call(committed.end(COMMIT)).await.code, 0);
 
     let (root, image) = (broker.running().parts().store_config.load().root_dir(), tempfile::tempdir().unwrap());

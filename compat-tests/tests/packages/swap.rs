@@ -14,7 +14,7 @@ use crate::host::{ADDRESS, artifact, isolated, output};
 
 const MANUAL: &str = include_str!("../../../docs/migration.md");
 const NAMESRV: &str = "localhost:9876";
-const QUEUES: usize = 8;
+const QUEUES_PER_TOPIC: usize = 8;
 const UPDATE_CONSUMER_OFFSET: i32 = 15;
 const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The clients' default timeout of three seconds is too short for a busy machine.
@@ -46,7 +46,9 @@ fn swap(brokers: &[(&'static str, u16)]) {
         let machines: Vec<_> = brokers.iter().map(|(name, port)| Machine::with_broker(name, *port)).collect();
         let mut running: Vec<_> = machines.iter().map(Machine::start_java_broker).collect();
         let machine = &machines[0];
-        machine.run(&format!("mqadmin updateTopic -c DefaultCluster -t {TOPIC} -r {QUEUES} -w {QUEUES}"));
+        machine.run(&format!(
+            "mqadmin updateTopic -c DefaultCluster -t {TOPIC} -r {QUEUES_PER_TOPIC} -w {QUEUES_PER_TOPIC}"
+        ));
         for group in GROUPS {
             machine.run(&format!("mqadmin updateSubGroup -c DefaultCluster -g {group}"));
         }
@@ -73,7 +75,7 @@ fn swap(brokers: &[(&'static str, u16)]) {
 fn start_groups_at_zero(port: u16) {
     let mut broker = Connection::open(&format!("{ADDRESS}:{port}"));
     for group in GROUPS {
-        for queue in 0..QUEUES {
+        for queue in 0..QUEUES_PER_TOPIC {
             let request = Frame::request(UPDATE_CONSUMER_OFFSET).field("consumerGroup", group).field("topic", TOPIC);
             assert_eq!(broker.call(&request.field("queueId", queue).field("commitOffset", 0)).code, 0);
         }
@@ -167,7 +169,7 @@ fn column(table: &str, start: &[&str], index: usize) -> BTreeMap<String, u64> {
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let rows = rows.filter(|row| row.starts_with(start));
     let column: BTreeMap<_, _> = rows.map(|row| (row[start.len()].to_owned(), row[index].parse().unwrap())).collect();
-    assert_eq!(column.len(), QUEUES, "{table}");
+    assert_eq!(column.len(), QUEUES_PER_TOPIC, "{table}");
     column
 }
 

@@ -8,7 +8,7 @@ use compat_tests::harness::sdk::{Client, Kind, Sdk};
 use compat_tests::harness::{Mqadmin, Scenarios, Scratch, maven, until};
 
 /// How many messages each client sends in one call of [`Traffic::send`].
-const BATCH: usize = 20;
+const MESSAGES_PER_CALL: usize = 20;
 /// Longer than any test, so that only a lost ack or offset can repeat a message.
 const INVISIBLE_TIME: Duration = Duration::from_secs(3600);
 
@@ -51,7 +51,10 @@ impl Traffic {
     pub fn send(&mut self) {
         self.await_routes();
         let batch = self.batches_sent;
-        self.remoting(batch).option("count", BATCH).option("prefix", format!("batch{batch}")).run("produce");
+        self.remoting(batch)
+            .option("count", MESSAGES_PER_CALL)
+            .option("prefix", format!("batch{batch}"))
+            .run("produce");
         let producer = self.grpc(Kind::Producer);
         for body in bodies(batch) {
             producer.send(&body, &[]);
@@ -77,7 +80,7 @@ impl Traffic {
             }
             due.is_empty()
         });
-        println!("received {0} messages by remoting and {0} by gRPC", batches.len() * BATCH);
+        println!("received {0} messages by remoting and {0} by gRPC", batches.len() * MESSAGES_PER_CALL);
         self.batches_received = self.batches_sent;
     }
 
@@ -106,5 +109,5 @@ impl Traffic {
 }
 
 fn bodies(batch: usize) -> impl Iterator<Item = String> {
-    (0..BATCH).map(move |number| format!("batch{batch}-{number}"))
+    (0..MESSAGES_PER_CALL).map(move |number| format!("batch{batch}-{number}"))
 }

@@ -495,7 +495,7 @@ fn the_wheel_is_rebuilt_with_the_records_after_the_timers_checkpoint() {
             None
         }
     }
-    const NOW: i64 = 1_795_971_514_000;
+    const BACKUP_TIME: i64 = 1_795_971_514_000;
     let site = Site::new();
     site.configure("mappedFileSizeTimerLog=520");
     let open = |root: &Path| {
@@ -504,16 +504,20 @@ fn the_wheel_is_rebuilt_with_the_records_after_the_timers_checkpoint() {
     };
     let (store, timer) = (site.open("store"), open(&site.path("store")));
     send(&store, "T", 1, b'a');
-    let taken = Taken { due: NOW + 5000, write_time: NOW, phys: 0, size: 100, deletes: false, topic_hash: 1 };
+    let taken =
+        Taken { due: BACKUP_TIME + 5000, write_time: BACKUP_TIME, phys: 0, size: 100, deletes: false, topic_hash: 1 };
     timer.take(&taken, 100).unwrap();
-    timer.checkpoint.write(&Marks { read_time: NOW, log_end: timer.log.end() as i64, ..Marks::default() }).unwrap();
+    timer
+        .checkpoint
+        .write(&Marks { read_time: BACKUP_TIME, log_end: timer.log.end() as i64, ..Marks::default() })
+        .unwrap();
     (1..12).for_each(|_| timer.take(&taken, 100).unwrap());
     // The message of this one is after the recovery point.
     timer.take(&Taken { phys: store.log_range().end as i64, ..taken }, 100).unwrap();
     site.backup();
     site.try_restore("new", None).unwrap();
     // As a Java broker finds it, which would not rebuild it.
-    let (mut count, slot) = ([0; 4], (NOW as u64 + 5000) / 1000 % SLOTS as u64);
+    let (mut count, slot) = ([0; 4], (BACKUP_TIME as u64 + 5000) / 1000 % SLOTS as u64);
     File::open(site.path("new/timerwheel")).unwrap().read_exact_at(&mut count, slot * 32 + 24).unwrap();
     assert_eq!(i32::from_be_bytes(count), 12);
 }

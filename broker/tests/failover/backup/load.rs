@@ -7,14 +7,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use remoting::{Command, RequestCode};
 use store::record::MessageId;
+use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Client, Cluster, requests};
+use crate::cluster::{Client, Cluster, Half, requests};
 use crate::common::{lite, message, number, set};
 
-pub const COMMIT: i32 = 8;
-const ROLLBACK: i32 = 12;
 /// The longest pause of a client between two rounds, in ms.
 const MAX_PAUSE: u64 = 60;
 /// The rounds that a client may be ahead of the slowest, so that a slow disk does not make the test larger.
@@ -61,13 +60,6 @@ pub struct Facts {
     pub users: Vec<String>,
 }
 
-/// The place of a half message.
-#[derive(Clone, Copy, Debug)]
-pub struct Half {
-    queue_offset: i64,
-    log_offset: u64,
-}
-
 pub struct Load {
     facts: Arc<Mutex<Facts>>,
     stop: CancellationToken,
@@ -78,18 +70,6 @@ impl Facts {
     /// The rounds that the slowest client has finished.
     pub fn rounds(&self) -> usize {
         self.rounds.into_iter().min().unwrap()
-    }
-}
-
-impl Half {
-    pub fn end(self, outcome: i32) -> Command {
-        Command::request(RequestCode::END_TRANSACTION)
-            .field("producerGroup", "PG")
-            .field("tranStateTableOffset", self.queue_offset)
-            .field("commitLogOffset", self.log_offset)
-            .field("commitOrRollback", outcome)
-            .field("fromTransactionCheck", false)
-            .field("msgId", "id")
     }
 }
 
@@ -181,18 +161,17 @@ async fn run_round(kind: Kind, round: usize, client: &Client, facts: &Mutex<Fact
             facts.lock().due.insert(body);
         }
         Kind::Transaction => {
-            let outcome = random.choice([Some(COMMIT), Some(ROLLBACK), None]).unwrap();
-            let body = if outcome == Some(ROLLBACK) { format!("never {body}") } else { body };
+            let outcome = random.choice([Some(TRANSACTION_COMMIT), Some(TRANSACTION_ROLLBACK), None]).unwrap();
+            let body = if outcome == Some(TRANSACTION_ROLLBACK) { format!("never {body}") } else { body };
             let request = message("due", 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY=T{round}"), &body);
             let response =
                 client.ok(set(set(request, "bornTimestamp", store::clock::now_millis()), "sysFlag", 4)).await;
-            let half =
-                Half { queue_offset: number(&response, "queueOffset"), log_offset: id_of(&response).phys_offset };
+            let half = Half::of_response(&response);
             match outcome {
                 Some(outcome) => _ = client.ok(half.end(outcome)).await,
                 None => _ = facts.lock().open.insert(body.clone(), half),
             }
-            facts.lock().due.extend((outcome == Some(COMMIT)).then_some(body));
+            facts.lock().due.extend((outcome == Some(TRANSACTION_COMMIT)).then_some(body));
         }
         Kind::Pop => {
             client.send("popped", 0, "", &body).await;

@@ -4,6 +4,7 @@
 #![allow(dead_code)]
 
 mod client;
+mod half;
 mod process;
 pub mod requests;
 
@@ -23,6 +24,7 @@ use test_support::{FreePort, LIMIT, free_port};
 
 pub use self::client::Client;
 use self::process::Broker;
+pub use half::Half;
 
 pub const CLUSTER_NAME: &str = "C1";
 pub const BROKER_NAME: &str = "bk1";

@@ -6,7 +6,7 @@ use Consumer::{Broadcast, Fifo, LitePush, OrderedPop, Orderly, Pop, Pull, Push, 
 
 use crate::message::Id;
 
-pub const QUEUES: u64 = 2;
+pub const QUEUES_PER_TOPIC: u64 = 2;
 pub const BATCH_SIZE: u64 = 8;
 /// The broker's `messageDelayLevel`: level N is N seconds.
 pub const DELAY_LEVELS: &str = "1s 2s 3s 4s 5s 6s 7s 8s";
@@ -135,7 +135,7 @@ impl Flow {
     pub fn destination(&self, number: u64) -> String {
         match self.producer {
             Producer::JavaRelay => format!("{}Input", self.name),
-            _ => self.topic(self.key(number) / QUEUES % self.topics),
+            _ => self.topic(self.key(number) / QUEUES_PER_TOPIC % self.topics),
         }
     }
 
@@ -149,10 +149,10 @@ impl Flow {
     /// The ordering key, which selects topic and queue, or the message group, or the lite topic.
     pub fn key(&self, number: u64) -> u64 {
         match self.kind {
-            Kind::Batch => number / BATCH_SIZE % QUEUES,
+            Kind::Batch => number / BATCH_SIZE % QUEUES_PER_TOPIC,
             // Four lite topics at a time get 16 messages each.
             Kind::Lite => number / 64 * 4 + number % 4,
-            _ => number % (self.topics * QUEUES),
+            _ => number % (self.topics * QUEUES_PER_TOPIC),
         }
     }
 

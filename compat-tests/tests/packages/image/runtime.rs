@@ -9,7 +9,7 @@ use crate::container::{ROCKETMQ, volume};
 use crate::traffic::Traffic;
 
 /// A uid without an account, as OpenShift assigns them.
-const ARBITRARY: u32 = 1_000_650_000;
+const ARBITRARY_UID: u32 = 1_000_650_000;
 
 #[test]
 #[ignore = "cargo xtask packages"]
@@ -93,10 +93,10 @@ fn an_arbitrary_uid_carries_messages_on_a_read_only_root_within_a_memory_limit()
         let limit = write(scratch, "memory.max", &format!("{}\n", 256 << 20));
         let restricted = |command| {
             let spec = image.container(&["sh", "-c", &format!("ulimit -d 262144; {command}")]);
-            let spec = spec.user(ARBITRARY, ARBITRARY).read_only().env("NAMESRV_ADDR", NAMESRV);
+            let spec = spec.user(ARBITRARY_UID, ARBITRARY_UID).read_only().env("NAMESRV_ADDR", NAMESRV);
             spec.mount_read_only(&limit, "/sys/fs/cgroup/memory.max")
         };
-        let store = volume(scratch.join("store"), ARBITRARY);
+        let store = volume(scratch.join("store"), ARBITRARY_UID);
         let servers = [
             restricted("sh mqnamesrv").start_until(STARTED),
             restricted("sh mqbroker").mount(&store, STORE).start_until(STARTED),
@@ -118,8 +118,8 @@ fn an_arbitrary_uid_carries_messages_on_a_read_only_root_within_a_memory_limit()
 #[ignore = "cargo xtask packages"]
 fn an_arbitrary_uid_needs_no_volume() {
     with_image(|image, _| {
-        let _namesrv = container(image, "sh mqnamesrv").user(ARBITRARY, 0).start_until(STARTED);
-        let broker = container(image, "sh mqbroker").user(ARBITRARY, ARBITRARY).start_until(STARTED);
+        let _namesrv = container(image, "sh mqnamesrv").user(ARBITRARY_UID, 0).start_until(STARTED);
+        let broker = container(image, "sh mqbroker").user(ARBITRARY_UID, ARBITRARY_UID).start_until(STARTED);
         broker.sh(&format!("grep boot {LOGS}/rocketmqlogs/broker.log && ls {STORE}/abort"));
         broker.sh("mqadmin updateKvConfig -s space -k key -v value");
     });

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use crate::topic_dir;
 
 /// The version of the format. A release reads all earlier ones.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// The size at which a chunk ends. A larger record has a chunk of its own.
 pub(super) const CHUNK_LEN: usize = 8 << 20;
 /// The limit for such a record.
@@ -108,15 +108,18 @@ impl Manifest {
     pub(super) fn encode(&self) -> Result<Vec<u8>, String> {
         self.validate()?;
         let backup = serde_json::value::to_raw_value(self).map_err(|error| error.to_string())?;
-        let envelope = Envelope { format: FORMAT, crc32: crc32fast::hash(backup.get().as_bytes()), backup: &backup };
+        let envelope =
+            Envelope { format: FORMAT_VERSION, crc32: crc32fast::hash(backup.get().as_bytes()), backup: &backup };
         serde_json::to_vec(&envelope).map_err(|error| error.to_string())
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Manifest, String> {
         let corrupt = |error: serde_json::Error| format!("the manifest is corrupt: {error}");
         let Version { format } = serde_json::from_slice(bytes).map_err(corrupt)?;
-        if format != FORMAT {
-            return Err(format!("the backup has format {format}, and this release reads {FORMAT}: use a newer one"));
+        if format != FORMAT_VERSION {
+            return Err(format!(
+                "the backup has format {format}, and this release reads {FORMAT_VERSION}: use a newer one"
+            ));
         }
         let Envelope { crc32, backup, .. } = serde_json::from_slice(bytes).map_err(corrupt)?;
         if crc32 != crc32fast::hash(backup.get().as_bytes()) {

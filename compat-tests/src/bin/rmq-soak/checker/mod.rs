@@ -1,7 +1,7 @@
 //! Judges loss, order and duplicates from what clients saw. It asks the broker nothing.
 //!
 //! Deadlines count *uptime*: the time in which the broker runs and has disk space. Messages are forgotten
-//! [`HISTORY`] after their send, so memory does not grow with the length of a run.
+//! [`HISTORY_RETENTION`] after their send, so memory does not grow with the length of a run.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use crate::violations::{Violation, Violations};
 /// can delay it by a minute.
 const DELIVERY_TIMEOUT: Duration = Duration::from_mins(5);
 const MAX_LAG: Duration = Duration::from_mins(2);
-const HISTORY: Duration = Duration::from_mins(10);
+const HISTORY_RETENTION: Duration = Duration::from_mins(10);
 /// A crash may undo the commits and acks of this time before it. The manual gives up to 10 s; the rest is for a busy
 /// machine.
 const MAX_SAVE_DELAY: Duration = Duration::from_secs(30);
@@ -263,12 +263,12 @@ impl Checker {
     pub fn advance(&mut self, time: Duration) {
         self.uptime += time;
         let now = self.uptime;
-        self.crashes.retain(|at| now - *at <= HISTORY);
+        self.crashes.retain(|at| now - *at <= HISTORY_RETENTION);
         for ledger in &mut self.flows {
             let mut open = std::mem::take(&mut ledger.open);
             open.retain(|number| ledger.is_open(*number, now, &mut self.violations));
             ledger.open = open;
-            while ledger.messages.front().is_some_and(|message| now - message.sent_uptime > HISTORY) {
+            while ledger.messages.front().is_some_and(|message| now - message.sent_uptime > HISTORY_RETENTION) {
                 ledger.messages.pop_front();
                 ledger.first += 1;
             }

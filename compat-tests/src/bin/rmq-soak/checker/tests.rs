@@ -173,7 +173,7 @@ fn a_long_run_takes_bounded_memory_and_idle_producers_are_reported() {
         let id = it.send(TRANSACTIONS, Outcome::Acked);
         it.consume(TRANSACTIONS, id);
         it.checker.crashed();
-        it.wait(HISTORY / 10);
+        it.wait(HISTORY_RETENTION / 10);
     }
     assert_eq!((it.checker.flows[1].messages.len(), it.checker.crashes.len()), (10, 10));
     it.checker.check_producers();

@@ -8,7 +8,7 @@ use tokio::task::LocalSet;
 
 use super::Context;
 use super::connection::Connection;
-use crate::flows::{Consumer, Flow, Kind, Producer, QUEUES};
+use crate::flows::{Consumer, Flow, Kind, Producer, QUEUES_PER_TOPIC};
 
 pub async fn create_all(context: &Context) -> io::Result<()> {
     let create = async {
@@ -36,7 +36,7 @@ pub fn create_topics(names: &[String], kind: Kind) -> Command {
         Kind::Lite => json!({"+message.type": "LITE", "+lite.topic.expiration": "8"}),
     };
     let config = |name| {
-        json!({"topicName": name, "readQueueNums": QUEUES, "writeQueueNums": QUEUES, "perm": 6,
+        json!({"topicName": name, "readQueueNums": QUEUES_PER_TOPIC, "writeQueueNums": QUEUES_PER_TOPIC, "perm": 6,
             "topicFilterType": "SINGLE_TAG", "attributes": attributes})
     };
     let body = json!({"topicConfigList": names.iter().map(config).collect::<Vec<_>>()});

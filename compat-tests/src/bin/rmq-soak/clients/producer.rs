@@ -10,7 +10,7 @@ use super::Context;
 use super::connection::{Connection, number, rejection};
 use super::context::Resolution;
 use crate::checker::Outcome;
-use crate::flows::{Flow, Kind, QUEUES};
+use crate::flows::{Flow, Kind, QUEUES_PER_TOPIC};
 use crate::message::Id;
 
 const TRANSACTION_PREPARED: i32 = 4;
@@ -69,8 +69,8 @@ pub fn request(flow: &Flow, topic: &str, ids: &[Id]) -> Command {
         .field("a", flow.name)
         .field("b", topic)
         .field("c", "TBW102")
-        .field("d", QUEUES)
-        .field("e", flow.key(ids[0].number) % QUEUES)
+        .field("d", QUEUES_PER_TOPIC)
+        .field("e", flow.key(ids[0].number) % QUEUES_PER_TOPIC)
         .field("f", if flow.kind == Kind::Transaction { TRANSACTION_PREPARED } else { 0 })
         .field("g", store::clock::now_millis())
         .field("h", 0)

@@ -16,7 +16,7 @@ use super::connection::{Connection, number, rejection};
 use super::{Context, POLL_INTERVAL};
 use crate::broker;
 use crate::checker::{Delivery, GroupId};
-use crate::flows::{Consumer, Filter, QUEUES};
+use crate::flows::{Consumer, Filter, QUEUES_PER_TOPIC};
 
 /// The flags of a pull that waits for messages and carries its subscription.
 const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
@@ -58,8 +58,12 @@ struct Queue {
 pub async fn run(context: &Context, group: GroupId, offsets: &LocalOffsets) -> io::Result<()> {
     let session = Session::open(context, group, offsets).await?;
     let flow = &context.flows[group.flow];
-    let mut queues: Vec<Queue> = (0..flow.topics * QUEUES)
-        .map(|index| Queue { topic: flow.topic(index / QUEUES), id: index % QUEUES, source: Source::Topic })
+    let mut queues: Vec<Queue> = (0..flow.topics * QUEUES_PER_TOPIC)
+        .map(|index| Queue {
+            topic: flow.topic(index / QUEUES_PER_TOPIC),
+            id: index % QUEUES_PER_TOPIC,
+            source: Source::Topic,
+        })
         .collect();
     if session.consumer == Consumer::Retrying {
         queues.push(Queue { topic: format!("%RETRY%{}", session.group_name), id: 0, source: Source::Retries });
