@@ -214,8 +214,8 @@ impl Parts {
         let hides_rest = config.load().enable_controller_mode && ControllerMode::hides_rest(&store_config.load());
         let (store, unknown_topic) =
             open_store::open(&identity, hides_rest, &store_config, &topics, &filters, &arrivals)?;
-        groups.attach(store.deletions().clone());
-        topics.attach(store.deletions().clone(), groups.clone());
+        groups.attach(&store);
+        topics.attach(&store, groups.clone());
         let controller_mode = match config.load().enable_controller_mode {
             true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
             false => None,

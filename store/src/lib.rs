@@ -30,6 +30,7 @@ pub mod json_file;
 mod limits;
 pub mod lmq;
 pub mod lock;
+mod name_case;
 mod open;
 mod options;
 mod progress;
@@ -51,6 +52,7 @@ mod wakeup;
 pub mod watermark;
 
 pub use error::{AppendError, StoreError};
+pub use name_case::NameCase;
 pub use recovery::{cut_log, delete_log};
 pub use store::*;
 pub use watermark::{Watermark, WatermarkReader};

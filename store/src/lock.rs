@@ -64,13 +64,6 @@ impl StoreLock {
         }
         let meta = file.metadata().map_err(io_error)?;
         let id = (meta.dev(), meta.ino());
-        if std::fs::metadata(root.join("LOCK")).is_ok_and(|meta| (meta.dev(), meta.ino()) == id) {
-            tracing::warn!(
-                store = %root.display(),
-                "the file system is case-insensitive: topics whose names differ only in case would corrupt each other's \
-                 consume queues; see docs/platforms.md"
-            );
-        }
         held.insert(id);
         Ok(StoreLock { id, path, is_marked, file: Some(file) })
     }

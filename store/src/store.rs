@@ -377,6 +377,11 @@ impl Store {
         &self.core.deletions
     }
 
+    /// How the file system of the consume queues compares names.
+    pub fn name_case(&self) -> crate::NameCase {
+        self.core.queues.name_case()
+    }
+
     /// Deletes log files older than `fileReservedTime` in the next rounds of the cleaner, at any hour: code 329.
     /// Returns at once.
     pub fn delete_expired_files(&self) {

@@ -136,6 +136,7 @@ impl Sender {
             (true, true) => remoting::body::topic::FLAG_UNIT_SUB,
         };
         let (topics, wanted) = (&self.parts.topics, fields.default_topic_queue_nums);
+        topics.check_case(name).map_err(|error| Refusal::new(ResponseCode::INVALID_PARAMETER, error.to_string()))?;
         match topics.create_for_send(name, &fields.default_topic, wanted, unit_flag, &request.born_host) {
             Ok(topic) => {
                 // The producer may ask a name server for the topic as soon as it has its answer.

@@ -13,12 +13,13 @@ use parking_lot::RwLock;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
-use store::StoreError;
 use store::lmq::is_lmq;
+use store::{Store, StoreError};
 
 use crate::limits::{self, LimitExceeded};
 use crate::names;
 use crate::tables::attributes::{self, AttributeError};
+use crate::tables::case_conflict::CaseRule;
 use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
 use crate::tables::replicated::{ChangedKeys, Replicated};
@@ -39,6 +40,8 @@ pub struct Groups {
     /// The number of groups from which on clients create no more.
     most_created: usize,
     deletions: OnceLock<Arc<Deletions>>,
+    /// For the names of retry and dead-letter topics.
+    case_rule: CaseRule,
     changed_keys: ChangedKeys,
 }
 
@@ -74,6 +77,7 @@ impl Groups {
             light: false,
             most_created: limits::CREATED_GROUPS,
             deletions: OnceLock::new(),
+            case_rule: CaseRule::default(),
             changed_keys: ChangedKeys::default(),
         })
     }
@@ -84,9 +88,10 @@ impl Groups {
         self
     }
 
-    /// Sets the deletions of the opened store; later calls have no effect.
-    pub(crate) fn attach(&self, deletions: Arc<Deletions>) {
-        let _ = self.deletions.set(deletions);
+    /// Sets what depends on the opened store; later calls have no effect.
+    pub(crate) fn attach(&self, store: &Store) {
+        let _ = self.deletions.set(store.deletions().clone());
+        self.case_rule.set(store.name_case());
     }
 
     /// The latest deletion of a group together with its offsets (`cleanOffset`).
@@ -139,6 +144,10 @@ impl Groups {
                 );
                 return None;
             }
+            if let Err(error) = self.case_rule.check(name, table.groups.keys().map(String::as_str)) {
+                tracing::warn!(%error, "a consumer group was not created");
+                return None;
+            }
             let group = Arc::new(SubscriptionGroupConfig::named(name));
             table.groups.insert(name.to_owned(), group.clone());
             self.count(&mut table, name);
@@ -162,13 +171,17 @@ impl Groups {
     /// [`attributes::alter`].
     ///
     /// # Errors
-    /// An attribute that cannot be changed this way. No group is changed then.
+    /// An attribute that cannot be changed this way, or a name that conflicts with another. No group is changed then.
     pub fn update(&self, requested: Vec<SubscriptionGroupConfig>) -> Result<(), AttributeError> {
         {
             let mut table = self.table.write();
-            let mut ready = Vec::with_capacity(requested.len());
+            let mut ready: Vec<SubscriptionGroupConfig> = Vec::with_capacity(requested.len());
             for mut group in requested {
                 let current = table.groups.get(group.name()).map(|old| old.attributes.clone().unwrap_or_default());
+                if current.is_none() {
+                    let known = table.groups.keys().map(String::as_str).chain(ready.iter().map(|group| group.name()));
+                    self.case_rule.check(group.name(), known)?;
+                }
                 let request = group.attributes.take().unwrap_or_default();
                 group.attributes = Some(attributes::alter(attributes::GROUP, current.as_ref(), &request)?);
                 ready.push(group);

@@ -1,6 +1,7 @@
 //! The tables in the files of `config/`: topics, groups, offsets and others.
 
 pub mod attributes;
+mod case_conflict;
 pub(crate) mod deletions;
 pub mod groups;
 pub mod offsets;

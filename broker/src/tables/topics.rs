@@ -30,6 +30,7 @@ use crate::limits;
 use crate::names::{self, SystemTopics};
 use crate::stats::TopicStats;
 use crate::tables::attributes::{self, AttributeError};
+use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
@@ -147,6 +148,7 @@ pub struct TopicTable {
     is_log_behind: AtomicBool,
     writing_ahead: Mutex<()>,
     deletions: OnceLock<Arc<Deletions>>,
+    case_rule: CaseRule,
     groups: OnceLock<Arc<Groups>>,
 }
 
@@ -207,14 +209,16 @@ impl TopicTable {
             is_log_behind: AtomicBool::new(false),
             writing_ahead: Mutex::default(),
             deletions: OnceLock::new(),
+            case_rule: CaseRule::default(),
             groups: OnceLock::new(),
         })
     }
 
-    /// Sets the deletions of the opened store, and the groups, whose names decide about retry topics. Later calls have
+    /// Sets what depends on the opened store, and the groups, whose names decide about retry topics. Later calls have
     /// no effect.
-    pub(crate) fn attach(&self, deletions: Arc<Deletions>, groups: Arc<Groups>) {
-        let _ = self.deletions.set(deletions);
+    pub(crate) fn attach(&self, store: &Store, groups: Arc<Groups>) {
+        let _ = self.deletions.set(store.deletions().clone());
+        self.case_rule.set(store.name_case());
         let _ = self.groups.set(groups);
     }
 
@@ -275,6 +279,11 @@ impl TopicTable {
         let stats = self.light.as_ref().filter(|_| is_lmq(name))?.clone();
         let config = TopicConfig::new(name, 1, PERM_READ | PERM_WRITE);
         Some(Arc::new(Topic::new(config, stats, &self.system)))
+    }
+
+    /// Fails if a new topic with this name would share its directory with another one.
+    pub(crate) fn check_case(&self, name: &str) -> Result<(), CaseConflict> {
+        self.case_rule.check(name, self.topics.read().by_name.keys().map(String::as_str))
     }
 
     /// Whether the topic exists and is ordered.
@@ -340,14 +349,18 @@ impl TopicTable {
     /// [`attributes::alter`]. The caller registers the topics with the name servers and waits for them.
     ///
     /// # Errors
-    /// An attribute that cannot be changed this way. No topic is changed then.
+    /// An attribute that cannot be changed this way, or a name that conflicts with another. No topic is changed then.
     pub fn update(&self, requested: Vec<TopicConfig>) -> Result<Vec<Arc<Topic>>, AttributeError> {
         let _no_deletion = self.deletion_lock.shared(requested.iter().map(|topic| &*topic.topic_name));
         let changed = {
             let mut topics = self.topics.write();
-            let mut ready = Vec::with_capacity(requested.len());
+            let mut ready: Vec<TopicConfig> = Vec::with_capacity(requested.len());
             for mut topic in requested {
                 let current = topics.by_name.get(&topic.topic_name).map(|topic| topic.attributes.clone());
+                if current.is_none() {
+                    let known = topics.by_name.keys().chain(ready.iter().map(|topic| &topic.topic_name));
+                    self.case_rule.check(&topic.topic_name, known.map(String::as_str))?;
+                }
                 let request = std::mem::take(&mut topic.attributes);
                 if request.contains_key("+reserve.time") || request.contains_key("reserve.time") {
                     return Err(AttributeError::new("Update topic reserveTime not supported"));

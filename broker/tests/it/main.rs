@@ -27,6 +27,7 @@ mod lag;
 mod lists;
 mod lite;
 mod load_order;
+mod name_case;
 mod namesrv_link;
 mod open_files;
 mod optional_fields;

@@ -136,7 +136,8 @@ impl Core {
 
     fn remove_queues(&self, topic: &str) {
         self.retention.forget(topic);
-        let compacted = self.compaction.as_ref().map_or(Ok(()), |compaction| compaction.delete_topic(topic));
+        let compaction = self.compaction.as_ref().filter(|_| !self.queues.has_case_conflict(topic));
+        let compacted = compaction.map_or(Ok(()), |compaction| compaction.delete_topic(topic));
         if let Err(error) = compacted.and(self.queues.delete_topic(topic)) {
             tracing::error!(topic, %error, "the topic is deleted, but some of its files could not be removed");
         }

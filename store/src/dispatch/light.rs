@@ -8,6 +8,7 @@ use crate::lmq;
 use crate::queue::Put;
 use crate::record::RecordView;
 use crate::record::properties::name;
+use crate::topic_dir;
 use crate::unit::{Entry, Unit};
 
 impl State {
@@ -41,6 +42,10 @@ impl State {
                 self.recreate(name, lmq::QUEUE_ID, phys)?;
             }
             let queue = self.queues.get_or_create(name, lmq::QUEUE_ID);
+            if queue.is_impossible() {
+                self.skipped.add(phys, &topic_dir::refused(name, lmq::QUEUE_ID));
+                continue;
+            }
             let entry = Entry { unit, offset, count: 1, store_timestamp: 0 };
             let put = match queue.append(&entry, false, None) {
                 Err(error) if error.is_of_name() => {

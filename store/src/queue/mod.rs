@@ -107,6 +107,8 @@ pub struct Queue {
     key_prefix: KeyHash,
     /// The topic is configured as a batch topic.
     batch: bool,
+    /// The queue cannot have a directory of its own.
+    impossible: bool,
     deleted: AtomicBool,
     dirty: AtomicBool,
     /// The queue is in the list of queues with enough bytes to flush.
@@ -163,6 +165,7 @@ impl Queue {
             max: AtomicI64::new(0),
             next: AtomicI64::new(0),
             waiters,
+            impossible: false,
             deleted: AtomicBool::new(false),
             dirty: AtomicBool::new(false),
             flush_due: AtomicBool::new(false),
@@ -242,18 +245,19 @@ impl Queue {
         self.deleted.load(Ordering::Acquire)
     }
 
-    /// A queue whose name cannot be a directory. It is not in the table and accepts no entries.
+    /// A queue that cannot have a directory of its own. It is not in the table and accepts no entries.
     #[cold]
     fn impossible(topic: &str, id: i32, shared: Arc<Shared>) -> Queue {
-        let queue = Queue::new(topic.into(), id, shared, false);
+        let mut queue = Queue::new(topic.into(), id, shared, false);
+        queue.impossible = true;
         queue.deleted.store(true, Ordering::Release);
         queue
     }
 
-    /// Whether the topic or id cannot name a directory.
+    /// Whether the topic or id cannot name a directory, or names that of another topic.
     #[inline]
     pub(crate) fn is_impossible(&self) -> bool {
-        self.is_deleted() && !topic_dir::is_possible(self.topic.as_bytes(), self.id)
+        self.impossible
     }
 
     /// Whether a record at `phys` with queue offset 0 belongs to a newer queue of the same name.

@@ -22,6 +22,7 @@ use super::files::Shape;
 use super::{Queue, Shared};
 use crate::error::StoreError;
 use crate::lmq::is_lmq;
+use crate::name_case::NameCase;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, UNIT_LEN};
 
@@ -70,6 +71,7 @@ pub(crate) trait CompactedLogs: Send + Sync {
 pub struct QueueTable {
     shared: Arc<Shared>,
     topics: RwLock<HashMap<Arc<str>, ById>>,
+    name_case: NameCase,
     /// Topics whose queues have batch units (`queue.type=BatchCQ`).
     batch_topics: RwLock<HashSet<String>>,
     /// Returns whether another topic is a batch topic.
@@ -115,6 +117,7 @@ impl QueueTable {
             files_missing: AtomicBool::new(false),
         };
         QueueTable {
+            name_case: NameCase::of(&shared.simple_dir),
             shared: Arc::new(shared),
             topics: RwLock::default(),
             batch_topics: RwLock::default(),
@@ -136,8 +139,8 @@ impl QueueTable {
         self.topics.read().get(topic)?.get(&id).cloned()
     }
 
-    /// Returns a queue, and creates it in memory if necessary. A queue whose name cannot be a directory is not in
-    /// the table and accepts no entries.
+    /// Returns a queue, and creates it in memory if necessary. A queue that cannot have a directory of its own is not
+    /// in the table and accepts no entries.
     pub fn get_or_create(&self, topic: &str, id: i32) -> Arc<Queue> {
         if let Some(queue) = self.get(topic, id) {
             return queue;
@@ -147,7 +150,13 @@ impl QueueTable {
         }
         let batch = self.is_batch_topic(topic);
         let mut topics = self.topics.write();
-        let topic = topics.get_key_value(topic).map_or_else(|| Arc::from(topic), |(topic, _)| Arc::clone(topic));
+        let topic = match topics.get_key_value(topic) {
+            Some((topic, _)) => Arc::clone(topic),
+            None if self.name_case.conflict(topic, topics.keys().map(|known| &**known)).is_some() => {
+                return Arc::new(Queue::impossible(topic, id, Arc::clone(&self.shared)));
+            }
+            None => Arc::from(topic),
+        };
         self.index_for_retention(&topic, topics.len(), |known| *known == *topic || topics.contains_key(known));
         let queues = topics.entry(Arc::clone(&topic)).or_default();
         Arc::clone(queues.entry(id).or_insert_with(|| {
@@ -161,6 +170,16 @@ impl QueueTable {
             }
             queue
         }))
+    }
+
+    pub(crate) fn name_case(&self) -> NameCase {
+        self.name_case
+    }
+
+    /// Whether the directory of a topic belongs to another one, whose name differs only in case.
+    pub(crate) fn has_case_conflict(&self, topic: &str) -> bool {
+        let topics = self.topics.read();
+        !topics.contains_key(topic) && self.name_case.conflict(topic, topics.keys().map(|known| &**known)).is_some()
     }
 
     /// Whether new queues of a topic have batch units.

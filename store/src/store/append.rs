@@ -122,8 +122,11 @@ impl Store {
                 return Err(AppendError::TooManyQueues);
             }
         }
-        let queue = |name: &str| queues.get_or_create(name, lmq::QUEUE_ID);
-        Ok(lmq::pieces(names).map(|name| lmq::queue_of(name).map(queue)).collect())
+        let queue = |name: &str| {
+            let queue = queues.get_or_create(name, lmq::QUEUE_ID);
+            check_name(&queue).map(|()| queue)
+        };
+        lmq::pieces(names).map(|name| lmq::queue_of(name).map(queue).transpose()).collect()
     }
 
     /// Appends the messages of one SEND_BATCH_MESSAGE body (`message.body`; see [`crate::record::batch`]) as
@@ -180,9 +183,7 @@ impl Store {
         message: &NewMessage<'_>,
         config: &MessageStoreConfig,
     ) -> Result<AppendLimits, AppendError> {
-        if queue.is_impossible() {
-            return Err(AppendError::Name { topic: queue.topic().to_owned(), queue: queue.id() });
-        }
+        check_name(queue)?;
         self.core.throttle(message.body.len() + message.properties.len());
         if config.fast_fail_if_no_buffer_in_store_pool && self.core.log.pool_remaining() == Some(0) {
             return Err(AppendError::NoSpace(io::Error::other("no free buffer in the store pool")));
@@ -200,6 +201,13 @@ impl Store {
 /// again that has it.
 fn names_offsets(text: &[u8]) -> bool {
     Properties::new(text).get_bytes(name::INNER_MULTI_QUEUE_OFFSET).is_some()
+}
+
+fn check_name(queue: &Queue) -> Result<(), AppendError> {
+    if queue.is_impossible() {
+        return Err(AppendError::Name { topic: queue.topic().to_owned(), queue: queue.id() });
+    }
+    Ok(())
 }
 
 fn next_offset(queue: &Queue) -> NextOffset<'_> {

@@ -143,3 +143,27 @@ fn a_file_in_the_place_of_a_topic_is_moved_aside() {
     let store = open(dir.path());
     assert_eq!(store.queue("T", 0).unwrap().max_offset(), 1);
 }
+
+/// A symbolic link makes the store assume a case-insensitive file system.
+#[test]
+fn a_name_that_would_share_a_directory_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let queues = dir.path().join("consumequeue");
+    fs::create_dir_all(queues.join("empty")).unwrap();
+    std::os::unix::fs::symlink(&queues, dir.path().join("CONSUMEQUEUE")).unwrap();
+    for restarts in 0..2 {
+        let store = open(dir.path());
+        let append = |topic: &str, light: &str| {
+            let mut named = Vec::new();
+            properties::push(&mut named, "INNER_MULTI_DISPATCH", light.as_bytes());
+            store.append(&store.queue_or_create(topic, 0), &message(&named, b"body"))
+        };
+        assert_eq!(append("Orders", "%LMQ%Äb").unwrap().queue_offset, restarts);
+        for (topic, light) in [("orders", ""), ("Orders", "%LMQ%äB"), ("Orders", "%LMQ%new,%LMQ%NEW")] {
+            assert!(matches!(append(topic, light), Err(AppendError::Name { .. })), "{topic} {light}");
+        }
+        store.delete_topic("ORDERS");
+        store.close();
+        assert_eq!(names_in(&queues), ["%LMQ%Äb", "Orders"]);
+    }
+}

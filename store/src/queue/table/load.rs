@@ -11,6 +11,7 @@ use super::{QueueTable, TableOptions};
 use crate::error::{StoreError, io_error};
 use crate::json_file::{JsonFile, Loaded};
 use crate::lmq::is_lmq;
+use crate::name_case::NameCase;
 use crate::queue::{Queue, listing};
 use crate::segment::file_name;
 
@@ -87,6 +88,10 @@ impl QueueTable {
             loaded.push((id, Arc::new(queue)));
         }
         if loaded.is_empty() {
+            if self.name_case == NameCase::Insensitive {
+                // A new topic would take over the directory, and get its spelling at the next startup.
+                let _ = std::fs::remove_dir(dir);
+            }
             return Ok(());
         }
         let mut topics = self.topics.write();
