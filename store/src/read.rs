@@ -157,6 +157,24 @@ pub fn copy_record(record: &RecordSlice, out: &mut Vec<u8>) {
     }
 }
 
+/// As [`copy_record`] for many. The records of a queue are scattered over the log, so a copy mostly waits for the memory.
+/// Reading a byte of each cache line first lets the processor wait for many at once.
+pub fn copy_records(records: &[RecordSlice], out: &mut Vec<u8>) {
+    const GROUP_SIZE: usize = 32;
+    const CACHE_LINE_BYTES: usize = 64;
+    /// The processor prefetches the rest of a longer record by itself.
+    const MAX_PREFETCHED_BYTES: usize = 1024;
+    for group in records.chunks(GROUP_SIZE) {
+        let mut sum = 0;
+        for record in group {
+            let head = &record[..record.len().min(MAX_PREFETCHED_BYTES)];
+            sum = head.iter().step_by(CACHE_LINE_BYTES).fold(sum, |sum, byte| sum ^ byte) ^ head.last().unwrap_or(&0);
+        }
+        std::hint::black_box(sum);
+        group.iter().for_each(|record| copy_record(record, out));
+    }
+}
+
 #[cold]
 fn without_ext(filter: &dyn ReadFilter, record: &[u8]) -> bool {
     RecordView::parse(record).map_or(true, |record| filter.without_ext(&record))

@@ -196,9 +196,7 @@ pub(super) fn send_rejection(reply_to: ReplyTo, rejection: &Rejection) {
 
 fn append(messages: &Messages, out: &mut Vec<u8>) {
     out.reserve(messages.bytes());
-    for record in messages.records() {
-        store::copy_record(record, out);
-    }
+    store::copy_records(messages.records(), out);
 }
 
 /// Reads messages from the disk on the blocking pool, with one of the `permits`.

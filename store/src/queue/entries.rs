@@ -60,6 +60,7 @@ impl Entries {
 impl Iterator for Entries {
     type Item = Entry;
 
+    #[inline]
     fn next(&mut self) -> Option<Entry> {
         if self.chunk_next == self.chunk_units {
             self.chunk_units = self.file.read(self.next, self.end, &mut self.chunk).ok()?;
