@@ -47,6 +47,7 @@ impl MemoryLimit {
         };
         // As "Limits for clients" in docs/operations.md recommends.
         command.arg(program).env("MALLOC_ARENA_MAX", "2");
+        command.env("GLIBC_TUNABLES", "glibc.malloc.mmap_threshold=262144:glibc.malloc.tcache_count=2");
         command
     }
 }
