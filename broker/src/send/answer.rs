@@ -31,12 +31,10 @@ impl Sender {
     fn answer_sent(&self, cx: &mut Cx<'_>, mut sent: Sent<'_>) -> Outcome {
         let durable = sent.durable.take();
         let header = SentHeader { region: self.region(sent.trace_on), sent };
-        let Some(durable) = durable else { return cx.write(ResponseCode::SUCCESS, None, &header, &[]) };
-        if cx.request().is_oneway() {
-            return Outcome::Done;
+        match durable {
+            None => cx.write(ResponseCode::SUCCESS, None, &header, &[]),
+            Some(durable) => cx.write_after(durable, &header),
         }
-        let reply = Reply::ok().header(&header);
-        Outcome::Later(Box::pin(async move { Reply { code: durable.reached().await.0, ..reply } }))
     }
 
     /// Handles a reply to a request message.

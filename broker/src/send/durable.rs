@@ -9,11 +9,13 @@
 //! they become fewer during the wait for all of them (`allAckInSyncStateSet`), the answer is that of a timeout. A master
 //! that may have been replaced waits for a replica under every setting, and rejects the message if it has none.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerRole, FlushDiskType, MessageStoreConfig};
 use remoting::ResponseCode;
+use remoting::server::Barrier;
 use store::Store;
 
 use super::Sender;
@@ -140,6 +142,17 @@ impl Sender {
             flush_limit: millis(config.sync_flush_timeout),
             copies_limit: millis(config.slave_timeout),
         })
+    }
+}
+
+/// The log is flushed and replicated in order, so the wait for a message covers those before it.
+impl Barrier for Durable {
+    fn covers(&self, earlier: &Durable) -> bool {
+        self.need == earlier.need && self.end >= earlier.end
+    }
+
+    fn passed(self: Box<Durable>) -> Pin<Box<dyn Future<Output = ResponseCode> + Send>> {
+        Box::pin(self.reached())
     }
 }
 

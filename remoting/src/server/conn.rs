@@ -27,6 +27,7 @@ use crate::ResponseCode;
 use crate::command::Command;
 use crate::frame::{self, Split};
 use crate::reply::Reply;
+use crate::server::barrier::PendingResponses;
 use crate::server::budget::Held;
 use crate::server::buffers::{READ_SIZE, with_io};
 use crate::server::handle::{ConnHandle, NO_FRAME};
@@ -288,7 +289,7 @@ impl Task {
     /// number of bytes used; closes the connection on a bad frame.
     fn handle(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> usize {
         self.more = false;
-        let mut later = LaterAnswers::default();
+        let (mut later, mut pending) = (LaterAnswers::default(), PendingResponses::default());
         let mut used = 0;
         if !matches!(self.opening, Opening::Over | Opening::Encrypted) {
             used = self.open(bytes);
@@ -302,7 +303,7 @@ impl Task {
                 Ok(None) => break None,
                 Err(error) => break Some(error),
             };
-            self.one(&request, &bytes[used..used + total], out, &mut later);
+            self.one(&request, &bytes[used..used + total], out, &mut later, &mut pending);
             used += total;
             if out.len() > EARLY_WRITE {
                 self.conn.0.send(out);
@@ -314,6 +315,7 @@ impl Task {
             }
         };
         later.start();
+        pending.start();
         // Before the end of the batch, which may answer many waiting consumers.
         self.conn.0.send(out);
         if let Some(batch_end) = &self.shared.router.batch_end {
@@ -407,7 +409,14 @@ impl Task {
     }
 
     /// Handles one request, or one answer to a request that this server sent.
-    fn one(&self, request: &Request<'_>, raw: &[u8], out: &mut Vec<u8>, later: &mut LaterAnswers) {
+    fn one(
+        &self,
+        request: &Request<'_>,
+        raw: &[u8],
+        out: &mut Vec<u8>,
+        later: &mut LaterAnswers,
+        pending: &mut PendingResponses,
+    ) {
         if request.is_response() {
             self.conn.0.complete(Command::from(request));
             return;
@@ -430,6 +439,7 @@ impl Task {
             Lane::Inline => {
                 let timing = Timing::start(entry.meter.as_ref());
                 let mut cx = Cx::new(&self.conn, request, out, timing);
+                cx.pending = Some((pending, &entry.defers));
                 match entry.handler.serve(&mut cx) {
                     Outcome::Done | Outcome::Parked => {}
                     Outcome::Reply(reply) => {

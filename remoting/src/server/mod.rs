@@ -2,6 +2,7 @@
 
 mod accept;
 mod backlog;
+mod barrier;
 pub mod budget;
 pub(crate) mod buffers;
 pub(crate) mod conn;
@@ -33,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use accept::{Priority, accept, reserve_descriptors};
+pub use barrier::Barrier;
 pub use budget::{Budget, Held, Limits, Refused};
 pub use detached::Detached;
 pub use go_away::GoAway;

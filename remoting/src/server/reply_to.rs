@@ -82,7 +82,7 @@ impl ReplyTo {
         }
     }
 
-    fn end_timing(&self, code: i32) {
+    pub(super) fn end_timing(&self, code: i32) {
         let delivery = match self.oneway {
             true => Delivery::Oneway,
             false if self.conn.is_open() => Delivery::Sent,

@@ -10,6 +10,7 @@ use crate::code::{RequestCode, ResponseCode};
 use crate::fields::FieldError;
 use crate::header::{FieldSpec, Header, WriteHeader};
 use crate::reply::{self, Reply};
+use crate::server::barrier::PendingResponses;
 use crate::server::budget::Held;
 use crate::server::go_away::GoAway;
 use crate::server::handle::ConnHandle;
@@ -95,6 +96,8 @@ pub struct Cx<'s> {
     pub(crate) out: &'s mut Vec<u8>,
     pub(crate) serialize: SerializeType,
     timing: Timing<'s>,
+    /// The waiting responses of this read, and [`Entry::defers`]. `None` if the request is handled on its own.
+    pub(super) pending: Option<(&'s mut PendingResponses, &'s AtomicBool)>,
 }
 
 impl<'s> Cx<'s> {
@@ -104,7 +107,7 @@ impl<'s> Cx<'s> {
         out: &'s mut Vec<u8>,
         timing: Timing<'s>,
     ) -> Cx<'s> {
-        Cx { conn, request, out, serialize: conn.0.serialize, timing }
+        Cx { conn, request, out, serialize: conn.0.serialize, timing, pending: None }
     }
 
     /// Returns the connection of the request.
