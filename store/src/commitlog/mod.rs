@@ -96,7 +96,9 @@ impl CommitLog {
         let segments = SegmentSeq::load_all(&all, segment_len)?;
         let files: Vec<_> = segments.snapshot().iter().map(|file| file.base()..file.end()).collect();
         dirs::check_mounted(&all, &files, 0)?;
-        Ok(CommitLog::over(segments, NewFiles::over(dirs::writable(config, &[]))))
+        let mut log = CommitLog::over(segments, NewFiles::over(dirs::writable(config, &[])));
+        log.next.flush_type = Some(config.flush_disk_type);
+        Ok(log)
     }
 
     /// Validates the files as [`CommitLog::open`] does, without changing any. `last_record` is the offset of a record

@@ -3,9 +3,11 @@
 //! The store's `prepare` thread calls [`CommitLog::prepare`] in a loop. An append without a prepared file creates
 //! one itself.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use config::FlushDiskType;
 use parking_lot::Mutex;
 
 use super::CommitLog;
@@ -23,6 +25,7 @@ const MOST_AHEAD: u64 = 32 << 20;
 pub(super) struct Prepared {
     slot: Mutex<Slot>,
     wakeup: Wakeup,
+    pub(super) flush_type: Option<FlushDiskType>,
 }
 
 #[derive(Debug, Default)]
@@ -84,7 +87,7 @@ impl CommitLog {
         if from < to {
             slot.present = to;
             drop(slot);
-            current.prefault((from - base) as usize..(to - base) as usize);
+            self.prefault(&current, (from - base) as usize..(to - base) as usize);
             slot = self.next.slot.lock();
         }
         if slot.stopped {
@@ -103,11 +106,22 @@ impl CommitLog {
         Some(more_pages.min(file).max(wrote + 1))
     }
 
+    /// Read-ahead creates large folios, and a sync writes a changed folio in full. With `SYNC_FLUSH` that would be
+    /// hundreds of KiB for each message, so read-ahead is off meanwhile.
+    fn prefault(&self, segment: &Segment, range: Range<usize>) {
+        if self.next.flush_type != Some(FlushDiskType::Sync) {
+            return segment.prefault(range);
+        }
+        segment.advise_read_ahead(false);
+        segment.prefault(range);
+        segment.advise_read_ahead(!self.segments.is_random());
+    }
+
     fn make_next(&self, base: u64) -> Option<Arc<Segment>> {
         match self.make_file(base) {
             Ok(segment) => {
                 failpoint::pass(Point::LogPrepared);
-                segment.prefault(0..AHEAD as usize);
+                self.prefault(&segment, 0..AHEAD as usize);
                 Some(segment)
             }
             Err(error) => {

@@ -22,6 +22,8 @@ use crate::failpoint::{self, Point};
 
 /// Bytes with blocks behind the last record, so that a full file can be closed.
 const CLOSING: usize = 4096;
+/// A shorter flush leaves its pages mapped, because the next reader's fault would cost more than is saved.
+const MIN_UNMAPPED_BYTES: usize = 32 << 10;
 
 /// An append-only file. See the module's text.
 #[derive(Debug)]
@@ -175,6 +177,11 @@ impl Segment {
     /// # Errors
     /// The device failed: the pages may never reach it.
     pub fn flush(&self, range: Range<usize>) -> io::Result<()> {
+        // The kernel write-protects each mapped page before it writes it, and interrupts the other processors for each.
+        // Unmapping the range takes one interrupt.
+        if range.len() >= MIN_UNMAPPED_BYTES {
+            self.map.unmap_pages(range.start, range.end);
+        }
         self.map.flush(range.start, range.end)
     }
 
@@ -412,6 +419,20 @@ mod tests {
         assert!(!segment.path().exists());
         drop(segment);
         assert_eq!(&*slice, b"hello");
+    }
+
+    #[test]
+    fn a_large_flush_changes_no_bytes_and_the_writer_continues_in_its_last_page() {
+        let (_dir, segment) = segment(4 * MIN_UNMAPPED_BYTES);
+        let (mut writer, mut expected) = (segment.writer().unwrap(), Vec::new());
+        for byte in 1..=3 {
+            let start = expected.len();
+            expected.resize(start + MIN_UNMAPPED_BYTES + 100, byte);
+            writer.append(expected.len() - start, |free| free.fill(byte)).unwrap();
+            segment.flush(start..expected.len() - 50).unwrap();
+            assert_eq!(segment.bytes(), expected);
+        }
+        assert_eq!(std::fs::read(segment.path()).unwrap()[..expected.len()], expected);
     }
 
     #[test]

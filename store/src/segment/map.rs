@@ -11,7 +11,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use memmap2::{Advice, MmapOptions, MmapRaw};
+use memmap2::{Advice, MmapOptions, MmapRaw, UncheckedAdvice};
 use nix::libc;
 use platform::{Access, Allocation, MIN_PAGE_SIZE, page_size};
 use rustix::io::Errno;
@@ -112,6 +112,16 @@ impl FileMap {
         self.check()?;
         failpoint::tell(Event::Synced(&self.file));
         Ok(())
+    }
+
+    /// Removes the pages of a range from this process's page table. They stay in the page cache. A hint.
+    pub(super) fn unmap_pages(&self, from: usize, to: usize) {
+        let to = to.min(self.len());
+        if from < to {
+            // SAFETY: the mapping is shared, so the next access finds the same bytes, whether they are flushed or not. Only
+            // the pages that replace damaged ones are private, and they stand for zeros.
+            let _ = unsafe { self.map.unchecked_advise_range(UncheckedAdvice::DontNeed, from, to - from) };
+        }
     }
 
     /// Whether a part of the file could not be read or written. Check this after the access.
