@@ -113,10 +113,7 @@ impl Core {
         };
         let checkpoint_pending = complete().inspect_err(note_failure)?;
         point(Point::OpenNoted)?;
-        tracing::info!(
-            path = %root.display(), last_stop = ?stop, from, end = end.offset, reason = ?end.reason,
-            "the store has been recovered"
-        );
+        tracing::info!(path = %root.display(), last_stop = ?stop, from, end = end.offset, "the store has been recovered");
         if stop.is_clean() || !syncer.flusher().failed() {
             abort.create(log.wrote().get())?;
         }

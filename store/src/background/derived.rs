@@ -7,13 +7,20 @@ use std::time::{Duration, Instant};
 use super::Core;
 use crate::error::{StoreError, io_error};
 
+/// Recovery rewrites and checks the log behind the checkpoint. So a checkpoint is also due after this many bytes.
+const CHECKPOINT_BYTES: u64 = 128 << 20;
+/// A checkpoint syncs each queue with new entries. With many of them it waits for this many bytes per queue.
+const CHECKPOINT_BYTES_PER_QUEUE: u64 = 4 << 20;
+
 impl Core {
-    /// Flushes queues that have enough each `flushIntervalConsumeQueue`, all of them each
-    /// `flushConsumeQueueThoroughInterval`, and then the checkpoint.
+    /// Flushes queues that have enough each `flushIntervalConsumeQueue`. Flushes all of them, and then the checkpoint,
+    /// each `flushConsumeQueueThoroughInterval` or [`CHECKPOINT_BYTES`].
     pub(super) fn run_queue_flush(&self) {
         let mut safe = self.dispatcher.position();
         let mut thorough = Instant::now();
         let mut checkpoint_pending = self.checkpoint_pending;
+        // Unlike `safe` it also moves after a failure, so that a retry is not due at once.
+        let mut attempted = safe;
         while !self.stopped() {
             if self.dispatcher.position() <= safe && !checkpoint_pending {
                 self.queue_flush.wait(safe + 1, None, || self.dispatcher.position());
@@ -23,14 +30,22 @@ impl Core {
             }
             let config = self.options.config.load_full();
             let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0).max(10));
-            self.queue_flush.wait(u64::MAX, Some(millis(config.flush_interval_consume_queue)), || 0);
+            let due_at =
+                || attempted + CHECKPOINT_BYTES.max(self.queues.unflushed() as u64 * CHECKPOINT_BYTES_PER_QUEUE);
+            let interval = millis(config.flush_interval_consume_queue);
+            self.queue_flush.wait(due_at(), Some(interval), || self.dispatcher.position());
             if self.stopped() {
                 return;
             }
-            let all = checkpoint_pending || thorough.elapsed() >= millis(config.flush_consume_queue_thorough_interval);
+            let position = self.dispatcher.position();
+            let all = checkpoint_pending
+                || position >= due_at()
+                || thorough.elapsed() >= millis(config.flush_consume_queue_thorough_interval);
+            if all {
+                attempted = position;
+            }
             let least =
                 usize::try_from(config.flush_consume_queue_least_pages).unwrap_or(0) * config::PAGE_BYTES as usize;
-            let position = self.dispatcher.position();
             let done = if all { self.flush_derived() } else { self.flush_some(least) };
             match done {
                 Ok(()) if all => (safe, thorough, checkpoint_pending) = (position, Instant::now(), false),

@@ -657,3 +657,17 @@ fn a_kill_while_threads_append() {
         assert_eq!(send(&store, "T", "new").queue_offset, messages.len() as i64);
     }
 }
+
+#[test]
+fn a_long_tail_is_checkpointed_before_the_interval() {
+    let dir = faults_support::Dir::new().with(
+        "\nmappedFileSizeCommitLog=67108864\nflushIntervalConsumeQueue=3600000\nflushConsumeQueueThoroughInterval=3600000",
+    );
+    let store = dir.open();
+    let body = vec![1; 2 << 20];
+    while faults_support::send(&store, "T", 0, "key", &body).end < 128 << 20 {}
+    let checkpointed =
+        || store::checkpoint::Checkpoint::open(&dir.path("checkpoint")).unwrap().logics_phys_offset.get();
+    test_support::wait_for("the checkpoint", || checkpointed() > 120 << 20);
+    store.close();
+}
