@@ -1,5 +1,5 @@
-//! What differs between operating systems and processors: Linux-only system calls, `/proc` and `/sys`, and the page
-//! size. No other crate has a condition on the target.
+//! What differs between operating systems and processors: Linux-only system calls, `/proc` and `/sys`, the page
+//! size, and vector instructions. No other crate has a condition on the target.
 //!
 //! `linux/` and `portable.rs` have the same functions. Those of `portable.rs` are for macOS: they may be slower or
 //! report less, but must be as safe for data. The feature `portable` selects them on Linux too, for tests.
@@ -10,6 +10,7 @@
 mod linux;
 #[cfg(any(not(target_os = "linux"), feature = "portable", test))]
 mod portable;
+pub mod simd;
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub use self::linux::*;

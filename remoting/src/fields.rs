@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use arrayvec::ArrayVec;
+use platform::simd;
 use thiserror::Error;
 
 /// A string value in the frame: the content of a JSON string, possibly with escapes.
@@ -73,12 +74,17 @@ fn unescape(raw: &str, out: &mut Vec<u8>) {
     let bytes = raw.as_bytes();
     let mut at = 0;
     while at < bytes.len() {
-        let Some(skip) = memchr::memchr(b'\\', &bytes[at..]) else {
-            out.extend_from_slice(&bytes[at..]);
-            return;
-        };
-        out.extend_from_slice(&bytes[at..at + skip]);
-        at += skip + 1;
+        at += copy_until_backslash(&bytes[at..], out);
+        match bytes[at..] {
+            [] => return,
+            // The separators of message properties are by far the most frequent escapes.
+            [_, b'u', b'0', b'0', b'0', low @ b'0'..=b'9', ..] => {
+                out.push(low - b'0');
+                at += 6;
+                continue;
+            }
+            _ => at += 1,
+        }
         let kind = bytes.get(at).copied().unwrap_or(b'\\');
         at += 1;
         match kind {
@@ -88,12 +94,6 @@ fn unescape(raw: &str, out: &mut Vec<u8>) {
             b'b' => out.push(8),
             b'f' => out.push(12),
             b'u' => {
-                // The separators of message properties are by far the most frequent escapes.
-                if let Some([b'0', b'0', b'0', low @ b'0'..=b'9']) = bytes.get(at..at + 4) {
-                    out.push(low - b'0');
-                    at += 4;
-                    continue;
-                }
                 let mut unit = hex4(bytes, at);
                 at += 4;
                 if (0xD800..0xDC00).contains(&unit) && bytes[at.min(bytes.len())..].starts_with(b"\\u") {
@@ -113,6 +113,21 @@ fn unescape(raw: &str, out: &mut Vec<u8>) {
             other => out.push(other),
         }
     }
+}
+
+/// Appends the bytes before the first backslash, and returns their number. Escapes are close together in message
+/// properties, so it copies whole blocks and removes the excess, instead of calling `memcpy`.
+#[inline(always)]
+fn copy_until_backslash(bytes: &[u8], out: &mut Vec<u8>) -> usize {
+    let len = simd::position(bytes, |block| block.any_of([b'\\'])).unwrap_or(bytes.len());
+    match bytes.first_chunk::<{ simd::BLOCK_LEN }>().filter(|block| len <= block.len()) {
+        Some(block) => {
+            out.extend_from_slice(block);
+            out.truncate(out.len() - block.len() + len);
+        }
+        None => out.extend_from_slice(&bytes[..len]),
+    }
+    len
 }
 
 /// Reads four hexadecimal digits at `at`; returns a lone surrogate if they are missing.
@@ -197,8 +212,10 @@ impl<'a> Fields<'a> {
     }
 
     /// Returns the value of `name`, the last one if the name is repeated.
+    #[inline]
     pub fn get(&self, name: &str) -> Option<Text<'a>> {
-        self.more.iter().rev().chain(self.first.iter().rev()).find(|field| field.name == name).map(|field| field.value)
+        let last_in = |fields: &[Field<'a>]| fields.iter().rfind(|field| field.name == name).map(|field| field.value);
+        last_in(&self.more).or_else(|| last_in(&self.first))
     }
 
     /// Iterates over the fields in the order of the frame.
@@ -349,7 +366,15 @@ impl<'a> FromField<'a> for BoundaryType {
 }
 
 /// Parses a decimal integer like Java's `Long.parseLong`: an optional sign, then digits only.
+#[inline]
 fn parse_long(text: Text<'_>) -> Option<i64> {
+    match text.raw.as_bytes() {
+        [digit @ b'0'..=b'9'] => Some(i64::from(digit - b'0')),
+        _ => parse_any_long(text),
+    }
+}
+
+fn parse_any_long(text: Text<'_>) -> Option<i64> {
     match text.as_plain() {
         Some(plain) => plain.parse().ok(),
         None => text.to_cow().parse().ok(),

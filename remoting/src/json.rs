@@ -8,7 +8,10 @@
 //! comments, fastjson's own escapes, more than 64 levels of nesting, and bytes that are not UTF-8 (fastjson
 //! refuses most of them).
 
+mod compact;
 mod write;
+
+use platform::simd;
 
 use crate::fields::{Fields, MAX_FIELDS, Text};
 use crate::wire::Language;
@@ -25,6 +28,16 @@ const MAX_DEPTH: usize = 64;
 /// The bytes are not UTF-8, not JSON, or not an object with these members.
 pub(crate) fn read<'a>(header: &'a [u8], request: &mut Request<'a>) -> Result<(), HeaderParseError> {
     let text = std::str::from_utf8(header).map_err(|_| HeaderParseError::Utf8)?;
+    if compact::read(text, request).is_some() {
+        return Ok(());
+    }
+    *request = Request::empty(request.serialize, request.body);
+    scan(text, request)
+}
+
+/// Reads a header in any valid form.
+#[inline(never)]
+fn scan<'a>(text: &'a str, request: &mut Request<'a>) -> Result<(), HeaderParseError> {
     let mut scanner = Scanner { text, bytes: text.as_bytes(), at: 0, escaped: false, expected: "", fields: 0 };
     scanner.header(request).map_err(|Malformed| HeaderParseError::Json { at: scanner.at, expected: scanner.expected })
 }
@@ -342,28 +355,10 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Returns the position of the first quote or backslash from `at` on, or the end. It compares eight bytes at a
-/// time.
-#[inline(always)]
-fn quote_or_backslash(bytes: &[u8], mut at: usize) -> usize {
-    const ONES: u64 = 0x0101_0101_0101_0101;
-    const HIGHS: u64 = ONES << 7;
-    while let Some(chunk) = bytes.get(at..).and_then(|rest| rest.first_chunk::<8>()) {
-        let word = u64::from_le_bytes(*chunk);
-        let quote = word ^ (ONES * b'"' as u64);
-        let slash = word ^ (ONES * b'\\' as u64);
-        // The lowest zero byte has its top bit set in `x - 1 & !x`. Bits above it may be wrong, bits below are
-        // right.
-        let found = ((quote.wrapping_sub(ONES) & !quote) | (slash.wrapping_sub(ONES) & !slash)) & HIGHS;
-        if found != 0 {
-            return at + (found.trailing_zeros() / 8) as usize;
-        }
-        at += 8;
-    }
-    while bytes.get(at).is_some_and(|byte| !matches!(byte, b'"' | b'\\')) {
-        at += 1;
-    }
-    at
+/// Returns the position of the first quote or backslash from `at` on, or the end.
+fn quote_or_backslash(bytes: &[u8], at: usize) -> usize {
+    let rest = bytes.get(at..).unwrap_or_default();
+    at + simd::position(rest, |block| block.any_of([b'"', b'\\'])).unwrap_or(rest.len())
 }
 
 #[cfg(test)]

@@ -89,10 +89,12 @@ macro_rules! header {
                     $(const $field: &'static [u8] = $wire.as_bytes();)*
                 }
                 $(let mut $field: ::std::option::Option<$crate::fields::Text<$lt>> = None;)*
-                fields.iter().for_each(|field| match field.name.as_bytes() {
-                    $(Wire::$field => $field = Some(field.value),)*
-                    _ => {}
-                });
+                for field in fields.iter() {
+                    match field.name.as_bytes() {
+                        $(Wire::$field => $field = Some(field.value),)*
+                        _ => {}
+                    }
+                }
                 ::std::result::Result::Ok($name {
                     $($field: $crate::header!(@take $strict, $wire, $field, $ty, $lt $(, $default)?),)*
                 })

@@ -1,6 +1,8 @@
 //! Writes the JSON header. Members are in fastjson's alphabetical order; missing `extFields` and `remark` are
 //! omitted.
 
+use platform::simd;
+
 use crate::header::FieldSink;
 use crate::wire::Head;
 
@@ -38,10 +40,12 @@ pub(crate) struct JsonSink<'o> {
 
 impl JsonSink<'_> {
     /// Writes the separator before a name.
+    #[inline(always)]
     fn open(&mut self) {
-        let open: &[u8] = if self.any { b",\"" } else { b",\"extFields\":{\"" };
-        self.out.extend_from_slice(open);
-        self.any = true;
+        match std::mem::replace(&mut self.any, true) {
+            true => self.out.extend_from_slice(b",\""),
+            false => self.out.extend_from_slice(b",\"extFields\":{\""),
+        }
     }
 
     /// Writes a member whose name is not known at compile time.
@@ -54,6 +58,7 @@ impl JsonSink<'_> {
     }
 
     /// Writes a member whose name and value need no escapes.
+    #[inline(always)]
     fn clean(&mut self, name: &'static str, value: &str) {
         self.open();
         self.out.extend_from_slice(name.as_bytes());
@@ -65,7 +70,7 @@ impl JsonSink<'_> {
 
 impl FieldSink for JsonSink<'_> {
     fn text(&mut self, name: &'static str, value: &str) {
-        self.pair(name, value);
+        if needs_escapes(value) { self.pair(name, value) } else { self.clean(name, value) }
     }
     fn number(&mut self, name: &'static str, value: i64) {
         self.clean(name, itoa::Buffer::new().format(value));
@@ -93,10 +98,18 @@ const ESCAPES: [u8; 256] = {
     table
 };
 
+#[inline]
+fn needs_escapes(text: &str) -> bool {
+    simd::position(text.as_bytes(), |block| block.controls() | block.any_of([b'"', b'\\'])).is_some()
+}
+
 /// Appends the content of a JSON string, escaped as fastjson does.
 pub(crate) fn write_escaped(out: &mut Vec<u8>, text: &str) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let bytes = text.as_bytes();
+    if !needs_escapes(text) {
+        return out.extend_from_slice(bytes);
+    }
     let mut start = 0;
     for (at, byte) in bytes.iter().enumerate() {
         let escape = ESCAPES[usize::from(*byte)];
@@ -116,6 +129,13 @@ pub(crate) fn write_escaped(out: &mut Vec<u8>, text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exactly_the_characters_with_an_escape_need_one() {
+        for character in '\0'..='\u{ff}' {
+            assert_eq!(needs_escapes(&format!("x{character}")), ESCAPES[character as usize] != 0, "{character:?}");
+        }
+    }
 
     /// The expected text is what Java 5.5.0 writes for the same remark and fields.
     #[test]

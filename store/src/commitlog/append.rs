@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use memchr::memchr;
 use parking_lot::MutexGuard;
+use platform::simd;
 
 use super::{Accepts, CommitLog, Tail};
 use crate::clock::now_millis;
@@ -436,9 +436,13 @@ pub(super) fn new_record<'a>(
         body: message.body,
         topic: queue.topic,
         properties: message.properties,
-        crc_property: limits.crc_property
-            || memchr(0, message.properties).or_else(|| memchr(0, queue.topic.as_bytes())).is_some(),
+        crc_property: limits.crc_property || has_zero(message.properties) || has_zero(queue.topic.as_bytes()),
     })
+}
+
+#[inline]
+fn has_zero(bytes: &[u8]) -> bool {
+    simd::position(bytes, |block| block.any_of([0])).is_some()
 }
 
 pub(super) fn checked_len(record: &NewRecord<'_>, limits: &AppendLimits) -> Result<usize, AppendError> {

@@ -1,6 +1,6 @@
 //! The property string of a record: `name 0x01 value 0x02`, repeated; the last 0x02 may be missing.
 
-use memchr::memchr;
+use platform::simd;
 
 /// Between name and value.
 pub const NAME_END: u8 = 1;
@@ -58,20 +58,28 @@ impl<'a> Properties<'a> {
 impl<'a> Iterator for Properties<'a> {
     type Item = (&'a [u8], &'a [u8]);
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.rest.is_empty() {
-            let end = memchr(VALUE_END, self.rest).unwrap_or(self.rest.len());
-            let pair = &self.rest[..end];
-            self.rest = self.rest.get(end + 1..).unwrap_or_default();
-            if let Some(at) = memchr(NAME_END, pair)
-                && at > 0
-                && at + 1 < pair.len()
-            {
-                return Some((&pair[..at], &pair[at + 1..]));
+        loop {
+            let (name, rest) = self.rest.split_at(find(self.rest, [NAME_END, VALUE_END]));
+            let (&separator, rest) = rest.split_first()?;
+            self.rest = rest;
+            if separator == NAME_END {
+                let value;
+                (value, self.rest) = rest.split_at(find(rest, [VALUE_END]));
+                self.rest = self.rest.get(1..).unwrap_or_default();
+                if !name.is_empty() && !value.is_empty() {
+                    return Some((name, value));
+                }
             }
         }
-        None
     }
+}
+
+/// The position of the first separator, or the length.
+#[inline(always)]
+fn find<const N: usize>(bytes: &[u8], separators: [u8; N]) -> usize {
+    simd::position(bytes, |block| block.any_of(separators)).unwrap_or(bytes.len())
 }
 
 /// Appends the properties whose names `keep` accepts.
@@ -135,6 +143,15 @@ mod tests {
             for (name, value) in Properties::new(&bytes) {
                 prop_assert!(!name.is_empty() && !value.is_empty());
             }
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn strings_are_split_as_by_a_plain_search(text in "(([a\\x00é]{0,2}|b{10,70})[\\x01\\x02]?){0,10}") {
+            let pairs = text.split('\u{2}').filter_map(|pair| pair.split_once('\u{1}'));
+            let pairs = pairs.filter(|(name, value)| !name.is_empty() && !value.is_empty());
+            assert!(Properties::new(text.as_bytes()).eq(pairs.map(|(name, value)| (name.as_bytes(), value.as_bytes()))));
         }
     }
 }

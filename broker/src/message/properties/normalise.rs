@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use memchr::memchr;
+use platform::simd::{BLOCK_LEN, Block};
 
 use super::{Known, NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR, Properties};
 
@@ -23,10 +24,9 @@ impl Properties {
         let mut at = 0;
         while at < self.bytes.len() {
             // Entries are only moved towards the start, so unread bytes are never overwritten.
-            let (word, length) = load(&self.bytes[at..]);
-            let mut found = separators(word);
+            let mut found = Block::of(&self.bytes[at..]).any_of([NAME_VALUE_SEPARATOR, PROPERTY_SEPARATOR]);
             while found != 0 {
-                let i = at + (found.trailing_zeros() / 8) as usize;
+                let i = at + found.trailing_zeros() as usize;
                 found &= found - 1;
                 if self.bytes[i] == NAME_VALUE_SEPARATOR {
                     name_end = name_end.or(Some(i));
@@ -37,7 +37,7 @@ impl Properties {
                 }
                 (start, name_end) = (i + 1, None);
             }
-            at += length;
+            at += BLOCK_LEN;
         }
         self.bytes.truncate(pass.write);
         if pass.repeated {
@@ -121,26 +121,6 @@ impl Pass {
         let same = |(entry, length): (Range<usize>, usize)| bytes[entry.start..entry.start + length] == *name;
         self.repeated || self.count > MAX_COMPARED || entries(&bytes[..self.write]).any(same)
     }
-}
-
-/// The first eight bytes as a word, and their number.
-fn load(bytes: &[u8]) -> (u64, usize) {
-    match bytes.first_chunk::<8>() {
-        Some(word) => (u64::from_le_bytes(*word), 8),
-        None => {
-            let mut word = [0; 8];
-            word[..bytes.len()].copy_from_slice(bytes);
-            (u64::from_le_bytes(word), bytes.len())
-        }
-    }
-}
-
-/// Sets the highest bit of each byte that is a separator.
-fn separators(word: u64) -> u64 {
-    const LOW: u64 = 0x0101_0101_0101_0101;
-    // No carry goes from one byte to the next.
-    let zero = |word: u64| !((word & !(LOW << 7)).wrapping_add(!(LOW << 7)) | word) & LOW << 7;
-    zero(word ^ (LOW * u64::from(NAME_VALUE_SEPARATOR))) | zero(word ^ (LOW * u64::from(PROPERTY_SEPARATOR)))
 }
 
 /// Length of the name and start of the value of `name 0x01 value`, both not empty.
