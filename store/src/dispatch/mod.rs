@@ -40,6 +40,9 @@ pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 /// The highest queue offset whose byte position in the queue's files fits an i64.
 const MAX_OFFSET: i64 = i64::MAX / 1024;
 
+/// Producers send to the queues of a topic in turn.
+const RECENT_QUEUES: usize = 16;
+
 /// A queue has new readable messages.
 #[derive(Clone, Copy)]
 pub struct Arrival<'a> {
@@ -97,8 +100,9 @@ struct State {
     /// Records have entries in the light queues that they name.
     light: bool,
     recreated: RecreatedTopics,
-    /// The queue of the last record. [`Dispatcher::drain`] ends without one, so that no deleted queue stays in memory.
-    last: Option<Arc<Queue>>,
+    /// The queues of the last records, by id. [`Dispatcher::drain`] ends without any, so that no deleted queue stays in
+    /// memory.
+    recent: [Option<Arc<Queue>>; RECENT_QUEUES],
     /// Queues that got something, each once.
     touched: Vec<Arc<Queue>>,
     skipped: Skipped,
@@ -125,7 +129,7 @@ impl Dispatcher {
                 deletions: None,
                 light: false,
                 recreated: Arc::clone(&recreated),
-                last: None,
+                recent: Default::default(),
                 touched: Vec::new(),
                 skipped: Skipped::default(),
                 ended: false,
@@ -255,7 +259,7 @@ impl Dispatcher {
                 used_up = self.position() >= stop && self.position() < end;
             }
             self.index_behind.store(state.index.is_behind(), Ordering::Relaxed);
-            state.last = None;
+            state.recent = Default::default();
             let arrived = state.arrived.clone();
             let mut touched = std::mem::take(&mut state.touched);
             drop(state);
@@ -375,7 +379,7 @@ impl State {
         if follows && in_queue && record.queue_offset() == 0 {
             self.recreate(record.topic(), record.queue_id(), phys)?;
         }
-        let queue = self.queue_of(record);
+        let queue = self.take_queue(record);
         if queue.is_impossible() {
             return Err(topic_dir::refused(&String::from_utf8_lossy(record.topic_bytes()), record.queue_id()));
         }
@@ -401,6 +405,8 @@ impl State {
             self.put_light(phys, record, tags_code, follows)?;
         }
         self.index.put(phys, record, || Hashes { prefix: queue.key_prefix(), keys });
+        let slot = queue.id() as usize % RECENT_QUEUES;
+        self.recent[slot] = Some(queue);
         Ok(in_queue)
     }
 
@@ -410,15 +416,13 @@ impl State {
         self.deletions.as_ref().is_some_and(|all| all.any_after(phys) && all.topic_deleted_after(topic(), phys))
     }
 
-    /// The queue of a record, created if necessary. The records of a batch have the same one.
+    /// The queue of a record, created if necessary. The caller returns it to [`State::recent`].
     #[inline]
-    fn queue_of(&mut self, record: &RecordView<'_>) -> Arc<Queue> {
+    fn take_queue(&mut self, record: &RecordView<'_>) -> Arc<Queue> {
         let (topic, id) = (record.topic_bytes(), record.queue_id());
-        let is_same = |last: &&Arc<Queue>| last.id() == id && last.topic().as_bytes() == topic && !last.is_deleted();
-        match self.last.as_ref().filter(is_same) {
-            Some(last) => Arc::clone(last),
-            None => Arc::clone(self.last.insert(self.queues.get_or_create(record.topic(), id))),
-        }
+        let is_same = |queue: &Arc<Queue>| queue.id() == id && queue.topic().as_bytes() == topic && !queue.is_deleted();
+        let recent = self.recent[id as usize % RECENT_QUEUES].take().filter(is_same);
+        recent.unwrap_or_else(|| self.queues.get_or_create(record.topic(), id))
     }
 
     #[cold]

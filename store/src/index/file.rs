@@ -302,10 +302,7 @@ impl IndexFile {
             ..=0 => 0,
             _ => (store_timestamp.saturating_sub(begin) / 1000).clamp(0, i32::MAX.into()) as u32,
         };
-        self.cells.store_u32(entry_at, hash as u32);
-        self.cells.store_u64(entry_at + 4, phys as u64);
-        self.cells.store_u32(entry_at + 12, seconds);
-        self.cells.store_u32(entry_at + 16, older);
+        self.cells.store_words(entry_at, [hash as u32, (phys >> 32) as u32, phys as u32, seconds, older]);
         failpoint::pass(Point::IndexEntry);
         // A reader that finds the number in the slot finds the entry.
         fence(Ordering::Release);
@@ -323,8 +320,12 @@ impl IndexFile {
         self.cells.store_u32(ENTRY_COUNT, count + 1);
         self.count.store(count + 1, Ordering::Release);
         failpoint::pass(Point::IndexHeader);
-        self.set(&self.end_phys, END_PHYS, phys);
-        self.set(&self.end_timestamp, END_TIMESTAMP, store_timestamp);
+        if self.end_phys() != phys {
+            self.set(&self.end_phys, END_PHYS, phys);
+        }
+        if self.end_timestamp() != store_timestamp {
+            self.set(&self.end_timestamp, END_TIMESTAMP, store_timestamp);
+        }
         Ok(true)
     }
 

@@ -7,17 +7,6 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyHash(i32);
 
-/// 31^8, 31^7, .. 31^0 modulo 2^32.
-const POWERS: [u32; 9] = {
-    let mut powers = [1u32; 9];
-    let mut i = 8;
-    while i > 0 {
-        powers[i - 1] = powers[i].wrapping_mul(31);
-        i -= 1;
-    }
-    powers
-};
-
 impl KeyHash {
     /// The hash of the empty text.
     pub const fn new() -> KeyHash {
@@ -26,19 +15,23 @@ impl KeyHash {
 
     /// Adds a text in UTF-8. Malformed bytes count as U+FFFD, as in Java's decoder.
     #[must_use]
+    #[inline]
     pub fn push(self, text: &[u8]) -> KeyHash {
-        if !text.is_ascii() {
-            let text = String::from_utf8_lossy(text);
-            return KeyHash(text.encode_utf16().fold(self.0, |hash, unit| step(hash, unit.into())));
-        }
-        let mut hash = self.0;
+        const NOT_ASCII: u64 = u64::from_ne_bytes([0x80; 8]);
+        let (mut hash, mut bits) = (self.0, 0);
         let (eights, rest) = text.as_chunks::<8>();
-        for eight in eights {
-            // Eight independent products instead of a chain of eight.
-            let sum = (0..8).fold(0u32, |sum, i| sum.wrapping_add(u32::from(eight[i]).wrapping_mul(POWERS[i + 1])));
-            hash = (hash as u32).wrapping_mul(POWERS[0]).wrapping_add(sum) as i32;
+        for word in eights.iter().map(|eight| u64::from_le_bytes(*eight)) {
+            (hash, bits) = (hash.wrapping_mul(31i32.wrapping_pow(8)).wrapping_add(of_eight(word)), bits | word);
         }
-        KeyHash(rest.iter().fold(hash, |hash, byte| step(hash, (*byte).into())))
+        for &byte in rest {
+            (hash, bits) = (step(hash, byte.into()), bits | u64::from(byte));
+        }
+        if bits & NOT_ASCII == 0 { KeyHash(hash) } else { self.push_decoded(text) }
+    }
+
+    #[inline(never)]
+    fn push_decoded(self, text: &[u8]) -> KeyHash {
+        KeyHash(String::from_utf8_lossy(text).encode_utf16().fold(self.0, |hash, unit| step(hash, unit.into())))
     }
 
     /// The hash as Java's `hashCode` returns it.
@@ -53,6 +46,16 @@ impl KeyHash {
             None => 0,
         }
     }
+}
+
+/// The hash of eight ASCII characters: of four pairs side by side in one word, then of two halves. No sum overflows into
+/// its neighbour.
+fn of_eight(word: u64) -> i32 {
+    const LOW_BYTES: u64 = 0x00ff_00ff_00ff_00ff;
+    const LOW_PAIRS: u64 = 0x0000_ffff_0000_ffff;
+    let pairs = (word & LOW_BYTES) * 31 + (word >> 8 & LOW_BYTES);
+    let halves = (pairs & LOW_PAIRS) * (31 * 31) + (pairs >> 16 & LOW_PAIRS);
+    (halves as i32).wrapping_mul(31i32.pow(4)).wrapping_add((halves >> 32) as i32)
 }
 
 fn step(hash: i32, unit: i32) -> i32 {

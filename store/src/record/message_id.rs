@@ -38,24 +38,33 @@ impl MessageId {
 
     /// Writes the id into a buffer and returns it.
     pub fn text<'b>(&self, buffer: &'b mut [u8; 56]) -> &'b str {
-        let mut bytes = [0u8; 28];
-        let ip = match self.host.ip().to_canonical() {
-            IpAddr::V4(ip) => {
-                bytes[..4].copy_from_slice(&ip.octets());
-                4
-            }
+        let (port, offset) = (u32::from(self.host.port()), self.phys_offset);
+        let digits = buffer.as_chunks_mut().0;
+        let mut fill = |words: &[u32]| {
+            digits.iter_mut().zip(words).for_each(|(digits, word)| *digits = hex(*word));
+            8 * words.len()
+        };
+        let len = match self.host.ip().to_canonical() {
+            IpAddr::V4(ip) => fill(&[ip.to_bits(), port, (offset >> 32) as u32, offset as u32]),
             IpAddr::V6(ip) => {
-                bytes[..16].copy_from_slice(&ip.octets());
-                16
+                let [a, b, c, d] = [96, 64, 32, 0].map(|shift| (ip.to_bits() >> shift) as u32);
+                fill(&[a, b, c, d, port, (offset >> 32) as u32, offset as u32])
             }
         };
-        bytes[ip..ip + 4].copy_from_slice(&u32::from(self.host.port()).to_be_bytes());
-        bytes[ip + 4..ip + 12].copy_from_slice(&self.phys_offset.to_be_bytes());
-        for (pair, byte) in buffer.as_chunks_mut::<2>().0.iter_mut().zip(&bytes[..ip + 12]) {
-            *pair = [b"0123456789ABCDEF"[usize::from(byte >> 4)], b"0123456789ABCDEF"[usize::from(byte & 15)]];
-        }
-        std::str::from_utf8(&buffer[..2 * (ip + 12)]).unwrap_or_default()
+        std::str::from_utf8(&buffer[..len]).unwrap_or_default()
     }
+}
+
+/// Eight upper-case hexadecimal digits, computed side by side in one word.
+#[inline]
+fn hex(value: u32) -> [u8; 8] {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    let spread = u64::from(value);
+    let spread = (spread << 16 | spread) & 0x0000_ffff_0000_ffff;
+    let spread = (spread << 8 | spread) & 0x00ff_00ff_00ff_00ff;
+    let nibbles = (spread << 4 | spread) & (ONES * 0xf);
+    let is_letter = (nibbles + ONES * 6) >> 4 & ONES;
+    (nibbles + ONES * u64::from(b'0') + is_letter * u64::from(b'A' - b'9' - 1)).to_be_bytes()
 }
 
 impl fmt::Display for MessageId {

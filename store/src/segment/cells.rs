@@ -113,8 +113,16 @@ impl Cells {
     /// Writes an 8-byte integer (two words).
     #[inline]
     pub fn store_u64(&self, at: usize, value: u64) {
-        self.store_u32(at, (value >> 32) as u32);
-        self.store_u32(at + 4, value as u32);
+        self.store_words(at, [(value >> 32) as u32, value as u32]);
+    }
+
+    /// Writes consecutive 4-byte integers, in order.
+    #[inline]
+    pub(crate) fn store_words<const N: usize>(&self, at: usize, values: [u32; N]) {
+        debug_assert_eq!(at % 4, 0);
+        for (word, value) in self.words()[at / 4..][..N].iter().zip(values) {
+            word.store(value.to_be(), Ordering::Relaxed);
+        }
     }
 
     /// Copies bytes out.
