@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use crate::cargo::{cargo, run, target};
+use crate::cargo::{self, cargo, run, target};
 use crate::steps::{self, BACKGROUND, Step};
 use crate::{background, times};
 
@@ -92,16 +92,11 @@ pub(crate) fn fix() -> bool {
     report(cargo().args(["fmt", "--all"])) && clippy
 }
 
-/// Builds the binaries, then builds and runs a program of the package `compat-tests`. Returns true if it
-/// succeeded.
+/// Builds the binaries, and runs a program of the package `compat-tests`. Returns true if it succeeded.
 pub(crate) fn program(name: &str, arguments: &[String]) -> bool {
+    let programs = target().join("release");
     report(cargo().args(["build", "--release", "--workspace", "--exclude", "fuzz", "--exclude", "simulation"]))
-        && report(
-            cargo()
-                .args(["run", "--release", "--package", "compat-tests", "--bin", name, "--"])
-                .args(arguments)
-                .env("FERROMQ_BIN_DIR", target().join("release")),
-        )
+        && report(cargo::program(programs.join(name).as_os_str()).args(arguments).env("FERROMQ_BIN_DIR", &programs))
 }
 
 /// Generates the protobuf messages of the crate `grpc`. Returns true if that worked.

@@ -47,6 +47,14 @@ pub fn proxy() -> ClassPath {
     download("java-proxy-5.5.0", include_str!("proxy-pom.xml"))
 }
 
+/// Downloads the jars of the Kafka broker once.
+///
+/// # Panics
+/// Maven is missing or fails.
+pub fn kafka() -> ClassPath {
+    download("kafka", include_str!("kafka-pom.xml"))
+}
+
 /// Downloads the newest Java gRPC SDK once.
 ///
 /// # Panics

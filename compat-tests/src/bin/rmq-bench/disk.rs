@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use compat_tests::harness::servers::ServerKind;
 use structopt::StructOpt;
 
-use crate::compare::load;
 use crate::servers::{Servers, scratch};
+use crate::suite::load;
 
 /// Files of the log are deleted soon after they are full.
 const SETTINGS: [(&str, &str); 3] = [

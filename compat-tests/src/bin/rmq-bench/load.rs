@@ -19,7 +19,7 @@ use crate::end_to_end::end_to_end;
 use crate::figures::Usage;
 use crate::frames::{Answers, Template, records};
 use crate::transaction::{Templates, transactions};
-use crate::{grpc, orderly, pop, sql};
+use crate::{grpc, kafka, orderly, pop, sql};
 
 /// Set if all connections use TLS.
 static TLS: OnceLock<Tls> = OnceLock::new();
@@ -48,12 +48,15 @@ pub struct Options {
     /// Sign the requests of `send` with the name and the password of this user, NAME:PASSWORD
     #[structopt(long)]
     user: Option<String>,
+    /// The broker is Kafka; for `send` and `pull --again`
+    #[structopt(long)]
+    kafka: bool,
     #[structopt(subcommand)]
-    kind: Kind,
+    pub(crate) kind: Kind,
 }
 
 #[derive(StructOpt)]
-enum Kind {
+pub(crate) enum Kind {
     /// Send, with several requests in flight on each connection
     Send {
         #[structopt(long, default_value = "4")]
@@ -194,11 +197,17 @@ pub fn run(options: &Options) -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
+    if options.kafka {
+        kafka::load::create_topic(options).await?;
+    }
     let counters = Counters::new();
     let before = options.pid.map(Usage::of).unwrap_or_default();
     let started = Instant::now();
     let mut figures = Map::new();
     match &options.kind {
+        _ if options.kafka => {
+            kafka::load::run(options, started + Duration::from_secs_f64(options.secs), &counters).await?;
+        }
         Kind::Send { conns, window, size, batch, keys, requests } => {
             let tasks = (0..*conns).map(|at| {
                 let template = |queue| send_template(options, queue, *size, *batch, *keys);
@@ -371,11 +380,11 @@ fn signed(options: &Options, code: RequestCode, fields: &[(&str, String)], body:
     Template::new(code, &fields, body)
 }
 
-struct Sending {
-    window: usize,
-    first: u32,
-    requests: u32,
-    end: Instant,
+pub(crate) struct Sending {
+    pub(crate) window: usize,
+    pub(crate) first: u32,
+    pub(crate) requests: u32,
+    pub(crate) end: Instant,
 }
 
 async fn send(

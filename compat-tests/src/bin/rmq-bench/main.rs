@@ -10,15 +10,19 @@ mod end_to_end;
 mod figures;
 mod frames;
 mod grpc;
+mod kafka;
 mod load;
 mod orderly;
 mod pop;
 mod recovery;
+mod regressions;
 mod replicate;
+mod report;
 mod routes;
 mod scale;
 mod servers;
 mod sql;
+mod suite;
 mod timer;
 mod timer_crash;
 mod transaction;
@@ -37,6 +41,10 @@ enum Command {
     Load(load::Options),
     /// Measure the time from the start after a kill to the first answer, with a long log, for FerroMQ and Java
     Recovery(recovery::Options),
+    /// Count the instructions per message of the hot paths, and compare them with a git revision
+    Regressions(regressions::Options),
+    /// Measure FerroMQ, the Java broker and Kafka, and rewrite the tables and the chart of docs/performance.md
+    Report(report::Options),
     /// Measure a master that waits for its slave, and a slave that catches up, for FerroMQ and Java
     Replicate(replicate::Options),
     /// Measure registrations and route queries at a name server with many topics
@@ -66,6 +74,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         Command::Disk(options) => disk::run(&options),
         Command::Load(options) => load::run(&options),
         Command::Recovery(options) => recovery::run(&options),
+        Command::Regressions(options) => regressions::run(&options),
+        Command::Report(options) => report::run(&options),
         Command::Replicate(options) => replicate::run(&options),
         Command::Routes(options) => routes::run(&options),
         Command::Scale(options) => scale::run(&options),

@@ -10,7 +10,7 @@ use compat_tests::harness::servers::{Broker, BrokerOptions, ServerKind};
 use structopt::StructOpt;
 
 use crate::figures::median;
-use crate::servers::scratch;
+use crate::servers::{Store, scratch};
 
 type Error = Box<dyn std::error::Error>;
 
@@ -39,13 +39,7 @@ pub struct Options {
 /// # Errors
 /// The disk fails, or a load fails.
 pub fn run(options: &Options) -> Result<(), Error> {
-    let left = scratch().join("recovery-left");
-    let copy = scratch().join("recovery");
-    for dir in [&left, &copy] {
-        let _ = fs::remove_dir_all(dir);
-    }
-    fs::create_dir_all(&left)?;
-    fill(&left, options)?;
+    let killed = KilledStore::fill(options.gib, options.size)?;
     println!("log of {} GiB, bodies of {} B; seconds from the start to the first answer", options.gib, options.size);
     println!("| what the kill left | Java 5.5.0 | FerroMQ | shorter by |\n| --- | ---: | ---: | ---: |");
     let sides: &[ServerKind] =
@@ -59,11 +53,9 @@ pub fn run(options: &Options) -> Result<(), Error> {
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..options.rounds {
             for kind in sides {
-                copy_store(&left, &copy, without)?;
-                let seconds = start(*kind, &copy)?;
+                let seconds = killed.recover(*kind, without)?.as_secs_f64();
                 eprintln!("{name}, {kind:?}: {seconds:.2} s");
                 times[usize::from(*kind == ServerKind::FerroMq)].push(seconds);
-                fs::remove_dir_all(&copy)?;
             }
         }
         let [java, ours] = times.map(median);
@@ -73,8 +65,36 @@ pub fn run(options: &Options) -> Result<(), Error> {
         };
         println!("| {name} | {java_text} | {ours:.2} | {ratio} |");
     }
-    fs::remove_dir_all(&left)?;
     Ok(())
+}
+
+/// The store of a FerroMQ broker that was killed under load. Dropping this removes it.
+pub struct KilledStore(Store);
+
+impl KilledStore {
+    /// Sends bodies of `size` bytes until the log has `gib` GiB.
+    ///
+    /// # Errors
+    /// The disk fails, or the load fails.
+    pub fn fill(gib: u64, size: usize) -> Result<KilledStore, Error> {
+        let store = Store(scratch().join("recovery-left"));
+        let _ = fs::remove_dir_all(&store.0);
+        fs::create_dir_all(&store.0)?;
+        fill(&store.0, gib, size)?;
+        Ok(KilledStore(store))
+    }
+
+    /// Starts a broker on a copy that lacks some files. Returns the time until its first response.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn recover(&self, kind: ServerKind, without: &[&str]) -> Result<Duration, Error> {
+        let copy = Store(scratch().join("recovery"));
+        copy_store(&self.0.0, &copy.0, without)?;
+        let mut broker = Broker::start(&options(kind, &copy.0), &[]);
+        broker.kill();
+        Ok(broker.start_time())
+    }
 }
 
 fn options(kind: ServerKind, store: &Path) -> BrokerOptions {
@@ -88,9 +108,9 @@ fn options(kind: ServerKind, store: &Path) -> BrokerOptions {
 }
 
 /// Sends until the log is long enough, and kills the broker under load.
-fn fill(store: &Path, wanted: &Options) -> Result<(), Error> {
+fn fill(store: &Path, gib: u64, size: usize) -> Result<(), Error> {
     let mut broker = Broker::start(&options(ServerKind::FerroMq, store), &[]);
-    let size = wanted.size.to_string();
+    let size = size.to_string();
     let mut load = Command::new(std::env::current_exe()?)
         .args(["load", "--broker", &broker.address(), "--secs", "3600", "send", "--keys", "--size", &size])
         .stdout(std::process::Stdio::null())
@@ -98,7 +118,7 @@ fn fill(store: &Path, wanted: &Options) -> Result<(), Error> {
         .spawn()?;
     let started = Instant::now();
     // The broker creates the next file in advance, so one more file than the length needs exists.
-    let last = store.join(format!("commitlog/{:020}", wanted.gib << 30));
+    let last = store.join(format!("commitlog/{:020}", gib << 30));
     while !last.exists() {
         if started.elapsed() > Duration::from_secs(1800) || load.try_wait()?.is_some() {
             let _ = load.kill();
@@ -142,12 +162,4 @@ fn copy_store(from: &Path, to: &Path, without: &[&str]) -> Result<(), Error> {
     // Unwritten pages of the copy must not slow the start down.
     rustix::fs::sync();
     Ok(())
-}
-
-/// Returns the seconds from the start to the first answer, then kills the broker.
-fn start(kind: ServerKind, store: &Path) -> Result<f64, Error> {
-    let mut broker = Broker::start(&options(kind, store), &[]);
-    let seconds = broker.start_time().as_secs_f64();
-    broker.kill();
-    Ok(seconds)
 }

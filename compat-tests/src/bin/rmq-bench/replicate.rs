@@ -13,6 +13,7 @@ use structopt::StructOpt;
 
 use crate::figures::{Usage, median};
 use crate::servers::{BROKER_JVM, NAMESRV_JVM, scratch};
+use crate::suite::{Rows, get};
 
 type Error = Box<dyn std::error::Error>;
 
@@ -39,10 +40,10 @@ pub struct Options {
 
 const ROWS: [(&str, bool); 9] = [
     ("sync master messages/s", true),
-    ("sync master cpu us, both processes", false),
+    ("sync master cpu us", false),
     ("sync master p99 us", false),
     ("all in sync messages/s", true),
-    ("all in sync cpu us, both processes", false),
+    ("all in sync cpu us", false),
     ("all in sync p99 us", false),
     ("catch up MiB/s", true),
     ("send beside no slave messages/s", true),
@@ -57,11 +58,12 @@ pub fn run(options: &Options) -> Result<(), Error> {
     let sides: &[ServerKind] =
         if options.ours { &[ServerKind::FerroMq] } else { &[ServerKind::Java, ServerKind::FerroMq] };
     let mut all: BTreeMap<(bool, &str), Vec<f64>> = BTreeMap::new();
+    let duration = Duration::from_secs(options.secs);
     for round in 1..=options.rounds {
         for kind in sides {
             eprintln!("round {round} of {}: {kind:?}", options.rounds);
-            let sync = in_step(*kind, Wait::SyncMaster, options)?;
-            let all_in_sync = in_step(*kind, Wait::AllInSync, options)?;
+            let sync = in_step(*kind, Wait::SyncMaster, duration)?;
+            let all_in_sync = in_step(*kind, Wait::AllInSync, duration)?;
             let rows = [sync, all_in_sync, catch_up(*kind, options)?].concat();
             for (name, value) in rows {
                 eprintln!("  {name}: {value:.1}");
@@ -69,7 +71,10 @@ pub fn run(options: &Options) -> Result<(), Error> {
             }
         }
     }
-    println!("\nmedians of {} rounds, 1 KiB, 64 in flight, backlog {} MiB", options.rounds, options.backlog);
+    println!(
+        "\nmedians of {} rounds, 1 KiB, 64 in flight, backlog {} MiB, cpu: both brokers",
+        options.rounds, options.backlog
+    );
     println!("| figure | Java 5.5.0 | FerroMQ | better by |\n| --- | ---: | ---: | ---: |");
     for (name, more_is_better) in ROWS {
         let of = |ours| all.get(&(ours, name)).cloned().map(median);
@@ -175,10 +180,11 @@ impl Pair {
         Ok(figures)
     }
 
-    /// Kills both. A clean stop is not needed, because the stores are deleted.
+    /// Only after a graceful shutdown does an instrumented FerroMQ write its profile.
     fn end_it(mut self) {
-        self.slave.kill();
-        self.master.kill();
+        for broker in [&mut self.slave, &mut self.master] {
+            if broker.kind() == ServerKind::Java { broker.kill() } else { broker.stop() }
+        }
         self.namesrv.kill();
         let _ = fs::remove_dir_all(scratch().join("replicate"));
     }
@@ -191,18 +197,23 @@ fn status(broker: &Broker) -> Value {
     serde_json::from_slice(&answer).unwrap_or(Value::Null)
 }
 
-fn get(figures: &Value, name: &str) -> f64 {
-    figures.get(name).and_then(Value::as_f64).unwrap_or_default()
+/// Measures a master in controller mode that waits for all in-sync replicas.
+///
+/// # Errors
+/// A load fails, or the disk fails.
+pub fn all_in_sync(kind: ServerKind, duration: Duration) -> Result<Rows, Error> {
+    let rows = in_step(kind, Wait::AllInSync, duration)?.into_iter();
+    Ok(rows.map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-fn in_step(kind: ServerKind, wait: Wait, options: &Options) -> Result<Vec<(&'static str, f64)>, Error> {
+fn in_step(kind: ServerKind, wait: Wait, duration: Duration) -> Result<Vec<(&'static str, f64)>, Error> {
     let pair = Pair::start(kind, wait)?;
     let send = |secs: &str| pair.load(&["--secs", secs, "send", "--size", "1024", "--conns", "4", "--window", "16"]);
     // The JVM needs time to compile its hot code.
     send(if kind == ServerKind::Java { "15" } else { "2" })?;
     let cpu = || Usage::of(pair.master.pid()).cpu + Usage::of(pair.slave.pid()).cpu;
     let before = cpu();
-    let figures = send(&options.secs.to_string())?;
+    let figures = send(&duration.as_secs_f64().to_string())?;
     // Wait until the slave has also finished the queues of this load.
     std::thread::sleep(Duration::from_millis(500));
     let used = cpu() - before;

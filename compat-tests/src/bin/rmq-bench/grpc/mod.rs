@@ -1,14 +1,14 @@
 //! The gRPC service: FerroMQ's broker beside Java's broker with its proxy in local mode, which is one JVM.
 
 pub mod load;
-mod server;
+pub mod server;
 
 use std::time::Duration;
 
 use compat_tests::harness::servers::ServerKind;
 
-use crate::compare::{get, load_at};
 use crate::figures::Usage;
+use crate::suite::{get, load_at};
 use server::Server;
 
 type Error = Box<dyn std::error::Error>;
@@ -86,6 +86,7 @@ impl Round<'_> {
         rows.push(("gRPC push end to end p50 us", get(&figures, "p50_us")));
         rows.push(("gRPC push end to end p99 us", get(&figures, "p99_us")));
         rows.push(("gRPC memory after load MiB", Usage::of(server.pid()).anonymous / 1024.0));
+        server.stop();
         Ok(rows)
     }
 }

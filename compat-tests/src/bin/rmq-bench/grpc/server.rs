@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use compat_tests::harness::java::Java;
 use compat_tests::harness::process::Process;
@@ -15,9 +16,10 @@ use crate::servers::{BROKER_JVM, NAMESRV_JVM, Store, scratch};
 
 /// The number of queues of a topic.
 const QUEUES: u32 = 4;
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Dropping this kills both processes and removes the store.
-pub(super) struct Server {
+pub(crate) struct Server {
     process: Process,
     namesrv: Namesrv,
     broker_port: u16,
@@ -26,7 +28,18 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn start(kind: ServerKind, flush: &str) -> Result<Server, Error> {
+    pub(crate) fn start(kind: ServerKind, flush: &str) -> Result<Server, Error> {
+        Server::start_with((kind != ServerKind::Java).then(|| Command::new(binaries::binary("mqbroker"))), flush)
+    }
+
+    /// `command` runs an `mqbroker`.
+    pub(crate) fn start_ferromq(command: Command) -> Result<Server, Error> {
+        Server::start_with(Some(command), "ASYNC_FLUSH")
+    }
+
+    /// Without a command for FerroMQ it starts Java's servers.
+    fn start_with(ferromq: Option<Command>, flush: &str) -> Result<Server, Error> {
+        let kind = if ferromq.is_some() { ServerKind::FerroMq } else { ServerKind::Java };
         let home = scratch().join("grpc");
         let _ = fs::remove_dir_all(&home);
         fs::create_dir_all(&home)?;
@@ -41,13 +54,12 @@ impl Server {
             store.display(),
         );
         fs::write(&conf, settings)?;
-        let (process, grpc_port) = match kind {
-            ServerKind::FerroMq | ServerKind::Release => {
-                let mut command = Command::new(binaries::binary("mqbroker"));
+        let (process, grpc_port) = match ferromq {
+            Some(mut command) => {
                 command.arg("-c").arg(conf).env("ROCKETMQ_HOME", &home);
                 (Process::start("mqbroker", command, &log), broker_port)
             }
-            ServerKind::Java => {
+            None => {
                 let proxy_conf = home.join("rmq-proxy.json");
                 let settings = json!({
                     "rocketMQClusterName": "DefaultCluster", "namesrvAddr": namesrv.address(),
@@ -71,17 +83,22 @@ impl Server {
         Ok(server)
     }
 
+    /// Shuts the server down gracefully, so that an instrumented build writes its profile.
+    pub(crate) fn stop(mut self) {
+        self.process.terminate(SHUTDOWN_TIMEOUT);
+    }
+
     /// Returns the address for gRPC clients.
-    pub(super) fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.grpc_port)
     }
 
-    pub(super) fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
     }
 
     /// Creates a topic, and groups that consume it from its beginning.
-    pub(super) fn create(&self, topic: &str, groups: impl IntoIterator<Item: AsRef<str>>) -> Result<(), Error> {
+    pub(crate) fn create(&self, topic: &str, groups: impl IntoIterator<Item: AsRef<str>>) -> Result<(), Error> {
         let mut broker = Connection::open(&self.broker_address());
         let mut call = |request: Frame| match broker.call(&request) {
             response if response.code == 0 => Ok(()),

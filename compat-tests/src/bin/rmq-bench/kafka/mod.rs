@@ -1,0 +1,6 @@
+//! Apache Kafka under the loads that it has in common with RocketMQ. The load generator speaks Kafka's protocol itself,
+//! because on few cores the official clients would take most of the CPU from the broker.
+
+pub mod load;
+pub mod server;
+mod wire;

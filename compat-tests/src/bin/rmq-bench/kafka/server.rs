@@ -1,0 +1,70 @@
+//! Starts one JVM that is Kafka's broker and controller, with default settings and the Java broker's heap.
+
+use std::fs;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use compat_tests::harness::java::Java;
+use compat_tests::harness::process::Process;
+use compat_tests::harness::{maven, ports, until};
+
+use crate::servers::{BROKER_JVM, Store, scratch};
+
+/// The version in `kafka-pom.xml`.
+pub const VERSION: &str = "4.4.0";
+const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAZA";
+const FORMAT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Dropping this kills the process and removes its logs.
+pub struct Kafka {
+    process: Process,
+    address: String,
+    _home: Store,
+    /// The time from the start until it accepted a connection.
+    pub startup: Duration,
+}
+
+impl Kafka {
+    /// Formats an empty directory, and starts on it.
+    ///
+    /// # Errors
+    /// The directory cannot be written or formatted.
+    pub fn start() -> Result<Kafka, Box<dyn std::error::Error>> {
+        let home = scratch().join("kafka");
+        let _ = fs::remove_dir_all(&home);
+        fs::create_dir_all(&home)?;
+        let [address, controller] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::broker_port()));
+        let (conf, log) = (home.join("server.properties"), home.join("server.log"));
+        let settings = format!(
+            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
+             listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
+             log.dirs={}\nnum.partitions=4\n",
+            home.join("data").display()
+        );
+        fs::write(&conf, settings)?;
+        let (classes, jvm) = (maven::kafka(), BROKER_JVM.map(str::to_owned));
+        let format = Java::long(&classes, "kafka.tools.StorageTool", &[]).arguments(["format", "-t", CLUSTER_ID, "-c"]);
+        let mut format = Process::start_java("Kafka's storage tool", format.arguments([&conf]), &log);
+        if !format.wait(FORMAT_TIMEOUT).success() {
+            return Err(format.log().into());
+        }
+        let started = Instant::now();
+        let mut process =
+            Process::start_java("Kafka", Java::long(&classes, "kafka.Kafka", &jvm).arguments([conf]), &log);
+        until("Kafka's startup", || {
+            assert!(process.ended().is_none(), "{}", process.log());
+            TcpStream::connect(&address).is_ok()
+        });
+        Ok(Kafka { process, address, _home: Store(home), startup: started.elapsed() })
+    }
+
+    /// Returns the address for clients.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Returns the process id.
+    pub fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+}

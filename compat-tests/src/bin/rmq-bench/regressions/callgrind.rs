@@ -1,0 +1,73 @@
+//! Counts the instructions that all threads of a process execute during a load.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use compat_tests::harness::binaries;
+use nix::libc;
+use seccompiler::{BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition};
+use seccompiler::{SeccompFilter, SeccompRule};
+
+use super::Error;
+
+/// The directory `target/callgrind/`. It keeps the last profile of each load, for `callgrind_annotate`.
+pub(super) struct Callgrind(PathBuf);
+
+impl Callgrind {
+    pub(super) fn new() -> Result<Callgrind, Error> {
+        hide_auxiliary_vector()?;
+        let directory = binaries::target().join("callgrind");
+        let _ = fs::remove_dir_all(&directory);
+        fs::create_dir_all(&directory)?;
+        Ok(Callgrind(directory))
+    }
+
+    /// Returns the command that runs a program under callgrind.
+    pub(super) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new("valgrind");
+        command.args(["--tool=callgrind", "--fair-sched=yes", "--quiet"]);
+        command.arg(format!("--callgrind-out-file={}", self.0.join("dump").display())).arg(program);
+        command
+    }
+
+    /// Returns the result of `load`, and the instructions of the process meanwhile.
+    pub(super) fn count<R>(
+        &self,
+        pid: u32,
+        name: &str,
+        load: impl FnOnce() -> Result<R, Error>,
+    ) -> Result<(R, u64), Error> {
+        monitor(pid, "zero")?;
+        let result = load()?;
+        monitor(pid, "dump")?;
+        // Dumps are numbered, and the earlier ones have been renamed.
+        let mut files = fs::read_dir(&self.0)?.filter_map(|entry| Some(entry.ok()?.path()));
+        let dump = files.find(|file| file.file_stem().is_some_and(|stem| stem == "dump") && file.extension().is_some());
+        let profile = self.0.join(name.replace(' ', "-").replace(',', ""));
+        fs::rename(dump.ok_or("callgrind has written no profile")?, &profile)?;
+        let text = fs::read_to_string(profile)?;
+        let total = text.lines().rev().find_map(|line| line.strip_prefix("totals: "));
+        Ok((result, total.ok_or("a profile without totals")?.trim().parse()?))
+    }
+}
+
+/// Makes `prctl(PR_GET_AUXV)` fail for this thread and its children. Under Valgrind it names a vDSO that is not mapped,
+/// and rustix crashes on that. Without it rustix reads `/proc/self/auxv`, which Valgrind corrects.
+fn hide_auxiliary_vector() -> Result<(), Error> {
+    const PR_GET_AUXV: u64 = 0x4155_5856;
+    let rule =
+        SeccompRule::new(vec![SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, PR_GET_AUXV)?])?;
+    let fail = SeccompAction::Errno(libc::EINVAL.unsigned_abs());
+    let architecture = std::env::consts::ARCH.try_into()?;
+    let filter = SeccompFilter::new([(libc::SYS_prctl, vec![rule])].into(), SeccompAction::Allow, fail, architecture)?;
+    Ok(seccompiler::apply_filter(&BpfProgram::try_from(filter)?)?)
+}
+
+fn monitor(pid: u32, command: &str) -> Result<(), Error> {
+    let output = Command::new("vgdb").arg(format!("--pid={pid}")).arg(command).output()?;
+    match output.status.success() {
+        true => Ok(()),
+        false => Err(format!("vgdb {command}: {}", String::from_utf8_lossy(&output.stderr)).into()),
+    }
+}

@@ -1,0 +1,59 @@
+//! A bar chart of the CPU time per message, in SVG. Each load has a panel with its own linear scale.
+
+use super::table::{LOADS, rounded};
+use super::{Broker, Results};
+
+/// The names of the loads in the chart.
+const CHARTED: [&str; 9] = [
+    "send 128 B",
+    "send batch 32",
+    "send batch 256",
+    "pull 32",
+    "pull 1024",
+    "pop 32 and ack",
+    "send with SYNC_FLUSH",
+    "send with TLS and ACLs",
+    "all in sync",
+];
+/// In the order of [`Broker::ALL`].
+const COLOURS: [&str; 3] = ["#8c959f", "#4c8fd6", "#d9541e"];
+const COLUMNS: usize = 3;
+// In pixels.
+const MARGIN: usize = 16;
+const TITLE_HEIGHT: usize = 44;
+const PANEL_WIDTH: usize = 280;
+const PANEL_HEIGHT: usize = 96;
+const LINE_HEIGHT: usize = 20;
+const LABEL_WIDTH: usize = 76;
+const MAX_BAR_WIDTH: f64 = 140.0;
+
+pub(super) fn svg(results: &Results) -> String {
+    let (width, height) =
+        (MARGIN + COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + CHARTED.len().div_ceil(COLUMNS) * PANEL_HEIGHT);
+    let mut out = format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' font-family='sans-serif' \
+         font-size='12' fill='#1f2328'>\n<rect width='100%' height='100%' fill='#fff'/>\n\
+         <text x='{MARGIN}' y='26' font-size='15'>The broker's CPU time per message, in µs (lower is better)</text>\n"
+    );
+    for (number, (label, name)) in LOADS.into_iter().filter(|(_, name)| CHARTED.contains(name)).enumerate() {
+        let (x, y) = (MARGIN + number % COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + number / COLUMNS * PANEL_HEIGHT);
+        let panel = panel(&label.replace('`', ""), results.medians(&format!("{name} cpu us")));
+        out += &format!("<g transform='translate({x} {y})'>\n{panel}</g>\n");
+    }
+    out + "</svg>\n"
+}
+
+fn panel(title: &str, values: [Option<f64>; 3]) -> String {
+    let largest = values.into_iter().flatten().fold(f64::MIN_POSITIVE, f64::max);
+    let bars = Broker::ALL.into_iter().zip(COLOURS).zip(values).filter_map(|(style, value)| Some((style, value?)));
+    let mut out = format!("<text y='12' font-weight='bold'>{title}</text>\n");
+    for (line, ((broker, colour), value)) in (1..).zip(bars) {
+        let (top, width) = (line * LINE_HEIGHT, (value / largest * MAX_BAR_WIDTH).ceil() as usize);
+        let (baseline, value_x, name, value) = (top + 12, LABEL_WIDTH + width + 5, broker.name(), rounded(value));
+        out += &format!(
+            "<text y='{baseline}'>{name}</text><rect x='{LABEL_WIDTH}' y='{top}' width='{width}' height='15' \
+             fill='{colour}'/><text x='{value_x}' y='{baseline}'>{value}</text>\n"
+        );
+    }
+    out
+}
