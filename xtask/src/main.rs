@@ -1,6 +1,7 @@
 //! The project's tasks: `cargo xtask` lists them.
 
 mod background;
+mod bench;
 mod browser;
 mod cargo;
 mod conda;
@@ -29,15 +30,16 @@ cargo xtask TASK
   fix              formats the code and applies clippy's suggestions
   protos           generates grpc/src/proto/ from grpc/proto/messaging.proto
   compat [ARG...]  builds the binaries and the clients' programs and runs the compatibility tests; ARG goes to cargo test
-  bench [ARG...]   measures FerroMQ beside the Java broker; --help shows its arguments
+  bench [ARG...]   measures FerroMQ beside the Java broker, Kafka or a git revision; --help shows its arguments
   fuzz [TARGET...] [--minutes N]
                    feeds damaged inputs to what reads bytes from outside; fuzz TARGET FILE repeats one input
   simulate [ARG...]
                    runs brokers and controller over a bad network; --help shows its arguments
   crash [ARG...]   kills a broker under load many times and checks what it kept; --rounds 300 for the long run
   soak [ARG...]    runs clients of every kind against restarts and faults for --minutes N; --help shows its arguments
-  dist [--binary PATH] [--only ARTIFACT,...]
-                   builds tarball, deb, image and chart into target/artifacts/; --binary packs this ferromq
+  dist [--pgo | --binary PATH] [--only ARTIFACT,...]
+                   builds tarball, deb, image and chart into target/artifacts/; --pgo adds profile-guided
+                   optimization, --binary packs this ferromq
   packages [--binary PATH] [--only ARTIFACT,...] [FILTER]
                    runs dist, then installs and tests the artifacts; needs root, and installs its tools
   platforms [CHECK...]
@@ -61,7 +63,7 @@ fn main() -> ExitCode {
         Some("fuzz") => Ok(task::fuzz(&rest)),
         Some("simulate") => Ok(task::simulate(&rest)),
         Some("fix") => Ok(task::fix()),
-        Some("bench") => Ok(task::program("rmq-bench", &rest)),
+        Some("bench") => bench::run(&rest),
         Some("protos") => Ok(task::protos()),
         Some(background::TASK) => background::run_here(&rest),
         Some(programs::TASK) => programs::run_one(&rest),
