@@ -9,7 +9,6 @@ mod files;
 mod image;
 mod notices;
 mod options;
-mod pgo;
 mod tarball;
 mod tree;
 
@@ -17,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub(crate) use checks::check;
-use options::{Binary, Options};
+use options::Options;
 
 use crate::cargo::{cargo, output, program, run, target};
 
@@ -65,11 +64,7 @@ impl Dist {
         if !cfg!(target_os = "linux") {
             return Err("the artifacts are for Linux, and can be built only there".to_owned());
         }
-        let binary = match &options.binary {
-            Binary::Compiled => compile()?,
-            Binary::ProfileGuided => pgo::compile()?,
-            Binary::Given(path) => path.clone(),
-        };
+        let binary = options.binary.clone().map_or_else(compile, Ok)?;
         let staging = target().join("staging");
         let tree = staging.join(format!("ferromq-{VERSION}"));
         let dist = Self { tree, staging, artifacts: target().join("artifacts"), epoch: epoch()? };

@@ -180,11 +180,10 @@ impl Pair {
         Ok(figures)
     }
 
-    /// Only after a graceful shutdown does an instrumented FerroMQ write its profile.
+    /// Kills both. A clean stop is not needed, because the stores are deleted.
     fn end_it(mut self) {
-        for broker in [&mut self.slave, &mut self.master] {
-            if broker.kind() == ServerKind::Java { broker.kill() } else { broker.stop() }
-        }
+        self.slave.kill();
+        self.master.kill();
         self.namesrv.kill();
         let _ = fs::remove_dir_all(scratch().join("replicate"));
     }
