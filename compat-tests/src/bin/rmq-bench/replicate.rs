@@ -13,7 +13,7 @@ use structopt::StructOpt;
 
 use crate::figures::{Usage, median};
 use crate::servers::{BROKER_JVM, NAMESRV_JVM, scratch};
-use crate::suite::{Rows, get};
+use crate::suite::{JVM_WARM_UP, Rows, get};
 
 type Error = Box<dyn std::error::Error>;
 
@@ -209,7 +209,7 @@ fn in_step(kind: ServerKind, wait: Wait, duration: Duration) -> Result<Vec<(&'st
     let pair = Pair::start(kind, wait)?;
     let send = |secs: &str| pair.load(&["--secs", secs, "send", "--size", "1024", "--conns", "4", "--window", "16"]);
     // The JVM needs time to compile its hot code.
-    send(if kind == ServerKind::Java { "15" } else { "2" })?;
+    send(&if kind == ServerKind::Java { JVM_WARM_UP.as_secs() } else { 2 }.to_string())?;
     let cpu = || Usage::of(pair.master.pid()).cpu + Usage::of(pair.slave.pid()).cpu;
     let before = cpu();
     let figures = send(&duration.as_secs_f64().to_string())?;

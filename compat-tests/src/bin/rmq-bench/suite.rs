@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::harness::servers::ServerKind;
+use compat_tests::harness::until;
 use serde_json::Value;
 
 use crate::figures::Usage;
@@ -15,8 +16,11 @@ type Error = Box<dyn std::error::Error>;
 /// Figures by name. A load has the two figures `NAME messages/s` and `NAME cpu us`.
 pub type Rows = Vec<(String, f64)>;
 
-/// The time that a JVM gets to compile the code that all loads share.
-const JVM_WARM_UP: Duration = Duration::from_secs(15);
+/// The time that a JVM gets to compile the code that all loads share. On two slow cores it needs all of it.
+pub const JVM_WARM_UP: Duration = Duration::from_secs(60);
+/// A broker is idle when it uses less than this share of a core during [`IDLE_INTERVAL`].
+const IDLE_CPU_SHARE: f64 = 0.3;
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 /// Stores the same two million messages in every broker, for consumers to read from the page cache.
 const BACKLOG: [&str; 9] = ["--secs", "60", "send", "--batch", "32", "--window", "4", "--requests", "15625"];
 
@@ -53,6 +57,7 @@ impl Target {
     pub fn idle(&mut self, startup: Duration) {
         const OBSERVED: Duration = Duration::from_secs(5);
         std::thread::sleep(Duration::from_secs(2));
+        self.wait_until_idle();
         let quiet = Usage::of(self.pid);
         std::thread::sleep(OBSERVED);
         self.add("start ms", startup.as_secs_f64() * 1e3);
@@ -150,12 +155,31 @@ impl Target {
     }
 
     fn load_for(&self, duration: Duration, topic: &str, arguments: &[&str]) -> Result<Value, Error> {
-        self.load(topic, &[&["--secs", &duration.as_secs_f64().to_string()], arguments].concat())
+        let before = Usage::of(self.pid).cpu;
+        let mut figures = self.load(topic, &[&["--secs", &duration.as_secs_f64().to_string()], arguments].concat())?;
+        let messages = get(&figures, "messages");
+        if messages == 0.0 {
+            return Err(format!("{arguments:?}: no message").into());
+        }
+        // With the work that the broker has deferred.
+        figures["server_cpu_us_a_message"] = ((Usage::of(self.pid).cpu - before) * 1e6 / messages).into();
+        Ok(figures)
     }
 
     fn load(&self, topic: &str, arguments: &[&str]) -> Result<Value, Error> {
         let protocol: &[&str] = if self.product == Product::Kafka { &["--kafka"] } else { &[] };
-        load_at(&self.address, self.pid, &[protocol, &["--topic", topic], arguments].concat())
+        let figures = load_at(&self.address, self.pid, &[protocol, &["--topic", topic], arguments].concat())?;
+        self.wait_until_idle();
+        Ok(figures)
+    }
+
+    /// Java's dispatch can be many seconds behind its responses. Until it is done, consumers do not find the messages.
+    fn wait_until_idle(&self) {
+        until("an idle broker", || {
+            let before = Usage::of(self.pid).cpu;
+            std::thread::sleep(IDLE_INTERVAL);
+            Usage::of(self.pid).cpu - before < IDLE_CPU_SHARE * IDLE_INTERVAL.as_secs_f64()
+        });
     }
 
     fn is_jvm(&self) -> bool {
