@@ -23,6 +23,7 @@ use crate::failpoint::{self, Point};
 use crate::flush::Syncer;
 use crate::index::{Geometry, Index};
 use crate::lock::StoreLock;
+use crate::name_case::NameCase;
 use crate::options::StoreOptions;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::log::Checks;
@@ -47,6 +48,7 @@ impl Core {
         for dir in config.commit_log_dirs().into_iter().chain([root.join("consumequeue"), root.join("index")]) {
             create_dir(&dir).map_err(|source| io_error(&dir, source))?;
         }
+        NameCase::of(&root.join("consumequeue")).check_preserved(&root).map_err(|source| io_error(&root, source))?;
         let log = Arc::new(load_log(&config, &root, copied)?);
         let checkpoint = Arc::new(Checkpoint::open(&root.join("checkpoint"))?);
         let (queues, index) = load_derived(&config, &root, stop, &checkpoint)?;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use config::{BrokerConfig, Live};
@@ -14,12 +14,12 @@ use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGr
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::lmq::is_lmq;
-use store::{Store, StoreError};
+use store::{NameCase, Store, StoreError};
 
 use crate::limits::{self, LimitExceeded};
 use crate::names;
 use crate::tables::attributes::{self, AttributeError};
-use crate::tables::case_conflict::CaseRule;
+use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
 use crate::tables::replicated::{ChangedKeys, Replicated};
@@ -42,6 +42,7 @@ pub struct Groups {
     deletions: OnceLock<Arc<Deletions>>,
     /// For the names of retry and dead-letter topics.
     case_rule: CaseRule,
+    store: OnceLock<Weak<Store>>,
     changed_keys: ChangedKeys,
 }
 
@@ -78,6 +79,7 @@ impl Groups {
             most_created: limits::CREATED_GROUPS,
             deletions: OnceLock::new(),
             case_rule: CaseRule::default(),
+            store: OnceLock::new(),
             changed_keys: ChangedKeys::default(),
         })
     }
@@ -89,14 +91,28 @@ impl Groups {
     }
 
     /// Sets what depends on the opened store; later calls have no effect.
-    pub(crate) fn attach(&self, store: &Store) {
+    pub(crate) fn attach(&self, store: &Arc<Store>) {
         let _ = self.deletions.set(store.deletions().clone());
         self.case_rule.set(store.name_case());
+        let _ = self.store.set(Arc::downgrade(store));
     }
 
     /// The latest deletion of a group together with its offsets (`cleanOffset`).
     pub(crate) fn deletion(&self, group: &str) -> Option<Deletion> {
         self.deletions.get()?.group(group)
+    }
+
+    /// Checks a new name against the `known` ones, and against the retry and dead-letter queues of deleted groups.
+    fn check_case<'k>(&self, name: &str, known: impl Iterator<Item = &'k str>) -> Result<(), CaseConflict> {
+        self.case_rule.check(name, known)?;
+        let store = self.store.get().and_then(Weak::upgrade).filter(|store| store.name_case() == NameCase::Insensitive);
+        let topics = store.map(|store| store.topics()).unwrap_or_default();
+        let owners = topics.iter().filter_map(|topic| {
+            let rest = topic.strip_prefix(names::RETRY_PREFIX).or_else(|| topic.strip_prefix(names::DLQ_PREFIX))?;
+            let (group, popped_topic) = rest.split_at_checked(name.len())?;
+            (popped_topic.is_empty() || popped_topic.starts_with(['_', '+'])).then_some(group)
+        });
+        self.case_rule.check(name, owners)
     }
 
     fn is_light(&self, name: &str) -> bool {
@@ -144,7 +160,7 @@ impl Groups {
                 );
                 return None;
             }
-            if let Err(error) = self.case_rule.check(name, table.groups.keys().map(String::as_str)) {
+            if let Err(error) = self.check_case(name, table.groups.keys().map(String::as_str)) {
                 tracing::warn!(%error, "a consumer group was not created");
                 return None;
             }
@@ -180,7 +196,7 @@ impl Groups {
                 let current = table.groups.get(group.name()).map(|old| old.attributes.clone().unwrap_or_default());
                 if current.is_none() {
                     let known = table.groups.keys().map(String::as_str).chain(ready.iter().map(|group| group.name()));
-                    self.case_rule.check(group.name(), known)?;
+                    self.check_case(group.name(), known)?;
                 }
                 let request = group.attributes.take().unwrap_or_default();
                 group.attributes = Some(attributes::alter(attributes::GROUP, current.as_ref(), &request)?);

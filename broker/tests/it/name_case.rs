@@ -23,6 +23,7 @@ async fn a_second_spelling_is_rejected_until_the_first_is_deleted() {
     peer.put("both", 0, "", "x").await;
     peer.put("Orders", 0, "", "x").await;
     peer.create_group("Billing", "").await;
+    peer.put("%DLQ%Deleted", 0, "", "x").await;
     broker.restart(lite::enable, ignore_case).await;
 
     let mut peer = broker.connect().await;
@@ -31,6 +32,7 @@ async fn a_second_spelling_is_rejected_until_the_first_is_deleted() {
         message("ORDERS", 0, "DELAY=1;", "x"),
         create_topic("orderS"),
         lite::create_group("billing", &[]),
+        lite::create_group("deleted", &[]),
     ];
     for request in requests {
         let response = peer.call(request).await;
