@@ -136,7 +136,8 @@ impl Broker {
     fn cost(&self, path: &HotPath) -> Result<f64, Error> {
         let load =
             |secs: f64, group| self.load(path.topic, &format!("--secs {secs} {}", path.load.replace("GROUP", group)));
-        load(0.5, GROUPS[0])?;
+        // Under callgrind the first gRPC session alone takes a second.
+        load(if self.callgrind.is_some() { 3.0 } else { 0.5 }, GROUPS[0])?;
         let Some(callgrind) = &self.callgrind else {
             return Ok(get(&load(1.5, GROUPS[1])?, "server_cpu_us_a_message") * 1e3);
         };
