@@ -15,7 +15,10 @@ use parking_lot::Mutex;
 pub(crate) const READ_SIZE: usize = 128 * 1024;
 
 /// A buffer that has grown beyond this is shrunk after use.
-const MAX_KEPT: usize = 1024 * 1024;
+const MAX_CAPACITY: usize = 1024 * 1024;
+
+/// The capacity that [`shrink_idle`] leaves to an output buffer.
+const IDLE_CAPACITY: usize = 32 * 1024;
 
 static IO: LazyLock<Pool<(Vec<u8>, Vec<u8>)>> = LazyLock::new(|| Pool::new(slots(), &IO_SLOT));
 static SCRATCH: LazyLock<Pool<Vec<u8>>> = LazyLock::new(|| Pool::new(slots(), &SCRATCH_SLOT));
@@ -38,11 +41,18 @@ pub(crate) fn with_scratch<R>(use_it: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     SCRATCH.with(|frame| with_empty(frame, use_it))
 }
 
+/// Shrinks the output buffers that are not in use. Otherwise rare large responses would leave every slot at
+/// [`MAX_CAPACITY`] in time. Call it periodically: a busy worker grows its buffer again at little cost.
+pub(crate) fn shrink_idle() {
+    IO.for_each_idle(|(_, out)| out.shrink_to(IDLE_CAPACITY));
+    SCRATCH.for_each_idle(|frame| frame.shrink_to(IDLE_CAPACITY));
+}
+
 fn with_empty<R>(buffer: &mut Vec<u8>, use_it: impl FnOnce(&mut Vec<u8>) -> R) -> R {
     buffer.clear();
     let result = use_it(buffer);
     buffer.clear();
-    buffer.shrink_to(MAX_KEPT);
+    buffer.shrink_to(MAX_CAPACITY);
     result
 }
 
@@ -73,6 +83,10 @@ impl<T: Default> Pool<T> {
         let mut pooled = take(self.last_slot.get()).or_else(|| (0..self.slots.len()).find_map(take));
         use_it(pooled.as_deref_mut().unwrap_or(&mut T::default()))
     }
+
+    fn for_each_idle(&self, mut visit: impl FnMut(&mut T)) {
+        self.slots.iter().filter_map(|slot| slot.0.try_lock()).for_each(|mut value| visit(&mut value));
+    }
 }
 
 #[cfg(test)]
@@ -93,5 +107,12 @@ mod tests {
         assert_eq!(kept(), [20, 0]);
         pool.with(|_| pool.with(|second| pool.with(|third| (*second, *third) = (2, 3))));
         assert_eq!(kept(), [20, 2]);
+    }
+
+    #[test]
+    fn a_value_in_use_is_skipped_without_waiting() {
+        let pool = Pool::<u32>::new(2, &LAST_SLOT);
+        pool.with(|_| pool.for_each_idle(|visits| *visits += 1));
+        assert_eq!(pool.slots.iter().map(|slot| *slot.0.lock()).collect::<Vec<_>>(), [0, 1]);
     }
 }

@@ -142,7 +142,10 @@ impl Server {
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
-                _ = housekeeping.tick() => self.close_stale(),
+                _ = housekeeping.tick() => {
+                    self.close_stale();
+                    buffers::shrink_idle();
+                }
                 (socket, peer) = accept(&self.listener, Priority::Normal) => self.serve(socket, unmapped(peer), &tasks),
             }
         }
