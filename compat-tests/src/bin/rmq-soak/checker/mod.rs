@@ -23,7 +23,7 @@ const HISTORY_RETENTION: Duration = Duration::from_mins(10);
 /// machine.
 const MAX_SAVE_DELAY: Duration = Duration::from_secs(30);
 /// The broker rounds times to milliseconds, and uses another clock.
-const CLOCK_TOLERANCE: Duration = Duration::from_millis(20);
+pub const CLOCK_TOLERANCE: Duration = Duration::from_millis(20);
 
 /// A consumer group, as indexes into the flows and the flow's groups.
 #[derive(Clone, Copy, Debug)]
@@ -200,7 +200,7 @@ impl Checker {
         } else if !excused && let Some(reason) = progress.forbids(start..end) {
             report(Violation::Redelivered, &format!("of {age:?} ago again, {reason}"));
         }
-        progress.invisible = Some(end..start + delivery.invisible_time);
+        progress.invisible = Some(end..start + delivery.invisible_time.saturating_sub(CLOCK_TOLERANCE));
         if !std::mem::replace(&mut message.delivered, true) {
             ledger.last_stored = self.uptime;
             ledger.open.insert(id.number);

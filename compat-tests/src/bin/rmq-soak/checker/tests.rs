@@ -129,7 +129,8 @@ fn a_message_may_come_again_after_its_invisible_time_or_a_failed_ack() {
     let mut it = Fixture::new();
     let id = it.send(PULL, Outcome::Acked);
     it.receive(POP, id);
-    it.wait(INVISIBLE_TIME);
+    // The broker rounds the pop time down.
+    it.wait(INVISIBLE_TIME - Duration::from_millis(1));
     it.receive(POP, id);
     it.expect(&[]);
     it.wait(INVISIBLE_TIME - SECOND);

@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::broker::Addresses;
-use crate::checker::{Checker, GroupId, Outcome};
+use crate::checker::{CLOCK_TOLERANCE, Checker, GroupId, Outcome};
 use crate::flows::{BATCH_SIZE, Flow, Kind};
 use crate::message::Id;
 
@@ -126,7 +126,7 @@ impl Context {
     /// Records a successful ack, unless the message may have become visible before it.
     pub(super) fn confirm_before(&self, deadline: Instant, group: GroupId, id: Id) {
         let now = Instant::now();
-        if now < deadline {
+        if now + CLOCK_TOLERANCE < deadline {
             self.checker().confirmed(group, id, now);
         }
     }
