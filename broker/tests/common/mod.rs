@@ -298,6 +298,17 @@ pub fn set(mut command: Command, name: &str, value: impl ToString) -> Command {
     command.field(name, value)
 }
 
+/// Ends the transaction of a half message of the group `PG`. `outcome` is a transaction type of `sys_flag`.
+pub fn end_transaction(queue_offset: i64, log_offset: i64, outcome: i32) -> Command {
+    Command::request(RequestCode::END_TRANSACTION)
+        .field("producerGroup", "PG")
+        .field("tranStateTableOffset", queue_offset)
+        .field("commitLogOffset", log_offset)
+        .field("commitOrRollback", outcome)
+        .field("fromTransactionCheck", false)
+        .field("msgId", "id")
+}
+
 /// Removes a field of a request.
 pub fn without(mut command: Command, name: &str) -> Command {
     command.fields.retain(|(key, _)| key != name);

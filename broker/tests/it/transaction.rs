@@ -6,7 +6,7 @@ use std::process::Command as Process;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::common::client::eventually;
-use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, set};
+use crate::common::{LIMIT, Peer, TestBroker, end_transaction, message, number, pull, set};
 use broker::failover::NewRole;
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
@@ -56,13 +56,7 @@ async fn prepare(peer: &mut Peer, topic: &str, queue_id: i32, properties: &str, 
 }
 
 fn end(place: Place, how: i32) -> Command {
-    Command::request(RequestCode::END_TRANSACTION)
-        .field("producerGroup", "PG")
-        .field("tranStateTableOffset", place.queue_offset)
-        .field("commitLogOffset", place.phys_offset)
-        .field("commitOrRollback", how)
-        .field("fromTransactionCheck", false)
-        .field("msgId", "id")
+    end_transaction(place.queue_offset, place.phys_offset, how)
 }
 
 async fn must_end(peer: &mut Peer, place: Place, how: i32) {

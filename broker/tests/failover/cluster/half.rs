@@ -1,9 +1,9 @@
 //! Half messages, and the requests that end their transactions.
 
-use remoting::{Command, RequestCode};
+use remoting::Command;
 use store::record::MessageId;
 
-use crate::common::number;
+use crate::common::{end_transaction, number, set};
 
 /// The position of a half message.
 #[derive(Clone, Copy, Debug)]
@@ -24,12 +24,6 @@ impl Half {
 
     /// `outcome` is a transaction type of `sys_flag`.
     pub fn end(self, outcome: i32) -> Command {
-        Command::request(RequestCode::END_TRANSACTION)
-            .field("producerGroup", "PG")
-            .field("tranStateTableOffset", self.queue_offset)
-            .field("commitLogOffset", self.log_offset)
-            .field("commitOrRollback", outcome)
-            .field("fromTransactionCheck", true)
-            .field("msgId", "id")
+        set(end_transaction(self.queue_offset, self.log_offset, outcome), "fromTransactionCheck", true)
     }
 }
