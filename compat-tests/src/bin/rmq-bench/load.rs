@@ -19,6 +19,7 @@ use crate::end_to_end::end_to_end;
 use crate::figures::Usage;
 use crate::frames::{Answers, Template, records};
 use crate::transaction::{Templates, transactions};
+use crate::window::Window;
 use crate::{grpc, kafka, orderly, pop, sql};
 
 /// Set if all connections use TLS.
@@ -209,13 +210,11 @@ async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
             kafka::load::run(options, started + Duration::from_secs_f64(options.secs), &counters).await?;
         }
         Kind::Send { conns, window, size, batch, keys, requests } => {
-            let tasks = (0..*conns).map(|at| {
-                let template = |queue| send_template(options, queue, *size, *batch, *keys);
+            let tasks = (0..*conns as u32).map(|first| {
+                let template = |queue| send_template(options, (first + queue) % options.queues, *size, *batch, *keys);
                 let templates = (0..options.queues).map(template).collect();
-                let end = started + Duration::from_secs_f64(options.secs);
-                let requests = requests.unwrap_or(u32::MAX);
-                let sending = Sending { window: *window, first: at as u32, requests, end };
-                tokio::task::spawn_local(send(options.broker.clone(), templates, sending, *batch, counters.clone()))
+                let window = Window::new(*window, *requests, started + Duration::from_secs_f64(options.secs));
+                tokio::task::spawn_local(send(options.broker.clone(), templates, window, *batch, counters.clone()))
             });
             all(tasks.collect()).await?;
         }
@@ -380,46 +379,30 @@ fn signed(options: &Options, code: RequestCode, fields: &[(&str, String)], body:
     Template::new(code, &fields, body)
 }
 
-pub(crate) struct Sending {
-    pub(crate) window: usize,
-    pub(crate) first: u32,
-    pub(crate) requests: u32,
-    pub(crate) end: Instant,
-}
-
 async fn send(
     broker: String,
     mut templates: Vec<Template>,
-    sending: Sending,
+    mut window: Window,
     batch: usize,
     counters: Rc<Counters>,
 ) -> std::io::Result<()> {
     let mut socket = connect(&broker).await?;
     let (mut answers, mut out) = (Answers::new(), Vec::new());
-    let mut sent_at = vec![Instant::now(); 1 << 16];
-    let (mut next, mut in_flight) = (0u32, 0);
+    let queues = templates.len();
     loop {
-        let now = Instant::now();
-        if now < sending.end && next < sending.requests {
-            while in_flight < sending.window && next < sending.requests {
-                let queue = (next + sending.first) as usize % templates.len();
-                templates[queue].write(next, &mut out);
-                sent_at[(next & 0xffff) as usize] = now;
-                next += 1;
-                in_flight += 1;
-            }
-            socket.write_all(&out).await?;
-            out.clear();
-        } else if in_flight == 0 {
+        out.clear();
+        window.fill(|id| templates[id as usize % queues].write(id, &mut out));
+        if window.is_empty() {
             return Ok(());
         }
-        in_flight -= answers
+        socket.write_all(&out).await?;
+        answers
             .read(&mut socket, |answer| {
                 match answer.code() {
                     0 => counters.add(batch as u64),
                     _ => counters.failed(),
                 }
-                counters.took(sent_at[(answer.request() & 0xffff) as usize].elapsed().as_micros());
+                counters.took(window.complete(answer.request()).as_micros());
             })
             .await?;
     }

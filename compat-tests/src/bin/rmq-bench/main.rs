@@ -27,6 +27,7 @@ mod timer;
 mod timer_crash;
 mod transaction;
 mod warm;
+mod window;
 
 use structopt::StructOpt;
 

@@ -55,14 +55,14 @@ impl Target {
 
     /// Measures a broker that has just started.
     pub fn idle(&mut self, startup: Duration) {
-        const OBSERVED: Duration = Duration::from_secs(5);
+        const IDLE_SAMPLE_DURATION: Duration = Duration::from_secs(5);
         std::thread::sleep(Duration::from_secs(2));
         self.wait_until_idle();
         let quiet = Usage::of(self.pid);
-        std::thread::sleep(OBSERVED);
+        std::thread::sleep(IDLE_SAMPLE_DURATION);
         self.add("start ms", startup.as_secs_f64() * 1e3);
         self.add("memory after start MiB", quiet.anonymous / 1024.0);
-        self.add("idle cpu %", (Usage::of(self.pid).cpu - quiet.cpu) / OBSERVED.as_secs_f64() * 100.0);
+        self.add("idle cpu %", (Usage::of(self.pid).cpu - quiet.cpu) / IDLE_SAMPLE_DURATION.as_secs_f64() * 100.0);
     }
 
     /// Runs the loads that all brokers have.

@@ -9,7 +9,8 @@ use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
 use super::wire::{self, CORRELATION_ID_AT, Partition};
-use crate::load::{Counters, Kind, Options, Sending, all, connect};
+use crate::load::{Counters, Kind, Options, all, connect};
+use crate::window::Window;
 
 const TOPIC_TIMEOUT: Duration = Duration::from_secs(30);
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -61,10 +62,10 @@ pub(crate) async fn run(options: &Options, end: Instant, counters: &Rc<Counters>
             let value = vec![b'x'; size];
             for first in 0..conns as u32 {
                 let request = |index| wire::produce(Partition { topic: &options.topic, index }, &value, batch);
-                let frames = (0..options.queues).map(request).collect();
-                let sending = Sending { window, first, requests: requests.unwrap_or(u32::MAX), end };
+                let frames = (0..options.queues).map(|queue| request((first + queue) % options.queues)).collect();
+                let window = Window::new(window, requests, end);
                 let connection = Connection::open(&options.broker).await?;
-                tasks.push(spawn_local(send(connection, frames, sending, batch as u64, counters.clone())));
+                tasks.push(spawn_local(send(connection, frames, window, batch as u64, counters.clone())));
             }
         }
         Kind::Pull { max, again: true } => {
@@ -84,26 +85,22 @@ pub(crate) async fn run(options: &Options, end: Instant, counters: &Rc<Counters>
 async fn send(
     mut connection: Connection,
     frames: Vec<Vec<u8>>,
-    sending: Sending,
+    mut window: Window,
     batch: u64,
     counters: Rc<Counters>,
 ) -> io::Result<()> {
-    let (mut sent_at, mut out) = (vec![Instant::now(); sending.window], Vec::new());
-    let (mut next, mut in_flight) = (0u32, 0);
+    let mut out = Vec::new();
     loop {
-        let now = Instant::now();
-        while now < sending.end && next < sending.requests && in_flight < sending.window {
+        out.clear();
+        window.fill(|id| {
             let id_at = out.len() + CORRELATION_ID_AT;
-            out.extend_from_slice(&frames[(next + sending.first) as usize % frames.len()]);
-            out[id_at..id_at + 4].copy_from_slice(&next.to_be_bytes());
-            sent_at[next as usize % sending.window] = now;
-            (next, in_flight) = (next + 1, in_flight + 1);
-        }
-        if in_flight == 0 {
+            out.extend_from_slice(&frames[id as usize % frames.len()]);
+            out[id_at..id_at + 4].copy_from_slice(&id.to_be_bytes());
+        });
+        if window.is_empty() {
             return Ok(());
         }
         connection.socket.write_all(&out).await?;
-        out.clear();
         if connection.socket.fill_buf().await?.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -113,8 +110,7 @@ async fn send(
                 0 => counters.add(batch),
                 _ => counters.failed(),
             }
-            counters.took(sent_at[id as usize % sending.window].elapsed().as_micros());
-            in_flight -= 1;
+            counters.took(window.complete(id).as_micros());
         }
     }
 }

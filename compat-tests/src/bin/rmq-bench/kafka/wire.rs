@@ -8,7 +8,7 @@ pub(super) const CORRELATION_ID_AT: usize = 8;
 const BATCH_PREFIX: usize = 12;
 /// The position of the number of records in a record batch.
 const RECORD_COUNT_AT: usize = 57;
-const NONE: i8 = -1;
+const NULL_FIELD: i8 = -1;
 
 #[derive(Clone, Copy)]
 enum Api {
@@ -44,7 +44,7 @@ pub(super) fn metadata(topic: &str) -> Vec<u8> {
 pub(super) fn produce(partition: Partition<'_>, value: &[u8], count: usize) -> Vec<u8> {
     request(Api::Produce, |out| {
         // Transactional id, acks, timeout.
-        out.put_i16(NONE.into());
+        out.put_i16(NULL_FIELD.into());
         out.put_i16(1);
         out.put_i32(30_000);
         put_partition(out, partition);
@@ -56,7 +56,7 @@ pub(super) fn produce(partition: Partition<'_>, value: &[u8], count: usize) -> V
 pub(super) fn fetch(partition: Partition<'_>, offset: u64, max_bytes: u32) -> Vec<u8> {
     request(Api::Fetch, |out| {
         // Replica id, maximum wait, minimum and maximum bytes, isolation level.
-        [NONE.into(), 0, 0, i32::MAX].into_iter().for_each(|field| out.put_i32(field));
+        [NULL_FIELD.into(), 0, 0, i32::MAX].into_iter().for_each(|field| out.put_i32(field));
         out.put_u8(0);
         put_partition(out, partition);
         out.put_u64(offset);
@@ -99,11 +99,11 @@ fn partition_error(response: &mut &[u8]) -> i16 {
 }
 
 fn request(api: Api, body: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
-    const VERSION: i16 = 4;
+    const API_VERSION: i16 = 4;
     let mut frame = Vec::new();
     put_sized(&mut frame, |out| {
         out.put_i16(api as i16);
-        out.put_i16(VERSION);
+        out.put_i16(API_VERSION);
         out.put_u32(0);
         put_text(out, "bench");
         body(out);
@@ -117,14 +117,16 @@ fn put_batch(out: &mut Vec<u8>, value: &[u8], count: usize) {
     // Attributes, last offset delta, first and last timestamp, producer id and epoch, sequence, number of records.
     let mut checked = vec![0, 0];
     checked.put_u32(count as u32 - 1);
-    [now, now, NONE.into()].into_iter().for_each(|field| checked.put_i64(field));
-    checked.put_i16(NONE.into());
-    checked.put_i32(NONE.into());
+    [now, now, NULL_FIELD.into()].into_iter().for_each(|field| checked.put_i64(field));
+    checked.put_i16(NULL_FIELD.into());
+    checked.put_i32(NULL_FIELD.into());
     checked.put_u32(count as u32);
     for offset_delta in 0..count as i64 {
         // Attributes, timestamp delta, offset delta, key, value, headers.
         let mut record = vec![0];
-        [0, offset_delta, NONE.into(), value.len() as i64].into_iter().for_each(|field| put_varint(&mut record, field));
+        [0, offset_delta, NULL_FIELD.into(), value.len() as i64]
+            .into_iter()
+            .for_each(|field| put_varint(&mut record, field));
         record.extend(value);
         put_varint(&mut record, 0);
         put_varint(&mut checked, record.len() as i64);
@@ -133,7 +135,7 @@ fn put_batch(out: &mut Vec<u8>, value: &[u8], count: usize) {
     out.put_u64(0);
     put_sized(out, |out| {
         // The leader epoch.
-        out.put_i32(NONE.into());
+        out.put_i32(NULL_FIELD.into());
         out.put_u8(MAGIC);
         out.put_u32(crc32c::crc32c(&checked));
         out.extend(checked);

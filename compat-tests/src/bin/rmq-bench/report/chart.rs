@@ -19,7 +19,7 @@ const CHARTED: [&str; 9] = [
 const COLOURS: [&str; 3] = ["#8c959f", "#4c8fd6", "#d9541e"];
 const COLUMNS: usize = 3;
 // In pixels.
-const MARGIN: usize = 16;
+const MARGIN_PIXELS: usize = 16;
 const TITLE_HEIGHT: usize = 44;
 const PANEL_WIDTH: usize = 280;
 const PANEL_HEIGHT: usize = 96;
@@ -29,14 +29,14 @@ const MAX_BAR_WIDTH: f64 = 140.0;
 
 pub(super) fn svg(results: &Results) -> String {
     let (width, height) =
-        (MARGIN + COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + CHARTED.len().div_ceil(COLUMNS) * PANEL_HEIGHT);
+        (MARGIN_PIXELS + COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + CHARTED.len().div_ceil(COLUMNS) * PANEL_HEIGHT);
     let mut out = format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' font-family='sans-serif' \
          font-size='12' fill='#1f2328'>\n<rect width='100%' height='100%' fill='#fff'/>\n\
-         <text x='{MARGIN}' y='26' font-size='15'>The broker's CPU time per message, in µs (lower is better)</text>\n"
+         <text x='{MARGIN_PIXELS}' y='26' font-size='15'>The broker's CPU time per message, in µs (lower is better)</text>\n"
     );
     for (number, (label, name)) in LOADS.into_iter().filter(|(_, name)| CHARTED.contains(name)).enumerate() {
-        let (x, y) = (MARGIN + number % COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + number / COLUMNS * PANEL_HEIGHT);
+        let (x, y) = (MARGIN_PIXELS + number % COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + number / COLUMNS * PANEL_HEIGHT);
         let panel = panel(&label.replace('`', ""), results.medians(&format!("{name} cpu us")));
         out += &format!("<g transform='translate({x} {y})'>\n{panel}</g>\n");
     }
