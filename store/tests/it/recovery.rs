@@ -659,7 +659,7 @@ fn a_kill_while_threads_append() {
 }
 
 #[test]
-fn a_long_tail_is_checkpointed_before_the_interval() {
+fn a_long_tail_is_checkpointed_before_the_interval_and_survives_a_power_loss() {
     let dir = faults_support::Dir::new().with(
         "\nmappedFileSizeCommitLog=67108864\nflushIntervalConsumeQueue=3600000\nflushConsumeQueueThoroughInterval=3600000",
     );
@@ -669,5 +669,17 @@ fn a_long_tail_is_checkpointed_before_the_interval() {
     let checkpointed =
         || store::checkpoint::Checkpoint::open(&dir.path("checkpoint")).unwrap().logics_phys_offset.get();
     test_support::wait_for("the checkpoint", || checkpointed() > 120 << 20);
+    for key in ["written", "lost"] {
+        faults_support::send(&store, "T", 0, key, b"behind the checkpoint");
+    }
+    let mut whole = faults_support::messages(&store);
+    let lost = whole.pop().unwrap();
+    let crashed = dir.copy().restarted();
+    store.close();
+    faults_support::zero(&crashed.log_file(128 << 20), lost.phys - (128 << 20));
+    let store = crashed.open();
+    assert_eq!(faults_support::messages(&store), whole);
+    assert_eq!(store.query("T", "written", 8, 0..i64::MAX).records.len(), 1);
+    assert_eq!(faults_support::send(&store, "T", 0, "new", b"new").queue_offset, lost.offset);
     store.close();
 }
