@@ -62,6 +62,8 @@ const ROWS: &[(&str, bool)] = &[
     ("send 1 KiB with TLS cpu us", false),
     ("send with TLS and ACLs messages/s", true),
     ("send with TLS and ACLs cpu us", false),
+    ("send with SYNC_FLUSH messages/s", true),
+    ("send with SYNC_FLUSH cpu us", false),
     ("send batch 32 messages/s", true),
     ("send batch 32 cpu us", false),
     ("send batch 256 messages/s", true),
@@ -175,8 +177,10 @@ fn one_round(kind: ServerKind, options: &Options) -> Result<Rows, Error> {
     target.sends_and_pulls()?;
     target.features()?;
     target.throughput("send 1 KiB with TLS", "Bench1k", &["--tls", "send", "--size", "1024"])?;
+    target.transactions()?;
     servers.stop();
-    Ok([target.rows, pops(kind, options)?, suite::tls_and_acls(kind, duration)?, grpc()?].concat())
+    let modes = [suite::sync_flush(kind, duration)?, suite::tls_and_acls(kind, duration)?].concat();
+    Ok([target.rows, pops(kind, options)?, modes, grpc()?].concat())
 }
 
 /// Pop consumption.

@@ -103,6 +103,9 @@ impl Servers {
             .store(&store.0)
             .set("mappedFileSizeCommitLog", "1073741824")
             .set("diskMaxUsedSpaceRatio", "95")
+            // FerroMQ's defaults. Java's would cut a large pull to 32 messages.
+            .set("maxTransferCountOnMessageInMemory", "1024")
+            .set("maxTransferBytesOnMessageInMemory", "1048576")
             .set("sendThreadPoolQueueCapacity", "100000")
             .set("osPageCacheBusyTimeOutMills", "1000")
             .set("enablePropertyFilter", "true")

@@ -1,10 +1,9 @@
 //! The groups of loads that [`compare`](crate::compare) and [`report`](crate::report) run against each broker.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use compat_tests::harness::servers::ServerKind;
-use compat_tests::harness::until;
 use serde_json::Value;
 
 use crate::figures::Usage;
@@ -21,6 +20,7 @@ pub const JVM_WARM_UP: Duration = Duration::from_secs(60);
 /// A broker is idle when it uses less than this share of a core during [`IDLE_INTERVAL`].
 const IDLE_CPU_SHARE: f64 = 0.3;
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Stores the same two million messages in every broker, for consumers to read from the page cache.
 const BACKLOG: [&str; 9] = ["--secs", "60", "send", "--batch", "32", "--window", "4", "--requests", "15625"];
 
@@ -100,11 +100,18 @@ impl Target {
         self.throughput("orderly", "BenchPull", &["orderly"])?;
         self.load("BenchFilter", &["filtered-send"])?;
         self.throughput("filtered pull", "BenchFilter", &["filtered-pull"])?;
-        self.throughput("transaction", "BenchTx", &["transaction"])?;
         self.end_to_end("end to end", "BenchE2e", &["end-to-end"])?;
         let figures = self.load("BenchE2e", &["--secs", "8", "idle", "--conns", "5000"])?;
         self.add("idle connection KiB", get(&figures, "kib_a_connection"));
         Ok(())
+    }
+
+    /// Runs transactions. They must be the last load, because Java's transaction check stays busy for minutes afterwards.
+    ///
+    /// # Errors
+    /// The load fails.
+    pub fn transactions(&mut self) -> Result<(), Error> {
+        self.throughput("transaction", "BenchTx", &["transaction"]).map(drop)
     }
 
     /// Runs the loads of pop consumers, after [`Target::warm_up`].
@@ -175,11 +182,15 @@ impl Target {
 
     /// Java's dispatch can be many seconds behind its responses. Until it is done, consumers do not find the messages.
     fn wait_until_idle(&self) {
-        until("an idle broker", || {
+        let deadline = Instant::now() + IDLE_TIMEOUT;
+        while Instant::now() < deadline {
             let before = Usage::of(self.pid).cpu;
             std::thread::sleep(IDLE_INTERVAL);
-            Usage::of(self.pid).cpu - before < IDLE_CPU_SHARE * IDLE_INTERVAL.as_secs_f64()
-        });
+            if Usage::of(self.pid).cpu - before < IDLE_CPU_SHARE * IDLE_INTERVAL.as_secs_f64() {
+                return;
+            }
+        }
+        eprintln!("! the broker is still busy after {IDLE_TIMEOUT:?}; the next figure includes that work");
     }
 
     fn is_jvm(&self) -> bool {

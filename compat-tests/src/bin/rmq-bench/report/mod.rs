@@ -135,6 +135,7 @@ fn measure_rocketmq(kind: ServerKind, duration: Duration, filler: &Filler) -> Re
     target.sends_and_pulls()?;
     target.features()?;
     target.pops()?;
+    target.transactions()?;
     drop(servers);
     for mode in [suite::sync_flush, suite::tls_and_acls, replicate::all_in_sync] {
         // The deleted store has left free memory.
