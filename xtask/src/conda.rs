@@ -9,6 +9,8 @@ use crate::packages::not_on_path;
 
 pub(crate) const HELM: Program = Program { name: "helm", package: "kubernetes-helm" };
 pub(crate) const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose" };
+/// Reads the profiles of the LLVM version that `rust-toolchain.toml` implies. Debian's package is `llvm-22`.
+pub(crate) const LLVM_PROFDATA: Program = Program { name: "llvm-profdata-22", package: "llvm-tools-22" };
 
 /// A program and its package in conda-forge.
 pub(crate) struct Program {
@@ -41,7 +43,7 @@ impl Program {
 /// Returns the PATH with the installed programs at its end.
 pub(crate) fn path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for program in [HELM, COMPOSE] {
+    for program in [HELM, COMPOSE, LLVM_PROFDATA] {
         path.push(":");
         path.push(program.prefix().join("bin"));
     }

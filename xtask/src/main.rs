@@ -37,8 +37,9 @@ cargo xtask TASK
                    runs brokers and controller over a bad network; --help shows its arguments
   crash [ARG...]   kills a broker under load many times and checks what it kept; --rounds 300 for the long run
   soak [ARG...]    runs clients of every kind against restarts and faults for --minutes N; --help shows its arguments
-  dist [--binary PATH] [--only ARTIFACT,...]
-                   builds tarball, deb, image and chart into target/artifacts/; --binary packs this ferromq
+  dist [--pgo | --binary PATH] [--only ARTIFACT,...]
+                   builds tarball, deb, image and chart into target/artifacts/; --pgo adds profile-guided
+                   optimization, --binary packs this ferromq
   packages [--binary PATH] [--only ARTIFACT,...] [FILTER]
                    runs dist, then installs and tests the artifacts; needs root, and installs its tools
   platforms [CHECK...]

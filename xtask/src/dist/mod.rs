@@ -9,6 +9,7 @@ mod files;
 mod image;
 mod notices;
 mod options;
+mod pgo;
 mod tarball;
 mod tree;
 
@@ -16,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub(crate) use checks::check;
-use options::Options;
+use options::{Binary, Options};
 
 use crate::cargo::{cargo, output, program, run, target};
 
@@ -64,7 +65,11 @@ impl Dist {
         if !cfg!(target_os = "linux") {
             return Err("the artifacts are for Linux, and can be built only there".to_owned());
         }
-        let binary = options.binary.clone().map_or_else(compile, Ok)?;
+        let binary = match &options.binary {
+            Binary::Compiled => compile()?,
+            Binary::ProfileGuided => pgo::compile()?,
+            Binary::Given(path) => path.clone(),
+        };
         let staging = target().join("staging");
         let tree = staging.join(format!("ferromq-{VERSION}"));
         let dist = Self { tree, staging, artifacts: target().join("artifacts"), epoch: epoch()? };

@@ -6,12 +6,21 @@ use super::ARTIFACTS;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Options {
-    /// A built `ferromq`, as an absolute path.
-    pub(super) binary: Option<PathBuf>,
+    pub(super) binary: Binary,
     /// The names of the artifacts to build; all if empty.
     only: Vec<String>,
     /// The other arguments.
     pub(super) rest: Vec<String>,
+}
+
+/// Where the packed `ferromq` comes from.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum Binary {
+    #[default]
+    Compiled,
+    ProfileGuided,
+    /// An absolute path.
+    Given(PathBuf),
 }
 
 impl Options {
@@ -23,8 +32,10 @@ impl Options {
             match argument.as_str() {
                 "--binary" => {
                     let path = value()?;
-                    options.binary = Some(std::fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?);
+                    options.binary =
+                        Binary::Given(std::fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?);
                 }
+                "--pgo" => options.binary = Binary::ProfileGuided,
                 "--only" => options.only.extend(value()?.split(',').map(str::to_owned)),
                 _ => options.rest.push(argument.clone()),
             }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::servers::{Broker, BrokerOptions, Namesrv, ServerKind};
@@ -13,7 +12,7 @@ use structopt::StructOpt;
 
 use crate::figures::{Usage, median};
 use crate::servers::{BROKER_JVM, NAMESRV_JVM, scratch};
-use crate::suite::{JVM_WARM_UP, Rows, get};
+use crate::suite::{JVM_WARM_UP, Rows, get, load_at};
 
 type Error = Box<dyn std::error::Error>;
 
@@ -166,24 +165,14 @@ impl Pair {
     }
 
     fn load(&self, arguments: &[&str]) -> Result<Value, Error> {
-        let output = Command::new(std::env::current_exe()?)
-            .args(["load", "--broker", &self.master.address()])
-            .args(arguments)
-            .output()?;
-        if !output.status.success() {
-            return Err(format!("{arguments:?}: {}", String::from_utf8_lossy(&output.stderr)).into());
-        }
-        let figures: Value = serde_json::from_slice(&output.stdout)?;
-        if get(&figures, "bad") > 0.0 {
-            eprintln!("! {} requests failed", figures["bad"]);
-        }
-        Ok(figures)
+        load_at(&self.master.address(), self.master.pid(), arguments)
     }
 
-    /// Kills both. A clean stop is not needed, because the stores are deleted.
+    /// Only after a graceful shutdown does an instrumented FerroMQ write its profile.
     fn end_it(mut self) {
-        self.slave.kill();
-        self.master.kill();
+        for broker in [&mut self.slave, &mut self.master] {
+            if broker.kind() == ServerKind::Java { broker.kill() } else { broker.stop() }
+        }
         self.namesrv.kill();
         let _ = fs::remove_dir_all(scratch().join("replicate"));
     }

@@ -86,6 +86,7 @@ impl Round<'_> {
         rows.push(("gRPC push end to end p50 us", get(&figures, "p50_us")));
         rows.push(("gRPC push end to end p99 us", get(&figures, "p99_us")));
         rows.push(("gRPC memory after load MiB", Usage::of(server.pid()).anonymous / 1024.0));
+        server.stop();
         Ok(rows)
     }
 }

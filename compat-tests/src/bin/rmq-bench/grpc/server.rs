@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use compat_tests::harness::java::Java;
 use compat_tests::harness::process::Process;
@@ -15,6 +16,7 @@ use crate::servers::{BROKER_JVM, NAMESRV_JVM, Store, scratch};
 
 /// The number of queues of a topic.
 const QUEUES: u32 = 4;
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Dropping this kills both processes and removes the store.
 pub(crate) struct Server {
@@ -79,6 +81,11 @@ impl Server {
             server.namesrv.knows(&server.broker_address()) && Connection::try_open(&server.address()).is_ok()
         });
         Ok(server)
+    }
+
+    /// Shuts the server down gracefully, so that an instrumented build writes its profile.
+    pub(crate) fn stop(mut self) {
+        self.process.terminate(SHUTDOWN_TIMEOUT);
     }
 
     /// Returns the address for gRPC clients.

@@ -1,0 +1,45 @@
+//! Profile-guided optimization: builds an instrumented `ferromq`, runs the benchmarks against it, and builds it again
+//! with the recorded profile. Everything is in `target/pgo/`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::files;
+use crate::cargo::{cargo, output, run, target};
+use crate::conda::LLVM_PROFDATA;
+
+/// The arguments of `rmq-bench` for the training. Code that they do not reach is optimized for size.
+const TRAINING: [&str; 2] = [
+    "compare --ours --cold --rounds 1 --secs 1 --idle-consumers 100",
+    "replicate --ours --rounds 1 --secs 1 --backlog 64",
+];
+
+/// Returns the path of the optimized program.
+pub(super) fn compile() -> Result<PathBuf, String> {
+    let mut merge = LLVM_PROFDATA.provide()?;
+    let directory = target().join("pgo");
+    let (programs, raw, profile) = (directory.join("bin"), directory.join("raw"), directory.join("merged.profdata"));
+    files::recreate(&raw)?;
+    files::recreate(&programs)?;
+    let instrumented = build(&directory, "profile-generate", &raw)?;
+    for name in ["mqbroker", "mqnamesrv", "mqcontroller"] {
+        files::link(&instrumented.to_string_lossy(), &programs.join(name))?;
+    }
+    for arguments in TRAINING {
+        let mut bench = cargo();
+        bench.args(["run", "--locked", "--package", "compat-tests", "--bin", "rmq-bench", "--"]);
+        run(bench.args(arguments.split(' ')).env("FERROMQ_BIN_DIR", &programs))?;
+    }
+    run(merge.args(["merge", "--output"]).arg(&profile).arg(&raw))?;
+    build(&directory, "profile-use", &profile)
+}
+
+fn build(directory: &Path, option: &str, path: &Path) -> Result<PathBuf, String> {
+    // With an explicit target the flag does not apply to build scripts and macros.
+    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
+    let mut command = cargo();
+    command.args(["build", "--locked", "--profile", "dist", "--package", "ferromq", "--target", host.trim()]);
+    command.arg("--target-dir").arg(directory);
+    run(command.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display())))?;
+    Ok(directory.join(host.trim()).join("dist/ferromq"))
+}
