@@ -6,6 +6,7 @@
 mod callgrind;
 mod revision;
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::process::Command;
 
@@ -32,7 +33,7 @@ pub struct Options {
     tolerance: f64,
     /// Measure CPU time in this many alternating rounds, instead of instructions
     #[structopt(long, value_name = "rounds")]
-    cpu_time: Option<usize>,
+    cpu_time: Option<NonZeroUsize>,
     /// Only the paths whose names contain this text
     #[structopt(long, default_value = "")]
     only: String,
@@ -63,14 +64,17 @@ const HOT_PATHS: [HotPath; 7] = [
 /// # Errors
 /// A build or a load fails, or a path has regressed.
 pub fn run(options: &Options) -> Result<(), Error> {
+    let paths: Vec<&HotPath> = HOT_PATHS.iter().filter(|path| path.name.contains(&options.only)).collect();
+    if paths.is_empty() {
+        return Err(format!("--only matches none of: {}", HOT_PATHS.map(|path| path.name).join("; ")).into());
+    }
     let other = match Path::new(&options.against).canonicalize() {
         Ok(program) if program.is_file() => program,
         _ => revision::broker(&options.against)?,
     };
     let programs = [other, binaries::binary("mqbroker")];
-    let paths: Vec<&HotPath> = HOT_PATHS.iter().filter(|path| path.name.contains(&options.only)).collect();
     let (unit, rounds) = match options.cpu_time {
-        Some(rounds) => (Unit::Nanoseconds, rounds),
+        Some(rounds) => (Unit::Nanoseconds, rounds.get()),
         None => (Unit::Instructions, 1),
     };
     let filler = (unit == Unit::Nanoseconds).then(|| Filler::new(&scratch())).transpose()?;
