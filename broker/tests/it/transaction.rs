@@ -55,6 +55,7 @@ async fn prepare(peer: &mut Peer, topic: &str, queue_id: i32, properties: &str, 
     Place { queue_offset: number(&answer, "queueOffset"), phys_offset: id.phys_offset as i64 }
 }
 
+/// Builds an `END_TRANSACTION` request.
 fn end(place: Place, how: i32) -> Command {
     end_transaction(place.queue_offset, place.phys_offset, how)
 }
