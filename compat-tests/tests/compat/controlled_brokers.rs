@@ -140,9 +140,12 @@ impl Group {
         self.controller.stop();
         self.controller.start_again_as(ServerKind::FerroMq);
         let has_asked = |broker: &Broker| broker.log().contains("the controllers do not know the broker's id");
-        until("a question to the empty controller", || self.brokers.iter().any(has_asked));
+        // The master's first report restores the group, before or after the import and without that warning.
+        let is_known = || self.controller.replicas(GROUP).is_some();
+        until("a question to the empty controller", || self.brokers.iter().any(has_asked) || is_known());
         assert_eq!(send(&self.brokers[master], "without a controller that knows the group"), Some(0));
-        mqcontroller(&["import", "-a", &controller, &file]);
+        let import = Command::new(binary("mqcontroller")).args(["import", "-a", &controller, &file]).status().unwrap();
+        assert!(import.success() || is_known(), "the import: {import}");
         until("the group as before", || self.replicas() == before);
     }
 
