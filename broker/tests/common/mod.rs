@@ -64,6 +64,14 @@ impl TestBroker {
     }
 }
 
+/// Waits until the timer has scheduled every message that was stored before the call.
+pub async fn wait_until_scheduled(broker: &Running) {
+    let (store, timer) = (&broker.parts().store, broker.parts().timer.as_ref().unwrap());
+    // A send can be acknowledged before its dispatch, and until then the timer does not count it.
+    let end = store.wrote().get();
+    client::until(|| store.dispatched() >= end && timer.untaken() == 0).await;
+}
+
 /// Returns the configuration of the test cases: name `bk1`, cluster `C1`, a free port, the store in `root`,
 /// small files, no name server.
 pub fn setup(root: &Path, adjust: impl FnOnce(&mut BrokerSetup)) -> BrokerSetup {

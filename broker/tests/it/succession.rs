@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::pop::{bodies, pop, taken};
 use crate::common::client::until;
-use crate::common::{Peer, TestBroker, name_server, number, pull, set};
+use crate::common::{Peer, TestBroker, name_server, number, pull, set, wait_until_scheduled};
 use broker::Running;
 use config::{BrokerRole, BrokerSetup};
 use remoting::{Command, RequestCode, ResponseCode};
@@ -146,7 +146,7 @@ async fn messages_due_without_a_master_go_to_another_group() {
     assert_eq!(peer.call(half).await.code, 0);
     world.copied().await;
     // The slave knows the progress of the master's timer.
-    until(|| world.master().parts().timer.as_ref().unwrap().untaken() == 0).await;
+    wait_until_scheduled(world.master()).await;
     world.slave.parts().slave.sync.copy_timer_marks().await.unwrap();
     world.stop_master().await;
 
@@ -177,7 +177,7 @@ async fn popped_messages_come_again_from_another_group() {
     assert_eq!(other.call(pop("G", "T1", 0)).await.code, 210);
     peer.put("T1", 0, "K=v", "popped").await;
     assert_eq!(taken(&peer.call(set(pop("G", "T1", 0), "invisibleTime", 5000)).await).len(), 1);
-    until(|| world.master().parts().timer.as_ref().unwrap().untaken() == 0).await;
+    wait_until_scheduled(world.master()).await;
     world.copied().await;
     world.slave.parts().slave.sync.copy_timer_marks().await.unwrap();
     world.stop_master().await;

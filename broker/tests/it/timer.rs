@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::common::client::until;
-use crate::common::{Peer, Stored, TestBroker, batch, message, number, pull, records};
+use crate::common::{Peer, Stored, TestBroker, batch, message, number, pull, records, wait_until_scheduled};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use remoting::{Command, RequestCode};
@@ -35,15 +35,11 @@ fn property(record: &Stored, name: &str) -> i64 {
 
 /// Waits until the timer has scheduled and delivered all messages, and they can be read.
 async fn wait_until_empty(broker: &TestBroker) {
+    wait_until_scheduled(broker.running()).await;
     let timer = broker.running().parts().timer.clone().unwrap();
     until(|| timer.untaken() == 0 && timer.waiting() == 0).await;
     let store = &broker.running().parts().store;
     until(|| store.dispatched() == store.wrote().get()).await;
-}
-
-async fn wait_until_taken(broker: &TestBroker) {
-    let timer = broker.running().parts().timer.clone().unwrap();
-    until(|| timer.untaken() == 0).await;
 }
 
 fn recall(topic: &str, handle: &str) -> Command {
@@ -187,7 +183,7 @@ async fn full_slots_are_refused() {
     for _ in 0..2 {
         peer.put("RF", 0, &properties, "m").await;
     }
-    wait_until_taken(&broker).await;
+    wait_until_scheduled(broker.running()).await;
     let answer = peer.call(message("RF", 0, &properties, "m")).await;
     assert_eq!(answer.code, 1);
     assert_eq!(
@@ -316,7 +312,7 @@ async fn t_06_a_checkpoint_beyond_the_topic() {
     for i in 0..10 {
         peer.put("RK", 0, "TIMER_DELAY_SEC=1;", &format!("m{i}")).await;
     }
-    wait_until_taken(&broker).await;
+    wait_until_scheduled(broker.running()).await;
     let adjust = |setup: &mut config::BrokerSetup| setup.store.timer_precision_ms = 100;
     broker
         .restart(adjust, |dir| {
@@ -362,7 +358,7 @@ async fn requests_of_tools() {
     for _ in 0..3 {
         peer.put("RI", 0, "TIMER_DELAY_SEC=100;", "m").await;
     }
-    wait_until_taken(&broker).await;
+    wait_until_scheduled(broker.running()).await;
     let answer = peer.call(Command::request(RequestCode::GET_TIMER_METRICS)).await;
     let text = String::from_utf8(answer.body.to_vec()).unwrap();
     assert!(text.starts_with("{\"dataVersion\":{\"counter\":3,\"stateVersion\":0,\"timestamp\":"), "{text}");
