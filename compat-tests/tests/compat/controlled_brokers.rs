@@ -144,8 +144,7 @@ impl Group {
         let is_known = || self.controller.replicas(GROUP).is_some();
         until("a question to the empty controller", || self.brokers.iter().any(has_asked) || is_known());
         assert_eq!(send(&self.brokers[master], "without a controller that knows the group"), Some(0));
-        let import = Command::new(binary("mqcontroller")).args(["import", "-a", &controller, &file]).status().unwrap();
-        assert!(import.success() || is_known(), "the import: {import}");
+        mqcontroller(&["import", "-a", &controller, &file]);
         until("the group as before", || self.replicas() == before);
     }
 
