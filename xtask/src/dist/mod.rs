@@ -23,6 +23,7 @@ use crate::cargo::{cargo, output, program, run, target};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CHECKSUMS: &str = "SHA256SUMS";
+const BUILD_ARGUMENTS: [&str; 6] = ["build", "--locked", "--profile", "dist", "--package", "ferromq"];
 
 /// An artifact of a release.
 struct Artifact {
@@ -99,7 +100,7 @@ impl Dist {
 }
 
 fn compile() -> Result<PathBuf, String> {
-    run(cargo().args(["build", "--locked", "--profile", "dist", "--package", "ferromq"]))?;
+    run(cargo().args(BUILD_ARGUMENTS))?;
     Ok(target().join("dist/ferromq"))
 }
 

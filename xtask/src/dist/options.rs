@@ -30,6 +30,9 @@ impl Options {
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {
+                "--binary" | "--pgo" if options.binary != Binary::Compiled => {
+                    return Err("give only one --binary or --pgo".to_owned());
+                }
                 "--binary" => {
                     let path = value()?;
                     options.binary =
@@ -72,6 +75,8 @@ mod tests {
     fn mistakes_are_named() {
         assert_eq!(parse("--binary").unwrap_err(), "--binary needs a value");
         assert!(parse("--binary /no/such/file").unwrap_err().starts_with("/no/such/file: "));
+        assert_eq!(parse("--pgo --binary .").unwrap_err(), "give only one --binary or --pgo");
+        assert_eq!(parse("--binary . --pgo").unwrap_err(), "give only one --binary or --pgo");
         assert!(parse("--only tarball,rpm").unwrap_err().starts_with("no artifact is called rpm"));
     }
 }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::files;
+use super::{BUILD_ARGUMENTS, files};
 use crate::cargo::{cargo, output, run, target};
 use crate::conda::LLVM_PROFDATA;
 
@@ -38,8 +38,7 @@ fn build(directory: &Path, option: &str, path: &Path) -> Result<PathBuf, String>
     // With an explicit target the flag does not apply to build scripts and macros.
     let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
     let mut command = cargo();
-    command.args(["build", "--locked", "--profile", "dist", "--package", "ferromq", "--target", host.trim()]);
-    command.arg("--target-dir").arg(directory);
+    command.args(BUILD_ARGUMENTS).args(["--target", host.trim(), "--target-dir"]).arg(directory);
     run(command.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display())))?;
     Ok(directory.join(host.trim()).join("dist/ferromq"))
 }
