@@ -179,8 +179,10 @@ fn one_round(kind: ServerKind, options: &Options) -> Result<Rows, Error> {
     target.throughput("send 1 KiB with TLS", "Bench1k", &["--tls", "send", "--size", "1024"])?;
     target.transactions()?;
     servers.stop();
-    let modes = [suite::sync_flush(kind, duration)?, suite::tls_and_acls(kind, duration)?].concat();
-    Ok([target.rows, pops(kind, options)?, modes, grpc()?].concat())
+    if options.flush != "SYNC_FLUSH" {
+        target.rows.extend(suite::sync_flush(kind, duration)?);
+    }
+    Ok([target.rows, suite::tls_and_acls(kind, duration)?, pops(kind, options)?, grpc()?].concat())
 }
 
 /// Pop consumption.

@@ -272,7 +272,7 @@ pub fn load_at(address: &str, pid: u32, arguments: &[&str]) -> Result<Value, Err
     }
     let figures: Value = serde_json::from_slice(&output.stdout)?;
     let (bad, messages) = (get(&figures, "bad"), get(&figures, "messages"));
-    if bad > messages / 1000.0 {
+    if bad > 0.0 {
         eprintln!("! {arguments:?}: {bad} requests failed beside {messages} messages");
     }
     Ok(figures)

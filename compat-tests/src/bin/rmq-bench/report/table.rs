@@ -65,6 +65,8 @@ fn cells(values: [Option<f64>; 3], better: fn(f64, f64) -> f64) -> String {
 
 /// Two significant digits below 100, and three from there on, with thousands separators.
 pub(super) fn rounded(value: f64) -> String {
+    // Rounding can reach the next power of ten, which has one decimal less.
+    let value = if value < 100.0 { format!("{value:.1e}").parse().unwrap_or(value) } else { value };
     let magnitude = if value > 0.0 { value.log10().floor() as i32 } else { 1 };
     if magnitude < 2 {
         return format!("{value:.*}", (1 - magnitude) as usize);
@@ -85,6 +87,7 @@ mod tests {
     fn figures_are_rounded_and_the_best_is_bold_whoever_has_it() {
         let texts = [0.0, 0.0437, 1.84, 19.4, 824.4, 1607.0, 999_999.0, 12_949_000.0].map(rounded);
         assert_eq!(texts, ["0", "0.044", "1.8", "19", "824", "1,610", "1,000,000", "12,900,000"]);
+        assert_eq!([0.997, 9.96, 99.7].map(rounded), ["1.0", "10", "100"]);
         assert_eq!(cells([Some(2.5), Some(0.4), Some(0.7)], f64::min), " 2.5 | **0.40** | 0.70 |");
         assert_eq!(cells([Some(200.0), None, Some(100.0)], f64::max), " **200** | | 100 |");
     }
