@@ -29,18 +29,19 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn start(kind: ServerKind, flush: &str) -> Result<Server, Error> {
-        Server::start_with((kind != ServerKind::Java).then(|| Command::new(binaries::binary("mqbroker"))), flush)
+        let ferromq = (kind != ServerKind::Java).then(|| Command::new(binaries::binary("mqbroker")));
+        Server::start_with("grpc", ferromq, flush)
     }
 
-    /// `command` runs an `mqbroker`.
-    pub(crate) fn start_ferromq(command: Command) -> Result<Server, Error> {
-        Server::start_with(Some(command), "ASYNC_FLUSH")
+    /// `command` runs an `mqbroker`. Servers that run at the same time need different names.
+    pub(crate) fn start_ferromq(name: &str, command: Command) -> Result<Server, Error> {
+        Server::start_with(name, Some(command), "ASYNC_FLUSH")
     }
 
     /// Without a command for FerroMQ it starts Java's servers.
-    fn start_with(ferromq: Option<Command>, flush: &str) -> Result<Server, Error> {
+    fn start_with(name: &str, ferromq: Option<Command>, flush: &str) -> Result<Server, Error> {
         let kind = if ferromq.is_some() { ServerKind::FerroMq } else { ServerKind::Java };
-        let home = scratch().join("grpc");
+        let home = scratch().join(name);
         let _ = fs::remove_dir_all(&home);
         fs::create_dir_all(&home)?;
         let namesrv = Namesrv::start_on(kind, &NAMESRV_JVM, "JSON", &[]);

@@ -1,23 +1,22 @@
 //! The regression guard: the cost per message of the hot paths, beside that at another revision.
 //!
 //! Instruction counts hardly depend on the machine's load, but leave out the kernel and cache misses. CPU time has
-//! both, and needs many rounds on a quiet machine.
+//! both, and needs several rounds on a quiet machine.
 
-mod callgrind;
+mod broker;
+mod cpu_time;
+mod instructions;
 mod revision;
 
 use std::num::NonZeroUsize;
 use std::path::Path;
-use std::process::Command;
 
 use compat_tests::harness::binaries;
 use structopt::StructOpt;
 
-use self::callgrind::Callgrind;
+use self::broker::{HOT_PATHS, HotPath};
 use crate::figures::median;
-use crate::grpc::server::Server;
 use crate::servers::scratch;
-use crate::suite::{get, load_at};
 use crate::warm::Filler;
 
 type Error = Box<dyn std::error::Error>;
@@ -31,7 +30,7 @@ pub struct Options {
     /// Fail if a path needs this many percent more instructions
     #[structopt(long, default_value = "3")]
     tolerance: f64,
-    /// Measure CPU time in this many alternating rounds, instead of instructions
+    /// Measure CPU time in this many rounds, instead of instructions
     #[structopt(long, value_name = "rounds")]
     cpu_time: Option<NonZeroUsize>,
     /// Only the paths whose names contain this text
@@ -39,25 +38,19 @@ pub struct Options {
     only: String,
 }
 
-/// A hot path, and its load.
-struct HotPath {
-    name: &'static str,
-    topic: &'static str,
-    /// `GROUP` stands for a new consumer group.
-    load: &'static str,
+/// The cost per message of one path in one round.
+#[derive(Clone, Copy)]
+struct Cost {
+    /// Missing if that revision lacks the path.
+    baseline: Option<f64>,
+    current: f64,
 }
 
-const BACKLOG_TOPIC: &str = "Backlog";
-const GROUPS: [&str; 2] = ["warm_up", "measured"];
-const HOT_PATHS: [HotPath; 7] = [
-    HotPath { name: "send 128 B", topic: "Sent", load: "send --keys" },
-    HotPath { name: "send batches of 32", topic: "Sent", load: "send --batch 32 --window 4" },
-    HotPath { name: "pull 32", topic: BACKLOG_TOPIC, load: "pull --again" },
-    HotPath { name: "pull 1,024", topic: BACKLOG_TOPIC, load: "pull --again --max 1024" },
-    HotPath { name: "pop 32 and ack", topic: BACKLOG_TOPIC, load: "pop --group pop_GROUP" },
-    HotPath { name: "gRPC send", topic: "Sent", load: "grpc send" },
-    HotPath { name: "gRPC receive and ack", topic: BACKLOG_TOPIC, load: "grpc receive --group GROUP" },
-];
+impl Cost {
+    fn ratio(self) -> Option<f64> {
+        self.baseline.map(|baseline| self.current / baseline)
+    }
+}
 
 /// Prints the table.
 ///
@@ -68,93 +61,68 @@ pub fn run(options: &Options) -> Result<(), Error> {
     if paths.is_empty() {
         return Err(format!("--only matches none of: {}", HOT_PATHS.map(|path| path.name).join("; ")).into());
     }
-    let other = match Path::new(&options.against).canonicalize() {
+    let baseline = match Path::new(&options.against).canonicalize() {
         Ok(program) if program.is_file() => program,
         _ => revision::broker(&options.against)?,
     };
-    let programs = [other, binaries::binary("mqbroker")];
-    let (unit, rounds) = match options.cpu_time {
-        Some(rounds) => (Unit::Nanoseconds, rounds.get()),
-        None => (Unit::Instructions, 1),
-    };
-    let filler = (unit == Unit::Nanoseconds).then(|| Filler::new(&scratch())).transpose()?;
-    let mut costs = vec![[Vec::new(), Vec::new()]; paths.len()];
-    for round in 0..rounds {
-        for side in [round % 2, 1 - round % 2] {
-            eprintln!("round {} of {rounds}: {}", round + 1, programs[side].display());
-            filler.as_ref().map(Filler::fill).transpose()?;
-            let broker = Broker::start(&programs[side], unit, &paths)?;
-            for (path, costs) in paths.iter().zip(&mut costs) {
-                match broker.cost(path) {
-                    Ok(cost) => costs[side].push(cost),
-                    Err(error) if side == 0 => eprintln!("{} has no {}: {error}", options.against, path.name),
-                    Err(error) => return Err(error),
-                }
-            }
-        }
+    let current = binaries::binary("mqbroker");
+    if let Some(rounds) = options.cpu_time {
+        let filler = Filler::new(&scratch())?;
+        let round = |number| {
+            eprintln!("round {number} of {rounds}");
+            filler.fill()?;
+            cpu_time::measure(&baseline, &current, &paths)
+        };
+        let rounds = (1..=rounds.get()).map(round).collect::<Result<Vec<_>, _>>()?;
+        print!("{}", table("CPU ns", &options.against, &paths, &rounds));
+        return Ok(());
     }
-    println!("| {unit:?} per message | {} | working tree | ratio |\n| --- | ---: | ---: | ---: |", options.against);
-    let mut regressed = Vec::new();
-    for (path, [before, now]) in paths.iter().zip(costs) {
-        if before.is_empty() {
-            println!("| {} | | {:.0} | |", path.name, median(now));
-            continue;
-        }
-        let ratio = median(now.iter().zip(&before).map(|(now, before)| now / before).collect());
-        println!("| {} | {:.0} | {:.0} | {ratio:.2} |", path.name, median(before), median(now));
-        if unit == Unit::Instructions && ratio > 1.0 + options.tolerance / 100.0 {
-            regressed.push(path.name);
-        }
-    }
+    let costs = instructions::measure(&baseline, &current, &paths)?;
+    print!("{}", table("instructions", &options.against, &paths, std::slice::from_ref(&costs)));
+    let has_regressed = |cost: &Cost| cost.ratio().is_some_and(|ratio| ratio > 1.0 + options.tolerance / 100.0);
+    let regressed: Vec<&str> =
+        paths.iter().zip(&costs).filter(|(_, cost)| has_regressed(cost)).map(|(path, _)| path.name).collect();
     if regressed.is_empty() { Ok(()) } else { Err(format!("more instructions: {}", regressed.join("; ")).into()) }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Unit {
-    Instructions,
-    Nanoseconds,
+/// Takes a failed load of the baseline for a path that its revision lacks.
+fn optional<T>(path: &HotPath, result: Result<T, Error>) -> Option<T> {
+    result.inspect_err(|error| eprintln!("the other revision has no {}: {error}", path.name)).ok()
 }
 
-/// A running broker with topics and a backlog.
-struct Broker {
-    server: Server,
-    callgrind: Option<Callgrind>,
-}
-
-impl Broker {
-    fn start(program: &Path, unit: Unit, paths: &[&HotPath]) -> Result<Broker, Error> {
-        let callgrind = (unit == Unit::Instructions).then(Callgrind::new).transpose()?;
-        let command = callgrind.as_ref().map_or_else(|| Command::new(program), |callgrind| callgrind.command(program));
-        let broker = Broker { server: Server::start_ferromq(command)?, callgrind };
-        broker.server.create("Sent", [""; 0])?;
-        broker.server.create(BACKLOG_TOPIC, GROUPS)?;
-        if paths.iter().any(|path| path.topic == BACKLOG_TOPIC) {
-            // Single sends, so that the records of a queue are not adjacent in the log.
-            let requests = if unit == Unit::Instructions { 10_000 } else { 250_000 };
-            broker.load(BACKLOG_TOPIC, &format!("--secs 600 send --requests {requests}"))?;
-        }
-        Ok(broker)
-    }
-
-    /// Returns the cost per message.
-    fn cost(&self, path: &HotPath) -> Result<f64, Error> {
-        let load =
-            |secs: f64, group| self.load(path.topic, &format!("--secs {secs} {}", path.load.replace("GROUP", group)));
-        // Under callgrind the first gRPC session alone takes a second.
-        load(if self.callgrind.is_some() { 3.0 } else { 0.5 }, GROUPS[0])?;
-        let Some(callgrind) = &self.callgrind else {
-            return Ok(get(&load(1.5, GROUPS[1])?, "server_cpu_us_a_message") * 1e3);
+/// Returns the medians of the rounds, and the range of their ratios if there are several.
+fn table(unit: &str, against: &str, paths: &[&HotPath], rounds: &[Vec<Cost>]) -> String {
+    let row = |(index, path): (usize, &&HotPath)| {
+        let costs = || rounds.iter().map(|round| round[index]);
+        let (name, current) = (path.name, median(costs().map(|cost| cost.current).collect()));
+        let baseline = median(costs().filter_map(|cost| cost.baseline).collect());
+        let mut ratios: Vec<f64> = costs().filter_map(Cost::ratio).collect();
+        ratios.sort_by(f64::total_cmp);
+        let range = match ratios[..] {
+            [] => return format!("| {name} | | {current:.0} | |\n"),
+            [_] => String::new(),
+            [lowest, .., highest] => format!(" ({lowest:.2} to {highest:.2})"),
         };
-        let (figures, instructions) = callgrind.count(self.server.pid(), path.name, || load(3.0, GROUPS[1]))?;
-        Ok(instructions as f64 / get(&figures, "messages"))
-    }
+        format!("| {name} | {baseline:.0} | {current:.0} | {:.2}{range} |\n", median(ratios))
+    };
+    let rows: String = paths.iter().enumerate().map(row).collect();
+    format!("| {unit} per message | {against} | working tree | ratio |\n| --- | ---: | ---: | ---: |\n{rows}")
+}
 
-    fn load(&self, topic: &str, arguments: &str) -> Result<serde_json::Value, Error> {
-        let arguments: Vec<&str> = ["--topic", topic].into_iter().chain(arguments.split(' ')).collect();
-        let figures = load_at(&self.server.address(), self.server.pid(), &arguments)?;
-        if get(&figures, "messages") == 0.0 || get(&figures, "bad") > 0.0 {
-            return Err(format!("{arguments:?}: {figures}").into());
-        }
-        Ok(figures)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ratios_are_taken_within_a_round_and_a_missing_path_has_none() {
+        let round =
+            |baseline, current| vec![Cost { baseline: Some(baseline), current }, Cost { baseline: None, current }];
+        let rounds = [round(100.0, 50.0), round(200.0, 180.0), round(400.0, 240.0)];
+        let rows = |rounds| {
+            let table = table("CPU ns", "HEAD", &[&HOT_PATHS[0], &HOT_PATHS[5]], rounds);
+            table.lines().skip(2).map(str::to_owned).collect::<Vec<_>>()
+        };
+        assert_eq!(rows(&rounds), ["| send 128 B | 200 | 180 | 0.60 (0.50 to 0.90) |", "| gRPC send | | 180 | |"]);
+        assert_eq!(rows(&rounds[..1])[0], "| send 128 B | 100 | 50 | 0.50 |");
     }
 }

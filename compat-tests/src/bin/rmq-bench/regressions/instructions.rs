@@ -1,21 +1,49 @@
-//! Counts the instructions that all threads of a process execute during a load.
+//! Counts the instructions per message that all threads of a broker execute, with callgrind.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use compat_tests::harness::binaries;
 use nix::libc;
 use seccompiler::{BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition};
 use seccompiler::{SeccompFilter, SeccompRule};
 
-use super::Error;
+use super::broker::{Broker, HotPath};
+use super::{Cost, Error, optional};
+
+/// Messages per queue.
+const BACKLOG: u32 = 10_000;
+/// Also of the warm-up: under callgrind the first gRPC session alone takes a second.
+const LOAD_DURATION: Duration = Duration::from_secs(3);
+
+/// Returns the instructions per message of each path.
+pub(super) fn measure(baseline: &Path, current: &Path, paths: &[&HotPath]) -> Result<Vec<Cost>, Error> {
+    let counts = paths.iter().zip(count(baseline, paths)?).zip(count(current, paths)?);
+    counts
+        .map(|((path, baseline), current)| Ok(Cost { baseline: optional(path, baseline), current: current? }))
+        .collect()
+}
+
+/// Returns a result for each path.
+fn count(program: &Path, paths: &[&HotPath]) -> Result<Vec<Result<f64, Error>>, Error> {
+    eprintln!("counting the instructions of {}", program.display());
+    let callgrind = Callgrind::new()?;
+    let broker = Broker::start("callgrind", callgrind.command(program), paths, BACKLOG)?;
+    let count = |path: &&HotPath| {
+        broker.warm_up(path, LOAD_DURATION)?;
+        let (messages, instructions) = callgrind.count(broker.pid(), path.name, || broker.run(path, LOAD_DURATION))?;
+        Ok(instructions as f64 / messages)
+    };
+    Ok(paths.iter().map(count).collect())
+}
 
 /// The directory `target/callgrind/`. It keeps the last profile of each load, for `callgrind_annotate`.
-pub(super) struct Callgrind(PathBuf);
+struct Callgrind(PathBuf);
 
 impl Callgrind {
-    pub(super) fn new() -> Result<Callgrind, Error> {
+    fn new() -> Result<Callgrind, Error> {
         hide_auxiliary_vector()?;
         let directory = binaries::target().join("callgrind");
         let _ = fs::remove_dir_all(&directory);
@@ -24,7 +52,7 @@ impl Callgrind {
     }
 
     /// Returns the command that runs a program under callgrind.
-    pub(super) fn command(&self, program: &Path) -> Command {
+    fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("valgrind");
         command.args(["--tool=callgrind", "--fair-sched=yes", "--quiet"]);
         command.arg(format!("--callgrind-out-file={}", self.0.join("dump").display())).arg(program);
@@ -32,12 +60,7 @@ impl Callgrind {
     }
 
     /// Returns the result of `load`, and the instructions of the process meanwhile.
-    pub(super) fn count<R>(
-        &self,
-        pid: u32,
-        name: &str,
-        load: impl FnOnce() -> Result<R, Error>,
-    ) -> Result<(R, u64), Error> {
+    fn count<R>(&self, pid: u32, name: &str, load: impl FnOnce() -> Result<R, Error>) -> Result<(R, u64), Error> {
         monitor(pid, "zero")?;
         let result = load()?;
         monitor(pid, "dump")?;

@@ -1,0 +1,73 @@
+//! The hot paths, and a broker that is prepared for their loads.
+
+use std::process::Command;
+use std::time::Duration;
+
+use super::Error;
+use crate::grpc::server::Server;
+use crate::suite::{get, load_at};
+
+/// A hot path, and its load.
+pub(super) struct HotPath {
+    pub(super) name: &'static str,
+    topic: &'static str,
+    /// `GROUP` stands for a new consumer group.
+    load: &'static str,
+}
+
+const SEND_TOPIC: &str = "Sent";
+const BACKLOG_TOPIC: &str = "Backlog";
+const WARM_UP_GROUP: &str = "warm_up";
+const MEASURED_GROUP: &str = "measured";
+
+pub(super) const HOT_PATHS: [HotPath; 7] = [
+    HotPath { name: "send 128 B", topic: SEND_TOPIC, load: "send --keys" },
+    HotPath { name: "send batches of 32", topic: SEND_TOPIC, load: "send --batch 32 --window 4" },
+    HotPath { name: "pull 32", topic: BACKLOG_TOPIC, load: "pull --again" },
+    HotPath { name: "pull 1,024", topic: BACKLOG_TOPIC, load: "pull --again --max 1024" },
+    HotPath { name: "pop 32 and ack", topic: BACKLOG_TOPIC, load: "pop --group pop_GROUP" },
+    HotPath { name: "gRPC send", topic: SEND_TOPIC, load: "grpc send" },
+    HotPath { name: "gRPC receive and ack", topic: BACKLOG_TOPIC, load: "grpc receive --group GROUP" },
+];
+
+/// A running broker with topics and a backlog.
+pub(super) struct Broker(Server);
+
+impl Broker {
+    /// `command` runs an `mqbroker`. If one of `paths` consumes, it gets `backlog` messages per queue.
+    pub(super) fn start(name: &str, command: Command, paths: &[&HotPath], backlog: u32) -> Result<Broker, Error> {
+        let broker = Broker(Server::start_ferromq(name, command)?);
+        broker.0.create(SEND_TOPIC, [""; 0])?;
+        broker.0.create(BACKLOG_TOPIC, [WARM_UP_GROUP, MEASURED_GROUP])?;
+        if paths.iter().any(|path| path.topic == BACKLOG_TOPIC) {
+            // Single sends, so that the records of a queue are not adjacent in the log.
+            broker.load(BACKLOG_TOPIC, Duration::from_secs(600), &format!("send --requests {backlog}"))?;
+        }
+        Ok(broker)
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.0.pid()
+    }
+
+    /// Runs the load of a path, and leaves the backlog to [`Broker::run`].
+    pub(super) fn warm_up(&self, path: &HotPath, duration: Duration) -> Result<(), Error> {
+        self.load(path.topic, duration, &path.load.replace("GROUP", WARM_UP_GROUP)).map(drop)
+    }
+
+    /// Runs the load of a path, and returns the number of messages.
+    pub(super) fn run(&self, path: &HotPath, duration: Duration) -> Result<f64, Error> {
+        self.load(path.topic, duration, &path.load.replace("GROUP", MEASURED_GROUP))
+    }
+
+    fn load(&self, topic: &str, duration: Duration, load: &str) -> Result<f64, Error> {
+        let seconds = duration.as_secs_f64().to_string();
+        let arguments: Vec<&str> = ["--topic", topic, "--secs", &seconds].into_iter().chain(load.split(' ')).collect();
+        let figures = load_at(&self.0.address(), self.pid(), &arguments)?;
+        let messages = get(&figures, "messages");
+        if messages == 0.0 || get(&figures, "bad") > 0.0 {
+            return Err(format!("{arguments:?}: {figures}").into());
+        }
+        Ok(messages)
+    }
+}
