@@ -7,6 +7,7 @@ use crate::commitlog::CommitLog;
 use crate::limits::ReadLimits;
 use crate::queue::{Queue, is_address};
 use crate::record::RecordView;
+use crate::segment::prefetch;
 use crate::types::{ReadFilter, ReadRequest, ReadResult, ReadStatus, RecordSlice};
 
 /// Bytes of the log that a filter by properties looks through at a time.
@@ -132,6 +133,8 @@ fn read_within(
                 refused = Some(record);
                 continue;
             }
+            // The records of a queue are scattered over the log, so their copy would mostly wait for memory.
+            prefetch(&record);
             messages += i64::from(entry.count);
             result.add(entry.offset, record);
             log_from = i64::MIN;
@@ -154,24 +157,6 @@ pub fn copy_record(record: &RecordSlice, out: &mut Vec<u8>) {
     out.extend_from_slice(record);
     if is_lost(record) {
         out.truncate(out.len() - record.len());
-    }
-}
-
-/// As [`copy_record`] for many. The records of a queue are scattered over the log, so a copy mostly waits for the memory.
-/// Reading a byte of each cache line first lets the processor wait for many at once.
-pub fn copy_records(records: &[RecordSlice], out: &mut Vec<u8>) {
-    const GROUP_SIZE: usize = 32;
-    const CACHE_LINE_BYTES: usize = 64;
-    /// The processor prefetches the rest of a longer record by itself.
-    const MAX_PREFETCHED_BYTES: usize = 1024;
-    for group in records.chunks(GROUP_SIZE) {
-        let mut sum = 0;
-        for record in group {
-            let head = &record[..record.len().min(MAX_PREFETCHED_BYTES)];
-            sum = head.iter().step_by(CACHE_LINE_BYTES).fold(sum, |sum, byte| sum ^ byte) ^ head.last().unwrap_or(&0);
-        }
-        std::hint::black_box(sum);
-        group.iter().for_each(|record| copy_record(record, out));
     }
 }
 

@@ -20,7 +20,7 @@ pub use crate::options::StoreOptions;
 use crate::query::{self, KeyQuery};
 pub use crate::queue::Queue;
 use crate::read;
-pub use crate::read::{copy_record, copy_records};
+pub use crate::read::copy_record;
 pub use crate::record::batch::Inner;
 pub use crate::types::*;
 use crate::watermark::{Watermark, WatermarkReader};

@@ -196,7 +196,9 @@ pub(super) fn send_rejection(reply_to: ReplyTo, rejection: &Rejection) {
 
 fn append(messages: &Messages, out: &mut Vec<u8>) {
     out.reserve(messages.bytes());
-    store::copy_records(messages.records(), out);
+    for record in messages.records() {
+        store::copy_record(record, out);
+    }
 }
 
 /// Reads messages from the disk on the blocking pool, with one of the `permits`.
