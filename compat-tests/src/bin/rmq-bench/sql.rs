@@ -114,8 +114,11 @@ pub async fn pull(
         while next.is_none() {
             answers
                 .read(&mut socket, |answer| {
-                    found += records(answer.body, |_| {});
-                    next = Some((answer.code(), answer.field("nextBeginOffset").unwrap_or_default() as u64));
+                    // The broker's notifications about the group are requests with their own numbers.
+                    if answer.request() == number {
+                        found += records(answer.body, |_| {});
+                        next = Some((answer.code(), answer.field("nextBeginOffset").unwrap_or_default() as u64));
+                    }
                 })
                 .await?;
         }
