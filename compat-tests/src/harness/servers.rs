@@ -70,6 +70,8 @@ impl ServerKind {
                 let own = [
                     "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED".to_owned(),
                     format!("-Duser.home={}", directory.display()),
+                    // A killed JVM leaves its native libraries and certificates behind.
+                    format!("-Djava.io.tmpdir={}", directory.display()),
                 ];
                 let classes = maven::reference();
                 let java = match jvm {
