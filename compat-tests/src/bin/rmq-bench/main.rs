@@ -29,6 +29,8 @@ mod transaction;
 mod warm;
 mod window;
 
+use std::process::ExitCode;
+
 use structopt::StructOpt;
 
 #[derive(StructOpt)]
@@ -59,7 +61,7 @@ enum Command {
     TimerCrash(timer_crash::Options),
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
+fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().collect();
     // `cargo xtask bench` without a command runs the comparison.
     let plain = arguments.get(1).is_none_or(|first| first.starts_with("--") && first != "--help");
@@ -70,7 +72,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     } else {
         Command::from_iter(arguments)
     };
-    match command {
+    let result = match command {
         Command::Compare(options) => compare::run(&options),
         Command::Disk(options) => disk::run(&options),
         Command::Load(options) => load::run(&options),
@@ -82,5 +84,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         Command::Scale(options) => scale::run(&options),
         Command::Timer(options) => timer::run(&options),
         Command::TimerCrash(options) => timer_crash::run(&options),
-    }
+    };
+    result.inspect_err(|error| eprintln!("Error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

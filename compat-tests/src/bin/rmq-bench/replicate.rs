@@ -190,6 +190,7 @@ fn status(broker: &Broker) -> Value {
 /// # Errors
 /// A load fails, or the disk fails.
 pub fn all_in_sync(kind: ServerKind, duration: Duration) -> Result<Rows, Error> {
+    eprintln!("  all-ack replication");
     let rows = in_step(kind, Wait::AllInSync, duration)?.into_iter();
     Ok(rows.map(|(name, value)| (name.to_owned(), value)).collect())
 }

@@ -67,8 +67,9 @@ impl Server {
                     "grpcServerPort": proxy_port, "remotingListenPort": proxy_port + 1,
                 });
                 fs::write(&proxy_conf, settings.to_string())?;
-                let own =
-                    ["--add-exports=java.base/sun.nio.ch=ALL-UNNAMED", &format!("-Duser.home={}", home.display())];
+                let [user, temporary] =
+                    ["user.home", "java.io.tmpdir"].map(|key| format!("-D{key}={}", home.display()));
+                let own = ["--add-exports=java.base/sun.nio.ch=ALL-UNNAMED", &user, &temporary];
                 let jvm: Vec<String> = BROKER_JVM.iter().chain(&own).map(|option| (*option).to_owned()).collect();
                 let java = Java::long(&maven::proxy(), "org.apache.rocketmq.proxy.ProxyStartup", &jvm);
                 let java = java.arguments(["-pm", "local", "-bc"]).arguments([conf, "-pc".into(), proxy_conf]);
@@ -78,10 +79,13 @@ impl Server {
         };
         let mut server = Server { process, namesrv, broker_port, grpc_port, _home: Store(home) };
         until("the startup of broker and gRPC service", || {
-            assert!(server.process.ended().is_none(), "{}", server.process.log());
-            server.namesrv.knows(&server.broker_address()) && Connection::try_open(&server.address()).is_ok()
+            server.process.ended().is_some()
+                || server.namesrv.knows(&server.broker_address()) && Connection::try_open(&server.address()).is_ok()
         });
-        Ok(server)
+        match server.process.ended() {
+            Some(status) => Err(format!("the broker ended at startup ({status})\n{}", server.process.log()).into()),
+            None => Ok(server),
+        }
     }
 
     /// Shuts the server down gracefully, so that an instrumented build writes its profile.

@@ -20,17 +20,17 @@ const LOAD_DURATION: Duration = Duration::from_secs(3);
 
 /// Returns the instructions per message of each path.
 pub(super) fn measure(baseline: &Path, current: &Path, paths: &[&HotPath]) -> Result<Vec<Cost>, Error> {
-    let counts = paths.iter().zip(count(baseline, paths)?).zip(count(current, paths)?);
+    let counts = paths.iter().zip(count("baseline", baseline, paths)?).zip(count("current", current, paths)?);
     counts
         .map(|((path, baseline), current)| Ok(Cost { baseline: optional(path, baseline), current: current? }))
         .collect()
 }
 
 /// Returns a result for each path.
-fn count(program: &Path, paths: &[&HotPath]) -> Result<Vec<Result<f64, Error>>, Error> {
-    eprintln!("counting the instructions of {}", program.display());
-    let callgrind = Callgrind::new()?;
-    let broker = Broker::start("callgrind", callgrind.command(program), paths, BACKLOG)?;
+fn count(side: &str, program: &Path, paths: &[&HotPath]) -> Result<Vec<Result<f64, Error>>, Error> {
+    eprintln!("counting the instructions of the {side} broker, {}", program.display());
+    let callgrind = Callgrind::new(side)?;
+    let broker = Broker::start(side, callgrind.command(program), paths, BACKLOG)?;
     let count = |path: &&HotPath| {
         broker.warm_up(path, LOAD_DURATION)?;
         let (messages, instructions) = callgrind.count(broker.pid(), path.name, || broker.run(path, LOAD_DURATION))?;
@@ -39,13 +39,13 @@ fn count(program: &Path, paths: &[&HotPath]) -> Result<Vec<Result<f64, Error>>, 
     Ok(paths.iter().map(count).collect())
 }
 
-/// The directory `target/callgrind/`. It keeps the last profile of each load, for `callgrind_annotate`.
+/// One broker's directory in `target/callgrind/`. It keeps the last profile of each load, for `callgrind_annotate`.
 struct Callgrind(PathBuf);
 
 impl Callgrind {
-    fn new() -> Result<Callgrind, Error> {
+    fn new(side: &str) -> Result<Callgrind, Error> {
         hide_auxiliary_vector()?;
-        let directory = binaries::target().join("callgrind");
+        let directory = binaries::target().join("callgrind").join(side);
         let _ = fs::remove_dir_all(&directory);
         fs::create_dir_all(&directory)?;
         Ok(Callgrind(directory))
@@ -54,16 +54,16 @@ impl Callgrind {
     /// Returns the command that runs a program under callgrind.
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("valgrind");
-        command.args(["--tool=callgrind", "--fair-sched=yes", "--quiet"]);
+        command.args(["--tool=callgrind", "--fair-sched=yes", "--quiet", &self.pipe_option()]);
         command.arg(format!("--callgrind-out-file={}", self.0.join("dump").display())).arg(program);
         command
     }
 
     /// Returns the result of `load`, and the instructions of the process meanwhile.
     fn count<R>(&self, pid: u32, name: &str, load: impl FnOnce() -> Result<R, Error>) -> Result<(R, u64), Error> {
-        monitor(pid, "zero")?;
+        self.monitor(pid, "zero")?;
         let result = load()?;
-        monitor(pid, "dump")?;
+        self.monitor(pid, "dump")?;
         // Dumps are numbered, and the earlier ones have been renamed.
         let mut files = fs::read_dir(&self.0)?.filter_map(|entry| Some(entry.ok()?.path()));
         let dump = files.find(|file| file.file_stem().is_some_and(|stem| stem == "dump") && file.extension().is_some());
@@ -72,6 +72,19 @@ impl Callgrind {
         let text = fs::read_to_string(profile)?;
         let total = text.lines().rev().find_map(|line| line.strip_prefix("totals: "));
         Ok((result, total.ok_or("a profile without totals")?.trim().parse()?))
+    }
+
+    fn monitor(&self, pid: u32, command: &str) -> Result<(), Error> {
+        let output = Command::new("vgdb").args([&format!("--pid={pid}"), &self.pipe_option(), command]).output()?;
+        match output.status.success() {
+            true => Ok(()),
+            false => Err(format!("vgdb {command}: {}", String::from_utf8_lossy(&output.stderr)).into()),
+        }
+    }
+
+    /// A killed Valgrind leaves its pipes behind, by default in `/tmp`.
+    fn pipe_option(&self) -> String {
+        format!("--vgdb-prefix={}", self.0.join("pipe").display())
     }
 }
 
@@ -85,12 +98,4 @@ fn hide_auxiliary_vector() -> Result<(), Error> {
     let architecture = std::env::consts::ARCH.try_into()?;
     let filter = SeccompFilter::new([(libc::SYS_prctl, vec![rule])].into(), SeccompAction::Allow, fail, architecture)?;
     Ok(seccompiler::apply_filter(&BpfProgram::try_from(filter)?)?)
-}
-
-fn monitor(pid: u32, command: &str) -> Result<(), Error> {
-    let output = Command::new("vgdb").arg(format!("--pid={pid}")).arg(command).output()?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(format!("vgdb {command}: {}", String::from_utf8_lossy(&output.stderr)).into()),
-    }
 }

@@ -9,6 +9,7 @@ mod instructions;
 mod revision;
 
 use std::num::NonZeroUsize;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use compat_tests::harness::binaries;
@@ -65,6 +66,9 @@ pub fn run(options: &Options) -> Result<(), Error> {
         Ok(program) if program.is_file() => program,
         _ => revision::broker(&options.against)?,
     };
+    if baseline.metadata()?.permissions().mode() & 0o111 == 0 {
+        return Err(format!("{} is not executable", baseline.display()).into());
+    }
     let current = binaries::binary("mqbroker");
     if let Some(rounds) = options.cpu_time {
         let filler = Filler::new(&scratch())?;
@@ -75,6 +79,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
         };
         let rounds = (1..=rounds.get()).map(round).collect::<Result<Vec<_>, _>>()?;
         print!("{}", table("CPU ns", &options.against, &paths, &rounds));
+        println!("\nEach column is the median of {} rounds, so a ratio is not the quotient of its row.", rounds.len());
         return Ok(());
     }
     let costs = instructions::measure(&baseline, &current, &paths)?;

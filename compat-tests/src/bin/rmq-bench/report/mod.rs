@@ -91,6 +91,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
     print!("{generated}");
     fs::write(&page, replace_generated(&fs::read_to_string(&page)?, &generated)?)?;
     fs::write(workspace().join(CHART), chart::svg(&results))?;
+    eprintln!("{PAGE} and {CHART} are rewritten; copy the headline figures to README.md");
     Ok(())
 }
 
@@ -111,6 +112,7 @@ fn measure(options: &Options) -> Result<Results, Error> {
         }
     }
     drop(filler);
+    eprintln!("crash recovery of {} GiB", options.gib);
     let killed = recovery::KilledStore::fill(options.gib, RECOVERED_BODY_SIZE)?;
     for _ in 0..options.rounds.get() {
         for (broker, kind) in [(Broker::Java, ServerKind::Java), (Broker::FerroMq, ServerKind::FerroMq)] {
