@@ -13,8 +13,7 @@ use seccompiler::{SeccompFilter, SeccompRule};
 use super::broker::{Broker, HotPath};
 use super::{Cost, Error, optional};
 
-/// Messages per queue.
-const BACKLOG: u32 = 10_000;
+const BACKLOG_MESSAGES_PER_QUEUE: u32 = 10_000;
 /// Also of the warm-up: under callgrind the first gRPC session alone takes a second.
 const LOAD_DURATION: Duration = Duration::from_secs(3);
 
@@ -30,7 +29,7 @@ pub(super) fn measure(baseline: &Path, current: &Path, paths: &[&HotPath]) -> Re
 fn count(side: &str, program: &Path, paths: &[&HotPath]) -> Result<Vec<Result<f64, Error>>, Error> {
     eprintln!("counting the instructions of the {side} broker, {}", program.display());
     let callgrind = Callgrind::new(side)?;
-    let broker = Broker::start(side, callgrind.command(program), paths, BACKLOG)?;
+    let broker = Broker::start(side, callgrind.command(program), paths, BACKLOG_MESSAGES_PER_QUEUE)?;
     let count = |path: &&HotPath| {
         broker.warm_up(path, LOAD_DURATION)?;
         let (messages, instructions) = callgrind.count(broker.pid(), path.name, || broker.run(path, LOAD_DURATION))?;
