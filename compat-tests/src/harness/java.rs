@@ -45,6 +45,16 @@ impl Java {
         Java { command, archive: None }
     }
 
+    /// Returns the JVM options of a RocketMQ server that keeps its files in `directory`.
+    pub fn server_options(directory: &Path) -> [String; 3] {
+        [
+            "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED".to_owned(),
+            format!("-Duser.home={}", directory.display()),
+            // A killed JVM leaves its native libraries and certificates behind.
+            format!("-Djava.io.tmpdir={}", directory.display()),
+        ]
+    }
+
     /// Adds arguments of the program.
     pub fn arguments<A: AsRef<std::ffi::OsStr>>(mut self, arguments: impl IntoIterator<Item = A>) -> Java {
         self.command.args(arguments);

@@ -67,12 +67,7 @@ impl ServerKind {
                     "mqcontroller" => "org.apache.rocketmq.controller.ControllerStartup",
                     _ => "org.apache.rocketmq.broker.BrokerStartup",
                 };
-                let own = [
-                    "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED".to_owned(),
-                    format!("-Duser.home={}", directory.display()),
-                    // A killed JVM leaves its native libraries and certificates behind.
-                    format!("-Djava.io.tmpdir={}", directory.display()),
-                ];
+                let own = Java::server_options(directory);
                 let classes = maven::reference();
                 let java = match jvm {
                     [] => Java::short(&classes, main, &[&owned(&SMALL_JVM)[..], &own].concat()),

@@ -67,10 +67,7 @@ impl Server {
                     "grpcServerPort": proxy_port, "remotingListenPort": proxy_port + 1,
                 });
                 fs::write(&proxy_conf, settings.to_string())?;
-                let [user, temporary] =
-                    ["user.home", "java.io.tmpdir"].map(|key| format!("-D{key}={}", home.display()));
-                let own = ["--add-exports=java.base/sun.nio.ch=ALL-UNNAMED", &user, &temporary];
-                let jvm: Vec<String> = BROKER_JVM.iter().chain(&own).map(|option| (*option).to_owned()).collect();
+                let jvm = [BROKER_JVM.map(str::to_owned), Java::server_options(&home)].concat();
                 let java = Java::long(&maven::proxy(), "org.apache.rocketmq.proxy.ProxyStartup", &jvm);
                 let java = java.arguments(["-pm", "local", "-bc"]).arguments([conf, "-pc".into(), proxy_conf]);
                 let java = java.directory(&home).env("ROCKETMQ_HOME", &home).env("RMQ_PROXY_HOME", &home);
