@@ -34,9 +34,16 @@ const MAX_MANIFEST_LEN: u64 = 256 << 20;
 /// A backup directory that is locked.
 pub(super) struct Repository {
     dir: PathBuf,
-    _lock: File,
+    lock: File,
     /// The bytes of the chunks that were added.
     written: u64,
+}
+
+impl Drop for Repository {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is starting shares the lock until its `exec`.
+        let _ = self.lock.unlock();
+    }
 }
 
 impl Repository {
@@ -66,7 +73,7 @@ impl Repository {
 
     fn locked(dir: &Path, file: File, lock: fn(&File) -> Result<(), TryLockError>) -> Result<Repository, CtlError> {
         match lock(&file) {
-            Ok(()) => Ok(Repository { dir: dir.to_owned(), _lock: file, written: 0 }),
+            Ok(()) => Ok(Repository { dir: dir.to_owned(), lock: file, written: 0 }),
             Err(TryLockError::WouldBlock) => Err(invalid(dir, "another store-ctl is using this directory")),
             Err(TryLockError::Error(source)) => Err(read_error(&dir.join(LOCK), source)),
         }
@@ -211,4 +218,19 @@ fn read_up_to(path: &Path, limit: u64, buffer: &mut Vec<u8>) -> io::Result<()> {
     }
     buffer.clear();
     File::open(path)?.take(limit).read_to_end(buffer).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::create(dir.path()).unwrap();
+        let _inherited = repository.lock.try_clone().unwrap();
+        assert!(Repository::open(dir.path()).is_err());
+        drop(repository);
+        assert!(Repository::open(dir.path()).is_ok());
+    }
 }
