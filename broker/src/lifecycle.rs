@@ -112,7 +112,7 @@ async fn start_once(mut setup: BrokerSetup, proxy: Option<ProxySetup>) -> Result
                 if let Some(timer) = &parts.timer {
                     timer.stop();
                 }
-                parts.state_log.iter().for_each(|state_log| state_log.close());
+                parts.state_log().iter().for_each(|state_log| state_log.close());
                 parts.store.close();
             });
             Err(error)
@@ -287,7 +287,7 @@ impl Running {
             if let Some(timer) = &parts.timer {
                 timer.stop();
             }
-            parts.state_log.iter().for_each(|state_log| state_log.close());
+            parts.state_log().iter().for_each(|state_log| state_log.close());
             parts.topics.persist();
             parts.groups.persist();
             // The first save gives up when the disk is slow, and after a clean stop no start corrects old offsets.

@@ -62,6 +62,7 @@ use crate::deletion::Deleter;
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);
 
 /// The parts of a broker. A handler takes the few that it uses.
+// Other crates may build this as a literal, so a new part is a method, and is stored in a member with private fields.
 pub struct Parts {
     /// Names and addresses.
     pub identity: Arc<Identity>,
@@ -115,8 +116,6 @@ pub struct Parts {
     pub puller: Arc<Puller>,
     /// Handles pops.
     pub popper: Arc<Popper>,
-    /// Lite topics and their consumers.
-    pub(crate) lite: Arc<LiteTopics>,
     /// Delivers messages with a delay level.
     pub schedule: Arc<Schedule>,
     /// Delivers messages for an arbitrary time; `None` with `timerWheelEnable=false`.
@@ -145,8 +144,6 @@ pub struct Parts {
     pub controller_link: Option<Arc<ControllerLink>>,
     /// Holds and forwards the requests that only a master serves; `None` without `enableControllerMode`.
     pub send_relay: Option<Arc<SendRelay>>,
-    /// Replicates the tables; `None` without `enableControllerMode`.
-    pub(crate) state_log: Option<Arc<StateLog>>,
 }
 
 impl Parts {
@@ -410,7 +407,7 @@ impl Parts {
             ha: ha.clone(),
         };
         let Failover { slave, acting_master, role_switch, controller_link, send_relay } =
-            failover::create(sync, &link, &members, &master_services, &puller, &popper, state_log.clone())?;
+            failover::create(sync, &link, &members, &master_services, &puller, &popper, state_log)?;
         let logical = Arc::new(LogicalOffsets {
             topics: static_topics.clone(),
             other_masters: other_masters.clone(),
@@ -424,20 +421,6 @@ impl Parts {
             config: store_config.clone(),
         });
         let routes = Arc::new(TopicRoutes::new(link.clone(), config.clone()));
-        let lite = Arc::new(LiteTopics::new(LiteParts {
-            identity: identity.clone(),
-            config: config.clone(),
-            store_config: store_config.clone(),
-            topics: topics.clone(),
-            groups: groups.clone(),
-            offsets: offsets.clone(),
-            popper: popper.clone(),
-            routes: routes.clone(),
-            store: store.clone(),
-            stats: stats.clone(),
-        }));
-        arrivals.set_lite(&lite);
-        lite.load();
         let parts = Parts {
             identity,
             config,
@@ -465,7 +448,6 @@ impl Parts {
             forwarder,
             puller,
             popper,
-            lite,
             schedule,
             timer,
             ending,
@@ -480,11 +462,35 @@ impl Parts {
             role_switch,
             controller_link,
             send_relay,
-            state_log,
         };
+        arrivals.set_lite(parts.lite());
+        parts.lite().load();
         failover::register_sections(&parts);
         parts.deleter().reconcile();
         Ok(parts)
+    }
+
+    /// Lite topics and their consumers.
+    pub(crate) fn lite(&self) -> &Arc<LiteTopics> {
+        self.role_switch.lite.get_or_init(|| {
+            Arc::new(LiteTopics::new(LiteParts {
+                identity: self.identity.clone(),
+                config: self.config.clone(),
+                store_config: self.store_config.clone(),
+                topics: self.topics.clone(),
+                groups: self.groups.clone(),
+                offsets: self.offsets.clone(),
+                popper: self.popper.clone(),
+                routes: self.routes.clone(),
+                store: self.store.clone(),
+                stats: self.stats.clone(),
+            }))
+        })
+    }
+
+    /// Replicates the tables; `None` without `enableControllerMode`.
+    pub(crate) fn state_log(&self) -> Option<&Arc<StateLog>> {
+        self.slave.sync.state_log.as_ref()
     }
 
     /// The service that deletes topics and groups.
@@ -498,12 +504,12 @@ impl Parts {
             groups: self.groups.clone(),
             offsets: self.offsets.clone(),
             popper: self.popper.clone(),
-            lite: self.lite.clone(),
+            lite: self.lite().clone(),
             stats: self.stats.clone(),
             transactions: self.transactions.clone(),
             timer: self.timer.clone(),
             link: self.link.clone(),
-            state_log: self.state_log.clone(),
+            state_log: self.state_log().cloned(),
             retries: RetryTopics {
                 store: self.store.clone(),
                 topics: self.topics.clone(),

@@ -86,7 +86,7 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
         let token = stop.clone();
         workers.spawn(async move { _ = token.run_until_cancelled(relay.run()).await });
     }
-    if let Some(state_log) = parts.state_log.clone() {
+    if let Some(state_log) = parts.state_log().cloned() {
         workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));
         workers.spawn(state_log.run(stop.clone()));
     }
@@ -174,12 +174,12 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
 }
 
 fn spawn_lite(parts: &Parts, workers: &TaskTracker, stop: &CancellationToken) {
-    let (lite, token) = (parts.lite.clone(), stop.clone());
+    let (lite, token) = (parts.lite().clone(), stop.clone());
     workers.spawn(async move { lite.run(token).await });
-    let (lite, config, token) = (parts.lite.clone(), parts.config.clone(), stop.clone());
+    let (lite, config, token) = (parts.lite().clone(), parts.config.clone(), stop.clone());
     let interval = move || pause_of(config.load().lite_ttl_check_interval);
     workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire(&token))));
-    let (lite, config) = (parts.lite.clone(), parts.config.clone());
+    let (lite, config) = (parts.lite().clone(), parts.config.clone());
     let interval = move || pause_of(config.load().lite_subscription_check_interval);
     workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire_subscriptions())));
 }

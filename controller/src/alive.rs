@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::elect::{Alive, Progress};
 use crate::groups::{Group, LogStatus};
+use crate::handovers::Handovers;
 use crate::unregistered::Unregistered;
 
 /// The time without heartbeats after which a broker is dead, unless it asks for another one.
@@ -21,6 +22,8 @@ pub struct Heartbeats {
     table: Mutex<Table>,
     /// The brokers whose ids the controllers do not know.
     pub(crate) unregistered: Unregistered,
+    /// The masters that are handing over.
+    pub(crate) handovers: Handovers,
 }
 
 struct Table {
@@ -101,7 +104,7 @@ impl Heartbeats {
     /// Begins to listen.
     pub fn new(now: Instant) -> Heartbeats {
         let table = Mutex::new(Table { since: now, last: HashMap::new(), revived: HashMap::new() });
-        Heartbeats { table, unregistered: Unregistered::default() }
+        Heartbeats { table, unregistered: Unregistered::default(), handovers: Handovers::default() }
     }
 
     /// Stores a heartbeat. An id belongs to one address while the broker there is alive.

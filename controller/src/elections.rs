@@ -10,12 +10,12 @@ use remoting::client::Client;
 use remoting::{Reply, ResponseCode};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
+use tokio_util::sync::DropGuard;
 
 use crate::alive::Heartbeats;
 use crate::consensus::Consensus;
 use crate::elect::Alive;
 use crate::groups::{Answer, ElectMaster, Group};
-use crate::handovers::Handovers;
 use crate::notify;
 
 /// If the task that watches masters wakes up this much too late, the process was suspended and got no heartbeats.
@@ -23,6 +23,9 @@ const PAUSE: Duration = Duration::from_secs(3);
 
 /// Pause before the next look at a group whose replicas in sync have not reported.
 const WAIT: Duration = Duration::from_secs(1);
+
+/// How long an election waits for the master. `mqadmin` gives up after three seconds.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who wants an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,22 +53,44 @@ pub struct Elections {
     pub lost: Arc<Notify>,
     /// Number of elections by broker name and result, which has Java's name.
     pub results: Arc<Mutex<BTreeMap<(String, &'static str), u64>>>,
-    pub(crate) handovers: Arc<Handovers>,
 }
 
 impl Elections {
     /// Creates them for the groups.
     pub fn new(groups: Consensus, config: Arc<Live<ControllerConfig>>, client: Client) -> Elections {
         let heartbeats = Arc::new(Heartbeats::new(Instant::now()));
-        Elections {
-            groups,
-            heartbeats,
-            config,
-            client,
-            lost: Arc::default(),
-            results: Arc::default(),
-            handovers: Arc::default(),
+        Elections { groups, heartbeats, config, client, lost: Arc::default(), results: Arc::default() }
+    }
+
+    /// Holds an administrator's election for the replica `id`, after the master's handover.
+    ///
+    /// # Errors
+    /// As for [`Elections::hold`].
+    pub(crate) async fn hold_after_handover(&self, broker_name: &str, id: i64) -> Result<Answer, Reply> {
+        let _decided = self.await_handover(broker_name, id).await;
+        self.hold(broker_name, Asker::Admin(id)).await
+    }
+
+    /// Dropping the result tells the master that the election is decided.
+    async fn await_handover(&self, broker_name: &str, id: i64) -> Option<DropGuard> {
+        let group = self.groups.peek(|groups| groups.get(broker_name).cloned()).filter(|_| self.groups.is_leader())?;
+        let alive = self.heartbeats.of(&group, Instant::now());
+        let responds = |id: &i64| alive.heard.contains_key(id) && !alive.silent.contains(id);
+        let master = group.master.filter(|master| *master != id && responds(master))?;
+        // The brokers that report the status of their log know the procedure.
+        let can_hand_over = self.heartbeats.logs(broker_name).contains_key(&master);
+        // An election that will fail does not disturb the master.
+        if !can_hand_over || !responds(&id) || !group.sync_state_set.contains(&id) {
+            return None;
         }
+        let handover = self.heartbeats.handovers.begin(&group);
+        let decided = handover.decided.clone().drop_guard();
+        notify::tell_master(&self.client, &group, &alive);
+        if tokio::time::timeout(HANDOVER_TIMEOUT, handover.ready.cancelled()).await.is_err() {
+            tracing::warn!(broker_name, "the master has not handed over in time: electing without it");
+            handover.ready.cancel();
+        }
+        Some(decided)
     }
 
     /// Holds an election, and tells the brokers of the group if it has a new master.

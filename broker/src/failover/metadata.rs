@@ -84,7 +84,7 @@ pub struct MetadataSync {
     pub(super) parts: SyncParts,
     pub(super) client: MasterClient,
     /// `None` outside controller mode.
-    pub(super) state_log: Option<Arc<StateLog>>,
+    pub(crate) state_log: Option<Arc<StateLog>>,
     master: watch::Sender<Option<String>>,
     /// Whether the current master is known to write no state log.
     is_polled: AtomicBool,

@@ -5,7 +5,7 @@
 //! own slaves. So the master of a group is replaced without a loss in three steps: it becomes a slave without a
 //! master, the successor copies the rest and becomes master, and the old master becomes its slave.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use config::{BrokerConfig, BrokerRole, Live, MessageStoreConfig};
@@ -18,6 +18,7 @@ use thiserror::Error;
 use super::master_services::MasterServices;
 use super::{ActingMaster, Slave};
 use crate::identity::{Identity, Members};
+use crate::lite::LiteTopics;
 use crate::namesrv_link::NamesrvLink;
 use crate::pop::Popper;
 use crate::replication::{ControllerMode, Ha};
@@ -109,12 +110,14 @@ pub struct RoleSwitchParts {
 /// Changes the broker's role.
 pub struct RoleSwitch {
     parts: RoleSwitchParts,
+    /// The storage of `Parts::lite`, since `Parts` can have no private field.
+    pub(crate) lite: OnceLock<Arc<LiteTopics>>,
 }
 
 impl RoleSwitch {
     /// Creates it; the broker keeps its role.
     pub fn new(parts: RoleSwitchParts) -> RoleSwitch {
-        RoleSwitch { parts }
+        RoleSwitch { parts, lite: OnceLock::new() }
     }
 
     /// The address of the master that this broker copies.

@@ -25,7 +25,7 @@ pub(super) fn create(route: &'static Route, parts: &Parts) -> Arc<dyn AnyHandler
         OnReplica::ForwardIf(condition) | OnReplica::PreferMasterIf(condition) => Some(condition(parts)),
         OnReplica::Mirror | OnReplica::Forward | OnReplica::PreferMaster | OnReplica::Reject => None,
     };
-    let state_log = parts.state_log.clone().filter(|_| route.commit == Commit::Wait);
+    let state_log = parts.state_log().filter(|_| route.commit == Commit::Wait).cloned();
     Arc::new(ByRole {
         relay,
         condition,

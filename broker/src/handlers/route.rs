@@ -25,6 +25,18 @@ pub struct Route {
     pub create: fn(&Parts) -> Arc<dyn AnyHandler>,
 }
 
+impl Route {
+    /// Creates a route that every broker serves itself, whatever its role, without waiting for the replicas.
+    pub const fn new(
+        code: RequestCode,
+        lane: Lane,
+        access: &'static [Access],
+        create: fn(&Parts) -> Arc<dyn AnyHandler>,
+    ) -> Route {
+        Route { code, lane, replica: OnReplica::Serve, commit: Commit::NoWait, access, create }
+    }
+}
+
 /// What a replica does with a request in controller mode. Requests that a replica does not serve are held during a
 /// handover.
 #[derive(Clone, Copy, Debug)]

@@ -59,7 +59,7 @@ impl ConsumerLag {
             consumers: parts.clients.consumers.clone(),
             filters: parts.filters.clone(),
             popper: parts.popper.clone(),
-            lite: parts.lite.clone(),
+            lite: parts.lite().clone(),
             store: parts.store.clone(),
         }
     }

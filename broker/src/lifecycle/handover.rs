@@ -124,12 +124,12 @@ impl Handover {
         let prepared = Prepared { epoch: role.epoch(), closure: role.writes().close().await };
         let settled = off_worker(|| -> Result<(), Box<dyn std::error::Error>> {
             parts.popper.end_long_polls();
-            parts.lite.end_long_polls();
+            parts.lite().end_long_polls();
             parts.puller.release_all();
             parts.master_services.set(false)?;
             parts.popper.settle(now_millis(), true);
             parts.puller.commit_broadcast_offsets();
-            if let Some(state_log) = &parts.state_log {
+            if let Some(state_log) = parts.state_log() {
                 state_log.flush()?;
             }
             // A record that the successor lacks would have to be truncated, which restarts this broker.

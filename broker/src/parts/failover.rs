@@ -65,7 +65,7 @@ pub(super) fn replicate_locks(dir: &Path, clients: &Clients, state_log: &Arc<Sta
 
 /// Registers the sections of the state log, and replays the records that their files lack.
 pub(super) fn register_sections(parts: &Parts) {
-    let Some(state_log) = &parts.state_log else { return };
+    let Some(state_log) = parts.state_log() else { return };
     state_log.register(SectionId::Deletions, Arc::new(DeletionsSection::new(parts.deleter())));
     state_log.register(SectionId::Groups, Arc::new(SettingsSection::new(parts.groups.clone())));
     state_log.register(SectionId::RetryOwners, Arc::new(SettingsSection::new(parts.topics.retry_owners.clone())));

@@ -26,13 +26,13 @@ impl Handler for ReplicaInfo {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let Some(broker_name) = request.broker_name else { return missing("brokerName") };
-        let (Elections { groups, handovers, .. }, broker_name) = (self.elections.clone(), broker_name.into_owned());
+        let (Elections { groups, heartbeats, .. }, broker_name) = (self.elections.clone(), broker_name.into_owned());
         let field = |name| cx.request().fields.get(name).map(|value| value.to_cow());
         let asker = field(HANDOVER_QUERY).and_then(|epoch| epoch.parse().ok());
         let ready = field(HANDOVER_READY).and_then(|epoch| epoch.parse().ok());
         later(async move {
             if let Some(epoch) = ready {
-                handovers.ready(&broker_name, epoch).await;
+                heartbeats.handovers.ready(&broker_name, epoch).await;
             }
             let Some(group) = groups.read(|groups| groups.get(&broker_name).cloned()).await? else {
                 let code = ResponseCode::CONTROLLER_BROKER_METADATA_NOT_EXIST;
@@ -44,7 +44,7 @@ impl Handler for ReplicaInfo {
                 master_epoch: Some(group.master_epoch),
             };
             let reply = Reply::ok().header(&header).body(set_of(&group)?);
-            let is_requested = asker.is_some_and(|epoch| handovers.is_requested(&broker_name, epoch));
+            let is_requested = asker.is_some_and(|epoch| heartbeats.handovers.is_requested(&broker_name, epoch));
             Ok(if is_requested { reply.field(HANDOVER_REQUESTED, true) } else { reply })
         })
     }

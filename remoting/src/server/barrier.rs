@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::lanes::Admitted;
 use super::reply_to::ReplyTo;
@@ -30,7 +31,8 @@ pub trait Barrier: Any + Send {
 /// The responses of one read that wait for the same barrier.
 #[derive(Default)]
 pub(super) struct PendingResponses {
-    barrier: Option<Box<dyn Barrier>>,
+    /// The mutex is never locked. It keeps [`Cx`] `Sync`, which a barrier need not be.
+    barrier: Mutex<Option<Box<dyn Barrier>>>,
     /// Their frames, with the code SUCCESS.
     frames: Vec<u8>,
     requests: Vec<(ReplyTo, Admitted)>,
@@ -47,12 +49,13 @@ impl Cx<'_> {
             let (reply, passed) = (Reply::ok().header(header), Box::new(barrier).passed());
             return Outcome::Later(Box::pin(async move { Reply { code: passed.await.0, ..reply } }));
         };
-        match pending.barrier.as_deref_mut().and_then(|earlier| (earlier as &mut dyn Any).downcast_mut::<B>()) {
+        match pending.barrier.get_mut().as_deref_mut().and_then(|earlier| (earlier as &mut dyn Any).downcast_mut::<B>())
+        {
             Some(earlier) if barrier.covers(earlier) => *earlier = barrier,
             _ => {
                 defers.store(true, Ordering::Relaxed);
                 pending.start();
-                pending.barrier = Some(Box::new(barrier));
+                *pending.barrier.get_mut() = Some(Box::new(barrier));
             }
         }
         reply::encode(&mut pending.frames, self.serialize, to.opaque, ResponseCode::SUCCESS.0, None, header, |_| {});
@@ -64,7 +67,8 @@ impl Cx<'_> {
 impl PendingResponses {
     /// Begins the wait, in a task of its own.
     pub(super) fn start(&mut self) {
-        let PendingResponses { barrier: Some(barrier), frames, requests } = std::mem::take(self) else { return };
+        let PendingResponses { barrier, frames, requests } = std::mem::take(self);
+        let Some(barrier) = barrier.into_inner() else { return };
         let passed = barrier.passed();
         tokio::spawn(async move {
             let code = passed.await;

@@ -44,7 +44,7 @@ pub(super) const ROUTE: Route = Route {
             groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
             popper: parts.popper.clone(),
-            lite: parts.lite.clone(),
+            lite: parts.lite().clone(),
             consumers: parts.clients.consumers.clone(),
             store: parts.store.clone(),
         })

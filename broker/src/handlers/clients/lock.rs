@@ -34,7 +34,7 @@ pub(super) const ROUTE: Route = Route {
         Arc::new(Lock {
             locks: parts.clients.locks.clone(),
             quorum: quorum(parts),
-            state_log: parts.state_log.clone(),
+            state_log: parts.state_log().cloned(),
             identity: parts.identity.clone(),
             groups: parts.groups.clone(),
             topics: parts.topics.clone(),
@@ -52,7 +52,7 @@ pub(super) const ON_REPLICA: OnReplica = OnReplica::ForwardIf(|parts| {
 
 /// The other members of a group without a controller. In controller mode the state log replicates locks.
 pub(super) fn quorum(parts: &Parts) -> Option<Arc<LockQuorum>> {
-    parts.state_log.is_none().then(|| {
+    parts.state_log().is_none().then(|| {
         Arc::new(LockQuorum::new(LockQuorumParts {
             identity: parts.identity.clone(),
             config: parts.config.clone(),

@@ -22,7 +22,7 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Read(|request| names(request, |entry| entry.group)), &[Action::Sub]),
         Access::Topic(Names::Read(|request| names(request, |entry| entry.topic)), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Subscribe { lite: parts.lite.clone() }),
+    create: |parts| Arc::new(Subscribe { lite: parts.lite().clone() }),
 };
 
 fn names(request: &Request<'_>, name: fn(LiteSubscription) -> String) -> Result<Vec<String>, Unreadable> {
