@@ -1,6 +1,6 @@
 //! Compares the manual with the programs, and checks its links.
 //!
-//! `UPDATE_DOCS=1 cargo test -p ferromq --test documented` rewrites the generated parts.
+//! `UPDATE_DOCS=1 cargo test --workspace --test documented` rewrites the generated parts.
 #![allow(missing_docs)]
 
 mod cli;
@@ -8,3 +8,4 @@ mod configuration;
 mod links;
 mod page;
 mod requests;
+mod version;

@@ -32,7 +32,7 @@ pub(crate) fn assert_current(name: &str, parts: &[(&str, String)]) {
         let difference = current.lines().zip(wanted.lines()).find(|(found, expected)| found != expected);
         let (found, expected) = difference.unwrap_or_default();
         panic!(
-            "docs/{name} is outdated. Run `UPDATE_DOCS=1 cargo test -p ferromq --test documented`.\n\
+            "docs/{name} is outdated. Run `UPDATE_DOCS=1 cargo test --workspace --test documented`.\n\
              found:    {found}\nexpected: {expected}"
         );
     }

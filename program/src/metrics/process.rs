@@ -20,6 +20,7 @@ pub const PROCESS: &[Metric<()>] = &[
     gauge("process_open_fds", &[], "Open file descriptors", open_files),
     gauge("process_max_fds", &[], "Limit of open file descriptors", max_files),
     gauge("process_start_time_seconds", &[], "Start time, since the Unix epoch", start_time),
+    gauge("ferromq_build_info", &["version"], "Always 1; the label is the version of FerroMQ", build_info),
 ];
 
 fn cpu_time((): &(), series: &mut Series<'_>) {
@@ -47,6 +48,10 @@ fn max_files((): &(), series: &mut Series<'_>) {
 
 fn start_time((): &(), series: &mut Series<'_>) {
     series.add(&[], STARTED.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+}
+
+fn build_info((): &(), series: &mut Series<'_>) {
+    series.add(&[env!("CARGO_PKG_VERSION")], 1);
 }
 
 #[cfg(test)]
