@@ -1,13 +1,21 @@
-//! What the tests of several crates need: waits with a limit, free ports, processes that end with their test.
+//! What the tests of several crates need: waits with a timeout, free ports, programs and their processes, test levels.
+//!
+//! The crate `test-cluster` has the client and the cluster builder.
 
 mod http;
+mod level;
+mod permits;
 mod ports;
 mod process;
+mod programs;
 mod tree;
 mod wait;
 
 pub use http::http_get;
+pub use level::{Level, by_level};
+pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_port};
 pub use process::Process;
+pub use programs::{binary, target, workspace};
 pub use tree::Tree;
 pub use wait::{LIMIT, eventually, until, wait_for};

@@ -1,0 +1,29 @@
+//! The level of the test run.
+
+/// How thorough the tests are. A whole test is left to the full level by `#[ignore = "slow"]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    /// `cargo xtask test`, which CI runs.
+    Default,
+    /// `cargo xtask test --full`.
+    Full,
+}
+
+impl Level {
+    /// Returns [`Level::Full`] if `FERROMQ_TEST_LEVEL=full`.
+    pub fn current() -> Level {
+        if std::env::var_os("FERROMQ_TEST_LEVEL").is_some_and(|level| level == "full") {
+            Level::Full
+        } else {
+            Level::Default
+        }
+    }
+}
+
+/// Chooses by the current level: seeds, rounds or client versions.
+pub fn by_level<T>(default: T, full: T) -> T {
+    match Level::current() {
+        Level::Default => default,
+        Level::Full => full,
+    }
+}
