@@ -6,14 +6,14 @@ mod common;
 
 use std::time::Instant;
 
-use common::client::{self, eventually, until};
 use common::controller::TestController;
-use common::{LIMIT, TestBroker, message, number, pull, records};
+use common::{LIMIT, TestBroker, TestClient, message, number, pull, records};
 use config::{BrokerSetup, FlushDiskType, MetricsExporterType};
 use remoting::body::topic::TopicConfig;
 use remoting::client::Client;
 use remoting::{Command, RequestCode};
 use store::failpoint::{self, Action, Plan, Point};
+use test_support::{eventually, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -46,7 +46,7 @@ async fn a_replica_copies_a_master_without_a_disk_and_replaces_it() {
     let _turn = TURN.lock().await;
     let controller = TestController::start().await;
     let master = member(&controller).await;
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     eventually(async || peer.call(message("T", 0, "", "before")).await.code == 0).await;
     failpoint::arm(Some(Plan { point: Point::FlushPages, action: Action::Fail(EIO), after: 0, times: 1 }));
     assert_ne!(peer.call(message("T", 0, "", "during")).await.code, 0);
@@ -73,7 +73,7 @@ async fn a_master_without_a_disk_gives_way_to_a_replica() {
     let is_alive = || controller.group(|group| group.alive.contains(&1));
     let role = &broker.running().parts().identity.role;
     until(|| !role.is_slave() && is_alive()).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     // The log takes messages a moment after the change of the role.
     eventually(async || peer.call(message("T", 0, "", "before")).await.code == 0).await;
     controller.add_silent(2);
@@ -99,9 +99,9 @@ async fn a_failed_sync_is_final_and_shown() {
         setup.broker.metrics_prom_exporter_port = i32::from(port);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, 6).await;
-    assert_eq!(peer.put("T", 0, "", "before").await.code, 0);
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.send("T", 0, "", "before").await;
     let refusal = |table: &serde_json::Value| table["table"]["storeRefusesMessages"].as_str().map(str::to_owned);
     let info = |answer: Command| serde_json::from_slice::<serde_json::Value>(&answer.body).unwrap();
     let status = info(peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
@@ -125,8 +125,8 @@ async fn a_failed_sync_is_final_and_shown() {
     // A restart recovers the log and accepts messages again.
     failpoint::arm(None);
     broker.restart(|setup| setup.store.flush_disk_type = FlushDiskType::Sync, |_| ()).await;
-    let mut peer = broker.connect().await;
-    let answer = peer.put("T", 0, "", "again").await;
+    let peer = broker.connect().await;
+    let answer = peer.send("T", 0, "", "again").await;
     assert_eq!(answer.code, 0);
     assert!(number(&answer, "queueOffset") >= 1);
     broker.stop().await;
@@ -144,7 +144,7 @@ async fn a_restart_inside_the_process_keeps_port_and_advertised_address() {
     let running = broker::start(setup).await.unwrap();
     let (addr, stop) = (running.addr(), CancellationToken::new());
     let broker = tokio::spawn(running.run_until(stop.clone().cancelled_owned()));
-    let mut peer = common::Peer::connect(addr).await;
+    let peer = common::TestClient::connect(addr).await;
     let (_reserved, mapped) = common::reserve_port();
     let body = format!("brokerIP1=localhost\nlistenPort={mapped}");
     assert_eq!(peer.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body)).await.code, 0);
@@ -176,10 +176,10 @@ async fn a_disk_that_fails_for_a_moment_needs_no_operator() {
     let running = broker::start(setup).await.unwrap();
     let (addr, stop) = (running.addr(), CancellationToken::new());
     let broker = tokio::spawn(running.run_until(stop.clone().cancelled_owned()));
-    let mut peer = common::Peer::connect(addr).await;
-    peer.create_topic("T", 1, 6).await;
-    peer.create_group("G", "").await;
-    assert_eq!(peer.put("T", 0, "", "before").await.code, 0);
+    let peer = common::TestClient::connect(addr).await;
+    peer.create_topic("T", 1).await;
+    peer.create_group("G").await;
+    peer.send("T", 0, "", "before").await;
     failpoint::arm(Some(Plan { point: Point::FlushPages, action: Action::Fail(EIO), after: 0, times: 1 }));
     assert_eq!(peer.call(message("T", 0, "", "during")).await.code, FLUSH_DISK_TIMEOUT);
     let group = |code| Command::request(code).field("consumerGroup", "G").field("topic", "T").field("queueId", 0);
@@ -194,7 +194,7 @@ async fn a_disk_that_fails_for_a_moment_needs_no_operator() {
         again.is_ok_and(|answer| answer.code == 0)
     })
     .await;
-    let mut peer = common::Peer::connect(addr).await;
+    let peer = common::TestClient::connect(addr).await;
     let answer = peer.call(pull("G", "T", 0, 0, "*")).await;
     let bodies: Vec<_> = records(&answer.body).into_iter().map(|record| record.body).collect();
     assert_eq!(bodies, ["before", "during", "again"]);
@@ -212,28 +212,28 @@ async fn while_the_disk_does_not_answer_all_but_sends_goes_on() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let running = runtime.spawn(broker::start(common::setup(dir.path(), |_| ()))).await.unwrap().unwrap();
-    let mut peer = common::Peer::connect(running.addr()).await;
-    peer.create_topic("T", 1, 6).await;
-    peer.put("T", 0, "", "before").await;
+    let peer = common::TestClient::connect(running.addr()).await;
+    peer.create_topic("T", 1).await;
+    peer.send("T", 0, "", "before").await;
 
     let hits = failpoint::hits(Point::AppendRecord);
     failpoint::arm(Some(Plan { point: Point::AppendRecord, action: Action::Hold, after: 0, times: u64::MAX }));
     let mut senders = Vec::new();
     for _ in 0..20 {
-        let mut sender = common::Peer::connect(running.addr()).await;
-        let opaque = sender.send(message("T", 0, "", "during")).await;
+        let sender = common::TestClient::connect(running.addr()).await;
+        let opaque = sender.write(message("T", 0, "", "during")).await;
         senders.push((sender, opaque));
         // The first send blocks the worker that has polled the sockets, while the other one sleeps.
         until(|| failpoint::hits(Point::AppendRecord) > hits).await;
     }
     assert_eq!(peer.call(pull("G", "T", 0, 0, "*")).await.code, 0);
-    client::Peer::of(&running).heartbeat("client", "G", &["T"]).await;
+    TestClient::new(running.addr()).heartbeat("client", "G", &["T"]).await;
     assert_eq!(peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await.code, 0);
 
     failpoint::arm(None);
-    for (mut sender, opaque) in senders {
+    for (sender, opaque) in senders {
         // Those that have waited too long are refused.
-        assert!([0, SYSTEM_BUSY].contains(&sender.answer(opaque).await.code));
+        assert!([0, SYSTEM_BUSY].contains(&sender.response(opaque).await.code));
     }
     runtime.spawn(running.stop()).await.unwrap();
     runtime.shutdown_background();
@@ -247,18 +247,18 @@ async fn timed_messages_come_once_after_a_failed_sync_of_the_timer() {
         (setup.store.timer_precision_ms, setup.store.timer_flush_interval_ms) = (100, 20);
     };
     let mut broker = TestBroker::with(quick).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, 6).await;
-    peer.put("T", 0, "TIMER_DELAY_MS=2500;", "late").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.send("T", 0, "TIMER_DELAY_MS=2500;", "late").await;
     let hits = failpoint::hits(Point::TimerWheelFlush);
     failpoint::arm(Some(Plan { point: Point::TimerWheelFlush, action: Action::Fail(EIO), after: 0, times: 1 }));
-    peer.put("T", 0, "TIMER_DELAY_MS=2600;", "later").await;
+    peer.send("T", 0, "TIMER_DELAY_MS=2600;", "later").await;
     until(|| failpoint::hits(Point::TimerWheelFlush) > hits).await;
     failpoint::arm(None);
-    peer.put("T", 0, "TIMER_DELAY_MS=100;", "soon").await;
+    peer.send("T", 0, "TIMER_DELAY_MS=100;", "soon").await;
     peer.wait_for_offset("T", 0, 1).await;
     broker.restart(quick, |_| ()).await;
-    let (timer, mut peer) = (broker.running().parts().timer.clone().unwrap(), broker.connect().await);
+    let (timer, peer) = (broker.running().parts().timer.clone().unwrap(), broker.connect().await);
     until(|| timer.untaken() == 0 && timer.waiting() == 0).await;
     peer.wait_for_offset("T", 0, 3).await;
     let answer = peer.call(pull("G", "T", 0, 0, "*")).await;
@@ -291,8 +291,8 @@ async fn wait_for_metric(port: u16, value: u8) {
 async fn an_ack_fails_until_it_is_flushed_also_when_repeated() {
     let _turn = TURN.lock().await;
     let broker = TestBroker::with(|setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
-    let mut peer = broker.connect().await;
-    peer.put("T", 0, "", "x").await;
+    let peer = broker.connect().await;
+    peer.send("T", 0, "", "x").await;
     let mut acks = Vec::new();
     for (group, ordered) in [("G", false), ("O", true)] {
         let request =

@@ -11,12 +11,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
-use common::client::eventually;
-use common::{LIMIT, Peer, message, number, pull, set};
+use common::{LIMIT, TestClient, message, number, pull, set};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::Process;
+use test_support::{Process, eventually};
 
 const WAIT_MILLIS: i64 = 600_000;
 const MEMBERS: &str = "group members and subscriptions";
@@ -31,7 +30,7 @@ struct Broker {
     addr: SocketAddr,
     dir: TempDir,
     /// The connections of floods. They stay open, so that their state stays.
-    flooders: Vec<Peer>,
+    flooders: Vec<TestClient>,
 }
 
 fn spawn(dir: &Path) -> (Process, SocketAddr) {
@@ -67,9 +66,9 @@ impl Broker {
         ];
         std::fs::write(dir.path().join("broker.conf"), settings.join("\n")).unwrap();
         let (process, addr) = spawn(dir.path());
-        let mut admin = Peer::connect(addr).await;
+        let admin = TestClient::connect(addr).await;
         for (topic, queues) in [("orders", 1), ("empty", 1), ("wide", 1024)] {
-            admin.create_topic(topic, queues, 6).await;
+            admin.create_topic(topic, queues).await;
         }
         let broker = Broker { process, addr, dir, flooders: Vec::new() };
         broker.assert_serves_others().await;
@@ -84,9 +83,9 @@ impl Broker {
         batch: usize,
         request: impl Fn(usize) -> Command,
     ) -> (usize, ResponseCode) {
-        let mut peer = Peer::connect(self.addr).await;
+        let peer = TestClient::connect(self.addr).await;
         for first in (0..cap_mib() << 10).step_by(batch) {
-            for response in pipeline(&mut peer, (first..first + batch).map(&request)).await {
+            for response in pipeline(&peer, (first..first + batch).map(&request)).await {
                 let (code, remark) = (ResponseCode(response.code), response.remark.unwrap_or_default());
                 if limits.iter().any(|limit| remark.contains(&format!("the memory limit for {limit} is reached"))) {
                     self.flooders.push(peer);
@@ -111,15 +110,15 @@ impl Broker {
 
     /// A new connection joins groups, locks a queue, waits with a filter, sends, and pops.
     async fn assert_serves_others(&self) {
-        let mut peer = Peer::connect(self.addr).await;
+        let peer = TestClient::connect(self.addr).await;
         for request in [consumer("shop", "SQL92", "a = 1"), producers(["shop".to_owned()]), lock("shop", "orders", 1)] {
             assert_success(&peer.call(request).await);
         }
         let end = peer.max_offset("orders", 0).await;
         let filtered = set(waiting_pull("SQL92", "a = 1"), "topic", "orders");
-        let waiting = peer.send(set(filtered, "queueOffset", end)).await;
-        peer.put("orders", 0, "a=1;", &"x".repeat(1 << 20)).await;
-        let pulled = peer.answer(waiting).await;
+        let waiting = peer.write(set(filtered, "queueOffset", end)).await;
+        peer.send("orders", 0, "a=1;", &"x".repeat(1 << 20)).await;
+        let pulled = peer.response(waiting).await;
         assert_success(&pulled);
         assert_eq!(number(&pulled, "nextBeginOffset"), end + 1);
         assert_success(&peer.call(pop("popper", "orders")).await);
@@ -141,14 +140,14 @@ fn assert_success(response: &Command) {
 }
 
 /// Sends requests, numbered from 0, and returns the responses of those that do not wait.
-async fn pipeline(peer: &mut Peer, requests: impl Iterator<Item = Command>) -> Vec<Command> {
+async fn pipeline(peer: &TestClient, requests: impl Iterator<Item = Command>) -> Vec<Command> {
     let marker = Command::request(RequestCode::GET_MAX_OFFSET).field("topic", "empty").field("queueId", 0);
     let mut frames = Vec::new();
     for (opaque, mut request) in (0..).zip(requests).chain([(-1, marker)]) {
         request.opaque = opaque;
         request.encode(SerializeType::Json, &mut frames);
     }
-    peer.send_raw(&frames).await;
+    peer.write_raw(&frames).await;
     let mut responses = Vec::new();
     loop {
         match peer.next(LIMIT).await.expect("a response") {
@@ -242,7 +241,7 @@ async fn closed_connections_release_their_filters() {
     let mut broker = Broker::start().await;
     broker.flood(&["message filters"], 20, |at| waiting_pull("SQL92", &comparisons(at))).await;
     broker.flooders.clear();
-    let mut peer = Peer::connect(broker.addr).await;
+    let peer = TestClient::connect(broker.addr).await;
     let request = set(waiting_pull("SQL92", &comparisons(1 << 30)), "sysFlag", 4);
     eventually(async || peer.call(request.clone()).await.code == ResponseCode::PULL_NOT_FOUND.0).await;
 }
@@ -255,7 +254,7 @@ async fn expressions_of_groups_that_have_left_make_room() {
     assert_eq!(code, ResponseCode::SYSTEM_BUSY);
     assert_success(&broker.flooders[0].call(subscribe(0)).await);
     broker.flooders.clear();
-    let mut peer = Peer::connect(broker.addr).await;
+    let peer = TestClient::connect(broker.addr).await;
     eventually(async || peer.call(subscribe(rejected)).await.code == 0).await;
     broker.assert_healthy().await;
 }
@@ -265,7 +264,7 @@ async fn producer_groups_of_all_connections_are_limited() {
     let mut broker = Broker::start().await;
     let mut rejection = None;
     while rejection.is_none() {
-        let mut peer = Peer::connect(broker.addr).await;
+        let peer = TestClient::connect(broker.addr).await;
         let response = peer.call(producers(names(broker.flooders.len(), 10_000, 250))).await;
         rejection = Some(response).filter(|response| response.code != 0);
         broker.flooders.push(peer);
@@ -277,7 +276,7 @@ async fn producer_groups_of_all_connections_are_limited() {
     assert_success(&broker.flooders[0].call(producers(names(0, 100, 250))).await);
     broker.assert_serves_others().await;
     broker.flooders.clear();
-    let mut peer = Peer::connect(broker.addr).await;
+    let peer = TestClient::connect(broker.addr).await;
     eventually(async || peer.call(producers(names(0, 1000, 250))).await.code == 0).await;
 }
 
@@ -304,10 +303,10 @@ async fn groups_that_pop_a_topic_with_many_queues_are_limited() {
 #[tokio::test]
 async fn groups_that_pop_one_message_are_limited() {
     let mut broker = Broker::start().await;
-    let mut peer = Peer::connect(broker.addr).await;
-    peer.create_topic("eight", 8, 6).await;
+    let peer = TestClient::connect(broker.addr).await;
+    peer.create_topic("eight", 8).await;
     for queue in 0..8 {
-        peer.put("eight", queue, "", "message").await;
+        peer.send("eight", queue, "", "message").await;
     }
     let limits = ["consumer groups", "consumer offsets", "pop state"];
     let (accepted, _) = broker.flood(&limits, 100, |at| pop(&format!("G{at}"), "eight")).await;
@@ -318,7 +317,7 @@ async fn groups_that_pop_one_message_are_limited() {
 #[tokio::test]
 async fn all_budgets_fit_together() {
     let mut broker = Broker::start().await;
-    let mut admin = Peer::connect(broker.addr).await;
+    let admin = TestClient::connect(broker.addr).await;
     let group = |at: usize| format!("{at:n>120}");
 
     broker.flood(&["message filters"], 20, |at| waiting_pull("SQL92", &comparisons(at))).await;
@@ -336,7 +335,7 @@ async fn all_budgets_fit_together() {
     broker.flood(&["consumer groups"], 1, |at| consumers(names(at, batch, 120), &json!([]))).await;
     let rejected = broker.flood(&["consumer groups"], 1, |_| pull("new", "orders", 0, 0, "*")).await;
     assert_eq!(rejected, (0, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST));
-    admin.create_group("new", "").await;
+    admin.create_group("new").await;
     assert_success(&admin.call(pull("new", "orders", 0, 0, "*")).await);
 
     broker.flood(&[MEMBERS], 1, |at| consumer(&group(at), "TAG", &"x".repeat(100_000))).await;
@@ -347,10 +346,10 @@ async fn all_budgets_fit_together() {
     assert_success(&admin.call(list).await);
     let (_, code) = broker.flood(&["topics"], 1, |at| message(&format!("T{at}"), 0, "", "message")).await;
     assert_eq!(code, ResponseCode::TOPIC_NOT_EXIST);
-    admin.create_topic("small", 1, 6).await;
+    admin.create_topic("small", 1).await;
 
     // Statistics reject no request: groups beyond the limit have none.
-    admin.put("small", 0, "", "message").await;
+    admin.send("small", 0, "", "message").await;
     let readers = 11 * cap_mib();
     for at in 0..readers {
         assert_success(&admin.call(pull(&group(at), "small", 0, 0, "*")).await);

@@ -8,12 +8,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker::Running;
-use common::client::{Peer, eventually, setup};
-use common::{LIMIT, batch, message, number, pull, set};
+use common::{LIMIT, TestClient, batch, message, number, pull, set, small_setup};
 use config::{BrokerRole, BrokerSetup, MetricsExporterType, NamesrvSetup};
 use remoting::{Command, RequestCode};
 use store::record::MessageId;
-use test_support::http_get;
+use test_cluster::requests::request;
+use test_support::{eventually, http_get};
 
 /// Starts a broker that exports its metrics. Returns it with the port.
 async fn start(dir: &Path) -> (Running, u16) {
@@ -22,7 +22,7 @@ async fn start(dir: &Path) -> (Running, u16) {
 
 async fn start_with(dir: &Path, adjust: impl FnOnce(&mut BrokerSetup)) -> (Running, u16) {
     let (_reserved, port) = common::reserve_port();
-    let mut config = setup(dir);
+    let mut config = small_setup(dir);
     config.broker.metrics_exporter_type = MetricsExporterType::Prometheus;
     config.broker.metrics_prom_exporter_host = "127.0.0.1".into();
     config.broker.metrics_prom_exporter_port = i32::from(port);
@@ -69,7 +69,7 @@ fn shapes(text: &str) -> BTreeSet<String> {
     metrics.into_iter().map(shape).collect()
 }
 
-async fn commit(peer: &mut common::Peer, group: &str, topic: &str, offset: i64) {
+async fn commit(peer: &common::TestClient, group: &str, topic: &str, offset: i64) {
     let command = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
         .field("consumerGroup", group)
         .field("topic", topic)
@@ -79,7 +79,7 @@ async fn commit(peer: &mut common::Peer, group: &str, topic: &str, offset: i64) 
 }
 
 /// Sends one message of a transaction and commits it.
-async fn transaction(peer: &mut common::Peer, topic: &str) {
+async fn transaction(peer: &common::TestClient, topic: &str) {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis();
     let half = message(topic, 0, "TRAN_MSG=true;PGROUP=PG;UNIQ_KEY=u1;", "half");
     let half = peer.call(set(set(half, "sysFlag", 4), "bornTimestamp", now)).await;
@@ -113,24 +113,24 @@ async fn wait_for(port: u16, wanted: &[(&str, f64)]) -> String {
 async fn metrics_are_javas_and_true() {
     let dir = tempfile::tempdir().unwrap();
     let (running, port) = start(dir.path()).await;
-    let consumer = Peer::of(&running);
-    assert_eq!(consumer.create_topic("T1", 1).await.code, 0);
+    let consumer = TestClient::new(running.addr());
+    consumer.create_topic("T1", 1).await;
     consumer.create_group("G").await;
     consumer.heartbeat("cid", "G", &["T1"]).await;
-    let mut peer = common::Peer::connect(running.addr()).await;
+    let peer = common::TestClient::connect(running.addr()).await;
     let producer = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
-    assert_eq!(consumer.call(RequestCode::HEART_BEAT, &[], producer).await.code, 0);
+    assert_eq!(consumer.call(Command::request(RequestCode::HEART_BEAT).body(producer)).await.code, 0);
 
-    let first = peer.put("T1", 0, "", "normal").await;
-    peer.put("T1", 0, "__SHARDINGKEY=k;", "in order").await;
+    let first = peer.send("T1", 0, "", "normal").await;
+    peer.send("T1", 0, "__SHARDINGKEY=k;", "in order").await;
     assert_eq!(peer.call(batch("T1", 0, "", &[("", "two"), ("", "three")])).await.code, 0);
-    peer.put("T1", 0, "DELAY=1;", "a second later").await;
-    peer.put("T1", 0, "TIMER_DELAY_SEC=1000;", "much later").await;
-    transaction(&mut peer, "T1").await;
+    peer.send("T1", 0, "DELAY=1;", "a second later").await;
+    peer.send("T1", 0, "TIMER_DELAY_SEC=1000;", "much later").await;
+    transaction(&peer, "T1").await;
     peer.wait_for_offset("T1", 0, 6).await;
     let pulled = peer.call(set(pull("G", "T1", 0, 0, "*"), "maxMsgNums", 3)).await;
     assert_eq!((pulled.code, number(&pulled, "nextBeginOffset")), (0, 3));
-    commit(&mut peer, "G", "T1", 1).await;
+    commit(&peer, "G", "T1", 1).await;
     consumer.create_group("P").await;
     let pop = Command::request(RequestCode::POP_MESSAGE)
         .field("consumerGroup", "P")
@@ -219,14 +219,14 @@ async fn metrics_are_javas_and_true() {
 
     // The backlog remains after the last member has left. The next one pulls all of it.
     let fields = [("clientID", "cid"), ("consumerGroup", "G")];
-    assert_eq!(consumer.call(RequestCode::UNREGISTER_CLIENT, &fields, "").await.code, 0);
+    assert_eq!(consumer.call(request(RequestCode::UNREGISTER_CLIENT, &fields)).await.code, 0);
     wait_for(port, &[(&lag, 5.0), (&in_flight, 0.0), (&ready, 5.0)]).await;
 
     // A deleted group or topic has no series.
     let fields = [("groupName", "G"), ("cleanOffset", "true")];
-    assert_eq!(consumer.call(RequestCode::DELETE_SUBSCRIPTIONGROUP, &fields, "").await.code, 0);
+    assert_eq!(consumer.call(request(RequestCode::DELETE_SUBSCRIPTIONGROUP, &fields)).await.code, 0);
     assert!(!http_get(port, "/metrics").await.1.contains(r#"consumer_group="G""#));
-    assert_eq!(consumer.call(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "T1")], "").await.code, 0);
+    assert_eq!(consumer.call(request(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "T1")])).await.code, 0);
     let text = http_get(port, "/metrics").await.1;
     assert!(!text.contains(r#"topic="T1""#), "{text}");
 
@@ -243,9 +243,9 @@ async fn configured_labels_are_sanitized_and_never_repeat_a_name() {
     let dir = tempfile::tempdir().unwrap();
     let configured = "version:blue,k8s.zone:east,cluster:other";
     let (running, port) = start_with(dir.path(), |setup| setup.broker.metrics_label = configured.into()).await;
-    let client = Peer::of(&running);
+    let client = TestClient::new(running.addr());
     let producer = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
-    assert_eq!(client.call(RequestCode::HEART_BEAT, &[], producer).await.code, 0);
+    assert_eq!(client.call(Command::request(RequestCode::HEART_BEAT).body(producer)).await.code, 0);
     let connections =
         r#"rocketmq_producer_connections k8s_zone="east",language="java",protocol_type="remoting",version="v5_5_0""#;
     wait_for(port, &[(connections, 1.0), (r#"rocketmq_broker_permission k8s_zone="east",version="blue""#, 6.0)]).await;
@@ -256,7 +256,7 @@ async fn configured_labels_are_sanitized_and_never_repeat_a_name() {
 async fn a_slave_that_copies_nothing_is_seen() {
     let dir = tempfile::tempdir().unwrap();
     let (master, of_master) = start(&dir.path().join("master")).await;
-    common::Peer::connect(master.addr()).await.put("T1", 0, "", "x").await;
+    common::TestClient::connect(master.addr()).await.send("T1", 0, "", "x").await;
     let ha = format!("127.0.0.1:{}", master.parts().identity.ha_port);
     let (slave, of_slave) = start_with(&dir.path().join("slave"), |setup| {
         (setup.broker.broker_id, setup.store.broker_role) = (1, BrokerRole::Slave);

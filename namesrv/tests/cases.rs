@@ -6,7 +6,7 @@ mod common;
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use common::{Broker, world};
+use common::{Broker, perm, world};
 use config::Addresses;
 use config::value::Value;
 use remoting::body::cluster::ClusterInfo;
@@ -29,18 +29,18 @@ async fn n_01_first_registration_with_one_topic() {
     let world = world(|_| {}).await;
     let (broker, client) = (world.peer(), world.peer());
     let nb6 = Broker { name: "nb6", id: 0, addr: "127.0.0.1:20006" };
-    let refused = broker.register(&nb6, &["A"], 1).await;
+    let refused = broker.call(nb6.command(&["A"], 1)).await;
     assert_eq!((refused.code, refused.remark.as_deref()), (1, Some("register broker failed")));
-    assert_eq!(client.route("A").await.0, 17);
-    assert_eq!(broker.register(&nb6, &["A", "B"], 1).await.code, 0);
-    assert_eq!((client.route("A").await.0, client.route("B").await.0), (0, 0));
-    assert_eq!(broker.register(&nb6, &["C"], 2).await.code, 0);
+    assert!(client.route("A").await.is_none());
+    assert_eq!(broker.call(nb6.command(&["A", "B"], 1)).await.code, 0);
+    assert!(client.route("A").await.is_some() && client.route("B").await.is_some());
+    assert_eq!(broker.call(nb6.command(&["C"], 2)).await.code, 0);
     for topic in ["A", "B", "C"] {
-        assert_eq!(client.route(topic).await.0, 0, "{topic}");
+        assert!(client.route(topic).await.is_some(), "{topic}");
     }
     // A slave registers an empty table.
     let slave = Broker { name: "nb6", id: 1, addr: "127.0.0.1:20016" };
-    assert_eq!(broker.register(&slave, &[], 1).await.code, 0);
+    assert_eq!(broker.call(slave.command(&[], 1)).await.code, 0);
     world.server.stop().await;
 }
 
@@ -57,10 +57,10 @@ async fn brokers_and_administrators_come_from_listed_addresses() {
         })
         .await;
         let peer = world.peer();
-        let registered = peer.register(&NB5, &["A", "B"], 1).await.code;
+        let registered = peer.call(NB5.command(&["A", "B"], 1)).await.code;
         let read = peer.call(Command::request(RequestCode::GET_NAMESRV_CONFIG)).await.code;
         assert_eq!([registered, read], expected, "{admins} {brokers}");
-        assert_eq!(peer.route("A").await.0, if registered == 0 { 0 } else { 17 }, "clients are served");
+        assert_eq!(peer.route("A").await.is_some(), registered == 0, "clients are served");
         world.server.stop().await;
     }
 }
@@ -69,24 +69,24 @@ async fn brokers_and_administrators_come_from_listed_addresses() {
 async fn n_03_unregister() {
     let world = world(|_| {}).await;
     let (broker, client) = (world.peer(), world.peer());
-    broker.register(&NB5, &["A", "B"], 1).await;
+    broker.call(NB5.command(&["A", "B"], 1)).await;
     let before = client.route("A").await;
     assert_eq!(broker.call(NB5.unregister("127.0.0.1:1")).await.code, 0);
     assert_eq!(client.route("A").await, before);
     assert_eq!(broker.call(NB5.unregister(NB5.addr)).await.code, 0);
-    eventually(async || client.route("A").await.0 == 17).await;
-    broker.register(&NB5, &["A", "B"], 1).await;
+    eventually(async || client.route("A").await.is_none()).await;
+    broker.call(NB5.command(&["A", "B"], 1)).await;
     assert_eq!(client.route("A").await, before);
     // The connection of the earlier registration closes now. That must not remove the later registration.
     let other = world.peer();
-    other.register(&NB5, &["A", "B"], 1).await;
-    broker.client.close();
+    other.call(NB5.command(&["A", "B"], 1)).await;
+    broker.close();
     // The connection of this probe closes later. Once the server has removed the probe, it has also handled the
     // earlier connection.
     let probe = world.peer();
-    probe.register(&Broker { name: "probe", id: 0, addr: "127.0.0.1:30000" }, &["P", "Q"], 1).await;
-    probe.client.close();
-    eventually(async || client.route("P").await.0 == 17).await;
+    probe.call(Broker { name: "probe", id: 0, addr: "127.0.0.1:30000" }.command(&["P", "Q"], 1)).await;
+    probe.close();
+    eventually(async || client.route("P").await.is_none()).await;
     assert_eq!(client.route("A").await, before);
     world.server.stop().await;
 }
@@ -95,19 +95,19 @@ async fn n_03_unregister() {
 async fn n_04_channel_loss() {
     let world = world(|_| {}).await;
     let (master, slave, client) = (world.peer(), world.peer(), world.peer());
-    master.register(&NB5, &["A", "B"], 1).await;
-    let answer = slave.register(&NB5_SLAVE, &[], 1).await;
+    master.call(NB5.command(&["A", "B"], 1)).await;
+    let answer = slave.call(NB5_SLAVE.command(&[], 1)).await;
     assert_eq!(answer.get("masterAddr"), Some("127.0.0.1:20005"));
     assert_eq!(answer.get("haServerAddr"), Some("127.0.0.1:200050"));
-    master.client.close();
+    master.close();
     let ids = async || {
-        let (code, route) = client.route("A").await;
-        (code, route.broker_datas.into_iter().flat_map(|broker| broker.broker_addrs.into_keys()).collect::<Vec<_>>())
+        let brokers = client.route("A").await?.broker_datas;
+        Some(brokers.into_iter().flat_map(|broker| broker.broker_addrs.into_keys()).collect::<Vec<_>>())
     };
-    eventually(async || ids().await == (0, vec![1])).await;
-    assert_eq!(client.perm("A").await, 6);
-    slave.client.close();
-    eventually(async || ids().await.0 == 17).await;
+    eventually(async || ids().await == Some(vec![1])).await;
+    assert_eq!(perm(&client, "A").await, 6);
+    slave.close();
+    eventually(async || ids().await.is_none()).await;
     let answer = client.call(Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "A")).await;
     let remark = "No topic route info in name server for the topic: A\nSee https://rocketmq.apache.org/docs/bestPractice/06FAQ for further details.";
     assert_eq!(answer.remark.as_deref(), Some(remark));
@@ -118,7 +118,7 @@ async fn n_04_channel_loss() {
 async fn n_07_route_json() {
     let world = world(|_| {}).await;
     let broker = world.peer();
-    broker.register(&NB5, &["A", "B"], 1).await;
+    broker.call(NB5.command(&["A", "B"], 1)).await;
     let query = |version: i32, standard: bool| {
         let mut command = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "A");
         command.version = version;
@@ -148,19 +148,19 @@ async fn n_07_route_json() {
 async fn n_09_write_permission_wiped() {
     let world = world(|_| {}).await;
     let broker = world.peer();
-    broker.register(&NB5, &["A", "B"], 1).await;
+    broker.call(NB5.command(&["A", "B"], 1)).await;
     let wipe = |name: &str| Command::request(RequestCode::WIPE_WRITE_PERM_OF_BROKER).field("brokerName", name);
     assert_eq!(broker.call(wipe("nb5")).await.get("wipeTopicCount"), Some("2"));
-    assert_eq!(broker.perm("A").await, 4);
-    broker.register(&NB5, &["A", "B"], 1).await;
-    assert_eq!(broker.perm("A").await, 4);
+    assert_eq!(perm(&broker, "A").await, 4);
+    broker.call(NB5.command(&["A", "B"], 1)).await;
+    assert_eq!(perm(&broker, "A").await, 4);
     let add = Command::request(RequestCode::ADD_WRITE_PERM_OF_BROKER).field("brokerName", "nb5");
     assert_eq!(broker.call(add).await.get("addTopicCount"), Some("2"));
-    assert_eq!(broker.perm("A").await, 6);
+    assert_eq!(perm(&broker, "A").await, 6);
     broker.call(wipe("nb5")).await;
-    assert_eq!(broker.perm("A").await, 4);
-    broker.register(&NB5, &["A", "B"], 2).await;
-    assert_eq!(broker.perm("A").await, 6);
+    assert_eq!(perm(&broker, "A").await, 4);
+    broker.call(NB5.command(&["A", "B"], 2)).await;
+    assert_eq!(perm(&broker, "A").await, 6);
     let unknown = broker.call(wipe("no-broker")).await;
     assert_eq!((unknown.code, unknown.get("wipeTopicCount")), (0, Some("0")));
     world.server.stop().await;
@@ -212,10 +212,10 @@ async fn registrations_that_are_damaged_are_refused() {
     wrong.fields.retain(|(name, _)| name != "compressed");
     let answer = peer.call(wrong.clone().field("compressed", true)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some(decode)));
-    assert_eq!(peer.route("A").await.0, 17);
+    assert!(peer.route("A").await.is_none());
     // Old brokers send no checksum.
     assert_eq!(peer.call(wrong).await.code, 0);
-    assert_eq!(peer.route("A").await.0, 0);
+    assert!(peer.route("A").await.is_some());
     world.server.stop().await;
 }
 
@@ -237,10 +237,10 @@ async fn an_unchanged_registration_is_recognized_by_its_checksum() {
     let at = damaged.windows(7).rposition(|part| part == b"\"perm\":").unwrap() + 7;
     damaged[at] = b'2';
     assert_eq!(peer.call(plain.clone().body(damaged)).await.code, 0);
-    assert_eq!((peer.perm("A").await, peer.perm("B").await), (6, 6));
+    assert_eq!((perm(&peer, "A").await, perm(&peer, "B").await), (6, 6));
     // Another body under the same version is recognized as new.
     assert_eq!(peer.call(NB5.command(&["A", "C"], 1)).await.code, 0);
-    assert_eq!(peer.route("C").await.0, 0);
+    assert!(peer.route("C").await.is_some());
     world.server.stop().await;
 }
 
@@ -251,13 +251,13 @@ async fn a_large_registration_does_not_block_connections() {
     let names: Vec<String> = (0..2000).map(|at| format!("Topic-{at}")).collect();
     let topics: Vec<&str> = names.iter().map(String::as_str).collect();
     for counter in [1, 1, 2] {
-        assert_eq!(peer.register(&NB5, &topics, counter).await.code, 0);
+        assert_eq!(peer.call(NB5.command(&topics, counter)).await.code, 0);
         let list = peer.call(Command::request(RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER)).await;
         let list: TopicList = fastjson::from_slice(&list.body).unwrap();
         assert_eq!(list.topic_list.len(), 2000);
     }
     // Closing the connection removes all topics.
-    peer.client.close();
+    peer.close();
     until(|| world.server.routes().topics().is_empty()).await;
     world.server.stop().await;
 }
@@ -277,7 +277,7 @@ async fn query_data_version_tells_if_a_registration_is_needed() {
     };
     let answer = peer.call(query(1)).await;
     assert_eq!((answer.code, answer.get("changed"), answer.body.len()), (0, Some("true"), 0));
-    peer.register(&NB5, &["A", "B"], 1).await;
+    peer.call(NB5.command(&["A", "B"], 1)).await;
     for (counter, changed) in [(1, "false"), (2, "true")] {
         let answer = peer.call(query(counter)).await;
         assert_eq!(answer.get("changed"), Some(changed));
@@ -301,7 +301,7 @@ async fn a_heartbeat_keeps_a_broker() {
             .field("clusterName", "DefaultCluster");
         assert_eq!(broker.call(heartbeat).await.code, 0);
         world.server.routes().expire(false);
-        client.route("A").await.0 == 0
+        client.route("A").await.is_some()
     };
     // The broker is removed all the same if this thread stands still after the heartbeat.
     eventually(is_kept).await;
@@ -315,7 +315,7 @@ async fn a_silent_broker_is_removed() {
     let short = NB5.command(&["A", "B"], 1).field("heartbeatTimeoutMillis", 400);
     peer.call(short).await;
     let client = world.peer();
-    eventually(async || client.route("A").await.0 == 17).await;
+    eventually(async || client.route("A").await.is_none()).await;
     world.server.stop().await;
 }
 
@@ -324,24 +324,24 @@ async fn kv_configuration_and_order_topics() {
     let world = world(|setup| setup.namesrv.order_message_enable = true).await;
     let peer = world.peer();
     let kv = |code, namespace: &str, key: &str| Command::request(code).field("namespace", namespace).field("key", key);
-    assert_eq!(peer.register(&NB5, &["A", "B"], 1).await.body.len(), 0);
+    assert_eq!(peer.call(NB5.command(&["A", "B"], 1)).await.body.len(), 0);
     let missing = peer.call(kv(RequestCode::GET_KV_CONFIG, "ORDER_TOPIC_CONFIG", "A")).await;
     assert_eq!(
         (missing.code, missing.remark.as_deref()),
         (22, Some("No config item, Namespace: ORDER_TOPIC_CONFIG Key: A"))
     );
     let put = kv(RequestCode::PUT_KV_CONFIG, "ORDER_TOPIC_CONFIG", "A").field("value", "nb5:4");
-    assert_eq!(peer.route("A").await.1.order_topic_conf, None);
+    assert_eq!(peer.route("A").await.unwrap().order_topic_conf, None);
     assert_eq!(peer.call(put).await.code, 0);
-    assert_eq!(peer.route("A").await.1.order_topic_conf.as_deref(), Some("nb5:4"));
-    assert_eq!(peer.route("B").await.1.order_topic_conf, None);
+    assert_eq!(peer.route("A").await.unwrap().order_topic_conf.as_deref(), Some("nb5:4"));
+    assert_eq!(peer.route("B").await.unwrap().order_topic_conf, None);
     let got = peer.call(kv(RequestCode::GET_KV_CONFIG, "ORDER_TOPIC_CONFIG", "A")).await;
     assert_eq!((got.code, got.get("value")), (0, Some("nb5:4")));
     let list = peer
         .call(Command::request(RequestCode::GET_KVLIST_BY_NAMESPACE).field("namespace", "ORDER_TOPIC_CONFIG"))
         .await;
     assert_eq!(&list.body[..], br#"{"table":{"A":"nb5:4"}}"#);
-    assert_eq!(peer.register(&NB5, &["A", "B"], 1).await.body, list.body, "a broker learns its ordered topics");
+    assert_eq!(peer.call(NB5.command(&["A", "B"], 1)).await.body, list.body, "a broker learns its ordered topics");
     let no_value = peer.call(Command::request(RequestCode::PUT_KV_CONFIG).field("namespace", "x")).await;
     assert_eq!((no_value.code, no_value.remark.as_deref()), (1, Some("namespace or key is null")));
     let folder = world.folder;
@@ -386,7 +386,7 @@ async fn configuration_is_listed_changed_and_written() {
     let waiting = peer.call(Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "A")).await;
     assert_eq!((waiting.code, waiting.remark.as_deref()), (1, Some("name server not ready")));
     assert_eq!(peer.call(update("waitSecondsForService=0\n")).await.code, 0);
-    assert_eq!(peer.route("A").await.0, 17);
+    assert!(peer.route("A").await.is_none());
     world.server.stop().await;
 }
 
@@ -451,16 +451,16 @@ async fn routes_of_a_zone() {
 async fn topics_and_members_through_requests() {
     let world = world(|_| {}).await;
     let peer = world.peer();
-    peer.register(&NB5, &["A", "B"], 1).await;
+    peer.call(NB5.command(&["A", "B"], 1)).await;
     let route = r#"{"brokerDatas":[],"filterServerTable":{},"queueDatas":[{"brokerName":"nb5","perm":6,"readQueueNums":2,"topicSysFlag":0,"writeQueueNums":2}]}"#;
     let register = Command::request(RequestCode::REGISTER_TOPIC_IN_NAMESRV).field("topic", "RegTopic").body(route);
     assert_eq!(peer.call(register).await.code, 0);
-    assert_eq!(peer.perm("RegTopic").await, 6);
+    assert_eq!(perm(&peer, "RegTopic").await, 6);
     let cluster = Command::request(RequestCode::GET_TOPICS_BY_CLUSTER).field("cluster", "DefaultCluster");
     assert_eq!(&peer.call(cluster).await.body[..], br#"{"topicList":["A","B","RegTopic"]}"#);
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_NAMESRV).field("topic", "RegTopic");
     assert_eq!(peer.call(delete).await.code, 0);
-    assert_eq!(peer.route("RegTopic").await.0, 17);
+    assert!(peer.route("RegTopic").await.is_none());
     let group = Command::request(RequestCode::GET_BROKER_MEMBER_GROUP)
         .field("clusterName", "DefaultCluster")
         .field("brokerName", "nb5");
@@ -515,10 +515,10 @@ async fn members_are_notified_of_a_new_minimum_id() {
     };
     let came = pairs(&[("haBrokerAddr", "127.0.0.1:200050"), ("minBrokerAddr", NB5.addr), ("minBrokerId", "0")]);
     assert_eq!(next().await, came);
-    master_peer.client.close();
+    master_peer.close();
     let left = pairs(&[("minBrokerAddr", slave_addr), ("minBrokerId", "1"), ("offlineBrokerAddr", NB5.addr)]);
     assert_eq!(next().await, left);
-    assert_eq!(slave_peer.perm("A").await, 4);
+    assert_eq!(perm(&slave_peer, "A").await, 4);
     stop.cancel();
     serving.await.unwrap();
     world.server.stop().await;

@@ -4,7 +4,7 @@ use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
 
-use super::{Peer, message, number, records, set};
+use super::{TestClient, message, number, records, set};
 
 pub const PARENT: &str = "P";
 
@@ -115,15 +115,8 @@ pub fn received(response: &Command) -> Vec<Received> {
     received.collect()
 }
 
-/// Sends a request that must succeed.
-pub async fn ok(peer: &mut Peer, command: Command) -> Command {
-    let (code, response) = (command.code, peer.call(command).await);
-    assert_eq!(response.code, 0, "{code}: {:?}", response.remark);
-    response
-}
-
 /// The body of an admin request's response.
-pub async fn info(peer: &mut Peer, code: RequestCode, fields: &[(&str, &str)]) -> Value {
+pub async fn info(peer: &TestClient, code: RequestCode, fields: &[(&str, &str)]) -> Value {
     let command = fields.iter().fold(Command::request(code), |command, (name, value)| command.field(name, value));
-    serde_json::from_slice(&ok(peer, command).await.body).unwrap()
+    serde_json::from_slice(&peer.ok(command).await.body).unwrap()
 }

@@ -9,8 +9,8 @@ use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::common::lite::{self, PARENT, Received, ok};
-use crate::common::{self, LIMIT, Peer, set};
+use crate::common::lite::{self, PARENT, Received};
+use crate::common::{self, LIMIT, TestClient, set};
 use crate::driver::Snapshot;
 
 const STEPS: usize = 150;
@@ -55,7 +55,7 @@ struct Run {
     now: i64,
     dir: TempDir,
     running: Option<Running>,
-    peer: Peer,
+    peer: TestClient,
     topics: BTreeMap<Name, Topic>,
     subscriptions: BTreeMap<Consumer, BTreeSet<Name>>,
     evicted: BTreeSet<(Consumer, Name)>,
@@ -82,7 +82,7 @@ fn lite_topics_match_their_model() {
     }
 }
 
-async fn open(dir: &TempDir) -> (Option<Running>, Peer) {
+async fn open(dir: &TempDir) -> (Option<Running>, TestClient) {
     let setup = common::setup(dir.path(), |setup| {
         lite::enable(setup);
         (setup.broker.min_lite_ttl, setup.broker.lite_ttl_check_interval) = (0, 10);
@@ -90,7 +90,7 @@ async fn open(dir: &TempDir) -> (Option<Running>, Peer) {
         (setup.store.timer_wheel_enable, setup.store.mapped_file_size_commit_log) = (false, 256 << 10);
     });
     let running = broker::start(setup).await.unwrap();
-    let peer = Peer::connect(running.addr()).await;
+    let peer = TestClient::connect(running.addr()).await;
     (Some(running), peer)
 }
 
@@ -99,11 +99,11 @@ impl Run {
         let now = 1_700_000_000_000;
         store::clock::manual::set(now);
         let dir = crate::driver::temp_dir();
-        let (running, mut peer) = open(&dir).await;
-        ok(&mut peer, lite::create_parent(EXPIRATION_MINUTES)).await;
-        ok(&mut peer, lite::create_group(SHARED, &[])).await;
-        ok(&mut peer, lite::create_group(EXCLUSIVE, &[("lite.sub.model", "Exclusive")])).await;
-        ok(&mut peer, lite::create_group(WILDCARD, &[("lite.sub.wildcard", "true")])).await;
+        let (running, peer) = open(&dir).await;
+        peer.ok(lite::create_parent(EXPIRATION_MINUTES)).await;
+        peer.ok(lite::create_group(SHARED, &[])).await;
+        peer.ok(lite::create_group(EXCLUSIVE, &[("lite.sub.model", "Exclusive")])).await;
+        peer.ok(lite::create_group(WILDCARD, &[("lite.sub.wildcard", "true")])).await;
         let (topics, subscriptions, evicted, handles) = Default::default();
         let (waiting, old_offsets) = (None, None);
         Run { random: seed, now, dir, running, peer, topics, subscriptions, evicted, handles, waiting, old_offsets }
@@ -131,7 +131,7 @@ impl Run {
             43..58 => self.pop(consumer).await,
             58..62 if self.waiting.is_none() && self.subscriptions.contains_key(&consumer) => {
                 let pop = set(lite::waiting_pop(consumer), "invisibleTime", INVISIBLE_TIME);
-                self.waiting = Some((consumer, self.peer.send(pop).await));
+                self.waiting = Some((consumer, self.peer.write(pop).await));
             }
             58..84 => self.ack_or_change(kind >= 81).await,
             84..89 => self.advance(INVISIBLE_TIME / 2),
@@ -143,8 +143,8 @@ impl Run {
             95..99 => self.restart(kind != 95).await,
             99 if self.waiting.is_none() => {
                 let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", PARENT);
-                ok(&mut self.peer, delete).await;
-                ok(&mut self.peer, lite::create_parent(EXPIRATION_MINUTES)).await;
+                self.peer.ok(delete).await;
+                self.peer.ok(lite::create_parent(EXPIRATION_MINUTES)).await;
                 (self.topics, self.subscriptions, self.evicted) = Default::default();
             }
             _ => {}
@@ -155,7 +155,7 @@ impl Run {
 
     async fn send(&mut self, name: Name) {
         let body = self.random.to_string();
-        ok(&mut self.peer, lite::send(name, &body)).await;
+        self.peer.ok(lite::send(name, &body)).await;
         let topic = self.topics.entry(name).or_default();
         topic.bodies.push(body);
         topic.stored_at = self.now;
@@ -181,7 +181,7 @@ impl Run {
             2 => (json!({"type": "OFFSET", "value": 2}), Some(end.min(2))),
             _ => (Value::Null, None),
         };
-        ok(&mut self.peer, lite::subscription("PARTIAL_ADD", consumer, &[name], start)).await;
+        self.peer.ok(lite::subscription("PARTIAL_ADD", consumer, &[name], start)).await;
         if let Some(holder) = self.holder(consumer, name) {
             self.subscriptions.get_mut(&holder).unwrap().remove(name);
             self.evicted.insert((holder, name));
@@ -200,7 +200,7 @@ impl Run {
 
     async fn resubscribe(&mut self, consumer: Consumer) {
         let mut names: Vec<_> = NAMES.into_iter().filter(|_| self.below(3) > 0).collect();
-        ok(&mut self.peer, lite::subscription("COMPLETE_ADD", consumer, &names, Value::Null)).await;
+        self.peer.ok(lite::subscription("COMPLETE_ADD", consumer, &names, Value::Null)).await;
         self.evicted.retain(|(client, name)| *client != consumer || names.contains(name));
         let repeated = self.evicted.iter().filter(|(client, _)| *client == consumer).count();
         for _ in 0..repeated {
@@ -213,11 +213,11 @@ impl Run {
 
     async fn unsubscribe(&mut self, consumer: Consumer, name: Name) {
         if consumer.0 == WILDCARD || self.below(3) == 0 {
-            ok(&mut self.peer, lite::subscription("COMPLETE_REMOVE", consumer, &[], Value::Null)).await;
+            self.peer.ok(lite::subscription("COMPLETE_REMOVE", consumer, &[], Value::Null)).await;
             self.subscriptions.remove(&consumer);
             self.evicted.retain(|(client, _)| *client != consumer);
         } else {
-            ok(&mut self.peer, lite::subscription("PARTIAL_REMOVE", consumer, &[name], Value::Null)).await;
+            self.peer.ok(lite::subscription("PARTIAL_REMOVE", consumer, &[name], Value::Null)).await;
             self.subscriptions.get_mut(&consumer).map(|names| names.remove(name));
         }
     }
@@ -327,14 +327,14 @@ impl Run {
         let is_due = |(consumer, _): &(Consumer, i32)| NAMES.iter().any(|name| self.ready(*consumer, name) > 0);
         if let Some((consumer, opaque)) = self.waiting.filter(is_due) {
             self.waiting = None;
-            let response = self.peer.answer(opaque).await;
+            let response = self.peer.response(opaque).await;
             self.popped(consumer, 32, &lite::received(&response));
         }
         let lag = |topic: &Topic| topic.bodies.len() as i64 - topic.cursors.get(WILDCARD).map_or(0, |it| it.committed);
-        let info = lite::info(&mut self.peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", WILDCARD)]).await;
+        let info = lite::info(&self.peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", WILDCARD)]).await;
         assert_eq!(info["totalLagCount"], self.topics.values().map(lag).sum::<i64>());
         let by_name = self.subscriptions.iter().filter(|((group, _), _)| *group != WILDCARD);
-        let info = lite::info(&mut self.peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await;
+        let info = lite::info(&self.peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await;
         assert_eq!(info["liteSubscriptionCount"], by_name.map(|(_, names)| names.len()).sum::<usize>());
         // Pop times tell batches apart.
         self.advance(1);

@@ -4,7 +4,6 @@
 //! This is a program of its own because it sets the clock of the process.
 
 #[path = "../common/mod.rs"]
-#[allow(unused_imports)]
 mod common;
 
 mod driver;

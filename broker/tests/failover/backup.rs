@@ -9,9 +9,9 @@ use std::path::Path;
 use remoting::{Command, RequestCode};
 use store::ctl::{self, Backup, Restore};
 use store::record::MessageId;
+use test_cluster::{BROKER_NAME, Builder, CLUSTER_NAME, Cluster, TestClient, requests};
 
 use self::load::{Facts, Load};
-use crate::cluster::{BROKER_NAME, Builder, CLUSTER_NAME, Client, Cluster, requests};
 use crate::common::{lite, message, set};
 
 const SEED: u64 = 17;
@@ -20,8 +20,6 @@ const ROUNDS: usize = 16;
 
 fn single_broker() -> Builder {
     let keys = [
-        ("enableControllerMode", "false"),
-        ("allAckInSyncStateSet", "false"),
         ("mappedFileSizeCommitLog", "65536"),
         ("mappedFileSizeTimerLog", "5200"),
         ("compactionCqMappedFileSize", "920"),
@@ -33,8 +31,7 @@ fn single_broker() -> Builder {
         ("enableLmq", "true"),
         ("enableMultiDispatch", "true"),
     ];
-    keys.into_iter()
-        .fold(Cluster::builder().brokers(1).authentication(), |builder, (key, value)| builder.key(key, value))
+    keys.into_iter().fold(Cluster::builder().authentication(), |builder, (key, value)| builder.key(key, value))
 }
 
 /// `during` runs while the commit log is copied.
@@ -52,7 +49,7 @@ fn restore(dir: &Path, number: Option<u32>, store: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_backup_of_a_broker_under_load_has_all_that_was_acknowledged() {
     let (mut cluster, dir) = (single_broker().without_starting_brokers().await, tempfile::tempdir().unwrap());
-    cluster.start_broker(0).await;
+    cluster.broker(0).start().await;
     let (load, store) = (Load::start(&cluster, SEED).await, cluster.store(0));
     let mut backups = Vec::new();
     for backup in 1..=3 {
@@ -63,20 +60,20 @@ async fn each_backup_of_a_broker_under_load_has_all_that_was_acknowledged() {
     }
     let facts = load.stop().await;
     let mut victim = Some(&mut cluster);
-    back_up(&store, dir.path(), || victim.take().into_iter().for_each(|cluster| cluster.kill(0)));
+    back_up(&store, dir.path(), || victim.take().into_iter().for_each(|cluster| cluster.broker(0).kill()));
     backups.push((facts.clone(), facts));
 
     let checks = backups.iter().zip(1..).map(async |((before, after), number)| {
         let mut restored = single_broker().without_starting_brokers().await;
         restore(dir.path(), Some(number), &restored.store(0));
-        restored.start_broker(0).await;
+        restored.broker(0).start().await;
         check(&restored, &restored.client(0), before, after).await;
     });
     futures_util::future::join_all(checks).await;
 }
 
 /// `before` was known when the backup began, and `after` when it had ended.
-async fn check(cluster: &Cluster, client: &Client, before: &Facts, after: &Facts) {
+async fn check(cluster: &Cluster, client: &TestClient, before: &Facts, after: &Facts) {
     let plain = client.messages("plain", 0).await;
     assert!(plain.iter().zip(0..).all(|(message, offset)| message.queue_offset == offset));
     let found = plain.iter().map(|message| {
@@ -129,7 +126,7 @@ async fn check(cluster: &Cluster, client: &Client, before: &Facts, after: &Facts
 }
 
 /// The topic has the start of one generation, and only that generation's offset.
-async fn check_recreated(client: &Client, before: &Facts) {
+async fn check_recreated(client: &TestClient, before: &Facts) {
     client.create_topic("recreated", 1).await;
     let (bodies, offset) = (client.bodies("recreated", 0).await, client.offset("G", "recreated", 0).await);
     let Some(generation) = bodies.first().map(|body| body.parse::<usize>().unwrap()) else {
@@ -144,7 +141,7 @@ async fn a_delayed_message_is_not_repeated_before_the_first_save_of_the_offsets(
     let builder = single_broker().key("flushDelayOffsetInterval", 3_600_000);
     let (mut cluster, dir) = (builder.without_starting_brokers().await, tempfile::tempdir().unwrap());
     let deliver = async |cluster: &mut Cluster, body: &str| {
-        cluster.start_broker(0).await;
+        cluster.broker(0).start().await;
         let client = cluster.client(0);
         client.create_topic("due", 1).await;
         client.send("due", 0, "DELAY=1", body).await;
@@ -153,8 +150,8 @@ async fn a_delayed_message_is_not_repeated_before_the_first_save_of_the_offsets(
     };
     deliver(&mut cluster, "first").await;
     back_up(&cluster.store(0), dir.path(), || {});
-    cluster.kill(0);
-    cluster.wipe(0);
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
     restore(dir.path(), None, &cluster.store(0));
     assert!(!cluster.store(0).join("config/delayOffset.json").exists());
     assert_eq!(deliver(&mut cluster, "second").await, ["first", "second"]);
@@ -163,7 +160,7 @@ async fn a_delayed_message_is_not_repeated_before_the_first_save_of_the_offsets(
 /// The steps of docs/backup.md, with controllers that have survived.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_group_is_restored_from_the_backup_of_a_replica() {
-    let (mut cluster, dir) = (Cluster::builder().brokers(2).start().await, tempfile::tempdir().unwrap());
+    let (mut cluster, dir) = (Cluster::replica_group().replicas(2).start().await, tempfile::tempdir().unwrap());
     let replica = cluster.master().await;
     cluster.client(replica).create_topic("old", 1).await;
     cluster.client(replica).send("old", 0, "", "first epoch").await;
@@ -180,17 +177,17 @@ async fn a_replica_group_is_restored_from_the_backup_of_a_replica() {
     back_up(&cluster.store(replica), dir.path(), || {});
 
     for broker in cluster.all() {
-        cluster.kill(broker);
-        cluster.wipe(broker);
+        cluster.broker(broker).kill();
+        cluster.broker(broker).wipe();
     }
     let clean = Command::request(RequestCode::CLEAN_BROKER_DATA)
         .field("clusterName", CLUSTER_NAME)
         .field("brokerName", BROKER_NAME)
         .field("isCleanLivingBroker", false);
-    let is_removed = async || (cluster.controller_client().call(clean.clone()).await.code == 0).then_some(());
+    let is_removed = async || (cluster.controller_client().await.call(clean.clone()).await.code == 0).then_some(());
     cluster.wait("the removal of the replica group", is_removed).await;
     restore(dir.path(), None, &cluster.store(0));
-    cluster.start_broker(0).await;
+    cluster.broker(0).start().await;
     assert_eq!(cluster.master().await, 0);
     cluster.recover(1).await;
 
@@ -206,8 +203,8 @@ async fn a_replica_group_is_restored_from_the_backup_of_a_replica() {
     // A lost replica is restored too, and copies only the rest from its master.
     back_up(&cluster.store(1), dir.path(), || {});
     master.send("new", 0, "", "after the backup").await;
-    cluster.kill(0);
-    cluster.wipe(0);
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
     restore(dir.path(), None, &cluster.store(0));
     cluster.recover(0).await;
     elect_new_replica(&cluster, 0).await;

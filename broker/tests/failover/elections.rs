@@ -5,13 +5,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use remoting::{Command, RequestCode};
+use test_cluster::{Cluster, Fault};
 
-use crate::cluster::{Cluster, Fault};
 use crate::common::{message, number, pull, records};
 
 /// Starts three brokers, and sends one message.
 async fn cluster_with_message() -> (Cluster, usize) {
-    let cluster = Cluster::start().await;
+    let cluster = Cluster::replica_group().start().await;
     let master = cluster.master().await;
     cluster.client(master).create_topic("T", 1).await;
     cluster.client(master).send("T", 0, "", "first").await;
@@ -94,15 +94,15 @@ async fn a_last_master_that_has_lost_messages_does_not_win() {
             cluster.client(master).send("T", 0, "", sent.last().unwrap()).await;
         }
         let replicas = cluster.others(master);
-        replicas.iter().for_each(|replica| cluster.kill(*replica));
+        replicas.iter().for_each(|replica| cluster.broker(*replica).kill());
         wait_for_connections(&cluster, master, 0).await;
         wait_for_rejection(&cluster, master, "in-sync replicas not enough").await;
-        cluster.kill(master);
+        cluster.broker(master).kill();
         damage(&cluster.store(master));
 
-        cluster.start_broker(master).await;
+        cluster.broker(master).start().await;
         wait_until_alive(&cluster, master).await;
-        replicas.iter().for_each(|replica| cluster.spawn(*replica));
+        replicas.iter().for_each(|replica| cluster.broker(*replica).spawn());
         let old = std::mem::replace(&mut master, cluster.wait_until_all_in_sync().await);
         assert_ne!(master, old);
         wait_for_bodies(&cluster, master, &sent).await;
@@ -115,7 +115,7 @@ async fn a_replica_notices_the_loss_of_its_newest_message() {
     let (mut cluster, master) = cluster_with_message().await;
     let replica = cluster.others(master)[0];
     cluster.client(master).send("T", 0, "", "newest").await;
-    cluster.kill(replica);
+    cluster.broker(replica).kill();
     lose_tail(&cluster.store(replica), "newest");
     cluster.recover(replica).await;
     assert!(cluster.log(replica).contains("the commit log may lack acknowledged messages"));
@@ -123,7 +123,7 @@ async fn a_replica_notices_the_loss_of_its_newest_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_has_lost_tables_is_the_last_choice_until_it_has_copied_them() {
-    let mut cluster = Cluster::builder().authentication().start().await;
+    let mut cluster = Cluster::replica_group().authentication().start().await;
     let mut master = cluster.master().await;
     let client = cluster.client(master);
     client.create_topic("T", 3).await;
@@ -132,11 +132,11 @@ async fn a_broker_that_has_lost_tables_is_the_last_choice_until_it_has_copied_th
     for lost in ["config/users", "config"] {
         let damaged = master;
         let others = cluster.others(damaged);
-        others.iter().chain([&damaged]).for_each(|broker| cluster.kill(*broker));
+        others.iter().chain([&damaged]).for_each(|broker| cluster.broker(*broker).kill());
         fs::remove_dir_all(cluster.store(damaged).join(lost)).unwrap();
-        cluster.start_broker(damaged).await;
+        cluster.broker(damaged).start().await;
         wait_until_alive(&cluster, damaged).await;
-        others.iter().for_each(|broker| cluster.spawn(*broker));
+        others.iter().for_each(|broker| cluster.broker(*broker).spawn());
         assert_ne!(cluster.wait_until_all_in_sync().await, damaged, "{lost}");
 
         cluster.wait("its election", async || (cluster.request_election(damaged).await.code == 0).then_some(())).await;
@@ -152,14 +152,14 @@ async fn pulls_wait_until_the_inherited_messages_of_a_new_master_are_confirmed()
     let (mut cluster, first) = cluster_with_message().await;
     let [second, third] = cluster.others(first)[..] else { unreachable!() };
     wait_for_bodies(&cluster, second, &["first"]).await;
-    cluster.freeze(third);
+    cluster.broker(third).freeze();
     let client = cluster.client(first);
     let unconfirmed = tokio::spawn(async move { client.try_call(message("T", 0, "", "inherited")).await });
     let log = log_files(&cluster.store(second)).remove(0);
     let has_it = async || fs::read(&log).ok()?.windows(9).any(|part| part == b"inherited").then_some(());
     cluster.wait("the unconfirmed message", has_it).await;
-    cluster.kill(first);
-    cluster.kill(third);
+    cluster.broker(first).kill();
+    cluster.broker(third).kill();
     assert!(!unconfirmed.await.unwrap().is_ok_and(|response| response.code == 0));
     assert_eq!(cluster.master().await, second);
 
@@ -171,7 +171,7 @@ async fn pulls_wait_until_the_inherited_messages_of_a_new_master_are_confirmed()
     let mut long_poll = pull("G", "T", 0, 1, "*");
     long_poll.fields.retain(|(name, _)| name != "sysFlag" && name != "suspendTimeoutMillis");
     let long_poll = long_poll.field("sysFlag", 6).field("suspendTimeoutMillis", 3_600_000);
-    let (response, ()) = tokio::join!(client.ok(long_poll), cluster.start_broker(third));
+    let (response, ()) = tokio::join!(client.ok(long_poll), cluster.broker(third).start());
     assert_eq!(records(&response.body)[0].body, "inherited");
 }
 
@@ -180,11 +180,11 @@ async fn replicas_that_went_down_before_the_master_serve_without_it() {
     let (mut cluster, master) = cluster_with_message().await;
     let replicas = cluster.others(master);
     for (replica, left) in replicas.iter().zip([1, 0]) {
-        cluster.kill(*replica);
+        cluster.broker(*replica).kill();
         wait_for_connections(&cluster, master, left).await;
     }
-    cluster.kill(master);
-    replicas.iter().for_each(|replica| cluster.spawn(*replica));
+    cluster.broker(master).kill();
+    replicas.iter().for_each(|replica| cluster.broker(*replica).spawn());
     let master = cluster.wait_until_all_in_sync().await;
     cluster.client(master).send("T", 0, "", "second").await;
     wait_for_bodies(&cluster, master, &["first", "second"]).await;
@@ -194,16 +194,16 @@ async fn replicas_that_went_down_before_the_master_serve_without_it() {
 async fn former_members_replace_a_new_master_that_no_replica_has_joined() {
     let (mut cluster, first) = cluster_with_message().await;
     let [second, third] = cluster.others(first)[..] else { unreachable!() };
-    cluster.kill(third);
+    cluster.broker(third).kill();
     wait_for_connections(&cluster, first, 1).await;
-    cluster.kill(first);
+    cluster.broker(first).kill();
     assert_eq!(cluster.master().await, second);
-    cluster.freeze(second);
+    cluster.broker(second).freeze();
     for broker in [first, third] {
-        cluster.spawn(broker);
+        cluster.broker(broker).spawn();
         wait_until_alive(&cluster, broker).await;
     }
-    cluster.kill(second);
+    cluster.broker(second).kill();
     let master = cluster.wait_until_all_in_sync().await;
     cluster.client(master).send("T", 0, "", "second").await;
     wait_for_bodies(&cluster, master, &["first", "second"]).await;
@@ -211,7 +211,7 @@ async fn former_members_replace_a_new_master_that_no_replica_has_joined() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_replica_is_elected_and_only_an_operator_truncates_confirmed_messages() {
-    let builder = Cluster::builder().brokers(2).key("minInSyncReplicas", 1);
+    let builder = Cluster::replica_group().replicas(2).key("minInSyncReplicas", 1);
     let mut cluster = builder.start().await;
     let first = cluster.master().await;
     let second = 1 - first;
@@ -219,11 +219,11 @@ async fn a_restarted_replica_is_elected_and_only_an_operator_truncates_confirmed
     cluster.client(first).send("T", 0, "", "both").await;
 
     // The controller still considers the frozen master alive when the replica registers.
-    cluster.freeze(first);
-    cluster.kill(second);
-    cluster.start_broker(second).await;
+    cluster.broker(first).freeze();
+    cluster.broker(second).kill();
+    cluster.broker(second).start().await;
     wait_until_alive(&cluster, second).await;
-    cluster.kill(first);
+    cluster.broker(first).kill();
     assert_eq!(cluster.master().await, second);
 
     // An unclean election loses a message that only the second broker has.
@@ -232,25 +232,25 @@ async fn a_restarted_replica_is_elected_and_only_an_operator_truncates_confirmed
     let offset = u64::from_str_radix(&sent.get("msgId").unwrap()[16..], 16).unwrap();
     let saved = || Some(u64::from_be_bytes(*fs::read(&confirmed).ok()?.first_chunk()?));
     cluster.wait("the saved confirm offset", async || saved().filter(|saved| *saved > offset)).await;
-    cluster.freeze(second);
-    cluster.start_broker(first).await;
+    cluster.broker(second).freeze();
+    cluster.broker(first).start().await;
     wait_until_alive(&cluster, first).await;
     let unclean =
         Command::request(RequestCode::UPDATE_CONTROLLER_CONFIG).body(b"enableElectUncleanMaster=true".to_vec());
-    cluster.controller_client().ok(unclean).await;
-    cluster.kill(second);
+    cluster.controller_client().await.ok(unclean).await;
+    cluster.broker(second).kill();
     assert_eq!(cluster.master().await, first);
     cluster.client(first).send("T", 0, "", "new").await;
 
     const HINT: &str = "resetMasterFlushOffset -b THIS_BROKER -o ";
     for startups in 1..=2 {
-        cluster.start_broker(second).await;
+        cluster.broker(second).start().await;
         cluster
             .wait("the reason", async || (cluster.log(second).matches(HINT).count() >= startups).then_some(()))
             .await;
         assert_eq!(cluster.in_sync().await, [first].into());
         if startups == 1 {
-            cluster.kill(second);
+            cluster.broker(second).kill();
         }
     }
     assert_eq!(cluster.client(second).max_offset("T", 0).await, 2);
@@ -265,43 +265,43 @@ async fn a_restarted_replica_is_elected_and_only_an_operator_truncates_confirmed
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_all_ack_readers_wait_for_the_replicas_and_a_replaced_master_acknowledges_nothing() {
-    let builder = Cluster::builder().brokers(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
+    let builder = Cluster::replica_group().replicas(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
     let mut cluster = builder.start().await;
     let master = cluster.master().await;
     let client = cluster.client(master);
     client.create_topic("T", 1).await;
-    cluster.freeze(1 - master);
-    client.send("T", 0, "", "first").await;
+    cluster.broker(1 - master).freeze();
+    client.ok(message("T", 0, "", "first")).await;
     assert_eq!(client.max_offset("T", 0).await, 0);
-    cluster.resume(1 - master);
+    cluster.broker(1 - master).resume();
     wait_for_bodies(&cluster, master, &["first"]).await;
 
     // The short heartbeat timeout of the fault applies to the lease from its next renewal on.
     client.update_config("controllerHeartBeatTimeoutMills", 1000).await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let new = cluster.fail_over(Fault::Freeze).await.new;
-    cluster.stop_controller().await;
+    cluster.stop_controllers().await;
     let send = tokio::spawn(async move { client.call(message("T", 0, "", "late")).await });
-    cluster.resume(master);
+    cluster.broker(master).resume();
     assert_ne!(send.await.unwrap().code, 0);
     wait_for_bodies(&cluster, new, &["first"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_all_ack_a_master_serves_without_controllers_while_it_has_a_replica() {
-    let builder = Cluster::builder().brokers(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
+    let builder = Cluster::replica_group().replicas(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
     let mut cluster = builder.start().await;
     let master = cluster.master().await;
     let client = cluster.client(master);
     client.create_topic("T", 1).await;
     client.update_config("controllerHeartBeatTimeoutMills", 1000).await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-    cluster.stop_controller().await;
-    cluster.kill(1 - master);
+    cluster.stop_controllers().await;
+    cluster.broker(1 - master).kill();
     wait_for_rejection(&cluster, master, "lost contact with the controllers and its replicas").await;
-    cluster.start_controller().await;
+    cluster.start_controllers().await;
     cluster.recover(1 - master).await;
-    cluster.stop_controller().await;
+    cluster.stop_controllers().await;
     // The lease ends meanwhile.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     client.send("T", 0, "", "served").await;

@@ -3,17 +3,16 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use grpc::proto;
 use remoting::wire::FLAG_ONEWAY;
 use remoting::{Command, RequestCode, ResponseCode};
+use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, TestClient, requests};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{BROKER_NAME, CLUSTER_NAME, Client, Cluster, requests};
-use crate::common::{self, Peer, client, message, number, pull, records, set};
+use crate::common::{self, message, number, pull, records, set};
 
 /// Sends numbered messages to a queue of `T` until `stop`, and returns their bodies.
-async fn produce(client: Client, queue_id: i32, stop: CancellationToken) -> Vec<String> {
+async fn produce(client: TestClient, queue_id: i32, stop: CancellationToken) -> Vec<String> {
     let mut sent = Vec::new();
     while !stop.is_cancelled() {
         sent.push(format!("{queue_id}-{}", sent.len()));
@@ -49,7 +48,7 @@ async fn produce_grpc(client: grpc_client::Client, stop: CancellationToken) -> V
 }
 
 /// Pops and acknowledges queue 0 of `T` with long polls until the message `end`, and returns the bodies before it.
-async fn consume(client: Client) -> Vec<String> {
+async fn consume(client: TestClient) -> Vec<String> {
     let mut received = Vec::new();
     loop {
         for (message, handle) in client.pop(set(requests::pop("CG", "T", 0), "pollTime", 600_000)).await {
@@ -69,7 +68,7 @@ async fn wait_until_forwarding(cluster: &Cluster, old: usize) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_of_the_first_master_notice_no_handover() {
-    let mut cluster = Cluster::builder().key("shutdownWaitTimeSeconds", 600).start().await;
+    let mut cluster = Cluster::replica_group().key("shutdownWaitTimeSeconds", 600).start().await;
     let first = cluster.master().await;
     let admin = cluster.client(first);
     admin.create_topic("T", 2).await;
@@ -99,7 +98,7 @@ async fn clients_of_the_first_master_notice_no_handover() {
         cluster.elect(next).await;
     }
     progress(&cluster).await;
-    cluster.terminate(first);
+    cluster.broker(first).terminate();
     let last = wait_until_forwarding(&cluster, first).await;
     progress(&cluster).await;
 
@@ -116,7 +115,7 @@ async fn clients_of_the_first_master_notice_no_handover() {
     // The stopping broker is neither listed nor electable, and a second signal ends it.
     let query = Command::request(RequestCode::GET_BROKER_MEMBER_GROUP);
     let query = query.field("clusterName", CLUSTER_NAME).field("brokerName", BROKER_NAME);
-    let name_server = Client::new(cluster.name_server().addr(), None);
+    let name_server = cluster.name_server_client();
     let is_listed = async || {
         let members = name_server.ok(query.clone()).await.body;
         String::from_utf8_lossy(&members).contains(&cluster.addr(first).to_string())
@@ -124,13 +123,13 @@ async fn clients_of_the_first_master_notice_no_handover() {
     cluster.wait("the unregistration", async || (!is_listed().await).then_some(())).await;
     assert_eq!(cluster.request_election(first).await.code, ResponseCode::CONTROLLER_ELECT_MASTER_FAILED.0);
     admin.send("T", 1, "", "still forwarded").await;
-    cluster.terminate(first);
-    assert!(cluster.wait_for_exit(first).await.success());
+    cluster.broker(first).terminate();
+    assert!(cluster.broker(first).wait_for_exit().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_new_master_knows_what_the_old_one_confirms() {
-    let mut cluster = Cluster::builder().key("shutdownWaitTimeSeconds", 600).start().await;
+    let mut cluster = Cluster::replica_group().key("shutdownWaitTimeSeconds", 600).start().await;
     let old = cluster.master().await;
     let [new, third] = cluster.others(old)[..] else { unreachable!() };
     let (at_old, at_new) = (cluster.client(old), cluster.client(new));
@@ -141,7 +140,7 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     }
     let half = at_old.ok(set(message("T", 0, "TRAN_MSG=true;PGROUP=PG", "half"), "sysFlag", 4)).await;
     let popped = at_old.pop(requests::pop("POP", "T", 0)).await;
-    let member = client::Peer::at(cluster.addr(old).to_string());
+    let member = TestClient::new(cluster.addr(old));
     member.heartbeat("old-route", "PUSH", &["T"]).await;
     at_old.commit_offset("PUSH", "T", 0, 1).await;
     cluster.elect(new).await;
@@ -150,7 +149,7 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     // The new master knows the members of the old one, each once, and its notices reach them.
     assert_eq!(member.members("PUSH").await.unwrap(), ["old-route"]);
     member.take_notices(1).await;
-    let [joining, moved] = [(); 2].map(|()| client::Peer::at(cluster.addr(new).to_string()));
+    let [joining, moved] = [(); 2].map(|()| TestClient::new(cluster.addr(new)));
     joining.heartbeat("new-route", "PUSH", &["T"]).await;
     member.take_notices(1).await;
     moved.heartbeat("old-route", "PUSH", &["T"]).await;
@@ -175,9 +174,9 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     assert_eq!(at_new.offset("PUSH", "T", 0).await, Some(2));
 
     // A replica serves a long poll, which the commit of a transaction ends.
-    let mut peer = Peer::connect(cluster.addr(old)).await;
+    let peer = TestClient::connect(cluster.addr(old)).await;
     let waiting = set(set(pull("PUSH", "T", 0, 3, "*"), "sysFlag", 4 | 2), "suspendTimeoutMillis", 600_000);
-    let waiting = peer.send(waiting).await;
+    let waiting = peer.write(waiting).await;
     let id = half.get("msgId").unwrap();
     let end = Command::request(RequestCode::END_TRANSACTION)
         .field("producerGroup", "PG")
@@ -185,15 +184,15 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
         .field("commitLogOffset", i64::from_str_radix(&id[id.len() - 16..], 16).unwrap())
         .field("commitOrRollback", 8)
         .field("msgId", "id");
-    peer.send(Command { flag: FLAG_ONEWAY, ..end }).await;
-    assert_eq!(records(&peer.answer(waiting).await.body)[0].body, "half");
+    peer.write(Command { flag: FLAG_ONEWAY, ..end }).await;
+    assert_eq!(records(&peer.response(waiting).await.body)[0].body, "half");
 
     // One-way requests keep their order, also if the client disconnects at once.
     for offset in 0..=100 {
-        peer.send(Command { flag: FLAG_ONEWAY, ..requests::commit_offset("ORDER", "T", 0, offset) }).await;
+        peer.write(Command { flag: FLAG_ONEWAY, ..requests::commit_offset("ORDER", "T", 0, offset) }).await;
     }
     assert_eq!(number(&peer.call(requests::query_offset("ORDER", "T", 0)).await, "offset"), 100);
-    peer.send(Command { flag: FLAG_ONEWAY, ..requests::commit_offset("ORDER", "T", 0, 3) }).await;
+    peer.write(Command { flag: FLAG_ONEWAY, ..requests::commit_offset("ORDER", "T", 0, 3) }).await;
     drop(peer);
     cluster.wait("the last commit", async || (at_new.offset("ORDER", "T", 0).await == Some(3)).then_some(())).await;
 
@@ -203,50 +202,42 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     assert_eq!(rollback.code, ResponseCode::SLAVE_NOT_AVAILABLE.0);
 
     // A replica that was the master a moment ago forwards after a signal, until its last client has left.
-    cluster.terminate(old);
+    cluster.broker(old).terminate();
     cluster.wait_until_in_sync(&[new, third]).await;
     at_old.send("T", 0, "", "after the signal").await;
     drop(at_old);
-    assert!(cluster.wait_for_exit(old).await.success());
+    assert!(cluster.broker(old).wait_for_exit().await.success());
 
     // A stopping master takes batched state along, and does not stay without clients.
-    cluster.set_key(old, "shutdownWaitTimeSeconds", 2);
-    cluster.start_broker(old).await;
+    cluster.broker(old).set_key("shutdownWaitTimeSeconds", 2);
+    cluster.broker(old).start().await;
     cluster.wait_until_all_in_sync().await;
     at_new.commit_offset("PUSH", "T", 0, 4).await;
     drop(at_new);
-    cluster.stop(new).await;
+    cluster.broker(new).stop().await;
     assert_eq!(cluster.master_client().await.offset("PUSH", "T", 0).await, Some(4));
 
     // At the end of the period, long polls get an empty response rather than a closed connection.
-    cluster.start_broker(new).await;
+    cluster.broker(new).start().await;
     if cluster.wait_until_all_in_sync().await != old {
         cluster.elect(old).await;
     }
-    let mut peer = Peer::connect(cluster.addr(old)).await;
+    let mut peer = TestClient::connect(cluster.addr(old)).await;
     let pull = set(set(pull("PUSH", "U", 0, 0, "*"), "sysFlag", 4 | 2 | 1), "suspendTimeoutMillis", 600_000);
     let pop = set(requests::pop("POP", "U", 0), "pollTime", 600_000);
     assert_eq!(peer.call(requests::query_offset("PUSH", "T", 0)).await.code, 0);
-    cluster.terminate(old);
-    let is_master = async |peer: &mut Peer| peer.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == 0;
+    cluster.broker(old).terminate();
+    let is_master = async |peer: &TestClient| peer.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == 0;
     cluster.wait("the handover", async || (!is_master(&mut peer).await).then_some(())).await;
-    let (pull, pop) = (peer.send(pull).await, peer.send(pop).await);
-    assert_eq!(peer.answer(pull).await.code, ResponseCode::PULL_NOT_FOUND.0);
-    assert_eq!(peer.answer(pop).await.code, ResponseCode::POLLING_TIMEOUT.0);
-    assert!(cluster.wait_for_exit(old).await.success());
-}
-
-fn signed(user: &str, request: Command) -> Command {
-    let request = request.field(ACCESS_KEY, user);
-    let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
-    let content = Signed { version: request.version, body: &request.body };
-    let signature = Signer::new(user, &Password::new("secret-1")).sign(fields, content);
-    request.field(SIGNATURE, signature)
+    let (pull, pop) = (peer.write(pull).await, peer.write(pop).await);
+    assert_eq!(peer.response(pull).await.code, ResponseCode::PULL_NOT_FOUND.0);
+    assert_eq!(peer.response(pop).await.code, ResponseCode::POLLING_TIMEOUT.0);
+    assert!(cluster.broker(old).wait_for_exit().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn forwarding_grants_nothing_and_a_master_resumes_after_a_failed_election() {
-    let mut cluster = Cluster::builder().authentication().start().await;
+    let mut cluster = Cluster::replica_group().authentication().start().await;
     let master = cluster.master().await;
     let [replica, candidate] = cluster.others(master)[..] else { unreachable!() };
     let admin = cluster.client(master);
@@ -258,28 +249,30 @@ async fn forwarding_grants_nothing_and_a_master_resumes_after_a_failed_election(
         {"resource":"Topic:T","actions":["Pub"],"sourceIps":["127.0.0.1"],"decision":"Allow"}]}]}"#;
     admin.ok(Command::request(RequestCode::AUTH_CREATE_ACL).field("subject", "User:alice").body(acl)).await;
 
-    let mut allowed = Peer::connect(cluster.addr(replica)).await;
-    let send = signed("alice", message("T", 0, "", "allowed"));
+    let allowed = TestClient::connect(cluster.addr(replica)).await;
+    let send = requests::signed(("alice", "secret-1"), message("T", 0, "", "allowed"));
     cluster.wait("the policy", async || (allowed.call(send.clone()).await.code == 0).then_some(())).await;
-    let mut elsewhere = Peer::connect_from(Ipv4Addr::new(127, 0, 0, 2), cluster.addr(replica)).await;
+    let elsewhere = TestClient::connect_from(Ipv4Addr::new(127, 0, 0, 2), cluster.addr(replica)).await;
     assert_eq!(elsewhere.call(send).await.code, ResponseCode::NO_PERMISSION.0);
-    for request in [message("T", 0, "", "unsigned"), signed("alice", requests::create_topic("U", 1))] {
+    for request in
+        [message("T", 0, "", "unsigned"), requests::signed(("alice", "secret-1"), requests::create_topic("U", 1))]
+    {
         assert_eq!(allowed.call(request).await.code, ResponseCode::NO_PERMISSION.0);
     }
 
     // The frozen replica keeps the master from becoming ready until the candidate is dead.
-    cluster.freeze(replica);
+    cluster.broker(replica).freeze();
     admin.commit_offset("CG", "T", 0, 1).await;
     let election = cluster.election_request(candidate).await;
-    let controller = cluster.controller_client().clone();
+    let controller = cluster.controller_client().await;
     let election = tokio::spawn(async move { controller.call(election).await });
     let is_holding = async || {
         admin.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == ResponseCode::SLAVE_NOT_AVAILABLE.0
     };
     cluster.wait("the handover", async || is_holding().await.then_some(())).await;
-    cluster.kill(candidate);
+    cluster.broker(candidate).kill();
     cluster.wait("the candidate's death", async || (!cluster.in_sync().await.contains(&candidate)).then_some(())).await;
-    cluster.resume(replica);
+    cluster.broker(replica).resume();
     assert_eq!(election.await.unwrap().code, ResponseCode::CONTROLLER_ELECT_MASTER_FAILED.0);
     cluster.wait("the master to resume", async || (!is_holding().await).then_some(())).await;
     assert_eq!(cluster.wait_until_all_in_sync().await, master);
@@ -303,10 +296,11 @@ async fn a_graceful_shutdown_sends_go_away_and_serves_older_clients() {
     let (broker, name_server) = (tokio::spawn(broker.stop_or_hurry(hurry.clone())), tokio::spawn(name_server.stop()));
 
     for (addr, code) in servers {
-        let mut peer = Peer::connect(addr).await;
+        let peer = TestClient::connect(addr).await;
         let go_away = async { while peer.call(Command::request(code)).await.code != ResponseCode::GO_AWAY.0 {} };
         tokio::time::timeout(common::LIMIT, go_away).await.unwrap();
-        let old = Peer::connect(addr).await.call(Command { version: OLD_VERSION, ..Command::request(code) }).await;
+        let old =
+            TestClient::connect(addr).await.call(Command { version: OLD_VERSION, ..Command::request(code) }).await;
         assert_eq!(old.code, 0);
     }
     hurry.cancel();

@@ -2,10 +2,10 @@
 
 use config::BrokerRole;
 use remoting::{Command, RequestCode};
+use test_cluster::{Cluster, Fault, TestClient};
+use test_support::until;
 
-use crate::cluster::{Client, Cluster, Fault};
-use crate::common::client::{json, until};
-use crate::common::{name_server, setup};
+use crate::common::{json, name_server, setup};
 
 fn request(code: RequestCode, client: &str, queues: &[i64], only_this_broker: bool) -> Command {
     let queues: Vec<_> =
@@ -17,23 +17,23 @@ fn request(code: RequestCode, client: &str, queues: &[i64], only_this_broker: bo
     Command::request(code).body(body.into_bytes())
 }
 
-async fn granted(broker: &Client, request: Command) -> Vec<i64> {
+async fn granted(broker: &TestClient, request: Command) -> Vec<i64> {
     let response = json(&broker.ok(request).await);
     response["lockOKMQSet"].as_array().unwrap().iter().map(|queue| queue["queueId"].as_i64().unwrap()).collect()
 }
 
 /// Returns the queues that the client holds.
-async fn lock(broker: &Client, client: &str, queues: &[i64]) -> Vec<i64> {
+async fn lock(broker: &TestClient, client: &str, queues: &[i64]) -> Vec<i64> {
     granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, false)).await
 }
 
-async fn unlock(broker: &Client, client: &str, queues: &[i64]) {
+async fn unlock(broker: &TestClient, client: &str, queues: &[i64]) {
     broker.ok(request(RequestCode::UNLOCK_BATCH_MQ, client, queues, false)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_and_unlocks_survive_elections_and_restarts() {
-    let mut cluster = Cluster::builder().authentication().key("lockInStrictMode", true).start().await;
+    let mut cluster = Cluster::replica_group().authentication().key("lockInStrictMode", true).start().await;
     let admin = cluster.master_client().await;
     admin.create_topic("T", 8).await;
     admin.create_group("G").await;
@@ -66,7 +66,7 @@ async fn locks_and_unlocks_survive_elections_and_restarts() {
 
     // Without enough replicas a renewal succeeds, and a new lock does not.
     for replica in cluster.others(master) {
-        cluster.stop(replica).await;
+        cluster.broker(replica).stop().await;
     }
     cluster.client(master).update_config("slaveTimeout", 100).await;
     for _ in 0..2 {
@@ -74,8 +74,8 @@ async fn locks_and_unlocks_survive_elections_and_restarts() {
     }
 
     cluster.client(master).update_config("slaveTimeout", 10_000).await;
-    cluster.kill(master);
-    cluster.all().for_each(|broker| cluster.spawn(broker));
+    cluster.broker(master).kill();
+    cluster.all().for_each(|broker| cluster.broker(broker).spawn());
     let master = reader(&cluster, cluster.wait_until_all_in_sync().await);
     assert_eq!(lock(&master, "C", &[0, 1, 2, 3, 4, 5, 6]).await, [0; 0]);
     assert_eq!(lock(&master, "A", &[0, 1, 2, 3, 4, 5, 6]).await, [0, 2, 4, 6]);
@@ -96,7 +96,7 @@ async fn in_strict_mode_a_lock_needs_a_majority_of_a_group_without_a_controller(
     }
     let who = brokers[0].parts().identity.clone();
     until(|| names.routes().member_group(Some(&who.cluster), Some(&who.name)).broker_addrs.len() == 3).await;
-    let [master, first, second] = [0, 1, 2].map(|id| Client::new(brokers[id].addr(), None));
+    let [master, first, second] = [0, 1, 2].map(|id| TestClient::new(brokers[id].addr()));
     master.create_topic("T", 8).await;
     let vote = async |broker, client, queues: &[i64]| {
         granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, true)).await

@@ -2,10 +2,7 @@
 #![allow(missing_docs)]
 
 #[path = "../common/mod.rs"]
-#[allow(unused_imports)]
 mod common;
-
-mod cluster;
 
 mod backup;
 mod elections;

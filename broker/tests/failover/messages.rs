@@ -1,10 +1,10 @@
 //! Plain messages across each kind of failover.
 
-use crate::cluster::{Cluster, Fault};
+use test_cluster::{Cluster, Fault};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_messages_survive_each_fault() {
-    let mut cluster = Cluster::builder().authentication().start().await;
+    let mut cluster = Cluster::replica_group().authentication().start().await;
     cluster.master_client().await.create_topic("T", 1).await;
     let mut sent = Vec::new();
     for fault in Fault::ALL {

@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 
 use controller::admin::Admin;
+use test_cluster::{BROKER_NAME, Cluster, Fault};
 use test_support::http_get;
-
-use crate::cluster::{BROKER_NAME, Cluster, Fault};
 
 const TOPIC: &str = "Operated";
 
 async fn start() -> Cluster {
-    let builder = Cluster::builder().key("metricsExporterType", "PROM");
+    let builder = Cluster::replica_group().key("metricsExporterType", "PROM");
     let builder = builder.key("enableShutdownGracefully", true).key("shutdownWaitTimeSeconds", 60);
     let cluster = builder.controller_key("scanNotActiveBrokerInterval", 100).start().await;
     let client = cluster.master_client().await;
     client.create_topic(TOPIC, 1).await;
-    assert_eq!(client.send(TOPIC, 0, "", "first").await.code, 0);
+    client.send(TOPIC, 0, "", "first").await;
     cluster
 }
 
@@ -45,8 +44,8 @@ async fn ids(cluster: &Cluster) -> BTreeMap<i64, String> {
 }
 
 async fn wipe_controller(cluster: &mut Cluster) {
-    cluster.stop_controller().await;
-    std::fs::remove_dir_all(cluster.controller_store()).unwrap();
+    cluster.stop_controllers().await;
+    std::fs::remove_dir_all(cluster.controller(0).store()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,17 +53,17 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
     let mut cluster = start().await;
     let master = cluster.master().await;
     let (replica, old_ids) = (cluster.others(master)[0], ids(&cluster).await);
-    cluster.kill(replica);
+    cluster.broker(replica).kill();
     assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
-    cluster.wipe(replica);
+    cluster.broker(replica).wipe();
     // The controller still takes the master for alive, but it sends nothing.
     cluster.client(master).update_config("controllerHeartBeatTimeoutMills", 120_000).await;
-    cluster.freeze(master);
-    cluster.start_broker(replica).await;
+    cluster.broker(master).freeze();
+    cluster.broker(replica).start().await;
     wait_for_probe(&cluster, replica, 503, "catching up").await;
     assert_eq!(gauge(&cluster, replica, "rocketmq_replication_is_in_sync").await, Some(0.0));
 
-    cluster.resume(master);
+    cluster.broker(master).resume();
     wait_for_probe(&cluster, replica, 200, "ok").await;
     assert!(cluster.in_sync().await.contains(&replica));
     assert_eq!(gauge(&cluster, replica, "rocketmq_replication_is_in_sync").await, Some(1.0));
@@ -74,7 +73,7 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
     let new_ids = cluster.wait("the removal of the old id", replaced).await;
     assert_eq!(new_ids.iter().filter(|(id, _)| old_ids.contains_key(id)).count(), 2);
 
-    cluster.terminate(master);
+    cluster.broker(master).terminate();
     wait_for_probe(&cluster, master, 503, "stopping").await;
 }
 
@@ -84,16 +83,16 @@ async fn a_whole_group_restarts_in_order_of_readiness() {
     let mut cluster = start().await;
     let master = cluster.master().await;
     let [outdated, other] = cluster.others(master)[..] else { panic!("three brokers") };
-    cluster.kill(outdated);
+    cluster.broker(outdated).kill();
     cluster.wait_until_all_in_sync().await;
     assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
-    cluster.stop_controller().await;
-    cluster.kill(master);
-    cluster.kill(other);
-    cluster.start_controller().await;
+    cluster.stop_controllers().await;
+    cluster.broker(master).kill();
+    cluster.broker(other).kill();
+    cluster.start_controllers().await;
     // The first one cannot be elected.
     for broker in [outdated, master, other] {
-        cluster.start_broker(broker).await;
+        cluster.broker(broker).start().await;
         wait_for_probe(&cluster, broker, 200, "ok").await;
     }
     let master = cluster.wait_until_all_in_sync().await;
@@ -101,7 +100,7 @@ async fn a_whole_group_restarts_in_order_of_readiness() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_current_master_restores_wiped_controllers() {
+async fn only_the_current_master_restores_wiped_controller() {
     let mut cluster = start().await;
     let old_ids = ids(&cluster).await;
     let failover = cluster.fail_over(Fault::Freeze).await;
@@ -110,17 +109,17 @@ async fn only_the_current_master_restores_wiped_controllers() {
     assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
     let epoch = cluster.replicas_info().await.unwrap().master_epoch;
     wipe_controller(&mut cluster).await;
-    cluster.freeze(master);
-    cluster.kill(restarted);
-    cluster.start_controller().await;
+    cluster.broker(master).freeze();
+    cluster.broker(restarted).kill();
+    cluster.start_controllers().await;
 
-    cluster.resume(stale);
+    cluster.broker(stale).resume();
     wait_for_log(&cluster, stale, "may have replaced the master").await;
-    cluster.start_broker(restarted).await;
+    cluster.broker(restarted).start().await;
     wait_for_log(&cluster, restarted, "no running master has reported the newest epoch").await;
     assert!(cluster.replicas_info().await.is_none());
 
-    cluster.resume(master);
+    cluster.broker(master).resume();
     assert_eq!(cluster.wait_until_all_in_sync().await, master);
     assert_eq!((ids(&cluster).await, cluster.replicas_info().await.unwrap().master_epoch), (old_ids, epoch));
     let failover = cluster.fail_over(Fault::Kill).await;
@@ -132,18 +131,19 @@ async fn an_operator_restores_a_group_without_a_running_master() {
     let mut cluster = start().await;
     let (master, old_ids) = (cluster.master().await, ids(&cluster).await);
     let [outdated, other] = cluster.others(master)[..] else { panic!("three brokers") };
-    cluster.kill(outdated);
+    cluster.broker(outdated).kill();
     cluster.wait_until_all_in_sync().await;
     assert_eq!(cluster.client(master).send(TOPIC, 0, "", "second").await.code, 0);
     wipe_controller(&mut cluster).await;
-    cluster.kill(master);
-    cluster.start_controller().await;
-    cluster.start_broker(outdated).await;
+    cluster.broker(master).kill();
+    cluster.start_controllers().await;
+    cluster.broker(outdated).start().await;
     for broker in [outdated, other] {
         wait_for_log(&cluster, broker, "no running master has reported").await;
     }
 
-    let (admin, controller) = (Admin::new(remoting::client::Client::new(None)), cluster.controller_addr());
+    let (admin, controller) =
+        (Admin::new(remoting::client::Client::new(None)), cluster.controller(0).addr().to_string());
     let group = cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
     assert_eq!((group.replicas.len(), group.sync_state_set.len()), (2, 1));
     assert_eq!(cluster.master().await, other);

@@ -5,9 +5,9 @@ use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
 use serde_json::json;
 use store::clock::now_millis;
+use test_cluster::{Cluster, Fault, TestClient, requests};
 use test_support::eventually;
 
-use crate::cluster::{Client, Cluster, Fault, requests};
 use crate::common::lite::{self, Received};
 use crate::common::{Stored, number, set};
 
@@ -19,7 +19,7 @@ type Popped = Vec<(Stored, String)>;
 
 /// Starts a group with the topic `T`, and the lite topic `a`.
 async fn start() -> Cluster {
-    let cluster = Cluster::builder().key("enableLmq", "true").key("enableMultiDispatch", "true").start().await;
+    let cluster = Cluster::replica_group().key("enableLmq", "true").key("enableMultiDispatch", "true").start().await;
     let master = cluster.master_client().await;
     master.create_topic("T", 1).await;
     master.ok(lite::create_parent(60)).await;
@@ -48,7 +48,7 @@ fn heartbeat(group: &str) -> Command {
     Command::request(RequestCode::HEART_BEAT).body(body.to_string())
 }
 
-async fn pop_lite(master: &Client, group: &str) -> Vec<Received> {
+async fn pop_lite(master: &TestClient, group: &str) -> Vec<Received> {
     master.ok(lite::subscribe((group, "c"), &["a"])).await;
     lite::received(&master.call(set(lite::pop((group, "c")), "maxMsgNum", 3)).await)
 }
@@ -58,7 +58,7 @@ fn offsets(popped: &Popped) -> Vec<i64> {
 }
 
 /// The consumer lag in `T`, and the messages in flight.
-async fn lag(master: &Client, group: &str) -> [i64; 2] {
+async fn lag(master: &TestClient, group: &str) -> [i64; 2] {
     let request = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", group).field("topic", "T");
     let stats: ConsumeStats = fastjson::from_slice(&master.ok(request).await.body).unwrap();
     [stats.behind(), stats.in_flight()]
@@ -73,7 +73,7 @@ struct Round {
 }
 
 impl Round {
-    async fn begin(master: &Client, name: &str) -> Round {
+    async fn begin(master: &TestClient, name: &str) -> Round {
         let groups = ["concurrent", "ordered", "lite"].map(|kind| format!("{kind}{name}"));
         let [concurrent_group, ordered_group, lite_group] = &groups;
         master.ok(lite::create_group(lite_group, &[])).await;
@@ -93,7 +93,7 @@ impl Round {
     }
 
     /// Finds everything still in flight, and uses the receipt handles of the old master.
-    async fn finish(&self, master: &Client) {
+    async fn finish(&self, master: &TestClient) {
         let [concurrent_group, ordered_group, lite_group] = &self.groups;
         assert_eq!(offsets(&master.pop(pop(concurrent_group, 32)).await), [0; 0], "{concurrent_group}");
         assert_eq!(offsets(&master.pop(ordered(ordered_group)).await), [0; 0], "{ordered_group}");
@@ -110,7 +110,7 @@ impl Round {
     }
 
     /// Finds the results of [`Round::finish`], on any later master.
-    async fn check_finished(&self, master: &Client) {
+    async fn check_finished(&self, master: &TestClient) {
         let [concurrent_group, ordered_group, lite_group] = &self.groups;
         assert_eq!(lag(master, concurrent_group).await, [0, 0], "{concurrent_group}");
         assert_eq!(offsets(&master.pop(ordered(ordered_group)).await), [2, 3, 4], "{ordered_group}");
@@ -203,7 +203,7 @@ async fn only_confirmed_pops_are_renewed_after_a_crash() {
     master.ok(lite::create_group("M", &[])).await;
     master.ok(lite::subscribe(("M", "c"), &["a"])).await;
     master.update_config("slaveTimeout", 50).await;
-    cluster.freeze(cluster.others(failover.new).into_iter().find(|broker| *broker != failover.old).unwrap());
+    cluster.broker(cluster.others(failover.new).into_iter().find(|broker| *broker != failover.old).unwrap()).freeze();
     let acks =
         [requests::ack("G", "T", &concurrent[0].1), requests::ack("O", "T", &batch[0].1), lite::ack("L", &message)];
     for request in acks.into_iter().chain([ordered("G"), lite::pop(("M", "c"))]) {

@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::{RecordView, sys_flag};
+use test_cluster::{Cluster, Fault, Half, TestClient, requests};
 
-use crate::cluster::{Client, Cluster, Fault, Half, requests};
-use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, records, set};
+use crate::common::{LIMIT, TestBroker, message, number, pull, records, set};
 
 const COMMIT: i32 = sys_flag::TRANSACTION_COMMIT;
 const ROLLBACK: i32 = sys_flag::TRANSACTION_ROLLBACK;
@@ -18,7 +18,7 @@ const NEVER: i64 = 3_600_000;
 /// One cluster serves all kinds of progress.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_failover_repeats_or_loses_progress() {
-    let builder = Cluster::builder().key("transactionCheckInterval", 200).key("transactionTimeOut", 0);
+    let builder = Cluster::replica_group().key("transactionCheckInterval", 200).key("transactionTimeOut", 0);
     let mut cluster = builder.key("transactionCheckMax", 10_000).key("transactionOpBatchInterval", NEVER).start().await;
     let master = cluster.master_client().await;
     for topic in ["Consumed", "Delayed", "Scheduled", "Committed"] {
@@ -54,7 +54,7 @@ async fn no_failover_repeats_or_loses_progress() {
 }
 
 /// Sends messages that become due one after another.
-async fn send_delayed(master: &Client, sent: &mut Vec<String>) {
+async fn send_delayed(master: &TestClient, sent: &mut Vec<String>) {
     for _ in 0..10 {
         let body = format!("m{:02}", sent.len());
         for (topic, delay) in DELAYS {
@@ -65,7 +65,7 @@ async fn send_delayed(master: &Client, sent: &mut Vec<String>) {
     }
 }
 
-async fn check_delayed(cluster: &Cluster, master: &Client, sent: &[String], fault: Fault) {
+async fn check_delayed(cluster: &Cluster, master: &TestClient, sent: &[String], fault: Fault) {
     for (topic, _) in DELAYS {
         let has_arrived = async || master.bodies(topic, 1).await.contains(&format!("{fault:?}")).then_some(());
         cluster.wait("the last delayed message", has_arrived).await;
@@ -75,7 +75,7 @@ async fn check_delayed(cluster: &Cluster, master: &Client, sent: &[String], faul
     }
 }
 
-async fn change_offsets(master: &Client, round: i64) {
+async fn change_offsets(master: &TestClient, round: i64) {
     for group in ["Commits", "Reset", "Recreated"] {
         master.create_group(group).await;
         master.commit_offset(group, "Consumed", 0, 21 + round).await;
@@ -89,7 +89,7 @@ async fn change_offsets(master: &Client, round: i64) {
     master.ok(reset.field("offset", round % 3)).await;
 }
 
-async fn check_offsets(master: &Client, round: i64, fault: Fault) {
+async fn check_offsets(master: &TestClient, round: i64, fault: Fault) {
     let expected = [("Commits", Some(21 + round)), ("Cloned", Some(21 + round)), ("Reset", Some(round % 3))];
     for (group, offset) in expected.into_iter().chain([("Recreated", None)]) {
         assert_eq!(master.offset(group, "Consumed", 0).await, offset, "{group} after {fault:?}");
@@ -108,13 +108,13 @@ fn half_message(body: &str) -> Command {
     set(set(request, "bornTimestamp", now), "sysFlag", sys_flag::TRANSACTION_PREPARED)
 }
 
-async fn join_producer_group(producer: &mut Peer) {
+async fn join_producer_group(producer: &TestClient) {
     let body = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     assert_eq!(producer.call(Command::request(RequestCode::HEART_BEAT).body(body.as_bytes().to_vec())).await.code, 0);
 }
 
 /// The body and the new position of the half message in the next transaction check.
-async fn next_check(producer: &mut Peer) -> (String, Half) {
+async fn next_check(producer: &TestClient) -> (String, Half) {
     let check = producer.next(LIMIT).await.expect("a transaction check");
     let body = String::from_utf8(RecordView::parse(&check.body).unwrap().body().to_vec()).unwrap();
     (body, Half::of_check(&check))
@@ -131,36 +131,36 @@ struct Transactions {
 
 impl Transactions {
     async fn begin(cluster: &Cluster, master: usize, round: i64) -> Transactions {
-        let (mut producer, master) = (Peer::connect(cluster.addr(master)).await, cluster.client(master));
+        let (producer, master) = (TestClient::connect(cluster.addr(master)).await, cluster.client(master));
         let prepare = async |name: &str| Half::of_response(&master.ok(half_message(&format!("{name}{round}"))).await);
-        join_producer_group(&mut producer).await;
+        join_producer_group(&producer).await;
         let original = prepare("checked").await;
-        let (_, copy) = next_check(&mut producer).await;
+        let (_, copy) = next_check(&producer).await;
         let (committed, rolled_back) = (prepare("committed").await, prepare("rolledBack").await);
         prepare("open").await;
         Transactions { round, checked: [original, copy], committed, rolled_back }
     }
 
     async fn end(&self, cluster: &Cluster, master: usize) {
-        let (mut producer, master) = (Peer::connect(cluster.addr(master)).await, cluster.client(master));
+        let (producer, master) = (TestClient::connect(cluster.addr(master)).await, cluster.client(master));
         master.ok(self.rolled_back.end(ROLLBACK)).await;
         // In turns by the offset of the original and of the copy.
         master.ok(self.checked[self.round as usize % 2].end(COMMIT)).await;
         // Oneway, as from a Java producer: nothing waits for the op record.
-        producer.send(Command { flag: ONEWAY, ..self.committed.end(COMMIT) }).await;
+        producer.write(Command { flag: ONEWAY, ..self.committed.end(COMMIT) }).await;
         let is_visible = async || (master.max_offset("Committed", 0).await == 3 * self.round + 2).then_some(());
         cluster.wait("the committed message", is_visible).await;
     }
 
     /// The producer repeats its requests and commits whatever is checked.
     async fn check(&self, cluster: &Cluster, master: usize, expected: &mut Vec<String>) {
-        let (mut producer, master) = (Peer::connect(cluster.addr(master)).await, cluster.client(master));
+        let (producer, master) = (TestClient::connect(cluster.addr(master)).await, cluster.client(master));
         for half in self.checked.into_iter().chain([self.committed, self.rolled_back]) {
             master.ok(half.end(COMMIT)).await;
         }
-        join_producer_group(&mut producer).await;
+        join_producer_group(&producer).await;
         // The open one is the last half message but for copies, whose checks would follow.
-        let (body, open) = next_check(&mut producer).await;
+        let (body, open) = next_check(&producer).await;
         assert_eq!(body, format!("open{}", self.round));
         master.ok(open.end(COMMIT)).await;
         expected.extend(["checked", "committed", "open"].map(|name| format!("{name}{}", self.round)));
@@ -180,17 +180,17 @@ async fn a_single_broker_finds_deliveries_and_commits_in_its_log_after_a_crash()
         }
     };
     let mut broker = TestBroker::with(settings(NEVER)).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["Delayed", "Deleted", "Committed"] {
-        peer.create_topic(topic, 1, 6).await;
+        peer.create_topic(topic, 1).await;
     }
     // Equal messages, of which the saved offsets have only the first.
     let twin = message("Delayed", 0, "DELAY=1;", "twin");
     peer.call(twin.clone()).await;
     peer.wait_for_offset("Delayed", 0, 1).await;
     broker.restart(settings(NEVER), |_| {}).await;
-    let mut peer = broker.connect().await;
-    peer.put("Deleted", 0, "DELAY=1;", "deleted").await;
+    let peer = broker.connect().await;
+    peer.send("Deleted", 0, "DELAY=1;", "deleted").await;
     peer.call(twin.clone()).await;
     peer.wait_for_offset("Delayed", 0, 2).await;
     assert_eq!(peer.call(requests::delete_topic("Deleted")).await.code, 0);
@@ -207,13 +207,13 @@ async fn a_single_broker_finds_deliveries_and_commits_in_its_log_after_a_crash()
     };
     broker.restart(settings(50), restore).await;
 
-    let (mut peer, mut producer) = (broker.connect().await, broker.connect().await);
-    join_producer_group(&mut producer).await;
-    assert_eq!(next_check(&mut producer).await.0, "open");
+    let (peer, producer) = (broker.connect().await, broker.connect().await);
+    join_producer_group(&producer).await;
+    assert_eq!(next_check(&producer).await.0, "open");
     assert_eq!(peer.call(committed.end(COMMIT)).await.code, 0);
     assert_eq!(peer.max_offset("Committed", 0).await, 1);
     peer.call(twin).await;
-    peer.put("Delayed", 0, "DELAY=1;", "last").await;
+    peer.send("Delayed", 0, "DELAY=1;", "last").await;
     peer.wait_for_offset("Delayed", 0, 4).await;
     let delivered = records(&peer.call(pull("G", "Delayed", 0, 0, "*")).await.body);
     assert_eq!(delivered.iter().map(|it| &*it.body).collect::<Vec<_>>(), ["twin", "twin", "twin", "last"]);

@@ -5,39 +5,39 @@ use std::time::Duration;
 use remoting::body::fastjson;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::Value;
+use test_cluster::{BROKER_NAME, Cluster, Fault, TestClient};
 
-use crate::cluster::requests::{create_group, create_topic, delete_group, delete_topic};
-use crate::cluster::{BROKER_NAME, Client, Cluster, Fault};
 use crate::common::{message, pull};
+use test_cluster::requests::{create_group, create_topic, delete_group, delete_topic};
 
 const STATE_TOPIC: &str = "SELF_TEST_TOPIC";
 const STATE_QUEUE: i32 = 100_000;
 
-async fn json(client: &Client, code: RequestCode) -> Value {
+async fn json(client: &TestClient, code: RequestCode) -> Value {
     fastjson::from_slice(&client.ok(Command::request(code)).await.body).unwrap()
 }
 
-async fn topic(client: &Client, name: &str) -> Value {
+async fn topic(client: &TestClient, name: &str) -> Value {
     json(client, RequestCode::GET_ALL_TOPIC_CONFIG).await["topicConfigTable"][name].clone()
 }
 
 /// The tables of settings, without the version of the topics, which each election changes.
-async fn settings(client: &Client) -> [Value; 3] {
+async fn settings(client: &TestClient) -> [Value; 3] {
     let mut topics = json(client, RequestCode::GET_ALL_TOPIC_CONFIG).await;
     topics["dataVersion"].take();
     let groups = json(client, RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).await;
     [topics, groups, json(client, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE).await]
 }
 
-async fn epoch_of_topics(client: &Client) -> i64 {
+async fn epoch_of_topics(client: &TestClient) -> i64 {
     json(client, RequestCode::GET_ALL_TOPIC_CONFIG).await["dataVersion"]["stateVersion"].as_i64().unwrap()
 }
 
-async fn log_end(client: &Client) -> u64 {
+async fn log_end(client: &TestClient) -> u64 {
     json(client, RequestCode::GET_BROKER_EPOCH_CACHE).await["maxOffset"].as_u64().unwrap()
 }
 
-async fn send_all(client: &Client, topic: &str, queue_id: i32, bodies: &[&str]) {
+async fn send_all(client: &TestClient, topic: &str, queue_id: i32, bodies: &[&str]) {
     for body in bodies {
         client.send(topic, queue_id, "", body).await;
     }
@@ -55,7 +55,7 @@ fn create_static_topic(topic: &str) -> Command {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_settings_survive_a_failover_and_reach_an_empty_replica() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::replica_group().start().await;
     let master = cluster.master_client().await;
     for name in ["grown", "deleted"] {
         master.create_topic(name, 1).await;
@@ -96,8 +96,8 @@ async fn acknowledged_settings_survive_a_failover_and_reach_an_empty_replica() {
     // This replica copies none of those records, so only a snapshot has the settings.
     let filler = "x".repeat(600_000);
     send_all(&master, "grown", 0, &[&filler, &filler]).await;
-    cluster.wipe(failover.old);
-    cluster.set_key(failover.old, "syncFromLastFile", true);
+    cluster.broker(failover.old).wipe();
+    cluster.broker(failover.old).set_key("syncFromLastFile", true);
     cluster.recover(failover.old).await;
     cluster.elect(failover.old).await;
     assert_eq!(settings(&cluster.client(failover.old)).await, acknowledged);
@@ -106,8 +106,8 @@ async fn acknowledged_settings_survive_a_failover_and_reach_an_empty_replica() {
     let master = cluster.client(failover.old);
     master.ok(create_group("last", "")).await;
     let acknowledged = settings(&master).await;
-    cluster.all().for_each(|broker| cluster.kill(broker));
-    cluster.all().for_each(|broker| cluster.spawn(broker));
+    cluster.all().for_each(|broker| cluster.broker(broker).kill());
+    cluster.all().for_each(|broker| cluster.broker(broker).spawn());
     cluster.wait_until_all_in_sync().await;
     for broker in cluster.all() {
         let client = cluster.client(broker);
@@ -117,7 +117,7 @@ async fn acknowledged_settings_survive_a_failover_and_reach_an_empty_replica() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deletions_apply_at_their_position_in_the_log() {
-    let mut cluster = Cluster::start().await;
+    let mut cluster = Cluster::replica_group().start().await;
     let master = cluster.master_client().await;
     master.create_group("G").await;
     for name in ["deleted", "empty", "reused", "kept"] {
@@ -148,7 +148,7 @@ async fn deletions_apply_at_their_position_in_the_log() {
     ] {
         master.ok(request).await;
     }
-    let check = async |master: Client| {
+    let check = async |master: TestClient| {
         assert_eq!(topic(&master, "deleted").await, Value::Null);
         for (name, queue_id) in [("deleted", 0), ("deleted", 1), ("empty", 0), ("empty", 1), ("reused", 1)] {
             assert_eq!(master.max_offset(name, queue_id).await, 0, "{name} {queue_id}");
@@ -161,7 +161,7 @@ async fn deletions_apply_at_their_position_in_the_log() {
     };
     let failover = cluster.fail_over(Fault::Kill).await;
     check(cluster.client(failover.new)).await;
-    cluster.wipe(failover.old);
+    cluster.broker(failover.old).wipe();
     cluster.recover(failover.old).await;
     cluster.elect(failover.old).await;
     check(cluster.client(failover.old)).await;
@@ -172,7 +172,7 @@ async fn deletions_apply_at_their_position_in_the_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unconfirmed_deletion_happens_on_all_brokers_or_on_none() {
-    let mut cluster = Cluster::builder().brokers(2).start().await;
+    let mut cluster = Cluster::replica_group().replicas(2).start().await;
     let (first, master) = (cluster.master().await, cluster.master_client().await);
     let second = cluster.others(first)[0];
     for name in ["cancelled", "finished"] {
@@ -181,17 +181,17 @@ async fn an_unconfirmed_deletion_happens_on_all_brokers_or_on_none() {
     }
 
     // The replica never gets this one.
-    cluster.freeze(second);
+    cluster.broker(second).freeze();
     master.update_config("slaveTimeout", 200).await;
     let response = master.call(delete_topic("cancelled")).await;
     assert!(response.remark.is_some_and(|remark| remark.starts_with("the deletion is cancelled: ")));
     assert_eq!(master.bodies("cancelled", 0).await, ["m"]);
     master.update_config("slaveTimeout", 10_000).await;
-    cluster.kill(second);
+    cluster.broker(second).kill();
     cluster.recover(second).await;
 
     // The replica gets the intent, and the master dies before it hears of that.
-    cluster.freeze(second);
+    cluster.broker(second).freeze();
     let (before, deleting) = (log_end(&master).await, master.clone());
     let unanswered = tokio::spawn(async move { deleting.try_call(delete_topic("finished")).await });
     let observer = cluster.client(first);
@@ -203,11 +203,11 @@ async fn an_unconfirmed_deletion_happens_on_all_brokers_or_on_none() {
     // Lets the master pass the record to the replica's socket.
     observer.call(message("cancelled", 0, "WAIT=false", "unconfirmed")).await;
     let end = log_end(&observer).await;
-    cluster.freeze(first);
-    cluster.resume(second);
+    cluster.broker(first).freeze();
+    cluster.broker(second).resume();
     let replica = cluster.client(second);
     cluster.wait("the copy", async || (log_end(&replica).await >= end).then_some(())).await;
-    cluster.kill(first);
+    cluster.broker(first).kill();
     assert!(unanswered.await.unwrap().is_err());
     assert_eq!(cluster.master().await, second);
     cluster.recover(first).await;
@@ -223,7 +223,7 @@ async fn an_unconfirmed_deletion_happens_on_all_brokers_or_on_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_records_are_no_messages() {
-    let cluster = Cluster::builder().brokers(2).key("validateSystemTopicWhenUpdateTopic", false).start().await;
+    let cluster = Cluster::replica_group().replicas(2).key("validateSystemTopicWhenUpdateTopic", false).start().await;
     let master = cluster.master_client().await;
     master.create_group("G").await;
     master.ok(create_topic(STATE_TOPIC, 1 << 16)).await;
@@ -233,7 +233,7 @@ async fn state_records_are_no_messages() {
     let peek = Command::request(RequestCode::PEEK_MESSAGE).field("consumerGroup", "G").field("maxMsgNums", 1);
     for (request, remark) in [
         (pull("G", STATE_TOPIC, STATE_QUEUE, 0, "*"), "is illegal"),
-        (crate::cluster::requests::pop("G", STATE_TOPIC, STATE_QUEUE), "is illegal"),
+        (test_cluster::requests::pop("G", STATE_TOPIC, STATE_QUEUE), "is illegal"),
         (peek.field("topic", STATE_TOPIC).field("queueId", STATE_QUEUE), "is illegal"),
         (message(STATE_TOPIC, STATE_QUEUE, "", "forged"), "forbidden"),
         (by_offset(RequestCode::VIEW_MESSAGE_BY_ID), "can not find message"),

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use remoting::{Command, RequestCode};
+use test_cluster::{CLUSTER_NAME, Cluster, Fault, TestClient};
 
-use crate::cluster::{CLUSTER_NAME, Client, Cluster, Fault};
 use crate::common::message;
 
 const DENIED: i32 = 16;
@@ -15,7 +15,7 @@ fn password(user: &str) -> String {
     format!("{SECRET}-{user}")
 }
 
-fn as_user(cluster: &Cluster, broker: usize, user: &str) -> Client {
+fn as_user(cluster: &Cluster, broker: usize, user: &str) -> TestClient {
     cluster.client(broker).as_user(user, &password(user))
 }
 
@@ -40,13 +40,13 @@ fn set_acl(user: &str, resource: &str, action: &str, decision: &str) -> Command 
 }
 
 /// Creates a user who may only send to the topic `T`.
-async fn create_producer(admin: &Client, user: &str) {
+async fn create_producer(admin: &TestClient, user: &str) {
     admin.ok(create_user(user, "Normal")).await;
     admin.ok(set_acl(user, "Topic:T", "Pub", "Allow")).await;
 }
 
 /// Creates the user `operator`, who may only change the cluster.
-async fn create_operator(admin: &Client) {
+async fn create_operator(admin: &TestClient) {
     admin.ok(create_user("operator", "Normal")).await;
     admin.ok(set_acl("operator", &format!("Cluster:{CLUSTER_NAME}"), "Update", "Allow")).await;
 }
@@ -75,7 +75,7 @@ async fn acknowledged_changes_of_users_survive_elections_restarts_and_an_empty_s
     std::fs::create_dir(home.path().join("conf")).unwrap();
     let account = format!("accounts:\n- accessKey: imported\n  secretKey: {SECRET}\n  topicPerms: [T=PUB]\n");
     std::fs::write(home.path().join("conf/plain_acl.yml"), account).unwrap();
-    let builder = Cluster::builder().authentication().key("migrateAuthFromV1Enabled", true);
+    let builder = Cluster::replica_group().authentication().key("migrateAuthFromV1Enabled", true);
     let mut cluster = builder.key("rocketmqHome", home.path().display()).start().await;
     let admin = cluster.master_client().await;
     admin.create_topic("T", 1).await;
@@ -104,15 +104,15 @@ async fn acknowledged_changes_of_users_survive_elections_restarts_and_an_empty_s
     }
 
     let empty = cluster.others(cluster.master().await)[0];
-    cluster.kill(empty);
-    cluster.wipe(empty);
+    cluster.broker(empty).kill();
+    cluster.broker(empty).wipe();
     cluster.wait_until_all_in_sync().await;
     cluster.recover(empty).await;
     cluster.elect(empty).await;
     assert_logins(&cluster, empty, &logins, "at a replica that was empty").await;
 
-    cluster.all().for_each(|broker| cluster.kill(broker));
-    cluster.all().for_each(|broker| cluster.spawn(broker));
+    cluster.all().for_each(|broker| cluster.broker(broker).kill());
+    cluster.all().for_each(|broker| cluster.broker(broker).spawn());
     assert_logins(&cluster, cluster.wait_until_all_in_sync().await, &logins, "after a restart").await;
 
     for store in cluster.all().map(|broker| cluster.store(broker)) {
@@ -124,7 +124,7 @@ async fn acknowledged_changes_of_users_survive_elections_restarts_and_an_empty_s
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_enforce_a_change_at_once_or_leave_the_in_sync_set() {
-    let mut cluster = Cluster::builder().authentication().start().await;
+    let mut cluster = Cluster::replica_group().authentication().start().await;
     let master = cluster.master().await;
     let [first, second] = cluster.others(master)[..] else { unreachable!() };
     let admin = cluster.client(master);
@@ -171,8 +171,8 @@ async fn replicas_enforce_a_change_at_once_or_leave_the_in_sync_set() {
     assert!(response.code == DENIED && response.remark.unwrap().contains("create another super user"));
     admin.ok(create_user("inner2", "Super")).await;
     let credentials = format!(r#"{{"accessKey":"inner2","secretKey":"{}"}}"#, password("inner2"));
-    cluster.set_key(second, "innerClientAuthenticationCredentials", credentials);
-    cluster.kill(second);
+    cluster.broker(second).set_key("innerClientAuthenticationCredentials", credentials);
+    cluster.broker(second).kill();
     cluster.wait_until_all_in_sync().await;
     cluster.recover(second).await;
 
@@ -185,9 +185,9 @@ async fn replicas_enforce_a_change_at_once_or_leave_the_in_sync_set() {
     cluster.wait("the replica's error message", has_explained).await;
 
     // It says so after a restart, too, and joins once it can log in.
-    cluster.kill(second);
+    cluster.broker(second).kill();
     let before = cluster.log(second).len();
-    cluster.spawn(second);
+    cluster.broker(second).spawn();
     let has_explained = async || cluster.log(second)[before..].contains("must be those of a super user").then_some(());
     cluster.wait("the restarted replica's error message", has_explained).await;
     admin.ok(create_user("inner2", "Super")).await;

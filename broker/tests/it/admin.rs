@@ -1,14 +1,15 @@
 //! Requests of administration tools: cases M-01, B-08, E-03.
 
-use crate::common::client::{Peer, json, setup, start};
+use crate::common::{TestClient, json, message, small_setup, start_in};
 use config::BrokerSetup;
 use remoting::RequestCode;
+use test_cluster::requests::{create_topic, request};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn m_01_illegal_topic_names() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     let long = "x".repeat(128);
     for (name, remark) in [
         ("a b", "contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$"),
@@ -18,14 +19,14 @@ async fn m_01_illegal_topic_names() {
         (&long, "is longer than topic max length: 127"),
         ("", "The specified topic is blank"),
     ] {
-        for answer in [peer.create_topic(name, 1).await, peer.send(name, 0, "x").await] {
+        for answer in [peer.call(create_topic(name, 1)).await, peer.call(message(name, 0, "", "x")).await] {
             assert_eq!(answer.code, 29, "{name:?}: {:?}", answer.remark);
             assert!(answer.remark.as_deref().unwrap().contains(remark), "{name:?}: {:?}", answer.remark);
         }
         assert!(!running.parts().topics.contains(name));
     }
-    assert_eq!(peer.create_topic(&"x".repeat(127), 1).await.code, 0);
-    let answer = peer.create_topic("TBW102", 1).await;
+    peer.create_topic(&"x".repeat(127), 1).await;
+    let answer = peer.call(create_topic("TBW102", 1)).await;
     assert_eq!(answer.code, 29);
     assert_eq!(answer.remark.as_deref(), Some("The topic[TBW102] is conflict with system topic."));
     running.stop().await;
@@ -34,23 +35,23 @@ async fn m_01_illegal_topic_names() {
 #[tokio::test(flavor = "multi_thread")]
 async fn b_08_the_second_port_serves_no_pulls() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
+    let running = start_in(dir.path()).await;
     let mut addr = running.addr();
     addr.set_port(addr.port() - 2);
-    let vip = Peer::at(addr.to_string());
-    assert_eq!(vip.create_topic("T1", 1).await.code, 0);
+    let vip = TestClient::new(addr);
+    vip.create_topic("T1", 1).await;
     vip.create_group("G1").await;
-    assert_eq!(vip.send("T1", 0, "hello").await.code, 0);
+    vip.send("T1", 0, "", "hello").await;
     let queue = [("consumerGroup", "G1"), ("topic", "T1"), ("queueId", "0")];
     let commit = [queue[0], queue[1], queue[2], ("commitOffset", "1")];
-    assert_eq!(vip.call(RequestCode::UPDATE_CONSUMER_OFFSET, &commit, "").await.code, 0);
-    let answer = vip.call(RequestCode::QUERY_CONSUMER_OFFSET, &queue, "").await;
+    assert_eq!(vip.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit)).await.code, 0);
+    let answer = vip.call(request(RequestCode::QUERY_CONSUMER_OFFSET, &queue)).await;
     assert_eq!((answer.code, answer.get("offset")), (0, Some("1")));
-    assert_eq!(vip.call(RequestCode::GET_BROKER_RUNTIME_INFO, &[], "").await.code, 0);
-    let answer = vip.call(RequestCode::GET_MAX_OFFSET, &queue[1..], "").await;
+    assert_eq!(vip.call(request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await.code, 0);
+    let answer = vip.call(request(RequestCode::GET_MAX_OFFSET, &queue[1..])).await;
     assert_eq!((answer.code, answer.get("offset")), (0, Some("1")));
     for code in [RequestCode::PULL_MESSAGE, RequestCode::LITE_PULL_MESSAGE, RequestCode::POP_MESSAGE] {
-        let answer = vip.call(code, &queue, "").await;
+        let answer = vip.call(request(code, &queue)).await;
         assert_eq!(answer.code, 3);
         assert_eq!(answer.remark, Some(format!(" request type {} not supported", code.0)));
     }
@@ -60,13 +61,13 @@ async fn b_08_the_second_port_serves_no_pulls() {
 #[tokio::test(flavor = "multi_thread")]
 async fn e_03_runtime_info() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("T1", 1).await.code, 0);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("T1", 1).await;
     for _ in 0..12 {
-        assert_eq!(peer.send("T1", 0, "hello").await.code, 0);
+        peer.send("T1", 0, "", "hello").await;
     }
-    let answer = peer.call(RequestCode::GET_BROKER_RUNTIME_INFO, &[], "").await;
+    let answer = peer.call(request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await;
     let body = json(&answer);
     let table = body["table"].as_object().unwrap();
     let get = |key: &str| table.get(key).unwrap_or_else(|| panic!("no {key}")).as_str().expect("a string").to_owned();
@@ -124,7 +125,7 @@ async fn e_03_runtime_info() {
     assert!(get("putMessageDistributeTime").starts_with("[<=0ms]:0 [0~10ms]:0 "));
     assert!(get("commitLogDirCapacity").starts_with("Total : "));
     assert!(get("runtime").starts_with("[ 0 days, 0 hours, "));
-    let path = setup(dir.path()).store.store_path_root_dir + "/commitlog";
+    let path = small_setup(dir.path()).store.store_path_root_dir + "/commitlog";
     assert!(get(&format!("commitLogDiskRatio_{path}")).parse::<f64>().unwrap() > 0.0);
     running.stop().await;
 }
@@ -132,19 +133,19 @@ async fn e_03_runtime_info() {
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_and_groups_are_listed_in_parts() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
-    let all = peer.call(RequestCode::GET_ALL_TOPIC_CONFIG, &[], "").await;
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
+    let all = peer.call(request(RequestCode::GET_ALL_TOPIC_CONFIG, &[])).await;
     let total = json(&all)["topicConfigTable"].as_object().unwrap().len();
     assert_eq!(all.get("totalTopicNum"), Some(total.to_string().as_str()));
     let part = [("topicSeq", "0"), ("maxTopicNum", "3"), ("dataVersion", "")];
-    let part = json(&peer.call(RequestCode::GET_ALL_TOPIC_CONFIG, &part, "").await);
+    let part = json(&peer.call(request(RequestCode::GET_ALL_TOPIC_CONFIG, &part)).await);
     assert_eq!(part["topicConfigTable"].as_object().unwrap().len(), 3);
     let version = part["dataVersion"].to_string();
     let rest = [("topicSeq", "3"), ("maxTopicNum", "2000"), ("dataVersion", version.as_str())];
-    let rest = json(&peer.call(RequestCode::GET_ALL_TOPIC_CONFIG, &rest, "").await);
+    let rest = json(&peer.call(request(RequestCode::GET_ALL_TOPIC_CONFIG, &rest)).await);
     assert_eq!(rest["topicConfigTable"].as_object().unwrap().len(), total - 3);
-    let groups = json(&peer.call(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[], "").await);
+    let groups = json(&peer.call(request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[])).await);
     assert!(groups["subscriptionGroupTable"].as_object().unwrap().contains_key("TOOLS_CONSUMER"));
     running.stop().await;
 }
@@ -153,21 +154,22 @@ async fn topics_and_groups_are_listed_in_parts() {
 async fn the_configuration_is_read_and_changed() {
     let dir = tempfile::tempdir().unwrap();
     // A file that cannot be written, as in a container, changes no answer.
-    let setup = BrokerSetup { file: Some("/proc/broker.conf".into()), ..setup(dir.path()) };
+    let setup = BrokerSetup { file: Some("/proc/broker.conf".into()), ..small_setup(dir.path()) };
     let running = broker::start(setup).await.unwrap();
-    let peer = Peer::of(&running);
-    let answer = peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], "maxMessageSize=65536\nnoSuchKey=x\n").await;
+    let peer = TestClient::new(running.addr());
+    let answer =
+        peer.call(request(RequestCode::UPDATE_BROKER_CONFIG, &[]).body("maxMessageSize=65536\nnoSuchKey=x\n")).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
     assert_eq!(running.parts().store_config.load().max_message_size, 65536);
-    let answer = peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], "brokerConfigPath=x\n").await;
+    let answer = peer.call(request(RequestCode::UPDATE_BROKER_CONFIG, &[]).body("brokerConfigPath=x\n")).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (16, Some("Can not update config in black list.")));
-    let answer = peer.call(RequestCode::GET_BROKER_CONFIG, &[], "").await;
+    let answer = peer.call(request(RequestCode::GET_BROKER_CONFIG, &[])).await;
     let text = String::from_utf8(answer.body.to_vec()).unwrap();
     assert!(text.contains("\nmaxMessageSize=65536\n") && text.contains("\nbrokerName=bk1\n"));
     assert!(answer.get("version").unwrap().starts_with(r#"{"counter":1,"stateVersion":0,"timestamp":"#));
 
     let version = running.parts().topics.data_version();
-    let answer = peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], "brokerPermission=4\n").await;
+    let answer = peer.call(request(RequestCode::UPDATE_BROKER_CONFIG, &[]).body("brokerPermission=4\n")).await;
     assert_eq!(answer.code, 0);
     assert_ne!(running.parts().topics.data_version(), version);
     running.stop().await;
@@ -176,24 +178,25 @@ async fn the_configuration_is_read_and_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_whole_listed_configuration_can_be_sent_back() {
     let dir = tempfile::tempdir().unwrap();
-    let mut setup = setup(dir.path());
+    let mut setup = small_setup(dir.path());
     setup.properties.set("authenticationEnabled", "false");
     setup.properties.set("secretKey", "hidden");
     let running = broker::start(setup).await.unwrap();
-    let peer = Peer::of(&running);
-    let list =
-        async || String::from_utf8(peer.call(RequestCode::GET_BROKER_CONFIG, &[], "").await.body.to_vec()).unwrap();
+    let peer = TestClient::new(running.addr());
+    let list = async || {
+        String::from_utf8(peer.call(request(RequestCode::GET_BROKER_CONFIG, &[])).await.body.to_vec()).unwrap()
+    };
     let listed = list().await;
     for entry in ["\nsecretKey=******\n", "\nstorePathRootDir=", "\nconfigBlackList=", "\nauthenticationEnabled="] {
         assert!(listed.contains(entry), "{entry}");
     }
     let changed = listed.replace("\nmaxMessageSize=4194304\n", "\nmaxMessageSize=65536\n");
-    let response = peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], changed.clone()).await;
+    let response = peer.call(request(RequestCode::UPDATE_BROKER_CONFIG, &[]).body(changed.clone())).await;
     assert_eq!(response.code, 0, "{:?}", response.remark);
     assert!(changed != listed && list().await == changed);
     assert_eq!(running.parts().settings.content().get("secretKey"), Some("hidden"));
     let moved = listed.replace("\nstorePathRootDir=", "\nstorePathRootDir=/other");
-    assert_eq!(peer.call(RequestCode::UPDATE_BROKER_CONFIG, &[], moved).await.code, 16);
+    assert_eq!(peer.call(request(RequestCode::UPDATE_BROKER_CONFIG, &[]).body(moved)).await.code, 16);
     assert!(list().await == changed);
     running.stop().await;
 }
@@ -201,43 +204,43 @@ async fn the_whole_listed_configuration_can_be_sent_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn progress_of_a_group_and_deletion() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     peer.create_topic("T1", 2).await;
     peer.create_group("G1").await;
     for _ in 0..3 {
-        peer.send("T1", 0, "hello").await;
+        peer.send("T1", 0, "", "hello").await;
     }
     let commit = [("consumerGroup", "G1"), ("topic", "T1"), ("queueId", "0"), ("commitOffset", "2")];
-    peer.call(RequestCode::UPDATE_CONSUMER_OFFSET, &commit, "").await;
+    peer.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit)).await;
 
-    let stats = peer.call(RequestCode::GET_TOPIC_STATS_INFO, &[("topic", "T1")], "").await;
+    let stats = peer.call(request(RequestCode::GET_TOPIC_STATS_INFO, &[("topic", "T1")])).await;
     let text = String::from_utf8(stats.body.to_vec()).unwrap();
     let head = r#"{"offsetTable":{{"brokerName":"bk1","queueId":0,"topic":"T1"}:{"lastUpdateTimestamp":"#;
     let tail = r#","maxOffset":3,"minOffset":0},{"brokerName":"bk1","queueId":1,"topic":"T1"}:{"lastUpdateTimestamp":0,"maxOffset":0,"minOffset":0}},"topicPutTps":"#;
     assert!(text.starts_with(head) && text.contains(tail), "{text}");
 
-    let stats = peer.call(RequestCode::GET_CONSUME_STATS, &[("consumerGroup", "G1")], "").await;
+    let stats = peer.call(request(RequestCode::GET_CONSUME_STATS, &[("consumerGroup", "G1")])).await;
     let text = String::from_utf8(stats.body.to_vec()).unwrap();
     let queue =
         r#"{"brokerName":"bk1","queueId":0,"topic":"T1"}:{"brokerOffset":3,"consumerOffset":2,"lastTimestamp":"#;
     assert!(text.starts_with(r#"{"consumeTps":0.0,"offsetTable":{"#) && text.contains(queue), "{text}");
 
     running.parts().offsets.commit("G1@broadcast", "T1", 0, 2);
-    let groups = json(&peer.call(RequestCode::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T1")], "").await);
+    let groups = json(&peer.call(request(RequestCode::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T1")])).await);
     assert_eq!(groups.to_string(), r#"{"groupList":["G1"]}"#);
-    let topics = json(&peer.call(RequestCode::QUERY_TOPICS_BY_CONSUMER, &[("group", "G1")], "").await);
+    let topics = json(&peer.call(request(RequestCode::QUERY_TOPICS_BY_CONSUMER, &[("group", "G1")])).await);
     assert_eq!(topics["topicList"][0], "T1");
 
-    let answer = peer.call(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G1")], "").await;
+    let answer = peer.call(request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G1")])).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (206, Some("the consumer group[G1] not online")));
 
-    assert_eq!(peer.call(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "T1")], "").await.code, 0);
-    assert_eq!(peer.call(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "TNotThere")], "").await.code, 0);
-    assert_eq!(peer.call(RequestCode::GET_TOPIC_STATS_INFO, &[("topic", "T1")], "").await.code, 17);
+    assert_eq!(peer.call(request(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "T1")])).await.code, 0);
+    assert_eq!(peer.call(request(RequestCode::DELETE_TOPIC_IN_BROKER, &[("topic", "TNotThere")])).await.code, 0);
+    assert_eq!(peer.call(request(RequestCode::GET_TOPIC_STATS_INFO, &[("topic", "T1")])).await.code, 17);
     assert_eq!(running.parts().offsets.queues("G1", "T1"), None);
     let fields = [("groupName", "G1"), ("cleanOffset", "true")];
-    assert_eq!(peer.call(RequestCode::DELETE_SUBSCRIPTIONGROUP, &fields, "").await.code, 0);
+    assert_eq!(peer.call(request(RequestCode::DELETE_SUBSCRIPTIONGROUP, &fields)).await.code, 0);
     assert!(!running.parts().groups.contains("G1"));
     running.stop().await;
 }

@@ -2,12 +2,13 @@
 
 use remoting::RequestCode;
 use serde_json::{Value, json};
+use test_cluster::requests::request;
+use test_support::until;
 
-use crate::common::client::{Peer, json, until};
-use crate::common::{name_server, setup};
+use crate::common::{TestClient, json, name_server, setup};
 
 struct Consumer<'a> {
-    peer: &'a Peer,
+    peer: &'a TestClient,
     id: &'a str,
 }
 
@@ -17,7 +18,7 @@ impl Consumer<'_> {
         let body = json!({
             "clientId": self.id, "consumerGroup": "G", "messageModel": model, "strategyName": strategy, "topic": topic,
         });
-        let answer = self.peer.call(RequestCode::QUERY_ASSIGNMENT, &[], body.to_string()).await;
+        let answer = self.peer.call(request(RequestCode::QUERY_ASSIGNMENT, &[]).body(body.to_string())).await;
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
         let answer = json(&answer);
         let Some(list) = answer.get("messageQueueAssignments") else { return Value::Null };
@@ -43,8 +44,9 @@ async fn queues_of_all_brokers_are_divided() {
         broker::start(setup(&dir.path().join(name), adjust)).await.unwrap()
     };
     let (first, second) = (start("b1").await, start("b2").await);
-    let (peer, other) = (Peer::of(&first), Peer::of(&second));
-    assert_eq!((peer.create_topic("T", 2).await.code, other.create_topic("T", 1).await.code), (0, 0));
+    let (peer, other) = (TestClient::new(first.addr()), TestClient::new(second.addr()));
+    peer.create_topic("T", 2).await;
+    other.create_topic("T", 1).await;
 
     let (one, two) = (Consumer { peer: &peer, id: "c1" }, Consumer { peer: &peer, id: "c2" });
     assert_eq!(one.ask("T", "CLUSTERING", "AVG").await, Value::Null, "the group has no members");
@@ -54,7 +56,7 @@ async fn queues_of_all_brokers_are_divided() {
     assert_eq!(two.ask("T", "CLUSTERING", "AVG").await, json!([]), "the broker does not know this member");
     assert_eq!(two.ask("T", "BROADCASTING", "AVG").await, all);
 
-    let second_client = Peer::of(&first);
+    let second_client = TestClient::new(first.addr());
     second_client.heartbeat("c2", "G", &["T"]).await;
     assert_eq!(one.ask("T", "CLUSTERING", "AVG").await, json!([["b1", 0, "PULL"], ["b1", 1, "PULL"]]));
     assert_eq!(two.ask("T", "CLUSTERING", "AVG").await, json!([["b2", 0, "PULL"]]));
@@ -69,12 +71,12 @@ async fn queues_of_all_brokers_are_divided() {
     }
 
     let pop = r#"{"consumerGroup":"G","mode":"POP","popShareQueueNum":0,"topic":"T"}"#;
-    assert_eq!(peer.call(RequestCode::SET_MESSAGE_REQUEST_MODE, &[], pop).await.code, 0);
+    assert_eq!(peer.call(request(RequestCode::SET_MESSAGE_REQUEST_MODE, &[]).body(pop)).await.code, 0);
     assert_eq!(two.ask("T", "CLUSTERING", "AVG").await, json!([["b1", -1, "POP"], ["b2", -1, "POP"]]));
     assert_eq!(one.ask("%RETRY%G", "CLUSTERING", "AVG").await, json!([["b1", 0, "PULL"]]));
 
     for body in ["", "{}", "null", "7", r#"{"topic":"T","consumerGroup":"G","messageModel":"OTHER"}"#] {
-        assert_eq!(peer.call(RequestCode::QUERY_ASSIGNMENT, &[], body).await.code, 1, "{body}");
+        assert_eq!(peer.call(request(RequestCode::QUERY_ASSIGNMENT, &[]).body(body)).await.code, 1, "{body}");
     }
 
     // Without a name server the last route is used.

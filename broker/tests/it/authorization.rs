@@ -5,9 +5,10 @@ use std::num::NonZeroU64;
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
+use test_cluster::requests;
+use test_support::{eventually, until};
 
-use crate::common::client::{eventually, until};
-use crate::common::{Peer, TestBroker, message, number, pull, records, set};
+use crate::common::{TestBroker, TestClient, message, number, pull, records, set};
 use crate::pop::{ack, change, pop, taken};
 use crate::transaction::{half, quick};
 use crate::users::{ADMIN, protected, signed};
@@ -19,7 +20,7 @@ const ALL_BUT_PAYROLL: &[&str] = &["Allow Topic:* All", "Deny Topic:payroll All"
 
 /// A connection that signs its requests.
 pub struct Session {
-    peer: Peer,
+    peer: TestClient,
     credentials: (&'static str, &'static str),
 }
 
@@ -137,10 +138,10 @@ async fn revocation_reaches_waiting_requests_and_members() {
     for (offset, (name, change, consumes, produces)) in (1..).zip(cases) {
         let mut user = Session::user(&broker, name, SHOP).await;
         user.ok(heartbeat(name)).await;
-        let waiting = user.peer.send(signed(user.credentials, waiting_pull(offset))).await;
+        let waiting = user.peer.write(signed(user.credentials, waiting_pull(offset))).await;
         admin.ok(pop("shop", "orders", 0)).await;
         let waiting_pop =
-            user.peer.send(signed(user.credentials, set(pop("shop", "orders", 0), "pollTime", 600_000))).await;
+            user.peer.write(signed(user.credentials, set(pop("shop", "orders", 0), "pollTime", 600_000))).await;
         until(|| parts.puller.waiting() == 1 && parts.popper.waiting("orders", "shop", 0) == 1).await;
         admin.ok(change).await;
         let members = parts.clients.consumers.client_ids("shop").unwrap();
@@ -150,7 +151,7 @@ async fn revocation_reaches_waiting_requests_and_members() {
         admin.ok(send("orders")).await;
         let (code, messages) = if consumes { (0, 1) } else { (DENIED, 0) };
         for opaque in [waiting, waiting_pop] {
-            let response = user.peer.answer(opaque).await;
+            let response = user.peer.response(opaque).await;
             assert_eq!((response.code, records(&response.body).len()), (code, messages), "{name}");
         }
         let groups = json!([{"groupName": "shop"}]);
@@ -164,17 +165,17 @@ async fn revocation_reaches_waiting_requests_and_members() {
 async fn waiting_pulls_follow_the_settings_of_group_topic_and_broker() {
     for changed in ["group", "topic", "broker"] {
         let broker = TestBroker::start().await;
-        let mut peer = broker.connect().await;
-        peer.create_topic("orders", 1, 6).await;
-        let waiting = peer.send(waiting_pull(0)).await;
+        let peer = broker.connect().await;
+        peer.create_topic("orders", 1).await;
+        let waiting = peer.write(waiting_pull(0)).await;
         until(|| broker.running().parts().puller.waiting() == 1).await;
         match changed {
-            "group" => peer.create_group("shop", r#","consumeEnable":false"#).await,
-            "topic" => peer.create_topic("orders", 1, 2).await,
+            "group" => _ = peer.ok(requests::create_group("shop", r#","consumeEnable":false"#)).await,
+            "topic" => _ = peer.ok(set(requests::create_topic("orders", 1), "perm", 2)).await,
             _ => assert_eq!(peer.call(configure("brokerPermission=2")).await.code, 0),
         }
-        peer.put("orders", 0, "", "x").await;
-        assert_eq!(peer.answer(waiting).await.code, DENIED, "{changed}");
+        peer.send("orders", 0, "", "x").await;
+        assert_eq!(peer.response(waiting).await.code, DENIED, "{changed}");
         broker.stop().await;
     }
 }

@@ -2,37 +2,37 @@
 
 use remoting::{Command, RequestCode};
 
-use crate::common::{Peer, TestBroker, number, pull, set};
+use crate::common::{TestBroker, TestClient, number, pull, set};
 
 const FOUND: i32 = 0;
 const MOVED: i32 = 21;
 
-async fn start() -> (TestBroker, Peer) {
+async fn start() -> (TestBroker, TestClient) {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     (broker, peer)
 }
 
-async fn fill(peer: &mut Peer) {
-    peer.create_topic("T", 1, 6).await;
+async fn fill(peer: &TestClient) {
+    peer.create_topic("T", 1).await;
     for _ in 0..9 {
-        peer.put("T", 0, "", "m").await;
+        peer.send("T", 0, "", "m").await;
     }
     peer.wait_for_offset("T", 0, 9).await;
 }
 
 /// Returns the code and the next offset.
-async fn call(peer: &mut Peer, pull: Command) -> (i32, i64) {
+async fn call(peer: &TestClient, pull: Command) -> (i32, i64) {
     let response = peer.call(set(pull, "maxMsgNums", 1)).await;
     (response.code, number(&response, "nextBeginOffset"))
 }
 
-async fn proxied(peer: &mut Peer, client: &str, offset: i64) -> (i32, i64) {
+async fn proxied(peer: &TestClient, client: &str, offset: i64) -> (i32, i64) {
     call(peer, pull("G", "T", 0, offset, "*").field("requestSource", 1).field("proxyFrowardClientId", client)).await
 }
 
-async fn configure(peer: &mut Peer, lines: &'static str) {
+async fn configure(peer: &TestClient, lines: &'static str) {
     assert_eq!(peer.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(lines)).await.code, 0);
 }
 
@@ -44,50 +44,50 @@ fn commit(broker: &TestBroker) -> Option<i64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_resume_at_their_offset_or_at_the_lowest_of_their_group() {
-    let (mut broker, mut peer) = start().await;
-    assert_eq!(proxied(&mut peer, "a", -1).await, (MOVED, 0));
-    assert_eq!(proxied(&mut peer, "a", 5).await, (FOUND, 6));
-    assert_eq!(proxied(&mut peer, "b", 3).await, (FOUND, 4));
-    assert_eq!(proxied(&mut peer, "a", -1).await, (MOVED, 5));
+    let (mut broker, peer) = start().await;
+    assert_eq!(proxied(&peer, "a", -1).await, (MOVED, 0));
+    assert_eq!(proxied(&peer, "a", 5).await, (FOUND, 6));
+    assert_eq!(proxied(&peer, "b", 3).await, (FOUND, 4));
+    assert_eq!(proxied(&peer, "a", -1).await, (MOVED, 5));
     assert_eq!(commit(&broker), Some(3));
 
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(proxied(&mut peer, "a", -1).await, (MOVED, 3));
-    assert_eq!(proxied(&mut peer, "a", 7).await, (FOUND, 8));
+    let peer = broker.connect().await;
+    assert_eq!(proxied(&peer, "a", -1).await, (MOVED, 3));
+    assert_eq!(proxied(&peer, "a", 7).await, (FOUND, 8));
 
-    configure(&mut peer, "enableBroadcastOffsetStore=false").await;
-    assert_eq!(proxied(&mut peer, "a", -1).await, (MOVED, 0));
-    configure(&mut peer, "enableBroadcastOffsetStore=true").await;
+    configure(&peer, "enableBroadcastOffsetStore=false").await;
+    assert_eq!(proxied(&peer, "a", -1).await, (MOVED, 0));
+    configure(&peer, "enableBroadcastOffsetStore=true").await;
 
     assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
-    fill(&mut peer).await;
+    fill(&peer).await;
     assert_eq!(commit(&broker), None);
-    assert_eq!(proxied(&mut peer, "a", -1).await, (MOVED, 0));
+    assert_eq!(proxied(&peer, "a", -1).await, (MOVED, 0));
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_keeps_its_offset_between_broker_and_proxy_until_it_expires() {
-    let (broker, mut peer) = start().await;
+    let (broker, peer) = start().await;
     let heartbeat = r#"{"clientID":"a","consumerDataSet":[{"groupName":"G","consumeType":"CONSUME_PASSIVELY",
         "messageModel":"BROADCASTING","subscriptionDataSet":[{"topic":"T","subString":"*","expressionType":"TAG"}]}]}"#;
     assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(heartbeat)).await.code, 0);
     let direct = |offset| set(pull("G", "T", 0, offset, "*"), "sysFlag", 0);
-    assert_eq!(call(&mut peer, direct(4)).await, (FOUND, 5));
+    assert_eq!(call(&peer, direct(4)).await, (FOUND, 5));
     assert_eq!(commit(&broker), None, "no proxy reads the queue");
-    assert_eq!(proxied(&mut peer, "a", 0).await, (MOVED, 4));
-    assert_eq!(proxied(&mut peer, "a", 6).await, (FOUND, 7));
-    assert_eq!(call(&mut peer, direct(4)).await, (MOVED, 6));
-    assert_eq!(call(&mut peer, direct(6)).await, (FOUND, 7));
+    assert_eq!(proxied(&peer, "a", 0).await, (MOVED, 4));
+    assert_eq!(proxied(&peer, "a", 6).await, (FOUND, 7));
+    assert_eq!(call(&peer, direct(4)).await, (MOVED, 6));
+    assert_eq!(call(&peer, direct(6)).await, (FOUND, 7));
 
-    assert_eq!(proxied(&mut peer, "disconnected", 1).await, (FOUND, 2));
+    assert_eq!(proxied(&peer, "disconnected", 1).await, (FOUND, 2));
     assert_eq!(commit(&broker), Some(1));
-    configure(&mut peer, "broadcastOffsetExpireSecond=0").await;
+    configure(&peer, "broadcastOffsetExpireSecond=0").await;
     assert_eq!(commit(&broker), Some(6));
-    assert_eq!(proxied(&mut peer, "disconnected", -1).await, (MOVED, 6));
-    configure(&mut peer, "broadcastOffsetExpireMaxSecond=0").await;
+    assert_eq!(proxied(&peer, "disconnected", -1).await, (MOVED, 6));
+    configure(&peer, "broadcastOffsetExpireMaxSecond=0").await;
     commit(&broker);
-    assert_eq!(proxied(&mut peer, "a", 2).await, (FOUND, 3));
+    assert_eq!(proxied(&peer, "a", 2).await, (FOUND, 3));
     broker.stop().await;
 }

@@ -1,10 +1,9 @@
 //! Changes by administrators while clients work: cases.
 
-use crate::common::client::json;
-use crate::common::{Peer, TestBroker, message, number, pull, records};
+use crate::common::{TestBroker, TestClient, json, message, number, pull, records};
 use remoting::{Command, RequestCode};
 
-async fn delete(peer: &mut Peer, topic: &str) -> i32 {
+async fn delete(peer: &TestClient, topic: &str) -> i32 {
     peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", topic)).await.code
 }
 
@@ -20,11 +19,11 @@ fn by_key(topic: &str, key: &str) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_01_delete_and_recreate_a_topic() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TD", 1, 6).await;
-    peer.create_group("GD", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TD", 1).await;
+    peer.create_group("GD").await;
     for _ in 0..5 {
-        peer.put("TD", 0, "KEYS=kd", "old").await;
+        peer.send("TD", 0, "KEYS=kd", "old").await;
     }
     let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
         .field("consumerGroup", "GD")
@@ -32,12 +31,12 @@ async fn a_01_delete_and_recreate_a_topic() {
         .field("queueId", 0)
         .field("commitOffset", 3);
     assert_eq!(peer.call(commit).await.code, 0);
-    assert_eq!((delete(&mut peer, "TD").await, delete(&mut peer, "TD").await), (0, 0));
+    assert_eq!((delete(&peer, "TD").await, delete(&peer, "TD").await), (0, 0));
     assert_eq!(peer.call(pull("GD", "TD", 0, 3, "*")).await.code, 17);
-    assert_eq!((delete(&mut peer, "").await, delete(&mut peer, "TBW102").await), (29, 29));
+    assert_eq!((delete(&peer, "").await, delete(&peer, "TBW102").await), (29, 29));
 
-    peer.create_topic("TD", 1, 6).await;
-    assert_eq!(number(&peer.put("TD", 0, "", "new").await, "queueOffset"), 0);
+    peer.create_topic("TD", 1).await;
+    assert_eq!(number(&peer.send("TD", 0, "", "new").await, "queueOffset"), 0);
     let query = Command::request(RequestCode::QUERY_CONSUMER_OFFSET)
         .field("consumerGroup", "GD")
         .field("topic", "TD")
@@ -54,8 +53,8 @@ async fn a_01_delete_and_recreate_a_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_03_config_change_over_the_wire() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     let update = |body: &str| Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body.as_bytes().to_vec());
     let mut versions = Vec::new();
     for (body, code) in [
@@ -82,7 +81,7 @@ async fn a_03_config_change_over_the_wire() {
     let answer = peer.call(message("T1", 0, "", &"x".repeat(3000))).await;
     assert_eq!(answer.code, 13);
     assert!(answer.remark.as_deref().unwrap().contains("2048B"), "{:?}", answer.remark);
-    peer.put("T1", 0, "", &"x".repeat(1000)).await;
+    peer.send("T1", 0, "", &"x".repeat(1000)).await;
     let table = json(&peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
     assert_eq!(table["table"]["msgPutTotalTodayNow"], "1");
     broker.stop().await;

@@ -4,12 +4,10 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::common::client::{eventually, until};
-use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, records, set};
+use crate::common::{LIMIT, TestBroker, TestClient, message, number, pull, records, set};
 use crate::pop;
 use remoting::{Command, RequestCode};
-
-const RW: i32 = 6;
+use test_support::{eventually, until};
 
 fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).unwrap();
@@ -29,17 +27,17 @@ fn age(root: &Path, files: usize) -> Vec<PathBuf> {
     paths
 }
 
-async fn ask(peer: &mut Peer, code: RequestCode) {
+async fn ask(peer: &TestClient, code: RequestCode) {
     let answer = peer.call(Command::request(code)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (0, None));
 }
 
-async fn min_offset(peer: &mut Peer, topic: &str) -> i64 {
+async fn min_offset(peer: &TestClient, topic: &str) -> i64 {
     let command = Command::request(RequestCode::GET_MIN_OFFSET).field("topic", topic).field("queueId", 0);
     number(&peer.call(command).await, "offset")
 }
 
-async fn wait_for_min_offset(peer: &mut Peer, topic: &str, offset: i64) {
+async fn wait_for_min_offset(peer: &TestClient, topic: &str, offset: i64) {
     let limit = Instant::now() + LIMIT;
     while min_offset(peer, topic).await != offset {
         assert!(Instant::now() < limit, "the lowest offset of {topic} does not become {offset}");
@@ -77,21 +75,21 @@ async fn d_01_min_offset_of_an_emptied_queue() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let broker = cleaning_broker(&dir, 102_400).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("DG", 1, RW).await;
-    peer.create_topic("FILL", 1, RW).await;
-    peer.create_group("GP", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("DG", 1).await;
+    peer.create_topic("FILL", 1).await;
+    peer.create_group("GP").await;
     for i in 0..6 {
-        peer.put("DG", 0, "", &format!("m{i}")).await;
+        peer.send("DG", 0, "", &format!("m{i}")).await;
     }
     while names(&root.join("commitlog")).len() < 4 {
-        peer.put("FILL", 0, "", &"x".repeat(20_000)).await;
+        peer.send("FILL", 0, "", &"x".repeat(20_000)).await;
     }
-    assert_eq!(min_offset(&mut peer, "DG").await, 0);
+    assert_eq!(min_offset(&peer, "DG").await, 0);
     let gone = age(&root, 2);
-    ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+    ask(&peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
     until(|| gone.iter().all(|path| !path.exists())).await;
-    wait_for_min_offset(&mut peer, "DG", 6).await;
+    wait_for_min_offset(&peer, "DG", 6).await;
     assert_eq!(peer.max_offset("DG", 0).await, 6);
     let answer = peer.call(pull("GP", "DG", 0, 0, "*")).await;
     assert_eq!(page(&answer), (21, "OFFSET_TOO_SMALL", 6, 6, 6));
@@ -102,7 +100,7 @@ async fn d_01_min_offset_of_an_emptied_queue() {
         .field("queueId", 0);
     assert_eq!(peer.call(query).await.code, 22);
 
-    let answer = peer.put("DG", 0, "", "m6").await;
+    let answer = peer.send("DG", 0, "", "m6").await;
     assert_eq!(number(&answer, "queueOffset"), 6);
     let answer = peer.call(pull("GP", "DG", 0, 0, "*")).await;
     assert_eq!(page(&answer), (21, "OFFSET_TOO_SMALL", 6, 6, 7));
@@ -118,23 +116,23 @@ async fn d_02_deletion_while_read() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let broker = cleaning_broker(&dir, 16 << 20).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    peer.create_group("GP", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.create_group("GP").await;
     let body = |i: i64| char::from(b'a' + (i % 26) as u8).to_string().repeat(BODY);
     let mut sent = 0;
     while sent < 20 {
-        peer.put("T", 0, "", &body(sent)).await;
+        peer.send("T", 0, "", &body(sent)).await;
         sent += 1;
     }
     // The answer is larger than the socket buffers, so it stays in progress until the client reads it.
-    let mut reader = Peer::connect_slow(broker.running().addr()).await;
-    let request = reader.send(set(pull("GP", "T", 0, 0, "*"), "maxMsgNums", 15)).await;
+    let reader = TestClient::connect_slow(broker.running().addr()).await;
+    let request = reader.write(set(pull("GP", "T", 0, 0, "*"), "maxMsgNums", 15)).await;
     reader.wait_readable().await;
     let gone = age(&root, 1);
-    ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+    ask(&peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
     until(|| !gone[0].exists()).await;
-    let first = records(&reader.answer(request).await.body);
+    let first = records(&reader.response(request).await.body);
     assert_eq!(first.len(), 15);
     for (i, record) in (0..).zip(&first) {
         assert_eq!((record.queue_offset, record.body == body(i)), (i, true));
@@ -142,8 +140,8 @@ async fn d_02_deletion_while_read() {
     // The minimum offset belongs to the first record of the first remaining file.
     let start = names(&root.join("commitlog"))[0].parse::<i64>().unwrap();
     assert_eq!(start, 16 << 20);
-    eventually(async || min_offset(&mut peer, "T").await != 0).await;
-    let min = min_offset(&mut peer, "T").await;
+    eventually(async || min_offset(&peer, "T").await != 0).await;
+    let min = min_offset(&peer, "T").await;
     let answer = peer.call(pull("GP", "T", 0, min, "*")).await;
     let rest = records(&answer.body);
     assert_eq!((rest[0].phys_offset, rest.len() as i64), (start, sent - min));
@@ -159,18 +157,18 @@ async fn queues_without_messages_and_topics_without_settings_are_cleaned() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("store");
     let mut broker = cleaning_broker(&dir, 102_400).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["DEAD", "LIVE", "LOST"] {
-        peer.create_topic(topic, 1, RW).await;
-        peer.put(topic, 0, "", "old").await;
+        peer.create_topic(topic, 1).await;
+        peer.send(topic, 0, "", "old").await;
     }
     // This is a delayed message: the queue of the schedule topic is a system queue.
-    peer.put("LIVE", 0, "DELAY=18", "later").await;
+    peer.send("LIVE", 0, "DELAY=18", "later").await;
     while names(&root.join("commitlog")).len() < 3 {
-        peer.put("LIVE", 0, "", &"x".repeat(20_000)).await;
+        peer.send("LIVE", 0, "", &"x".repeat(20_000)).await;
     }
-    ask(&mut peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
-    ask(&mut peer, RequestCode::CLEAN_UNUSED_TOPIC).await;
+    ask(&peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
+    ask(&peer, RequestCode::CLEAN_UNUSED_TOPIC).await;
     // Java 5.5.0 declares this code but has no handler for it.
     let answer = peer.call(Command::request(RequestCode::TRIGGER_DELETE_FILES)).await;
     assert_eq!((answer.code, answer.remark.unwrap()), (3, " request type 27 not supported".to_owned()));
@@ -201,19 +199,19 @@ async fn queues_without_messages_and_topics_without_settings_are_cleaned() {
             |_| lose(&topics),
         )
         .await;
-    let mut peer = broker.connect().await;
-    ask(&mut peer, RequestCode::CLEAN_UNUSED_TOPIC).await;
+    let peer = broker.connect().await;
+    ask(&peer, RequestCode::CLEAN_UNUSED_TOPIC).await;
     assert_eq!(names(&queues), ["DEAD", "LIVE", "SCHEDULE_TOPIC_XXXX"]);
     assert!(!left.exists());
 
     let gone = age(&root, 1);
-    ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+    ask(&peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
     until(|| !gone[0].exists()).await;
-    wait_for_min_offset(&mut peer, "DEAD", 1).await;
-    ask(&mut peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
+    wait_for_min_offset(&peer, "DEAD", 1).await;
+    ask(&peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
     assert_eq!(names(&queues), ["LIVE", "SCHEDULE_TOPIC_XXXX"]);
     // As in Java the queue restarts at offset 0.
-    assert_eq!(number(&peer.put("DEAD", 0, "", "new").await, "queueOffset"), 0);
+    assert_eq!(number(&peer.send("DEAD", 0, "", "new").await, "queueOffset"), 0);
     drop(peer);
     broker.stop().await;
 }
@@ -226,24 +224,24 @@ async fn a_group_skips_no_new_message_of_an_emptied_queue() {
         let root = dir.path().join("store");
         let mut broker = cleaning_broker(&dir, 102_400).await;
         let mut peer = broker.connect().await;
-        pop::send(&mut peer, "T", 0, &["old", "old"]).await;
+        pop::send(&peer, "T", 0, &["old", "old"]).await;
         let offsets = &broker.running().parts().offsets;
         assert!(offsets.commit("G", "T", 0, 2) && offsets.commit("G", "FILL", 0, 1));
         while names(&root.join("commitlog")).len() < 4 {
-            peer.put("FILL", 0, "", &"x".repeat(20_000)).await;
+            peer.send("FILL", 0, "", &"x".repeat(20_000)).await;
         }
         age(&root, 1);
-        ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
-        wait_for_min_offset(&mut peer, "T", 2).await;
+        ask(&peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        wait_for_min_offset(&peer, "T", 2).await;
         if is_rebuilt {
             let config = broker.running().parts().store_config.load_full();
             let lose_queues = |_| fs::remove_dir_all(root.join("consumequeue")).unwrap();
             broker.restart(|setup| setup.store = (*config).clone(), lose_queues).await;
             peer = broker.connect().await;
         } else {
-            ask(&mut peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
+            ask(&peer, RequestCode::CLEAN_EXPIRED_CONSUMEQUEUE).await;
         }
-        pop::send(&mut peer, "T", 0, &["a", "b", "c"]).await;
+        pop::send(&peer, "T", 0, &["a", "b", "c"]).await;
         let popped = pop::taken(&peer.call(pop::pop("G", "T", 0)).await);
         assert_eq!(pop::bodies(&popped), ["a", "b", "c"], "rebuilt: {is_rebuilt}");
         assert_eq!(broker.running().parts().offsets.query("G", "FILL", 0), Some(1));
@@ -261,26 +259,26 @@ async fn a_running_pull_consumer_skips_no_message_of_a_rebuilt_queue() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("store");
         let mut broker = cleaning_broker(&dir, 102_400).await;
-        let mut peer = broker.connect().await;
-        pop::send(&mut peer, "T", 0, &["old", "old"]).await;
-        peer.create_group("G", "").await;
+        let peer = broker.connect().await;
+        pop::send(&peer, "T", 0, &["old", "old"]).await;
+        peer.create_group("G").await;
         assert_eq!(peer.call(commit(2)).await.code, 0);
         while names(&root.join("commitlog")).len() < 4 {
-            peer.put("FILL", 0, "", &"x".repeat(20_000)).await;
+            peer.send("FILL", 0, "", &"x".repeat(20_000)).await;
         }
         age(&root, 1);
-        ask(&mut peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
-        wait_for_min_offset(&mut peer, "T", 2).await;
+        ask(&peer, RequestCode::DELETE_EXPIRED_COMMITLOG).await;
+        wait_for_min_offset(&peer, "T", 2).await;
         let config = broker.running().parts().store_config.load_full();
         let adjust = |setup: &mut config::BrokerSetup| {
             setup.store = (*config).clone();
             setup.broker.use_server_side_reset_offset = server_side_reset;
         };
         broker.restart(adjust, |_| fs::remove_dir_all(root.join("consumequeue")).unwrap()).await;
-        pop::send(&mut broker.connect().await, "T", 0, new).await;
+        pop::send(&broker.connect().await, "T", 0, new).await;
         broker.restart(adjust, |_| {}).await;
 
-        let mut peer = broker.connect().await;
+        let peer = broker.connect().await;
         // The first response may get lost.
         for _ in 0..2 {
             assert_eq!(peer.call(commit(2)).await.code, 0);
@@ -332,9 +330,9 @@ async fn a_full_disk_refuses_sends_and_heals() {
         setup.store.clean_file_forcibly_enable = false;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    peer.create_group("GP", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.create_group("GP").await;
     let body = "x".repeat(100_000);
     let limit = Instant::now() + LIMIT;
     let refused = loop {
@@ -379,13 +377,13 @@ async fn a_full_disk_refuses_sends_and_heals() {
 async fn a_slow_device_refuses_producers() {
     // With this limit every append that waits for another one counts as blocked.
     let broker = TestBroker::with(|setup| setup.store.os_page_cache_busy_time_out_mills = -1).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 4, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 4).await;
     let addr = broker.running().addr();
     let senders: Vec<_> = (0..4)
         .map(|queue| {
             tokio::spawn(async move {
-                let mut peer = Peer::connect(addr).await;
+                let peer = TestClient::connect(addr).await;
                 let body = "x".repeat(1_000_000);
                 let limit = Instant::now() + LIMIT;
                 let mut taken = 0;

@@ -1,15 +1,18 @@
 //! Members of groups: cases K-01, K-03, L-01, and related ones.
 
-use crate::common::client::{Peer, start, until};
+use crate::common::{TestClient, json, start_in};
 use broker::stats::now_millis;
 use remoting::RequestCode;
 use serde_json::json;
+use test_cluster::requests::request;
+use test_support::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn k_01_members_are_notified_of_changes_only() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let (a, b, admin) = (Peer::of(&running), Peer::of(&running), Peer::of(&running));
+    let running = start_in(dir.path()).await;
+    let (a, b, admin) =
+        (TestClient::new(running.addr()), TestClient::new(running.addr()), TestClient::new(running.addr()));
     let (group, told) = ("GN", vec!["GN".to_owned()]);
     assert_eq!(admin.members(group).await.unwrap_err(), "no consumer for this group, GN");
 
@@ -27,7 +30,7 @@ async fn k_01_members_are_notified_of_changes_only() {
     assert_eq!((a.take_notices(1).await, b.take_notices(1).await), (told.clone(), told.clone()), "A's topics changed");
 
     let fields = [("clientID", "cidB"), ("consumerGroup", group)];
-    assert_eq!(b.call(RequestCode::UNREGISTER_CLIENT, &fields, "").await.code, 0);
+    assert_eq!(b.call(request(RequestCode::UNREGISTER_CLIENT, &fields)).await.code, 0);
     assert_eq!(a.take_notices(1).await, told, "B left");
     assert_eq!(admin.members(group).await.unwrap(), ["cidA"]);
     assert_eq!(b.take_notices(0).await, Vec::<String>::new());
@@ -37,8 +40,8 @@ async fn k_01_members_are_notified_of_changes_only() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k_01_a_closed_connection_leaves_its_groups() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let (a, b) = (Peer::of(&running), Peer::of(&running));
+    let running = start_in(dir.path()).await;
+    let (a, b) = (TestClient::new(running.addr()), TestClient::new(running.addr()));
     a.heartbeat("cidA", "GN", &["T1"]).await;
     b.heartbeat("cidB", "GN", &["T1"]).await;
     a.take_notices(2).await;
@@ -51,28 +54,28 @@ async fn k_01_a_closed_connection_leaves_its_groups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn k_01_a_heartbeat_makes_the_group_and_its_retry_topic() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     let answer = peer.heartbeat("cid", "GNEW", &["T1"]).await;
     assert_eq!((answer.get("IS_SUPPORT_HEART_BEAT_V2"), answer.get("IS_SUB_CHANGE")), (Some("true"), Some("true")));
-    let group = peer.call(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "GNEW")], "").await;
-    assert_eq!(crate::common::client::json(&group)["retryMaxTimes"], 16);
-    let topic = peer.call(RequestCode::GET_TOPIC_CONFIG, &[("topic", "%RETRY%GNEW")], "").await;
-    assert_eq!((topic.code, &crate::common::client::json(&topic)["readQueueNums"]), (0, &json!(1)));
+    let group = peer.call(request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG, &[("group", "GNEW")])).await;
+    assert_eq!(json(&group)["retryMaxTimes"], 16);
+    let topic = peer.call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", "%RETRY%GNEW")])).await;
+    assert_eq!((topic.code, &json(&topic)["readQueueNums"]), (0, &json!(1)));
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_of_the_second_version() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     let beat = async |fingerprint: i32, without_sub: bool| {
         let subscriptions = if without_sub { "" } else { r#"{"topic":"T1","subString":"*","subVersion":1}"# };
         let body = format!(
             r#"{{"clientID":"c","heartbeatFingerprint":{fingerprint},"withoutSub":{without_sub},"consumerDataSet":[{{"groupName":"GV2","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING","subscriptionDataSet":[{subscriptions}]}}],"producerDataSet":[{{"groupName":"PGV2"}}]}}"#
         );
-        let answer = peer.call(RequestCode::HEART_BEAT, &[], body).await;
+        let answer = peer.call(request(RequestCode::HEART_BEAT, &[]).body(body)).await;
         answer.get("IS_SUB_CHANGE").unwrap().to_owned()
     };
     // A broker that does not know the subscriptions must not accept "unchanged".
@@ -81,16 +84,16 @@ async fn heartbeats_of_the_second_version() {
     assert_eq!(beat(7, true).await, "false");
     assert!(running.parts().clients.consumers.subscription("GV2", "T1").is_some());
     assert_eq!(beat(8, true).await, "true");
-    let producers = peer.call(RequestCode::GET_PRODUCER_CONNECTION_LIST, &[("producerGroup", "PGV2")], "").await;
-    assert_eq!(crate::common::client::json(&producers)["connectionSet"][0]["clientId"], "c");
+    let producers = peer.call(request(RequestCode::GET_PRODUCER_CONNECTION_LIST, &[("producerGroup", "PGV2")])).await;
+    assert_eq!(json(&producers)["connectionSet"][0]["clientId"], "c");
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn k_03_silent_members_go() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let (silent, admin) = (Peer::of(&running), Peer::of(&running));
+    let running = start_in(dir.path()).await;
+    let (silent, admin) = (TestClient::new(running.addr()), TestClient::new(running.addr()));
     let joined = now_millis();
     silent.heartbeat("cid", "GEXP", &["T1"]).await;
     silent.heartbeat("cid", "GKEEP", &["T1"]).await;
@@ -119,9 +122,9 @@ async fn k_03_silent_members_go() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heartbeat_claims_a_client_id_that_has_become_free() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
+    let running = start_in(dir.path()).await;
     let clients = &running.parts().clients;
-    let peers = [Peer::of(&running), Peer::of(&running)];
+    let peers = [TestClient::new(running.addr()), TestClient::new(running.addr())];
     peers[0].heartbeat("old", "G", &["T"]).await;
     peers[1].heartbeat("new", "G", &["T"]).await;
     let client = |conn: &str, id: &str, user: &str| broker::clients::Client {
@@ -150,8 +153,8 @@ async fn a_heartbeat_claims_a_client_id_that_has_become_free() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expression_lives_while_its_group_has_members() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let (a, b) = (Peer::of(&running), Peer::of(&running));
+    let running = start_in(dir.path()).await;
+    let (a, b) = (TestClient::new(running.addr()), TestClient::new(running.addr()));
     a.heartbeat("cidA", "G", &["T"]).await;
     b.heartbeat("cidB", "G", &["T"]).await;
     let consumers = &running.parts().clients.consumers;
@@ -194,8 +197,8 @@ async fn an_expression_lives_while_its_group_has_members() {
 #[tokio::test(flavor = "multi_thread")]
 async fn l_01_queue_locks() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     peer.create_topic("T", 9).await;
     let body = |client: &str, queues: &[i32]| {
         let queues: Vec<_> =
@@ -203,12 +206,12 @@ async fn l_01_queue_locks() {
         json!({"consumerGroup": "GL", "clientId": client, "mqSet": queues}).to_string()
     };
     let lock = async |client: &str, queues: &[i32]| {
-        let answer = peer.call(RequestCode::LOCK_BATCH_MQ, &[], body(client, queues)).await;
-        let held = crate::common::client::json(&answer)["lockOKMQSet"].clone();
+        let answer = peer.call(request(RequestCode::LOCK_BATCH_MQ, &[]).body(body(client, queues))).await;
+        let held = json(&answer)["lockOKMQSet"].clone();
         held.as_array().unwrap().iter().map(|queue| queue["queueId"].as_i64().unwrap()).collect::<Vec<_>>()
     };
     let unlock = async |client: &str, queues: &[i32]| {
-        peer.call(RequestCode::UNLOCK_BATCH_MQ, &[], body(client, queues)).await.code
+        peer.call(request(RequestCode::UNLOCK_BATCH_MQ, &[]).body(body(client, queues))).await.code
     };
     assert_eq!(lock("A", &[0, 1]).await, [0, 1]);
     assert_eq!(lock("B", &[1, 2]).await, [2]);
@@ -236,8 +239,9 @@ async fn l_01_queue_locks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_id_registered_twice() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let (a, b, admin) = (Peer::of(&running), Peer::of(&running), Peer::of(&running));
+    let running = start_in(dir.path()).await;
+    let (a, b, admin) =
+        (TestClient::new(running.addr()), TestClient::new(running.addr()), TestClient::new(running.addr()));
     a.heartbeat("cid", "GTWO", &["T1"]).await;
     assert_eq!(a.take_notices(1).await, ["GTWO"]);
     b.heartbeat("cid", "GTWO", &["T1"]).await;
@@ -245,7 +249,7 @@ async fn a_client_id_registered_twice() {
     assert_eq!(admin.members("GTWO").await.unwrap(), ["cid", "cid"]);
     // The id is removed only for the connection that sends the request.
     let fields = [("clientID", "cid"), ("consumerGroup", "GTWO")];
-    assert_eq!(a.call(RequestCode::UNREGISTER_CLIENT, &fields, "").await.code, 0);
+    assert_eq!(a.call(request(RequestCode::UNREGISTER_CLIENT, &fields)).await.code, 0);
     assert_eq!(b.take_notices(1).await, ["GTWO"]);
     assert_eq!(admin.members("GTWO").await.unwrap(), ["cid"]);
     assert!(running.parts().clients.consumers.client("GTWO", "cid").is_some_and(|client| client.conn.is_open()));
@@ -265,7 +269,7 @@ async fn k_01_the_notification_precedes_the_answer() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
+    let running = start_in(dir.path()).await;
     let mut socket = tokio::net::TcpStream::connect(running.addr()).await.unwrap();
     let header = br#"{"code":34,"language":"JAVA","version":513,"opaque":7,"flag":0,"serializeTypeCurrentRPC":"JSON"}"#;
     let body = br#"{"clientID":"c","consumerDataSet":[{"groupName":"GN","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING","subscriptionDataSet":[]}],"producerDataSet":[]}"#;
@@ -292,16 +296,16 @@ async fn k_01_the_notification_precedes_the_answer() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_heartbeat_of_many_groups_is_one_write_of_the_topics() {
     let dir = tempfile::tempdir().unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
     let groups =
         |range: std::ops::Range<usize>| range.map(|at| json!({"groupName": format!("G{at}")})).collect::<Vec<_>>();
     let beat = async |client: &str, consumers, producers| {
         let body = json!({"clientID": client, "consumerDataSet": consumers, "producerDataSet": producers});
-        peer.call(RequestCode::HEART_BEAT, &[], body.to_string()).await.code
+        peer.call(request(RequestCode::HEART_BEAT, &[]).body(body.to_string())).await.code
     };
     assert_eq!(beat("c", groups(0..3000), groups(0..3000)).await, 0);
-    assert_eq!(peer.call(RequestCode::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G2999")], "").await.code, 0);
+    assert_eq!(peer.call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", "%RETRY%G2999")])).await.code, 0);
     // What a client may cost has limits.
     assert_eq!(beat("c", groups(0..0), groups(0..10_001)).await, 1);
     assert_eq!(beat(&"c".repeat(1025), groups(0..1), groups(0..0)).await, 1);

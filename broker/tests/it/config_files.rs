@@ -1,27 +1,29 @@
 //! Files as editors save them, and damaged files in `config/`: cases F-01, F-03, F-04.
 
+use crate::common::{TestClient, small_setup, start_in};
 use std::fs;
 
-use crate::common::client::{Peer, start};
 use remoting::RequestCode;
+use test_cluster::requests::request;
+use test_support::until;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn f_01_an_empty_topic_file_is_restored_from_its_backup() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("store/config/topics.json");
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("FT1", 2).await.code, 0);
-    assert_eq!(peer.create_topic("FT2", 2).await.code, 0);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("FT1", 2).await;
+    peer.create_topic("FT2", 2).await;
     running.stop().await;
     let backup = fs::read_to_string(dir.path().join("store/config/topics.json.bak")).unwrap();
     assert!(backup.contains("FT1"));
     fs::write(&file, "").unwrap();
 
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
-    assert_eq!(peer.call(RequestCode::GET_TOPIC_CONFIG, &[("topic", "FT1")], "").await.code, 0);
-    assert_eq!(peer.create_topic("FT3", 1).await.code, 0);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
+    assert_eq!(peer.call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", "FT1")])).await.code, 0);
+    peer.create_topic("FT3", 1).await;
     running.stop().await;
     let text = fs::read_to_string(&file).unwrap();
     assert!(text.contains("FT1") && text.contains("FT3") && text.starts_with("{\n\t\"dataVersion\":{"), "{text}");
@@ -40,9 +42,9 @@ async fn f_03_trailing_bytes_mean_the_backup() {
     };
     fs::write(config.join("consumerOffset.json"), table(5) + "junk}").unwrap();
     fs::write(config.join("consumerOffset.json.bak"), table(77)).unwrap();
-    let running = start(dir.path()).await;
+    let running = start_in(dir.path()).await;
     let fields = [("consumerGroup", "GRB"), ("topic", "RB"), ("queueId", "0")];
-    let answer = Peer::of(&running).call(RequestCode::QUERY_CONSUMER_OFFSET, &fields, "").await;
+    let answer = TestClient::new(running.addr()).call(request(RequestCode::QUERY_CONSUMER_OFFSET, &fields)).await;
     assert_eq!((answer.code, answer.get("offset")), (0, Some("77")));
     running.stop().await;
 }
@@ -60,8 +62,9 @@ async fn edited_tables_count_instead_of_their_backups() {
             let offsets = format!(r#"{prefix}{{"offsetTable":{{"T@G":{{0:{number}}}}}}}"#);
             fs::write(config.join(format!("consumerOffset.json{suffix}")), offsets).unwrap();
         }
-        let running = start(dir.path()).await;
-        let topic = Peer::of(&running).call(RequestCode::GET_TOPIC_CONFIG, &[("topic", "T")], "").await;
+        let running = start_in(dir.path()).await;
+        let topic =
+            TestClient::new(running.addr()).call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", "T")])).await;
         assert!(String::from_utf8_lossy(&topic.body).contains(r#""readQueueNums":5"#), "{topic:?}");
         assert_eq!(running.parts().offsets.query("G", "T", 0), Some(5));
         running.stop().await;
@@ -95,11 +98,11 @@ async fn f_04_a_file_of_zero_bytes_is_an_empty_table() {
     let config = dir.path().join("store/config");
     fs::create_dir_all(&config).unwrap();
     fs::write(config.join("consumerOffset.json"), [0; 40]).unwrap();
-    let running = start(dir.path()).await;
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("RB", 1).await.code, 0);
+    let running = start_in(dir.path()).await;
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("RB", 1).await;
     let fields = [("consumerGroup", "GRB"), ("topic", "RB"), ("queueId", "0"), ("setZeroIfNotFound", "false")];
-    let answer = peer.call(RequestCode::QUERY_CONSUMER_OFFSET, &fields, "").await;
+    let answer = peer.call(request(RequestCode::QUERY_CONSUMER_OFFSET, &fields)).await;
     assert_eq!((answer.code, answer.get("offset")), (22, None));
     running.stop().await;
 }
@@ -116,8 +119,7 @@ async fn damaged_tables_without_a_backup_stop_the_start() {
             if let Some(backup) = backup {
                 fs::write(config.join(format!("{name}.bak")), backup).unwrap();
             }
-            let error =
-                broker::start(crate::common::client::setup(dir.path())).await.map(drop).unwrap_err().to_string();
+            let error = broker::start(small_setup(dir.path())).await.map(drop).unwrap_err().to_string();
             assert!(error.contains(name), "{error}");
             assert_eq!(fs::read_to_string(config.join(name)).unwrap(), text);
         }
@@ -135,7 +137,7 @@ async fn java_files_survive_a_round_trip() {
     for file in files {
         fs::copy(java.join(file), config.join(file)).unwrap();
     }
-    let running = start(dir.path()).await;
+    let running = start_in(dir.path()).await;
     let offsets = &running.parts().offsets;
     assert_eq!(offsets.query("CG_tag", "TopicAuto", 3), Some(50));
     offsets.commit("CG_tag", "TopicAuto", 3, 51);
@@ -170,15 +172,15 @@ async fn java_files_survive_a_round_trip() {
 async fn offsets_are_saved_in_time_and_at_the_stop() {
     let dir = tempfile::tempdir().unwrap();
     let config = dir.path().join("store/config");
-    let mut setup = crate::common::client::setup(dir.path());
+    let mut setup = small_setup(dir.path());
     setup.broker.flush_consumer_offset_interval = 50;
     let running = broker::start(setup).await.unwrap();
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("RB", 1).await.code, 0);
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("RB", 1).await;
     peer.create_group("GRB").await;
     let commit = async |offset: &str| {
         let fields = [("consumerGroup", "GRB"), ("topic", "RB"), ("queueId", "0"), ("commitOffset", offset)];
-        assert_eq!(peer.call(RequestCode::UPDATE_CONSUMER_OFFSET, &fields, "").await.code, 0);
+        assert_eq!(peer.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, &fields)).await.code, 0);
     };
     let saved = |name: &str| {
         let bytes = fs::read(config.join(name)).ok()?;
@@ -187,9 +189,9 @@ async fn offsets_are_saved_in_time_and_at_the_stop() {
     };
     commit("3").await;
     // The first save happens ten seconds after the start.
-    crate::common::client::until(|| saved("consumerOffset.json") == Some(3)).await;
+    until(|| saved("consumerOffset.json") == Some(3)).await;
     commit("4").await;
-    crate::common::client::until(|| saved("consumerOffset.json") == Some(4)).await;
+    until(|| saved("consumerOffset.json") == Some(4)).await;
     assert_eq!(saved("consumerOffset.json.bak"), Some(3));
     commit("5").await;
     running.stop().await;

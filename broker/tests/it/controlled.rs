@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 
 use remoting::{Command, RequestCode, ResponseCode};
 use tempfile::TempDir;
+use test_support::{eventually, until};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::common::client::{eventually, until};
 use crate::common::controller::TestController;
-use crate::common::{Peer, message, name_server, pull, records};
+use crate::common::{TestClient, message, name_server, pull, records};
 
 /// A name server and a controller for a group.
 pub struct Group {
@@ -82,8 +82,8 @@ impl Member {
         self.task.await.unwrap();
     }
 
-    pub async fn peer(&self) -> Peer {
-        Peer::connect(self.addr).await
+    pub async fn peer(&self) -> TestClient {
+        TestClient::connect(self.addr).await
     }
 
     async fn log_end(&self) -> u64 {
@@ -95,7 +95,7 @@ impl Member {
     /// a former master with a longer log restarts to truncate it, which closes its connections.
     pub async fn until_replicated_to(&self, replica: &Member) {
         // Its response follows all pending state records.
-        self.peer().await.create_group("Barrier", "").await;
+        self.peer().await.create_group("Barrier").await;
         eventually(async || replica.log_end().await == self.log_end().await).await;
     }
 
@@ -115,7 +115,7 @@ impl Member {
 
 /// The bodies of all messages in queue 0 of a topic.
 async fn bodies(addr: SocketAddr, topic: String) -> Vec<String> {
-    let mut peer = Peer::connect(addr).await;
+    let peer = TestClient::connect(addr).await;
     let (mut bodies, end) = (Vec::new(), peer.max_offset(&topic, 0).await);
     while (bodies.len() as i64) < end {
         let answer = peer.call(pull("G", &topic, 0, bodies.len() as i64, "*")).await;
@@ -136,14 +136,14 @@ async fn a_broker_serves_once_its_group_has_a_master() {
     let group = Group::start().await;
     group.controller.group(|group| group.has_leader = false);
     let member = group.member("a").await;
-    let mut peer = member.peer().await;
+    let peer = member.peer().await;
     assert_eq!(peer.call(message("T", 0, "", "early")).await.code, ResponseCode::SYSTEM_BUSY.0);
     assert_eq!(group.route(), BTreeMap::new());
 
     group.controller.group(|group| group.has_leader = true);
     notify(&member).await;
     group.until_routed(&[(0, &member)]).await;
-    peer.put("T", 0, "", "first").await;
+    peer.send("T", 0, "", "first").await;
     let identity = std::fs::read_to_string(group.dir.path().join("a/brokerIdentity")).unwrap();
     assert_eq!(identity, "C1#bk1#1");
     until(|| group.controller.group(|group| group.alive.contains(&1))).await;
@@ -155,7 +155,7 @@ async fn a_broker_serves_once_its_group_has_a_master() {
     // A controller that is gone changes nothing.
     group.controller.group(|group| group.has_leader = false);
     notify(&member).await;
-    peer.put("T", 0, "", "second").await;
+    peer.send("T", 0, "", "second").await;
     member.until_it_has("T", &["first", "second"]).await;
     group.stop(vec![member]).await;
 }
@@ -165,19 +165,19 @@ async fn an_elected_slave_takes_over_and_the_old_master_passes_sends_on() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
-    let mut peer = first.peer().await;
-    peer.put("T", 0, "", "0").await;
+    let peer = first.peer().await;
+    peer.send("T", 0, "", "0").await;
     let second = group.member("b").await;
     group.until_routed(&[(0, &first), (2, &second)]).await;
     until(|| group.controller.set() == [1, 2].into()).await;
     second.until_it_has("T", &["0"]).await;
     // A new topic and new offsets are there soon, because the slave may be elected at any time.
-    peer.create_topic("Empty", 1, 6).await;
-    peer.create_group("G", "").await;
+    peer.create_topic("Empty", 1).await;
+    peer.create_group("G").await;
     let offset = |code| Command::request(code).field("consumerGroup", "G").field("topic", "T").field("queueId", 0);
     let commit = offset(RequestCode::UPDATE_CONSUMER_OFFSET).field("commitOffset", 1);
     assert_eq!(peer.call(commit).await.code, 0);
-    let mut slave = second.peer().await;
+    let slave = second.peer().await;
     eventually(async || {
         let topic = Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", "Empty");
         let committed = slave.call(offset(RequestCode::QUERY_CONSUMER_OFFSET)).await;
@@ -190,15 +190,15 @@ async fn an_elected_slave_takes_over_and_the_old_master_passes_sends_on() {
     notify(&second).await;
     notify(&first).await;
     group.until_routed(&[(0, &second), (1, &first)]).await;
-    second.peer().await.put("T", 0, "", "1").await;
+    second.peer().await.send("T", 0, "", "1").await;
     // The connection of a producer that does not know the new master.
-    until_taken(&mut peer, "2").await;
+    until_taken(&peer, "2").await;
     first.until_it_has("T", &["0", "1", "2"]).await;
     second.until_it_has("T", &["0", "1", "2"]).await;
     group.stop(vec![second, first]).await;
 }
 
-async fn until_taken(peer: &mut Peer, body: &str) {
+async fn until_taken(peer: &TestClient, body: &str) {
     let limit = std::time::Instant::now() + crate::common::LIMIT;
     while peer.call(message("T", 0, "", body)).await.code != 0 {
         assert!(std::time::Instant::now() < limit, "the send is not taken");
@@ -212,14 +212,14 @@ async fn messages_that_only_an_old_master_has_are_removed() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
-    first.peer().await.put("T", 0, "", "both").await;
+    first.peer().await.send("T", 0, "", "both").await;
     let second = group.member("b").await;
     until(|| group.controller.set() == [1, 2].into()).await;
     second.until_it_has("T", &["both"]).await;
     second.stop().await;
     until(|| group.controller.set() == [1].into()).await;
     for body in ["lost 0", "lost 1", "lost 2"] {
-        first.peer().await.put("T", 0, "", body).await;
+        first.peer().await.send("T", 0, "", body).await;
     }
     first.stop().await;
 
@@ -228,10 +228,10 @@ async fn messages_that_only_an_old_master_has_are_removed() {
     group.controller.elect(2);
     notify(&second).await;
     group.until_routed(&[(0, &second)]).await;
-    second.peer().await.put("T", 0, "", "new").await;
+    second.peer().await.send("T", 0, "", "new").await;
     let first = group.member("a").await;
     first.until_it_has("T", &["both", "new"]).await;
-    second.peer().await.put("T", 0, "", "newer").await;
+    second.peer().await.send("T", 0, "", "newer").await;
     first.until_it_has("T", &["both", "new", "newer"]).await;
     group.stop(vec![first, second]).await;
 }

@@ -19,13 +19,13 @@ use remoting::body::sync_state::SyncStateSet;
 use serde_json::Value;
 use store::{NewMessage, Store, StoreOptions, cut_log, delete_log};
 use tempfile::TempDir;
+use test_support::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::LIMIT;
-use crate::common::client::until;
 
 /// The store and the replication of a broker.
 struct Node {

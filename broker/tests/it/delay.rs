@@ -2,13 +2,13 @@
 
 use std::time::Instant;
 
-use crate::common::{Peer, Stored, TestBroker, message, number, pull, records, set};
+use crate::common::{Stored, TestBroker, TestClient, message, number, pull, records, set};
 use remoting::{Command, RequestCode};
+use test_cluster::requests;
 
-const RW: i32 = 6;
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 
-async fn read(peer: &mut Peer, topic: &str, offset: i64) -> Vec<Stored> {
+async fn read(peer: &TestClient, topic: &str, offset: i64) -> Vec<Stored> {
     records(&peer.call(pull("Gread", topic, 0, offset, "*")).await.body)
 }
 
@@ -26,10 +26,10 @@ async fn t_01_delay_level_bounds() {
         setup.store.message_delay_level = ["1h"; 18].join(" ");
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RA", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RA", 1).await;
     for level in ["1", "18", "19", "100", "-1", ""] {
-        let answer = peer.put("RA", 0, &format!("DELAY={level};"), "m").await;
+        let answer = peer.send("RA", 0, &format!("DELAY={level};"), "m").await;
         assert_eq!(number(&answer, "queueId"), 0);
     }
     let answer = peer.call(message("RA", 0, "DELAY=abc;", "m")).await;
@@ -49,15 +49,15 @@ async fn t_01_delay_level_bounds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_messages_arrive_on_time_and_in_order() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RB", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RB", 1).await;
     let sent = Instant::now();
     for i in 0..20 {
-        peer.put("RB", 0, "DELAY=1;TAGS=t;", &format!("m{i}")).await;
+        peer.send("RB", 0, "DELAY=1;TAGS=t;", &format!("m{i}")).await;
     }
     peer.wait_for_offset("RB", 0, 20).await;
     assert!(sent.elapsed().as_millis() >= 1000);
-    let stored = read(&mut peer, "RB", 0).await;
+    let stored = read(&peer, "RB", 0).await;
     let waiting = records(&peer.call(pull("Gread", SCHEDULE, 0, 0, "*")).await.body);
     for (i, record) in stored.iter().enumerate() {
         assert_eq!((record.body.as_str(), record.topic.as_str()), (format!("m{i}").as_str(), "RB"));
@@ -73,11 +73,11 @@ async fn delayed_messages_arrive_on_time_and_in_order() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_lost_or_delivered_twice_by_a_restart() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RC", 1, RW).await;
-    peer.put("RC", 0, "DELAY=1;", "before").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RC", 1).await;
+    peer.send("RC", 0, "DELAY=1;", "before").await;
     peer.wait_for_offset("RC", 0, 1).await;
-    peer.put("RC", 0, "DELAY=2;", "pending").await;
+    peer.send("RC", 0, "DELAY=2;", "pending").await;
     drop(peer);
     broker
         .restart(
@@ -88,9 +88,9 @@ async fn nothing_is_lost_or_delivered_twice_by_a_restart() {
             },
         )
         .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     peer.wait_for_offset("RC", 0, 2).await;
-    let bodies: Vec<_> = read(&mut peer, "RC", 0).await.into_iter().map(|record| record.body).collect();
+    let bodies: Vec<_> = read(&peer, "RC", 0).await.into_iter().map(|record| record.body).collect();
     assert_eq!(bodies, ["before", "pending"]);
     broker.stop().await;
 }
@@ -103,20 +103,20 @@ async fn changed_levels() {
     let levels =
         |text: &'static str| move |setup: &mut config::BrokerSetup| setup.store.message_delay_level = text.into();
     let mut broker = TestBroker::with(levels("1h 2s 1h 1s")).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RE", 1, RW).await;
-    peer.put("RE", 0, "DELAY=1;", "an hour").await;
-    peer.put("RE", 0, "DELAY=3;", "an hour as well").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RE", 1).await;
+    peer.send("RE", 0, "DELAY=1;", "an hour").await;
+    peer.send("RE", 0, "DELAY=3;", "an hour as well").await;
     broker.restart(levels("1s 1h"), |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     peer.wait_for_offset("RE", 0, 1).await;
     // A level above the highest one becomes the highest.
-    peer.put("RE", 0, "DELAY=3;", "cut").await;
+    peer.send("RE", 0, "DELAY=3;", "cut").await;
     assert_eq!((peer.max_offset(SCHEDULE, 1).await, peer.max_offset(SCHEDULE, 2).await), (1, 1));
     broker.restart(levels("1s 1s 1s"), |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     peer.wait_for_offset("RE", 0, 3).await;
-    let mut bodies: Vec<_> = read(&mut peer, "RE", 0).await.into_iter().map(|record| record.body).collect();
+    let mut bodies: Vec<_> = read(&peer, "RE", 0).await.into_iter().map(|record| record.body).collect();
     bodies.sort();
     assert_eq!(bodies, ["an hour", "an hour as well", "cut"]);
     broker.stop().await;
@@ -135,9 +135,9 @@ async fn t_02_delay_offset_out_of_range() {
             },
         )
         .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RB", 1, RW).await;
-    peer.put("RB", 0, "DELAY=1;", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RB", 1).await;
+    peer.send("RB", 0, "DELAY=1;", "m").await;
     peer.wait_for_offset("RB", 0, 1).await;
     drop(peer);
     broker
@@ -155,17 +155,17 @@ async fn t_02_delay_offset_out_of_range() {
 #[tokio::test(flavor = "multi_thread")]
 async fn y_01_retry_and_dead_letter() {
     let broker = TestBroker::with(|setup| setup.store.message_delay_level = ["1s"; 18].join(" ")).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RD", 1, RW).await;
-    peer.create_group("GR", "").await;
-    let answer = peer.put("RD", 0, "UNIQ_KEY=u1;TAGS=t;", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RD", 1).await;
+    peer.create_group("GR").await;
+    let answer = peer.send("RD", 0, "UNIQ_KEY=u1;TAGS=t;", "m").await;
     let first_id = answer.get("msgId").unwrap().to_owned();
     let answer = peer.call(send_back("GR", 0, 0)).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
     // The first retry uses level 3.
     assert_eq!(peer.max_offset(SCHEDULE, 2).await, 1);
     peer.wait_for_offset("%RETRY%GR", 0, 1).await;
-    let retry = read(&mut peer, "%RETRY%GR", 0).await.remove(0);
+    let retry = read(&peer, "%RETRY%GR", 0).await.remove(0);
     assert_eq!((retry.reconsume_times, retry.property("DELAY")), (1, Some("3")));
     assert_eq!(retry.property("RETRY_TOPIC"), Some("RD"));
     assert_eq!(retry.property("ORIGIN_MESSAGE_ID"), Some(first_id.as_str()));
@@ -197,11 +197,11 @@ async fn y_01_retry_and_dead_letter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_group_or_the_client_limits_retries() {
     let broker = TestBroker::with(|setup| setup.store.message_delay_level = "1h".into()).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RD", 1, RW).await;
-    peer.put("RD", 0, "", "m").await;
-    peer.create_group("G0", ",\"retryMaxTimes\":0").await;
-    peer.create_group("G16", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RD", 1).await;
+    peer.send("RD", 0, "", "m").await;
+    peer.ok(requests::create_group("G0", ",\"retryMaxTimes\":0")).await;
+    peer.create_group("G16").await;
     let older = |mut command: Command| {
         // The broker uses the number of clients from V3_4_9 on.
         command.version = 120;
@@ -232,10 +232,10 @@ async fn the_group_or_the_client_limits_retries() {
 #[tokio::test(flavor = "multi_thread")]
 async fn several_retry_queues() {
     let broker = TestBroker::with(|setup| setup.store.message_delay_level = "1s".into()).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RD", 1, RW).await;
-    peer.create_group("GR", ",\"retryQueueNums\":3").await;
-    peer.put("RD", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RD", 1).await;
+    peer.ok(requests::create_group("GR", ",\"retryQueueNums\":3")).await;
+    peer.send("RD", 0, "", "m").await;
     for level in [1; 40].into_iter().chain([-1]) {
         assert_eq!(peer.call(send_back("GR", 0, level)).await.code, 0);
     }
@@ -263,13 +263,13 @@ async fn several_retry_queues() {
 #[tokio::test(flavor = "multi_thread")]
 async fn send_backs_that_fail() {
     let broker = TestBroker::with(|setup| setup.broker.auto_create_subscription_group = false).await;
-    let mut peer = broker.connect().await;
-    peer.create_group("GR", "").await;
+    let peer = broker.connect().await;
+    peer.create_group("GR").await;
     let answer = peer.call(send_back("Gnone", 0, 0)).await;
     assert_eq!(answer.code, 26);
     let answer = peer.call(send_back("GR", 123_456_789, 0)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some("look message by offset failed, 123456789")));
-    peer.create_group("G0", ",\"retryQueueNums\":0").await;
+    peer.ok(requests::create_group("G0", ",\"retryQueueNums\":0")).await;
     assert_eq!(peer.call(send_back("G0", 0, 0)).await.code, 0);
     broker.stop().await;
 }
@@ -277,8 +277,8 @@ async fn send_backs_that_fail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn y_03_ordered_consumer_gives_up() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_group("GR", ",\"retryMaxTimes\":2").await;
+    let peer = broker.connect().await;
+    peer.ok(requests::create_group("GR", ",\"retryMaxTimes\":2")).await;
     let retry = |times: i32| set(message("%RETRY%GR", 0, "", &format!("r{times}")), "reconsumeTimes", times);
     for times in 1..=3 {
         assert_eq!(peer.call(retry(times)).await.code, 0);
@@ -292,8 +292,8 @@ async fn y_03_ordered_consumer_gives_up() {
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
     }
     let bodies = |records: Vec<Stored>| records.into_iter().map(|record| record.body).collect::<Vec<_>>();
-    assert_eq!(bodies(read(&mut peer, "%RETRY%GR", 0).await), ["r1", "r2", "r1"]);
-    assert_eq!(bodies(read(&mut peer, "%DLQ%GR", 0).await), ["r3", "r2"]);
+    assert_eq!(bodies(read(&peer, "%RETRY%GR", 0).await), ["r1", "r2", "r1"]);
+    assert_eq!(bodies(read(&peer, "%DLQ%GR", 0).await), ["r3", "r2"]);
     assert_eq!(peer.max_offset(SCHEDULE, 4).await, 0);
     broker.stop().await;
 }

@@ -82,10 +82,10 @@ async fn a_slave_copies_with_tls_if_the_master_takes_it() {
         let heard = Arc::new(Mutex::new(Vec::new()));
         let link = eavesdrop(ha_addr(&master), heard.clone()).await;
         slave.running().parts().ha.set_master(Some(link));
-        let mut peer = master.connect().await;
+        let peer = master.connect().await;
         let secret = "a secret".repeat(10_000);
         for _ in 0..20 {
-            peer.put("T", 0, "", &secret).await;
+            peer.send("T", 0, "", &secret).await;
         }
         in_step(&master, &slave).await;
         let heard = String::from_utf8_lossy(&heard.lock()).contains("a secret");

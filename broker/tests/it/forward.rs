@@ -3,13 +3,12 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::common::{LIMIT, Peer, Stored, TestBroker, message, number, pull, records, separated, set};
+use crate::common::{LIMIT, Stored, TestBroker, TestClient, message, number, pull, records, separated, set};
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use store::NewMessage;
 use store::record::{MessageId, RecordView};
 
-const RW: i32 = 6;
 const TIMER: &str = "rmq_sys_wheel_timer";
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
@@ -86,8 +85,8 @@ fn names(broker: &TestBroker) -> Vec<String> {
 /// A message with an invalid target is stored once, never delivered, and does not block later messages.
 async fn with_invalid_target(waits_in: &str, properties: impl Fn() -> String) {
     let mut broker = TestBroker::with(quick_delays).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
     let mut bodies = Vec::new();
     for (number, topic) in forbidden_topics().iter().enumerate() {
         bodies.push(format!("topic {number}"));
@@ -117,11 +116,11 @@ async fn with_invalid_target(waits_in: &str, properties: impl Fn() -> String) {
         names(&broker).into_iter().filter(|name| name.starts_with('x') || name == "a" || name == "a b").collect();
     assert!(strange.is_empty(), "{strange:?}");
     // The broker still accepts messages and restarts.
-    peer.put("T", 0, "", "more").await;
+    peer.send("T", 0, "", "more").await;
     broker.restart(quick_delays, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(records(&peer.call(pull("G", "T", 1, 0, "*")).await.body).len(), 3);
-    peer.put("T", 0, "", "and more").await;
+    peer.send("T", 0, "", "and more").await;
     broker.stop().await;
 }
 
@@ -145,17 +144,17 @@ async fn delayed_messages_with_invalid_targets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_send_to_the_topics_of_waiting_messages() {
     let broker = TestBroker::with(quick_delays).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     let answer = peer.call(message(SCHEDULE, 0, "REAL_TOPIC=T;REAL_QID=0;", "m")).await;
     assert_eq!(
         (answer.code, answer.remark.as_deref()),
         (16, Some("Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."))
     );
     for topic in [SCHEDULE, TIMER, "../config/topics.json"] {
-        peer.put(TIMER, 0, &format!("TIMER_OUT_MS=1;REAL_TOPIC={topic};REAL_QID=0;"), topic).await;
+        peer.send(TIMER, 0, &format!("TIMER_OUT_MS=1;REAL_TOPIC={topic};REAL_QID=0;"), topic).await;
         // The message also has a delay level.
-        peer.put(
+        peer.send(
             TIMER,
             0,
             &format!("DELAY=1;TIMER_OUT_MS=1;REAL_TOPIC={topic};REAL_QID=0;"),
@@ -163,8 +162,8 @@ async fn clients_send_to_the_topics_of_waiting_messages() {
         )
         .await;
     }
-    peer.put(TIMER, 0, "TIMER_OUT_MS=1;REAL_TOPIC=T;REAL_QID=0;", "handed over").await;
-    peer.put("T", 0, "DELAY=1;", "behind").await;
+    peer.send(TIMER, 0, "TIMER_OUT_MS=1;REAL_TOPIC=T;REAL_QID=0;", "handed over").await;
+    peer.send("T", 0, "DELAY=1;", "behind").await;
     peer.wait_for_offset("T", 0, 2).await;
     let found = log(&broker);
     for topic in [SCHEDULE, TIMER, "../config/topics.json"] {
@@ -189,14 +188,14 @@ fn end(queue_offset: i64, phys_offset: i64, how: i32) -> Command {
         .field("msgId", "id")
 }
 
-async fn join(peer: &mut Peer) {
+async fn join(peer: &TestClient) {
     let body = r#"{"clientID":"c","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body)).await.code, 0);
 }
 
 /// Answers transaction checks with commits until all open transactions of `T` were checked. `open` has the
 /// beginnings of their bodies.
-async fn commit_all(peer: &mut Peer, mut open: Vec<&str>) {
+async fn commit_all(peer: &TestClient, mut open: Vec<&str>) {
     let limit = Instant::now() + LIMIT;
     while !open.is_empty() {
         assert!(Instant::now() < limit, "no transaction check for {open:?}");
@@ -212,7 +211,7 @@ async fn commit_all(peer: &mut Peer, mut open: Vec<&str>) {
 }
 
 /// Sends a message whose properties have only four free bytes. Returns the length of the long property.
-async fn put_full(broker: &TestBroker, peer: &mut Peer, command: impl Fn(&str) -> Command) -> usize {
+async fn put_full(broker: &TestBroker, peer: &TestClient, command: impl Fn(&str) -> Command) -> usize {
     let probe = peer.call(set(command("v"), "topic", "P")).await;
     let id = MessageId::parse(probe.get("msgId").unwrap()).unwrap();
     let record = broker.running().parts().store.record_at(id.phys_offset).unwrap();
@@ -224,7 +223,7 @@ async fn put_full(broker: &TestBroker, peer: &mut Peer, command: impl Fn(&str) -
 }
 
 /// Waits until a queue has exactly one message with each of these bodies.
-async fn wait_for_bodies(peer: &mut Peer, topic: &str, bodies: &[&str]) -> Vec<Stored> {
+async fn wait_for_bodies(peer: &TestClient, topic: &str, bodies: &[&str]) -> Vec<Stored> {
     let limit = Instant::now() + LIMIT;
     let mut found: Vec<Stored> = Vec::new();
     while found.len() < bodies.len() {
@@ -249,28 +248,24 @@ async fn properties_without_room() {
         quick_delays(setup);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    peer.create_topic("P", 1, RW).await;
-    let mut lengths =
-        vec![put_full(&broker, &mut peer, |value| half(&format!("UNIQ_KEY=U1;long={value};"), "half")).await];
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.create_topic("P", 1).await;
+    let mut lengths = vec![put_full(&broker, &peer, |value| half(&format!("UNIQ_KEY=U1;long={value};"), "half")).await];
     let delivered_later = format!("TIMER_DELIVER_MS={};", now() + 1500);
-    lengths.push(
-        put_full(&broker, &mut peer, |value| half(&format!("{delivered_later}long={value};"), "timed half")).await,
-    );
-    lengths.push(put_full(&broker, &mut peer, |value| half(&format!("DELAY=1;long={value};"), "delayed half")).await);
+    lengths
+        .push(put_full(&broker, &peer, |value| half(&format!("{delivered_later}long={value};"), "timed half")).await);
+    lengths.push(put_full(&broker, &peer, |value| half(&format!("DELAY=1;long={value};"), "delayed half")).await);
     assert_eq!(peer.call(half("", "short")).await.code, 0);
-    let mut producer = broker.connect().await;
-    join(&mut producer).await;
-    commit_all(&mut producer, vec!["half", "timed half", "delayed half", "short"]).await;
-    lengths.push(
-        put_full(&broker, &mut peer, |value| message("T", 0, &format!("DELAY=1;long={value};"), "delayed")).await,
-    );
+    let producer = broker.connect().await;
+    join(&producer).await;
+    commit_all(&producer, vec!["half", "timed half", "delayed half", "short"]).await;
+    lengths.push(put_full(&broker, &peer, |value| message("T", 0, &format!("DELAY=1;long={value};"), "delayed")).await);
     let after = |value: &str| message("T", 0, &format!("TIMER_DELAY_MS=500;long={value};"), "timed");
-    lengths.push(put_full(&broker, &mut peer, after).await);
-    peer.put("T", 0, "DELAY=1;", "behind").await;
+    lengths.push(put_full(&broker, &peer, after).await);
+    peer.send("T", 0, "DELAY=1;", "behind").await;
     let names = ["half", "timed half", "delayed half", "delayed", "timed", "short", "behind"];
-    let found = wait_for_bodies(&mut peer, "T", &names).await;
+    let found = wait_for_bodies(&peer, "T", &names).await;
     for (name, length) in names.into_iter().zip(lengths) {
         let record = found.iter().find(|record| record.body == name).unwrap_or_else(|| panic!("{name} is not there"));
         assert_eq!(record.property("long").map(str::len), Some(length), "{name}");
@@ -300,21 +295,21 @@ async fn a_lowered_limit() {
         quick_delays(setup);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     let long = |name: &str| format!("{name} {}", "b".repeat(200_000));
-    let ordinary = peer.put("T", 0, "", &long("ordinary")).await;
+    let ordinary = peer.send("T", 0, "", &long("ordinary")).await;
     let ordinary = MessageId::parse(ordinary.get("msgId").unwrap()).unwrap();
-    peer.put("T", 0, "DELAY=1;", &long("delayed")).await;
-    peer.put("T", 0, "TIMER_DELAY_MS=1000;", &long("timed")).await;
+    peer.send("T", 0, "DELAY=1;", &long("delayed")).await;
+    peer.send("T", 0, "TIMER_DELAY_MS=1000;", &long("timed")).await;
     assert_eq!(peer.call(half("", &long("half"))).await.code, 0);
     assert_eq!(peer.call(half("DELAY=1;", &long("delayed half"))).await.code, 0);
     broker.running().parts().store_config.update(&[("maxMessageSize", "1000")]).unwrap();
-    peer.put("T", 0, "DELAY=1;", "behind").await;
+    peer.send("T", 0, "DELAY=1;", "behind").await;
     assert_eq!(peer.call(message("T", 0, "", &long("new"))).await.code, 13);
-    let mut producer = broker.connect().await;
-    join(&mut producer).await;
-    commit_all(&mut producer, vec!["half", "delayed half"]).await;
+    let producer = broker.connect().await;
+    join(&producer).await;
+    commit_all(&producer, vec!["half", "delayed half"]).await;
     assert_eq!(peer.call(send_back(ordinary.phys_offset as i64)).await.code, 0);
     // The ordinary message is the first one.
     peer.wait_for_offset("T", 0, 6).await;
@@ -336,8 +331,8 @@ async fn commits_that_the_store_refuses() {
         setup.store.message_delay_level = "2s".into();
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     // The bodies are so long that the requests of several clients overlap.
     let bodies: Vec<_> = (0..HALVES).map(|number| format!("half {number}.{}", "b".repeat(1_000_000))).collect();
     let mut ends = Vec::new();
@@ -347,22 +342,22 @@ async fn commits_that_the_store_refuses() {
         let id = MessageId::parse(answer.get("msgId").unwrap()).unwrap();
         ends.push(end(number(&answer, "queueOffset"), id.phys_offset as i64, COMMIT));
     }
-    peer.put("T", 0, "DELAY=1;", "delayed").await;
-    peer.put("T", 0, "TIMER_DELAY_MS=2000;", "timed").await;
+    peer.send("T", 0, "DELAY=1;", "delayed").await;
+    peer.send("T", 0, "TIMER_DELAY_MS=2000;", "timed").await;
     let store = broker.running().parts().store.clone();
     store.log().set_disk_full(true);
     let mut clients = Vec::new();
     for _ in 0..4 {
-        let (mut client, ends) = (broker.connect().await, ends.clone());
+        let (client, ends) = (broker.connect().await, ends.clone());
         clients.push(tokio::spawn(async move {
             let mut codes = Vec::new();
             for _ in 0..ROUNDS {
                 let mut opaques = Vec::new();
                 for end in &ends {
-                    opaques.push(client.send(end.clone()).await);
+                    opaques.push(client.write(end.clone()).await);
                 }
                 for opaque in opaques {
-                    codes.push(client.answer(opaque).await.code);
+                    codes.push(client.response(opaque).await.code);
                 }
             }
             codes
@@ -374,11 +369,11 @@ async fn commits_that_the_store_refuses() {
     }
     assert_eq!(peer.max_offset("T", 0).await, 0);
     store.log().set_disk_full(false);
-    let mut producer = broker.connect().await;
-    join(&mut producer).await;
-    commit_all(&mut producer, bodies.iter().map(String::as_str).collect()).await;
+    let producer = broker.connect().await;
+    join(&producer).await;
+    commit_all(&producer, bodies.iter().map(String::as_str).collect()).await;
     let all: Vec<_> = bodies.iter().map(String::as_str).chain(["delayed", "timed"]).collect();
-    wait_for_bodies(&mut peer, "T", &all).await;
+    wait_for_bodies(&peer, "T", &all).await;
     broker.stop().await;
 }
 
@@ -391,9 +386,9 @@ async fn retry_topics_of_ordinary_and_light_groups() {
         quick_delays(setup);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    peer.put("T", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    peer.send("T", 0, "", "m").await;
     for group in ["%LMQ%/../../x", "%LMQ%/x", "%LMQ%a b", "%LMQ%\u{e9}"] {
         let answer = peer.call(set(send_back(0), "group", group)).await;
         assert_ne!(answer.code, 0, "{group}");

@@ -2,6 +2,7 @@
 //! transaction and setting with the manifest. Files that FerroMQ does not use must stay unchanged.
 //! `store/tests/it/golden.rs` compares the messages.
 
+use crate::common::{TestClient, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,8 +16,8 @@ use remoting::RequestCode;
 use remoting::body::fastjson;
 use serde_json::Value;
 use store::record::RecordView;
-
-use crate::common::client::{Peer, json, until};
+use test_cluster::requests::request;
+use test_support::until;
 
 const TIMERS: &str = "rmq_sys_wheel_timer";
 const DELAYS: &str = "SCHEDULE_TOPIC_XXXX";
@@ -228,21 +229,21 @@ async fn opens_whole(name: &'static str) {
         .collect::<Vec<_>>();
     let mut counts = Counts::default();
     let running = recorded.start().await;
-    let peer = Peer::of(&running);
+    let peer = TestClient::new(running.addr());
 
-    let topics = json(&peer.call(RequestCode::GET_ALL_TOPIC_CONFIG, &[], "").await);
+    let topics = json(&peer.call(request(RequestCode::GET_ALL_TOPIC_CONFIG, &[])).await);
     counts.topics = compare(name, &topics["topicConfigTable"], &manifest["topic_configs"]);
-    let groups = json(&peer.call(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[], "").await);
+    let groups = json(&peer.call(request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[])).await);
     counts.groups = compare(name, &groups["subscriptionGroupTable"], &manifest["subscription_groups"]);
 
     let known = offsets_of_groups(recorded.config_file("consumerOffset.json"));
-    let offsets = json(&peer.call(RequestCode::GET_ALL_CONSUMER_OFFSET, &[], "").await);
+    let offsets = json(&peer.call(request(RequestCode::GET_ALL_CONSUMER_OFFSET, &[])).await);
     compare(name, &offsets_of_groups(offsets), &known);
     for (key, queues) in known.as_object().unwrap() {
         let (topic, group) = key.split_once('@').unwrap();
         for (queue, offset) in queues.as_object().unwrap() {
             let fields = [("consumerGroup", group), ("topic", topic), ("queueId", queue)];
-            let answer = peer.call(RequestCode::QUERY_CONSUMER_OFFSET, &fields, "").await;
+            let answer = peer.call(request(RequestCode::QUERY_CONSUMER_OFFSET, &fields)).await;
             assert_eq!(
                 (answer.code, answer.get("offset")),
                 (0, Some(offset.to_string().as_str())),
@@ -319,16 +320,16 @@ async fn tables_in_rocksdb_are_imported() {
 
         let running = recorded.start().await;
         assert!(import().unwrap_err().to_string().contains("lock"), "the store is in use");
-        let peer = Peer::of(&running);
-        let topics = json(&peer.call(RequestCode::GET_ALL_TOPIC_CONFIG, &[], "").await);
+        let peer = TestClient::new(running.addr());
+        let topics = json(&peer.call(request(RequestCode::GET_ALL_TOPIC_CONFIG, &[])).await);
         compare(name, &topics["topicConfigTable"], &recorded.manifest["topic_configs"]);
-        let groups = json(&peer.call(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[], "").await);
+        let groups = json(&peer.call(request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, &[])).await);
         compare(name, &groups["subscriptionGroupTable"], &recorded.manifest["subscription_groups"]);
-        let offsets = json(&peer.call(RequestCode::GET_ALL_CONSUMER_OFFSET, &[], "").await);
+        let offsets = json(&peer.call(request(RequestCode::GET_ALL_CONSUMER_OFFSET, &[])).await);
         assert_eq!(offsets["offsetTable"]["RT02@RG2"], serde_json::json!({"0": 3, "1": 3, "2": 3}), "{name}");
         for queue in recorded.manifest["queues"].as_array().unwrap() {
             let (topic, id) = (queue["topic"].as_str().unwrap(), queue["queueId"].to_string());
-            let answer = peer.call(RequestCode::GET_MAX_OFFSET, &[("topic", topic), ("queueId", &id)], "").await;
+            let answer = peer.call(request(RequestCode::GET_MAX_OFFSET, &[("topic", topic), ("queueId", &id)])).await;
             assert_eq!(answer.get("offset"), Some(queue["max"].to_string().as_str()), "{name}: {queue}");
         }
         peer.create_group("Later").await;
@@ -378,9 +379,9 @@ async fn popped_messages_in_rocksdb_are_taken_over() {
     };
     let before = stored();
     assert!(records > 0 && recorded.path("kvStore").exists(), "the keys are not set");
-    let peer = Peer::of(&running);
+    let peer = TestClient::new(running.addr());
     for _ in 0..2 {
-        assert_eq!(peer.call(RequestCode::POP_ROLLBACK, &[], "").await.code, 0);
+        assert_eq!(peer.call(request(RequestCode::POP_ROLLBACK, &[])).await.code, 0);
         assert_eq!(stored() - before, records);
         assert!(!recorded.path("kvStore").exists());
     }
@@ -407,7 +408,7 @@ async fn assert_migrated(recorded: &Recorded) {
     for (topic, expected) in manifest["bodies"].as_object().unwrap() {
         assert_eq!(bodies(&running, topic), strings(expected), "{name}: {topic}");
     }
-    let offsets = json(&Peer::of(&running).call(RequestCode::GET_ALL_CONSUMER_OFFSET, &[], "").await);
+    let offsets = json(&TestClient::new(running.addr()).call(request(RequestCode::GET_ALL_CONSUMER_OFFSET, &[])).await);
     for (key, expected) in manifest["offsets"].as_object().unwrap() {
         let found = offsets["lmqOffsetTable"].get(key).unwrap_or(&offsets["offsetTable"][key]["0"]);
         assert_eq!(found, expected, "{name}: {key}");
@@ -480,11 +481,11 @@ async fn keys_in_rocksdb_are_found_after_the_index_is_rebuilt() {
     let recorded = Recorded::unpack("rocksdb_timer_switched");
     fs::remove_dir_all(recorded.path("index")).unwrap();
     let running = recorded.start().await;
-    let (peer, end) = (Peer::of(&running), i64::MAX.to_string());
+    let (peer, end) = (TestClient::new(running.addr()), i64::MAX.to_string());
     for key in recorded.manifest["bodies"]["T"].as_array().unwrap() {
         let key = key.as_str().unwrap();
         let fields = [("topic", "T"), ("key", key), ("maxNum", "8"), ("beginTimestamp", "0"), ("endTimestamp", &end)];
-        assert_eq!(peer.call(RequestCode::QUERY_MESSAGE, &fields, "").await.code, 0, "{key}");
+        assert_eq!(peer.call(request(RequestCode::QUERY_MESSAGE, &fields)).await.code, 0, "{key}");
     }
     running.stop().await;
 }

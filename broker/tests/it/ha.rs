@@ -4,12 +4,12 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use crate::common::client::until;
-use crate::common::{LIMIT, Peer, TestBroker, batch, message, number, pull, records};
+use crate::common::{LIMIT, TestBroker, TestClient, batch, message, number, pull, records};
 use broker::replication::wire::{HEADER_LEN, Header};
 use config::{BrokerRole, BrokerSetup, FlushDiskType};
 use remoting::body::ha::HaStatus;
 use remoting::{Command, RequestCode};
+use test_support::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -111,7 +111,7 @@ fn same_log(master: &TestBroker, slave: &TestBroker) {
 #[tokio::test(flavor = "multi_thread")]
 async fn h_01_slave_position_report() {
     let broker = TestBroker::with(impatient).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(message("T", 0, "", "first")).await.code, FLUSH_SLAVE_TIMEOUT);
     let mut slave = RawSlave::connect(&broker).await;
     slave.report(end(&broker)).await;
@@ -137,11 +137,11 @@ async fn h_01_slave_position_report() {
 #[tokio::test(flavor = "multi_thread")]
 async fn h_02_sync_master_status() {
     let alone = TestBroker::with(|setup| setup.store.broker_role = BrokerRole::SyncMaster).await;
-    alone.connect().await.put("T", 0, "", "m").await;
+    alone.connect().await.send("T", 0, "", "m").await;
     alone.stop().await;
 
     let broker = TestBroker::with(impatient).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let begin = Instant::now();
     let late = peer.call(message("T", 0, "UNIQ_KEY=K1;", "no slave")).await;
     assert_eq!(late.code, FLUSH_SLAVE_TIMEOUT);
@@ -177,10 +177,10 @@ async fn h_02_sync_master_status() {
 #[tokio::test(flavor = "multi_thread")]
 async fn h_03_ha_idle_and_frames() {
     let broker = TestBroker::with(|setup| setup.store.ha_send_heartbeat_interval = 400).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let body = "x".repeat(3000);
     for _ in 0..60 {
-        peer.put("T", 0, "", &body).await;
+        peer.send("T", 0, "", &body).await;
     }
     let end = end(&broker);
     let mut first = RawSlave::connect(&broker).await;
@@ -240,9 +240,9 @@ async fn the_rate_is_limited() {
         setup.store.max_ha_transfer_byte_in_second = 20_000;
     })
     .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let body = "x".repeat(50_000);
-    peer.put("T", 0, "", &body).await;
+    peer.send("T", 0, "", &body).await;
     let mut slave = RawSlave::connect(&broker).await;
     let begin = Instant::now();
     slave.report(0).await;
@@ -258,13 +258,13 @@ async fn the_rate_is_limited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_copies_and_answers() {
     let (master, mut slave) = pair(two_copies, |_| ()).await;
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     until(|| master.running().parts().ha.state().in_sync_slave_nums == 1).await;
     for number in 0..50 {
-        peer.put("T", number % 3, "KEYS=k;", &format!("{number}")).await;
+        peer.send("T", number % 3, "KEYS=k;", &format!("{number}")).await;
     }
     in_step(&master, &slave).await;
-    let mut reader = slave.connect().await;
+    let reader = slave.connect().await;
     reader.wait_for_offset("T", 1, 17).await;
     // The slave continues at its last offset, while the master has accepted more messages.
     slave.restart(|setup| as_slave(setup, |_| ()), |_| ()).await;
@@ -273,7 +273,7 @@ async fn a_slave_copies_and_answers() {
     }
     slave.running().parts().ha.set_master(Some(ha_addr(&master).to_string()));
     in_step(&master, &slave).await;
-    peer.put("T", 0, "", "on both").await;
+    peer.send("T", 0, "", "on both").await;
     in_step(&master, &slave).await;
     let mut status = Vec::new();
     for broker in [&master, &slave] {
@@ -327,7 +327,7 @@ async fn three_copies_need_two_slaves() {
         setup.store.flush_disk_type = FlushDiskType::Sync;
     };
     let (master, first) = pair(three, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     until(|| master.running().parts().ha.state().in_sync_slave_nums == 1).await;
     assert_eq!(peer.call(message("T", 0, "", "one slave")).await.code, FLUSH_SLAVE_TIMEOUT);
     be_patient(&master);
@@ -335,7 +335,7 @@ async fn three_copies_need_two_slaves() {
     second.running().parts().ha.set_master(Some(ha_addr(&master).to_string()));
     until(|| master.running().parts().ha.state().in_sync_slave_nums == 2).await;
     for number in 0..20 {
-        peer.put("T", 0, "", &format!("{number}")).await;
+        peer.send("T", 0, "", &format!("{number}")).await;
         assert_eq!((end(&first), end(&second)), (end(&master), end(&master)));
     }
     for broker in [first, second, master] {
@@ -355,7 +355,7 @@ async fn too_few_replicas_refuse_a_message_with_acting_masters() {
         // Without a slave from the start, the master would otherwise stay isolated.
     })
     .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let refused = peer.call(message("T", 0, "", "m")).await;
     assert_eq!((refused.code, refused.remark.as_deref()), (1, Some("in-sync replicas not enough")));
     assert_eq!(end(&broker), 0);
@@ -366,7 +366,7 @@ async fn too_few_replicas_refuse_a_message_with_acting_masters() {
         setup.store.enable_auto_in_sync_replicas = true;
     })
     .await;
-    broker.connect().await.put("T", 0, "", "m").await;
+    broker.connect().await.send("T", 0, "", "m").await;
     broker.stop().await;
 }
 
@@ -376,17 +376,17 @@ async fn a_slave_with_another_log_copies_nothing() {
     let master = TestBroker::start().await;
     let other = TestBroker::start().await;
     for (broker, body) in [(&master, "same length A"), (&other, "same length B")] {
-        broker.connect().await.put("T", 0, "UNIQ_KEY=K;", body).await;
+        broker.connect().await.send("T", 0, "UNIQ_KEY=K;", body).await;
     }
     let mut slave = other;
     slave.restart(|setup| as_slave(setup, |_| ()), |_| ()).await;
     let before = end(&slave);
     slave.running().parts().ha.set_master(Some(ha_addr(&master).to_string()));
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     // Each attempt ends after the comparison of the logs.
     for _ in 0..3 {
         let seen = slave.running().parts().ha.state().ha_client_runtime_info.last_read_timestamp;
-        peer.put("T", 0, "", "more").await;
+        peer.send("T", 0, "", "more").await;
         until(|| slave.running().parts().ha.state().ha_client_runtime_info.last_read_timestamp > seen).await;
         assert_eq!(end(&slave), before);
     }
@@ -405,10 +405,10 @@ async fn a_slave_with_another_log_copies_nothing() {
 async fn a_network_that_cuts_within_records() {
     let master = TestBroker::start().await;
     let slave = TestBroker::with(|setup| as_slave(setup, |_| ())).await;
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     let body = "x".repeat(10_000);
     for number in 0..40 {
-        peer.put("T", number % 2, "KEYS=k;", &body).await;
+        peer.send("T", number % 2, "KEYS=k;", &body).await;
     }
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let proxy = listener.local_addr().unwrap();
@@ -446,10 +446,10 @@ async fn a_new_slave_gets_the_newest_file() {
     let small = |setup: &mut BrokerSetup| setup.store.mapped_file_size_commit_log = 65_536;
     let (master, slave) = pair(small, |_| ()).await;
     slave.stop().await;
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     let body = "x".repeat(5000);
     for _ in 0..30 {
-        peer.put("T", 0, "", &body).await;
+        peer.send("T", 0, "", &body).await;
     }
     let slave = TestBroker::with(|setup| as_slave(setup, small)).await;
     slave.running().parts().ha.set_master(Some(ha_addr(&master).to_string()));
@@ -462,7 +462,7 @@ async fn a_new_slave_gets_the_newest_file() {
     .await;
     other.running().parts().ha.set_master(Some(ha_addr(&master).to_string()));
     until(|| other.running().parts().ha.state().ha_client_runtime_info.last_read_timestamp > 0).await;
-    peer.put("T", 0, "", "more").await;
+    peer.send("T", 0, "", "more").await;
     in_step(&master, &slave).await;
     assert_eq!(end(&other), 0);
     for broker in [slave, other, master] {
@@ -482,13 +482,13 @@ async fn a_slave_that_was_away_too_long() {
         setup.store.ha_send_heartbeat_interval = 100;
     };
     let (master, mut slave) = pair(deletes, small).await;
-    let mut peer = master.connect().await;
-    peer.put("T", 0, "", "on both").await;
+    let peer = master.connect().await;
+    peer.send("T", 0, "", "on both").await;
     in_step(&master, &slave).await;
     slave.restart(|setup| as_slave(setup, small), |_| ()).await;
     let body = "x".repeat(5000);
     for _ in 0..30 {
-        peer.put("T", 0, "", &body).await;
+        peer.send("T", 0, "", &body).await;
     }
     let store = &master.running().parts().store;
     store.delete_expired_files();
@@ -516,9 +516,9 @@ async fn a_slave_of_a_slave() {
     let (master, slave) = pair(|_| {}, |_| {}).await;
     let second = TestBroker::with(|setup| as_slave(setup, |_| ())).await;
     second.running().parts().ha.set_master(Some(ha_addr(&slave).to_string()));
-    let mut peer = master.connect().await;
+    let peer = master.connect().await;
     for body in ["one", "two", "three"] {
-        peer.put("T", 0, "", body).await;
+        peer.send("T", 0, "", body).await;
     }
     in_step(&master, &second).await;
     second.stop().await;
@@ -534,14 +534,14 @@ async fn acknowledged_is_copied() {
     let addr = master.running().addr();
     let senders = (0..4).map(|queue| {
         tokio::spawn(async move {
-            let mut peer = Peer::connect(addr).await;
+            let peer = TestClient::connect(addr).await;
             for number in 0..20 {
                 let mut opaques = Vec::new();
                 for inner in 0..25 {
-                    opaques.push(peer.send(message("T", queue, "", &format!("{number} {inner}"))).await);
+                    opaques.push(peer.write(message("T", queue, "", &format!("{number} {inner}"))).await);
                 }
                 for opaque in opaques {
-                    assert_eq!(peer.answer(opaque).await.code, 0);
+                    assert_eq!(peer.response(opaque).await.code, 0);
                 }
             }
         })
@@ -551,7 +551,7 @@ async fn acknowledged_is_copied() {
     }
     assert_eq!(end(&slave), end(&master));
     same_log(&master, &slave);
-    let mut reader = slave.connect().await;
+    let reader = slave.connect().await;
     for queue in 0..4 {
         reader.wait_for_offset("T", queue, 500).await;
     }

@@ -7,8 +7,8 @@ use remoting::{Command, RequestCode};
 use serde_json::json;
 use test_support::{FreePort, eventually, free_port, http_get};
 
-use crate::common::{Peer, TestBroker, pull, set};
-use crate::pop::{RW, ack, taken};
+use crate::common::{TestBroker, TestClient, pull, set};
+use crate::pop::{ack, taken};
 use crate::pop_state::{fill, pop_some, start};
 
 const LONG: i64 = 600_000;
@@ -16,7 +16,7 @@ const LONG: i64 = 600_000;
 /// A broker with metrics, the topic T, and a member of G that subscribes to it.
 struct Rig {
     broker: TestBroker,
-    peer: Peer,
+    peer: TestClient,
     port: FreePort,
     heartbeats: i64,
 }
@@ -89,13 +89,13 @@ impl Rig {
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_and_topics_without_a_heartbeat_count() {
     let mut rig = Rig::start(1).await;
-    fill(&mut rig.peer, "T", 0, 3).await;
+    fill(&rig.peer, "T", 0, 3).await;
     rig.ok(pop_some(3, 100)).await;
     eventually(async || rig.metrics().await == [3, 0, 3]).await;
     rig.expect([3, 0, 3]).await;
 
-    rig.peer.create_topic("Other", 1, RW).await;
-    fill(&mut rig.peer, "Other", 0, 9).await;
+    rig.peer.create_topic("Other", 1).await;
+    fill(&rig.peer, "Other", 0, 9).await;
     rig.commit("Other", 0, 2).await;
     rig.expect([3, 0, 3]).await;
     rig.ok(set(pull("G", "Other", 0, 0, "*"), "maxMsgNums", 2)).await;
@@ -107,11 +107,11 @@ async fn retries_and_topics_without_a_heartbeat_count() {
 async fn lag_follows_the_number_of_queues() {
     let mut rig = Rig::start(1).await;
     rig.commit("T", 0, 0).await;
-    rig.peer.create_topic("T", 2, RW).await;
-    fill(&mut rig.peer, "T", 1, 6).await;
+    rig.peer.create_topic("T", 2).await;
+    fill(&rig.peer, "T", 1, 6).await;
     rig.expect([6, 0, 6]).await;
     rig.commit("T", 1, 0).await;
-    rig.peer.create_topic("T", 1, RW).await;
+    rig.peer.create_topic("T", 1).await;
     rig.expect([0, 0, 0]).await;
     rig.broker.stop().await;
 }
@@ -119,7 +119,7 @@ async fn lag_follows_the_number_of_queues() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broadcasting_group_is_where_it_has_pulled() {
     let mut rig = Rig::start(1).await;
-    fill(&mut rig.peer, "T", 0, 12).await;
+    fill(&rig.peer, "T", 0, 12).await;
     rig.commit("T", 0, 5).await;
     rig.ok(pull("G", "T", 0, 5, "*")).await;
     rig.expect([7, 7, 0]).await;
@@ -131,7 +131,7 @@ async fn a_broadcasting_group_is_where_it_has_pulled() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_ends_what_is_in_flight() {
     let mut rig = Rig::start(1).await;
-    fill(&mut rig.peer, "T", 0, 10).await;
+    fill(&rig.peer, "T", 0, 10).await;
     let pull = set(pull("G", "T", 0, 0, "*"), "maxMsgNums", 4);
     rig.commit("T", 0, 0).await;
     for request in [pull, pop_some(4, LONG), pop_some(4, LONG).field("order", true)] {
@@ -149,7 +149,7 @@ async fn a_reset_ends_what_is_in_flight() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_acknowledgements_and_restarts_keep_the_count() {
     let mut rig = Rig::start(1).await;
-    fill(&mut rig.peer, "T", 0, 12).await;
+    fill(&rig.peer, "T", 0, 12).await;
     let messages = taken(&rig.ok(pop_some(12, LONG)).await);
     let response = rig.ok(Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", "G")).await;
     let stats: ConsumeStats = fastjson::from_slice(&response.body).unwrap();
@@ -171,7 +171,7 @@ async fn metrics_count_the_messages_that_match_the_filter() {
     let mut rig = Rig::start(1).await;
     rig.commit("T", 0, 0).await;
     for number in 0..100 {
-        rig.peer.put("T", 0, &format!("TAGS=t{0};digit={0};", number % 10), "x").await;
+        rig.peer.send("T", 0, &format!("TAGS=t{0};digit={0};", number % 10), "x").await;
     }
     rig.subscribe("CLUSTERING", "SQL92", "digit < 3").await;
     assert_eq!(rig.metrics().await, [30, 0, 30]);

@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use crate::common::client::json;
-use crate::common::{LIMIT, Peer, TestBroker, message};
+use crate::common::{LIMIT, TestBroker, TestClient, json, message};
 use remoting::{Command, RequestCode, SerializeType};
 use serde_json::{Value, json};
 
-async fn call(peer: &mut Peer, code: RequestCode, body: Value) -> Command {
+async fn call(peer: &TestClient, code: RequestCode, body: Value) -> Command {
     peer.call(Command::request(code).body(body.to_string().into_bytes())).await
 }
 
 /// Registers a producer in group P1 and a consumer of T1 in group G1 on this connection.
-async fn join(peer: &mut Peer) {
+async fn join(peer: &TestClient) {
     let body = json!({"clientID": "c1", "producerDataSet": [{"groupName": "P1"}], "consumerDataSet": [{
         "groupName": "G1", "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
         "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "unitMode": false, "subscriptionDataSet": [{
@@ -25,7 +24,7 @@ async fn join(peer: &mut Peer) {
 }
 
 /// Answers the broker's next request with the given code.
-async fn answer_one(peer: &mut Peer, code: RequestCode, body: &str) -> Command {
+async fn answer_one(peer: &TestClient, code: RequestCode, body: &str) -> Command {
     loop {
         let command = peer.next(LIMIT).await.expect("a request of the broker");
         if command.is_response() || command.code != code.0 {
@@ -36,7 +35,7 @@ async fn answer_one(peer: &mut Peer, code: RequestCode, body: &str) -> Command {
         answer.flag = 1;
         let mut bytes = Vec::new();
         answer.encode(SerializeType::Json, &mut bytes);
-        peer.send_raw(&bytes).await;
+        peer.write_raw(&bytes).await;
         return command;
     }
 }
@@ -44,18 +43,18 @@ async fn answer_one(peer: &mut Peer, code: RequestCode, body: &str) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_topics_at_once() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let topic = |name: &str, queues: i32| {
         json!({"topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": 6, "order": false,
             "topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "attributes": {}})
     };
     let list = |topics: [Value; 2]| json!({"topicConfigList": topics});
     let code = RequestCode::UPDATE_AND_CREATE_TOPIC_LIST;
-    assert_eq!(call(&mut peer, code, list([topic("L1", 1), topic("L2", 3)])).await.code, 0);
+    assert_eq!(call(&peer, code, list([topic("L1", 1), topic("L2", 3)])).await.code, 0);
     let topics = &broker.running().parts().topics;
     assert_eq!(topics.get("L2").unwrap().read_queue_nums, 3);
     // One invalid name refuses all of them.
-    let answer = call(&mut peer, code, list([topic("L3", 1), topic("bad name", 1)])).await;
+    let answer = call(&peer, code, list([topic("L3", 1), topic("bad name", 1)])).await;
     assert_eq!(answer.code, 29, "{:?}", answer.remark);
     assert!(!topics.contains("L3"));
     broker.stop().await;
@@ -64,17 +63,17 @@ async fn many_topics_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_groups_at_once() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let code = RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST;
     let list = json!({"groupConfigList": [{"groupName": "L1"}, {"groupName": "L2", "retryMaxTimes": 3}]});
-    assert_eq!(call(&mut peer, code, list).await.code, 0);
+    assert_eq!(call(&peer, code, list).await.code, 0);
     let groups = &broker.running().parts().groups;
     assert_eq!((groups.get("L1").unwrap().retry_max_times, groups.get("L2").unwrap().retry_max_times), (16, 3));
     let bad = json!({"groupConfigList": [{"groupName": "L3"}, {"groupName": "bad name"}]});
-    assert_eq!(call(&mut peer, code, bad).await.code, 29);
+    assert_eq!(call(&peer, code, bad).await.code, 29);
     assert!(!groups.contains("L3"));
     let bad = json!({"groupConfigList": [{"groupName": "L4", "attributes": {"+no.such": "1"}}]});
-    let answer = call(&mut peer, code, bad).await;
+    let answer = call(&peer, code, bad).await;
     assert_eq!(
         (answer.code, answer.remark.as_deref()),
         (1, Some("java.lang.RuntimeException: unsupported key: no.such"))
@@ -86,7 +85,7 @@ async fn many_groups_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_of_a_group() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let settings = |attributes: Value, policy: Value| {
         json!({"attributes": attributes, "brokerId": 2, "consumeBroadcastEnable": false, "consumeEnable": true,
             "consumeFromMinEnable": false, "consumeMessageOrderly": true, "consumeTimeoutMinute": 3, "groupName": "GS",
@@ -96,7 +95,7 @@ async fn settings_of_a_group() {
     let customized = json!({"type": "CUSTOMIZED", "customizedRetryPolicy": {"next": [1000, 2000, 3000]}});
     let exponential =
         json!({"type": "EXPONENTIAL", "exponentialRetryPolicy": {"initial": 100, "max": 9000, "multiplier": 3}});
-    async fn shown(peer: &mut Peer) -> Value {
+    async fn shown(peer: &TestClient) -> Value {
         let ask = Command::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG).field("group", "GS");
         json(&peer.call(ask).await)
     }
@@ -107,23 +106,23 @@ async fn settings_of_a_group() {
         (json!({"+priority.factor": "7"}), &customized, json!({"priority.factor": "7"})),
     ] {
         let request = settings(asked, policy.clone());
-        let answer = call(&mut peer, RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, request).await;
+        let answer = call(&peer, RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, request).await;
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
-        assert_eq!(shown(&mut peer).await, settings(attributes, policy.clone()));
+        assert_eq!(shown(&peer).await, settings(attributes, policy.clone()));
     }
     drop(peer);
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(shown(&mut peer).await, settings(json!({"priority.factor": "7"}), customized));
+    let peer = broker.connect().await;
+    assert_eq!(shown(&peer).await, settings(json!({"priority.factor": "7"}), customized));
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_times_and_subscriptions() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
-    join(&mut peer).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    join(&peer).await;
     for _ in 0..3 {
         let mut send = message("T1", 0, "TAGS=TagA", "hello");
         send.code = RequestCode::SEND_MESSAGE_V2.0;
@@ -192,16 +191,16 @@ async fn offsets_times_and_subscriptions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_is_asked() {
     let broker = TestBroker::start().await;
-    let (mut tool, mut consumer) = (broker.connect().await, broker.connect().await);
-    tool.create_topic("T1", 1, 6).await;
-    let id = tool.put("T1", 0, "TAGS=TagA", "hello").await.get("msgId").unwrap().to_owned();
-    join(&mut consumer).await;
+    let (tool, consumer) = (broker.connect().await, broker.connect().await);
+    tool.create_topic("T1", 1).await;
+    let id = tool.send("T1", 0, "TAGS=TagA", "hello").await.get("msgId").unwrap().to_owned();
+    join(&consumer).await;
 
     let code = RequestCode::GET_CONSUMER_RUNNING_INFO;
-    let asked = tool.send(Command::request(code).field("consumerGroup", "G1").field("clientId", "c1")).await;
-    let request = answer_one(&mut consumer, code, r#"{"properties":{"a":"b"}}"#).await;
+    let asked = tool.write(Command::request(code).field("consumerGroup", "G1").field("clientId", "c1")).await;
+    let request = answer_one(&consumer, code, r#"{"properties":{"a":"b"}}"#).await;
     assert_eq!((request.get("consumerGroup"), request.get("clientId")), (Some("G1"), Some("c1")));
-    assert_eq!(json(&tool.answer(asked).await), json!({"properties": {"a": "b"}}));
+    assert_eq!(json(&tool.response(asked).await), json!({"properties": {"a": "b"}}));
 
     let code = RequestCode::CONSUME_MESSAGE_DIRECTLY;
     let direct = |client: &str| {
@@ -211,12 +210,12 @@ async fn a_consumer_is_asked() {
             .field("msgId", &id)
             .field("topic", "T1")
     };
-    let asked = tool.send(direct("c1")).await;
-    let request = answer_one(&mut consumer, code, r#"{"consumeResult":"CR_SUCCESS"}"#).await;
+    let asked = tool.write(direct("c1")).await;
+    let request = answer_one(&consumer, code, r#"{"consumeResult":"CR_SUCCESS"}"#).await;
     let records = crate::common::records(&request.body);
     assert_eq!((records.len(), records[0].body.as_str()), (1, "hello"));
     assert_eq!(request.get("brokerName"), Some("bk1"));
-    assert_eq!(json(&tool.answer(asked).await), json!({"consumeResult": "CR_SUCCESS"}));
+    assert_eq!(json(&tool.response(asked).await), json!({"consumeResult": "CR_SUCCESS"}));
     // There is no client with this id.
     assert_ne!(tool.call(direct("c9")).await.code, 0);
     assert!(consumer.next(Duration::from_millis(50)).await.is_none_or(|command| command.code != code.0));

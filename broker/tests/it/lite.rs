@@ -10,44 +10,42 @@ use serde_json::{Value, json};
 use test_support::{eventually, free_port, http_get, until};
 
 use super::users::{ADMIN, create_user, protected, refusal, signed};
-use crate::common::lite::{
-    self, PARENT, Received, ack, change, info, ok, pop, received, send, subscribe, subscription,
-};
-use crate::common::{self, Peer, TestBroker, name_server, set};
+use crate::common::lite::{self, PARENT, Received, ack, change, info, pop, received, send, subscribe, subscription};
+use crate::common::{self, TestBroker, TestClient, name_server, set};
 
 const C1: (&str, &str) = ("G", "c1");
 const C2: (&str, &str) = ("G", "c2");
 
-async fn start(attributes: &[(&str, &str)], adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, Peer) {
+async fn start(attributes: &[(&str, &str)], adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, TestClient) {
     let broker = TestBroker::with(|setup| {
         lite::enable(setup);
         adjust(setup);
     });
     let broker = broker.await;
-    let mut peer = broker.connect().await;
-    create(&mut peer, attributes).await;
+    let peer = broker.connect().await;
+    create(&peer, attributes).await;
     (broker, peer)
 }
 
-async fn create(peer: &mut Peer, attributes: &[(&str, &str)]) {
-    ok(peer, lite::create_parent(60)).await;
-    ok(peer, lite::create_group("G", attributes)).await;
+async fn create(peer: &TestClient, attributes: &[(&str, &str)]) {
+    peer.ok(lite::create_parent(60)).await;
+    peer.ok(lite::create_group("G", attributes)).await;
 }
 
-async fn send_all(peer: &mut Peer, lite_topic: &str, bodies: &[&str]) {
+async fn send_all(peer: &TestClient, lite_topic: &str, bodies: &[&str]) {
     for body in bodies {
-        ok(peer, send(lite_topic, body)).await;
+        peer.ok(send(lite_topic, body)).await;
     }
 }
 
-async fn take(peer: &mut Peer, pop: Command) -> Vec<Received> {
+async fn take(peer: &TestClient, pop: Command) -> Vec<Received> {
     received(&peer.call(pop).await)
 }
 
-async fn consume(peer: &mut Peer, consumer: (&str, &str)) -> Vec<String> {
+async fn consume(peer: &TestClient, consumer: (&str, &str)) -> Vec<String> {
     let messages = take(peer, pop(consumer)).await;
     for message in &messages {
-        ok(peer, ack(consumer.0, message)).await;
+        peer.ok(ack(consumer.0, message)).await;
     }
     messages.into_iter().map(|message| message.body).collect()
 }
@@ -59,28 +57,28 @@ fn counts(messages: &[Received]) -> Vec<(&str, i32)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_wakeup_is_lost_while_producers_and_consumers_race() {
     const MESSAGES: i64 = 150;
-    let (broker, mut peer) = start(&[], |_| {}).await;
+    let (broker, peer) = start(&[], |_| {}).await;
     let (names, addr) = (["a", "b", "c"], broker.running().addr());
     let (sender, mut consumed) = tokio::sync::mpsc::unbounded_channel();
     let mut tasks = tokio::task::JoinSet::new();
     for consumer in [C1, C2] {
-        ok(&mut peer, subscribe(consumer, &names)).await;
+        peer.ok(subscribe(consumer, &names)).await;
         let sender = sender.clone();
         tasks.spawn(async move {
-            let mut peer = Peer::connect(addr).await;
+            let peer = TestClient::connect(addr).await;
             loop {
-                for message in take(&mut peer, set(lite::waiting_pop(consumer), "maxMsgNum", 2)).await {
+                for message in take(&peer, set(lite::waiting_pop(consumer), "maxMsgNum", 2)).await {
                     sender.send(message.clone()).unwrap();
-                    ok(&mut peer, ack("G", &message)).await;
+                    peer.ok(ack("G", &message)).await;
                 }
             }
         });
     }
     for name in names {
         tasks.spawn(async move {
-            let mut peer = Peer::connect(addr).await;
+            let peer = TestClient::connect(addr).await;
             for number in 0..MESSAGES {
-                ok(&mut peer, send(name, &number.to_string())).await;
+                peer.ok(send(name, &number.to_string())).await;
             }
         });
     }
@@ -97,21 +95,21 @@ async fn no_wakeup_is_lost_while_producers_and_consumers_race() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn redelivery_by_timeout_attempt_id_and_suspension_and_dead_letters() {
-    let (broker, mut peer) = start(&[], |_| {}).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    send_all(&mut peer, "a", &["0", "1"]).await;
-    assert_eq!(counts(&take(&mut peer, set(pop(C1), "invisibleTime", 50)).await), [("0", 0), ("1", 0)]);
+    let (broker, peer) = start(&[], |_| {}).await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    send_all(&peer, "a", &["0", "1"]).await;
+    assert_eq!(counts(&take(&peer, set(pop(C1), "invisibleTime", 50)).await), [("0", 0), ("1", 0)]);
     let attempt = || lite::waiting_pop(C1).field("attemptId", "x");
-    assert_eq!(counts(&take(&mut peer, attempt()).await), [("0", 1), ("1", 1)]);
-    let repeated = take(&mut peer, attempt()).await;
+    assert_eq!(counts(&take(&peer, attempt()).await), [("0", 1), ("1", 1)]);
+    let repeated = take(&peer, attempt()).await;
     assert_eq!(counts(&repeated), [("0", 1), ("1", 1)]);
-    assert_eq!(take(&mut peer, set(pop(C1), "pollTime", 80)).await, []);
-    ok(&mut peer, change("G", &repeated[0], 0).field("suspend", true)).await;
-    let suspended = take(&mut peer, pop(C1)).await;
+    assert_eq!(take(&peer, set(pop(C1), "pollTime", 80)).await, []);
+    peer.ok(change("G", &repeated[0], 0).field("suspend", true)).await;
+    let suspended = take(&peer, pop(C1)).await;
     assert_eq!(counts(&suspended), [("0", 1), ("1", 1)]);
 
     let send_back = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK).field("group", "G").field("delayLevel", -1);
-    ok(&mut peer, send_back.field("offset", suspended[0].log_offset).field("unitMode", false)).await;
+    peer.ok(send_back.field("offset", suspended[0].log_offset).field("unitMode", false)).await;
     peer.wait_for_offset("%DLQ%G", 0, 1).await;
     assert_eq!(peer.max_offset(&lite::queue("a"), 0).await, 2, "the dead letter is no message of the lite topic");
     broker.stop().await;
@@ -119,37 +117,37 @@ async fn redelivery_by_timeout_attempt_id_and_suspension_and_dead_letters() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn automatic_renewal_lasts_while_the_owner_is_a_member() {
-    let (broker, mut peer) = start(&[], |_| {}).await;
+    let (broker, peer) = start(&[], |_| {}).await;
     let heartbeat = json!({"clientID": "c1", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": []}]});
-    ok(&mut peer, Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_string().into_bytes())).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    ok(&mut peer, subscribe(C2, &["a"])).await;
-    send_all(&mut peer, "a", &["0"]).await;
-    let response = ok(&mut peer, set(pop(C1), "invisibleTime", 10).field("autoRenewClientId", "c1")).await;
+    peer.ok(Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_string().into_bytes())).await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    peer.ok(subscribe(C2, &["a"])).await;
+    send_all(&peer, "a", &["0"]).await;
+    let response = peer.ok(set(pop(C1), "invisibleTime", 10).field("autoRenewClientId", "c1")).await;
     assert_eq!(response.get("autoRenew"), Some("true"));
-    assert_eq!(take(&mut peer, set(pop(C2), "pollTime", 150)).await, []);
+    assert_eq!(take(&peer, set(pop(C2), "pollTime", 150)).await, []);
     let unregister = Command::request(RequestCode::UNREGISTER_CLIENT).field("clientID", "c1");
-    ok(&mut peer, unregister.field("consumerGroup", "G")).await;
-    assert_eq!(counts(&take(&mut peer, lite::waiting_pop(C2)).await), [("0", 1)]);
+    peer.ok(unregister.field("consumerGroup", "G")).await;
+    assert_eq!(counts(&take(&peer, lite::waiting_pop(C2)).await), [("0", 1)]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_batch_survives_a_restart() {
-    let (mut broker, mut peer) = start(&[], |_| {}).await;
+    let (mut broker, peer) = start(&[], |_| {}).await;
     let heartbeat = json!({"clientID": "c1", "consumerDataSet": [{"groupName": "G", "subscriptionDataSet": []}]});
-    ok(&mut peer, Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_string().into_bytes())).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    send_all(&mut peer, "a", &["0", "1"]).await;
-    let held = take(&mut peer, set(pop(C1), "invisibleTime", 1).field("autoRenewClientId", "c1")).await;
-    send_all(&mut peer, "a", &["2"]).await;
+    peer.ok(Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_string().into_bytes())).await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    send_all(&peer, "a", &["0", "1"]).await;
+    let held = take(&peer, set(pop(C1), "invisibleTime", 1).field("autoRenewClientId", "c1")).await;
+    send_all(&peer, "a", &["2"]).await;
     for (message, next) in [(&held[1], &[][..]), (&held[0], &[("2", 0)])] {
         broker.restart(lite::enable, |_| {}).await;
-        let mut peer = broker.connect().await;
-        ok(&mut peer, subscribe(C2, &["a"])).await;
-        assert_eq!(take(&mut peer, pop(C2)).await, []);
-        ok(&mut peer, ack("G", message)).await;
-        assert_eq!(counts(&take(&mut peer, pop(C2)).await), next);
+        let peer = broker.connect().await;
+        peer.ok(subscribe(C2, &["a"])).await;
+        assert_eq!(take(&peer, pop(C2)).await, []);
+        peer.ok(ack("G", message)).await;
+        assert_eq!(counts(&take(&peer, pop(C2)).await), next);
     }
     broker.stop().await;
 }
@@ -157,10 +155,10 @@ async fn a_renewed_batch_survives_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_are_reset_by_options_attributes_and_operators() {
     let resets = [("lite.sub.reset.offset.exclusive", "true"), ("lite.sub.reset.offset.unsubscribe", "true")];
-    let (broker, mut peer) = start(&[("lite.sub.model", "Exclusive"), resets[0], resets[1]], |_| {}).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    send_all(&mut peer, "a", &["0", "1", "2"]).await;
-    assert_eq!(consume(&mut peer, C1).await.len(), 3);
+    let (broker, peer) = start(&[("lite.sub.model", "Exclusive"), resets[0], resets[1]], |_| {}).await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    send_all(&peer, "a", &["0", "1", "2"]).await;
+    assert_eq!(consume(&peer, C1).await.len(), 3);
     let seek = |kind: &str, value: i64| subscription("PARTIAL_ADD", C1, &["a"], json!({"type": kind, "value": value}));
     let reset = Command::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET).field("topic", lite::queue("a"));
     let reset = reset.field("group", "G").field("timestamp", -1).field("isForce", true).field("queueId", 0);
@@ -174,43 +172,43 @@ async fn offsets_are_reset_by_options_attributes_and_operators() {
         (vec![unsubscribe, subscribe(C1, &["a"])], C1, &["0", "1", "2"]),
     ] {
         for request in requests {
-            ok(&mut peer, request).await;
+            peer.ok(request).await;
         }
-        assert_eq!(consume(&mut peer, consumer).await, expected);
+        assert_eq!(consume(&peer, consumer).await, expected);
     }
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_notification_waits_and_takes_nothing_and_deleting_the_group_ends_its_requests() {
-    let (broker, mut peer) = start(&[], |_| {}).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
+    let (broker, peer) = start(&[], |_| {}).await;
+    peer.ok(subscribe(C1, &["a"])).await;
     let mut notification = lite::waiting_pop(C1).field("queueId", -1).field("isLiteConsumer", true);
     notification.code = RequestCode::NOTIFICATION.0;
-    assert_eq!(ok(&mut peer, set(notification.clone(), "pollTime", 0)).await.get("hasMsg"), Some("false"));
-    let waiting = peer.send(notification).await;
-    send_all(&mut peer, "a", &["0"]).await;
-    assert_eq!(peer.answer(waiting).await.get("hasMsg"), Some("true"));
-    assert_eq!(consume(&mut peer, C1).await, ["0"]);
+    assert_eq!(peer.ok(set(notification.clone(), "pollTime", 0)).await.get("hasMsg"), Some("false"));
+    let waiting = peer.write(notification).await;
+    send_all(&peer, "a", &["0"]).await;
+    assert_eq!(peer.response(waiting).await.get("hasMsg"), Some("true"));
+    assert_eq!(consume(&peer, C1).await, ["0"]);
 
-    let waiting = peer.send(lite::waiting_pop(C1)).await;
-    ok(&mut peer, Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", "G")).await;
-    assert_eq!(peer.answer(waiting).await.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST.0);
-    ok(&mut peer, lite::create_group("G", &[])).await;
-    assert_eq!(take(&mut peer, pop(C1)).await, []);
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    assert_eq!(consume(&mut peer, C1).await, ["0"]);
+    let waiting = peer.write(lite::waiting_pop(C1)).await;
+    peer.ok(Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", "G")).await;
+    assert_eq!(peer.response(waiting).await.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST.0);
+    peer.ok(lite::create_group("G", &[])).await;
+    assert_eq!(take(&peer, pop(C1)).await, []);
+    peer.ok(subscribe(C1, &["a"])).await;
+    assert_eq!(consume(&peer, C1).await, ["0"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_and_quotas() {
-    let (broker, mut peer) = start(&[], |setup| setup.broker.max_lite_subscription_count = 2).await;
-    ok(&mut peer, lite::create_group("W", &[("lite.sub.wildcard", "true")])).await;
-    peer.create_group("Plain", "").await;
-    ok(&mut peer, subscribe(C1, &["a", "b"])).await;
-    send_all(&mut peer, "a", &["0"]).await;
-    let message = take(&mut peer, pop(C1)).await.remove(0);
+    let (broker, peer) = start(&[], |setup| setup.broker.max_lite_subscription_count = 2).await;
+    peer.ok(lite::create_group("W", &[("lite.sub.wildcard", "true")])).await;
+    peer.create_group("Plain").await;
+    peer.ok(subscribe(C1, &["a", "b"])).await;
+    send_all(&peer, "a", &["0"]).await;
+    let message = take(&peer, pop(C1)).await.remove(0);
     let store = &broker.running().parts().store;
     let others: Vec<_> =
         (1..broker::limits::LITE_TOPICS).map(|n| store.queue_or_create(&format!("%LMQ%{n}"), 0)).collect();
@@ -243,26 +241,25 @@ async fn invalid_requests_and_quotas() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_expire_and_acknowledgements_outlive_a_restart_and_a_full_disk() {
-    let (mut broker, mut peer) = start(&[], |_| {}).await;
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    send_all(&mut peer, "a", &["0", "1", "2"]).await;
+    let (mut broker, peer) = start(&[], |_| {}).await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    send_all(&peer, "a", &["0", "1", "2"]).await;
     let store = broker.running().parts().store.clone();
     store.log().set_disk_full(true);
     assert_ne!(peer.call(send("a", "lost")).await.code, 0);
-    let messages = take(&mut peer, pop(C1)).await;
-    ok(&mut peer, ack("G", &messages[0])).await;
+    let messages = take(&peer, pop(C1)).await;
+    peer.ok(ack("G", &messages[0])).await;
     drop(store);
     let adjust = |setup: &mut BrokerSetup| {
         lite::enable(setup);
         (setup.broker.lite_subscription_check_interval, setup.broker.lite_subscription_check_timeout_mills) = (10, 0);
     };
     broker.restart(adjust, |_| {}).await;
-    let mut peer = broker.connect().await;
-    ok(&mut peer, ack("G", &messages[1])).await;
+    let peer = broker.connect().await;
+    peer.ok(ack("G", &messages[1])).await;
     assert_eq!(broker.running().parts().offsets.query("G", &lite::queue("a"), 0), Some(2));
-    ok(&mut peer, subscribe(C1, &["a"])).await;
-    eventually(async || info(&mut peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await["liteSubscriptionCount"] == 0)
-        .await;
+    peer.ok(subscribe(C1, &["a"])).await;
+    eventually(async || info(&peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await["liteSubscriptionCount"] == 0).await;
     broker.stop().await;
 }
 
@@ -273,28 +270,28 @@ async fn a_user_needs_sub_on_the_group_and_the_parent() {
         protected(setup);
     });
     let broker = broker.await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for request in [lite::create_parent(60), lite::create_group("G", &[]), lite::create_group("H", &[])] {
-        ok(&mut peer, signed(ADMIN, request)).await;
+        peer.ok(signed(ADMIN, request)).await;
     }
-    create_user(&mut peer, "reader", &[("Topic:P", "Sub"), ("Group:G", "Sub")]).await;
-    create_user(&mut peer, "writer", &[("Topic:P", "Pub"), ("Group:G", "Sub")]).await;
+    create_user(&peer, "reader", &[("Topic:P", "Sub"), ("Group:G", "Sub")]).await;
+    create_user(&peer, "writer", &[("Topic:P", "Pub"), ("Group:G", "Sub")]).await;
     let (reader, writer) = (("reader", "reader-secret"), ("writer", "writer-secret"));
-    ok(&mut peer, signed(writer, send("a", "0"))).await;
-    ok(&mut peer, signed(reader, subscribe(C1, &["a"]))).await;
-    let message = take(&mut peer, signed(reader, pop(C1))).await.remove(0);
+    peer.ok(signed(writer, send("a", "0"))).await;
+    peer.ok(signed(reader, subscribe(C1, &["a"]))).await;
+    let message = take(&peer, signed(reader, pop(C1))).await.remove(0);
     for request in [subscribe(C1, &["a"]), pop(C1), ack("G", &message), change("G", &message, 0)] {
-        refusal(&mut peer, signed(writer, request)).await;
+        refusal(&peer, signed(writer, request)).await;
     }
     let dispatch = Command::request(RequestCode::TRIGGER_LITE_DISPATCH).field("group", "G");
     for request in [subscribe(("H", "c1"), &["a"]), send("a", "1"), dispatch] {
-        refusal(&mut peer, signed(reader, request)).await;
+        refusal(&peer, signed(reader, request)).await;
     }
-    ok(&mut peer, signed(reader, ack("G", &message))).await;
-    let waiting = peer.send(signed(reader, lite::waiting_pop(C1))).await;
-    ok(&mut peer, signed(ADMIN, Command::request(RequestCode::AUTH_DELETE_USER).field("username", "reader"))).await;
-    ok(&mut peer, signed(writer, send("a", "1"))).await;
-    assert_eq!(peer.answer(waiting).await.code, ResponseCode::NO_PERMISSION.0);
+    peer.ok(signed(reader, ack("G", &message))).await;
+    let waiting = peer.write(signed(reader, lite::waiting_pop(C1))).await;
+    peer.ok(signed(ADMIN, Command::request(RequestCode::AUTH_DELETE_USER).field("username", "reader"))).await;
+    peer.ok(signed(writer, send("a", "1"))).await;
+    assert_eq!(peer.response(waiting).await.code, ResponseCode::NO_PERMISSION.0);
     broker.stop().await;
 }
 
@@ -302,35 +299,34 @@ async fn a_user_needs_sub_on_the_group_and_the_parent() {
 async fn counters_and_admin_requests_with_many_lite_topics() {
     const TOPICS: usize = 300;
     let port = free_port();
-    let (broker, mut peer) = start(&[("lite.sub.wildcard", "true")], |setup| {
+    let (broker, peer) = start(&[("lite.sub.wildcard", "true")], |setup| {
         setup.broker.metrics_exporter_type = MetricsExporterType::Prometheus;
         setup.broker.metrics_prom_exporter_host = "127.0.0.1".into();
         setup.broker.metrics_prom_exporter_port = port.number().into();
     })
     .await;
-    ok(&mut peer, subscription("COMPLETE_ADD", C1, &[], Value::Null)).await;
+    peer.ok(subscription("COMPLETE_ADD", C1, &[], Value::Null)).await;
     for name in (0..TOPICS).chain([77]) {
-        ok(&mut peer, send(&format!("t{name}"), "m")).await;
+        peer.ok(send(&format!("t{name}"), "m")).await;
     }
-    assert_eq!(consume(&mut peer, C1).await.len(), 32);
-    assert_eq!(take(&mut peer, set(pop(C1), "maxMsgNum", 1)).await[0].lite_topic, "t32");
+    assert_eq!(consume(&peer, C1).await.len(), 32);
+    assert_eq!(take(&peer, set(pop(C1), "maxMsgNum", 1)).await[0].lite_topic, "t32");
 
-    let group = info(&mut peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G"), ("topK", "1")]).await;
+    let group = info(&peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G"), ("topK", "1")]).await;
     assert_eq!(group["totalLagCount"], TOPICS + 1 - 32);
     assert_eq!([&group["lagCountTopK"][0]["liteTopic"], &group["lagTimestampTopK"][0]["liteTopic"]], ["t77", "t32"]);
-    let one = info(&mut peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G"), ("liteTopic", "t0")]).await;
+    let one = info(&peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G"), ("liteTopic", "t0")]).await;
     assert_eq!(one["liteTopicOffsetWrapper"]["consumerOffset"], 1);
-    let parent = info(&mut peer, RequestCode::GET_PARENT_TOPIC_INFO, &[("topic", PARENT)]).await;
+    let parent = info(&peer, RequestCode::GET_PARENT_TOPIC_INFO, &[("topic", PARENT)]).await;
     assert_eq!(
         parent,
         json!({"groups": ["G"], "liteTopicCount": TOPICS, "lmqNum": TOPICS, "topic": PARENT, "ttl": 60})
     );
-    let topic =
-        info(&mut peer, RequestCode::GET_LITE_TOPIC_INFO, &[("parentTopic", PARENT), ("liteTopic", "t77")]).await;
+    let topic = info(&peer, RequestCode::GET_LITE_TOPIC_INFO, &[("parentTopic", PARENT), ("liteTopic", "t77")]).await;
     assert_eq!(topic["subscriber"], json!([{"clientId": "*", "group": "G"}]));
     let client = [("parentTopic", PARENT), ("group", "G"), ("clientId", "c1")];
-    assert_eq!(info(&mut peer, RequestCode::GET_LITE_CLIENT_INFO, &client).await["liteTopicSet"], json!(["P@G"]));
-    assert_eq!(info(&mut peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await["orderInfoCount"], 1);
+    assert_eq!(info(&peer, RequestCode::GET_LITE_CLIENT_INFO, &client).await["liteTopicSet"], json!(["P@G"]));
+    assert_eq!(info(&peer, RequestCode::GET_BROKER_LITE_INFO, &[]).await["orderInfoCount"], 1);
     assert!(broker.running().parts().popper.topics.find(PARENT, "G").is_none(), "lite pops have no pop state");
 
     let (_, metrics) = http_get(port.number(), "/metrics").await;
@@ -338,13 +334,13 @@ async fn counters_and_admin_requests_with_many_lite_topics() {
     assert!(matches!(lags[..], [lag] if lag.contains(r#"topic="P""#) && lag.contains("} 269")), "{lags:?}");
 
     let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET).field("topic", lite::queue("t0"));
-    ok(&mut peer, commit.field("consumerGroup", "G").field("queueId", 0).field("commitOffset", 0)).await;
-    ok(&mut peer, Command::request(RequestCode::TRIGGER_LITE_DISPATCH).field("group", "G")).await;
-    assert_eq!(info(&mut peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G")]).await["totalLagCount"], 270);
+    peer.ok(commit.field("consumerGroup", "G").field("queueId", 0).field("commitOffset", 0)).await;
+    peer.ok(Command::request(RequestCode::TRIGGER_LITE_DISPATCH).field("group", "G")).await;
+    assert_eq!(info(&peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", "G")]).await["totalLagCount"], 270);
     broker.stop().await;
 }
 
-async fn member(dir: &Path, namesrv: &str, name: &str, id: i64) -> (broker::Running, Peer) {
+async fn member(dir: &Path, namesrv: &str, name: &str, id: i64) -> (broker::Running, TestClient) {
     let setup = common::setup(&dir.join(format!("{name}-{id}")), |setup| {
         lite::enable(setup);
         (setup.broker.broker_name, setup.broker.broker_id) = (name.into(), id);
@@ -352,7 +348,7 @@ async fn member(dir: &Path, namesrv: &str, name: &str, id: i64) -> (broker::Runn
         setup.store.broker_role = if id > 0 { BrokerRole::Slave } else { BrokerRole::AsyncMaster };
     });
     let running = broker::start(setup).await.unwrap();
-    let peer = Peer::connect(running.addr()).await;
+    let peer = TestClient::connect(running.addr()).await;
     (running, peer)
 }
 
@@ -362,8 +358,8 @@ async fn a_broker_takes_the_subscriptions_that_hash_to_it_or_that_it_has_message
     let names = name_server(dir.path()).await;
     let mut brokers = Vec::new();
     for name in ["a", "b"] {
-        let (running, mut peer) = member(dir.path(), &names.addr().to_string(), name, 0).await;
-        create(&mut peer, &[]).await;
+        let (running, peer) = member(dir.path(), &names.addr().to_string(), name, 0).await;
+        create(&peer, &[]).await;
         brokers.push((running, peer));
     }
     let route = async || brokers[0].0.parts().link.route(PARENT).await.unwrap();
@@ -371,7 +367,7 @@ async fn a_broker_takes_the_subscriptions_that_hash_to_it_or_that_it_has_message
     let (lite_topics, mut taken) = (["t0", "t1", "t2", "t3", "t4", "t5", "everywhere"], Vec::new());
     for (_, peer) in &mut brokers {
         send_all(peer, "everywhere", &["0"]).await;
-        ok(peer, subscribe(C1, &lite_topics)).await;
+        peer.ok(subscribe(C1, &lite_topics)).await;
         let client = [("parentTopic", PARENT), ("group", "G"), ("clientId", "c1")];
         let info = info(peer, RequestCode::GET_LITE_CLIENT_INFO, &client).await;
         taken.push(serde_json::from_value::<BTreeSet<String>>(info["liteTopicSet"].clone()).unwrap());
@@ -388,29 +384,29 @@ async fn a_broker_takes_the_subscriptions_that_hash_to_it_or_that_it_has_message
 async fn a_promoted_slave_skips_nothing_of_a_name_that_was_used_again() {
     let dir = tempfile::tempdir().unwrap();
     let names = name_server(dir.path()).await;
-    let (master, mut peer) = member(dir.path(), &names.addr().to_string(), "bk1", 0).await;
-    let (slave, mut other) = member(dir.path(), &names.addr().to_string(), "bk1", 1).await;
+    let (master, peer) = member(dir.path(), &names.addr().to_string(), "bk1", 0).await;
+    let (slave, other) = member(dir.path(), &names.addr().to_string(), "bk1", 1).await;
     let caught_up = || until(|| slave.parts().store.dispatched() == master.parts().store.wrote().get());
-    create(&mut peer, &[]).await;
-    ok(&mut peer, subscribe(C1, &["reused", "kept"])).await;
+    create(&peer, &[]).await;
+    peer.ok(subscribe(C1, &["reused", "kept"])).await;
     for name in ["reused", "kept"] {
-        send_all(&mut peer, name, &["old"]).await;
+        send_all(&peer, name, &["old"]).await;
     }
-    assert_eq!(consume(&mut peer, C1).await, ["old", "old"]);
+    assert_eq!(consume(&peer, C1).await, ["old", "old"]);
     caught_up().await;
     assert!(slave.parts().slave.sync.copy_all().await);
     assert_eq!(other.call(pop(C1)).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
 
-    ok(&mut peer, Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", lite::queue("reused"))).await;
-    send_all(&mut peer, "reused", &["0", "1"]).await;
-    send_all(&mut peer, "kept", &["new"]).await;
+    peer.ok(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", lite::queue("reused"))).await;
+    send_all(&peer, "reused", &["0", "1"]).await;
+    send_all(&peer, "kept", &["new"]).await;
     caught_up().await;
     master.stop().await;
     // As if a copy from before the deletion had been applied late.
     slave.parts().offsets.commit("G", &lite::queue("reused"), 0, 1);
     slave.parts().role_switch.change(1, NewRole::Master).await.unwrap();
-    ok(&mut other, subscribe(C1, &["kept", "reused"])).await;
-    assert_eq!(consume(&mut other, C1).await, ["new", "0", "1"]);
+    other.ok(subscribe(C1, &["kept", "reused"])).await;
+    assert_eq!(consume(&other, C1).await, ["new", "0", "1"]);
     slave.stop().await;
     names.stop().await;
 }

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
-use crate::common::{LIMIT, Peer, setup};
+use crate::common::{LIMIT, TestClient, setup};
 use broker::start;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
@@ -19,10 +19,10 @@ async fn f_05_config_write_before_load() {
         setup.store.message_delay_level = "1s 5s".into();
     };
     let running = start(setup(dir.path(), config)).await.unwrap();
-    let mut peer = Peer::connect(running.addr()).await;
-    peer.create_topic("T", 1, 6).await;
+    let peer = TestClient::connect(running.addr()).await;
+    peer.create_topic("T", 1).await;
     for number in 0..5 {
-        peer.put("T", 0, "DELAY=1;", &format!("m{number}")).await;
+        peer.send("T", 0, "DELAY=1;", &format!("m{number}")).await;
     }
     peer.wait_for_offset("T", 0, 5).await;
     running.stop().await;
@@ -56,8 +56,8 @@ async fn f_05_config_write_before_load() {
     let running = starting.await.unwrap().unwrap();
     // Every content that is saved from now on has an offset of at least 5.
     let deadline = Instant::now() + LIMIT;
-    let mut peer = Peer::connect(running.addr()).await;
-    peer.put("T", 0, "DELAY=1;", "m5").await;
+    let peer = TestClient::connect(running.addr()).await;
+    peer.send("T", 0, "DELAY=1;", "m5").await;
     while inode().is_none_or(|now| now == old) {
         assert!(Instant::now() < deadline, "nothing is saved");
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -18,15 +18,15 @@ fn ignore_case(root: PathBuf) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_spelling_is_rejected_until_the_first_is_deleted() {
     let mut broker = TestBroker::with(lite::enable).await;
-    let mut peer = broker.connect().await;
-    peer.put("Both", 0, "", "x").await;
-    peer.put("both", 0, "", "x").await;
-    peer.put("Orders", 0, "", "x").await;
-    peer.create_group("Billing", "").await;
-    peer.put("%DLQ%Deleted", 0, "", "x").await;
+    let peer = broker.connect().await;
+    peer.send("Both", 0, "", "x").await;
+    peer.send("both", 0, "", "x").await;
+    peer.send("Orders", 0, "", "x").await;
+    peer.create_group("Billing").await;
+    peer.send("%DLQ%Deleted", 0, "", "x").await;
     broker.restart(lite::enable, ignore_case).await;
 
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let requests = [
         message("orders", 0, "", "x"),
         message("ORDERS", 0, "DELAY=1;", "x"),
@@ -41,15 +41,15 @@ async fn a_second_spelling_is_rejected_until_the_first_is_deleted() {
     let response = peer.call(pull("BILLING", "Orders", 0, 0, "*")).await;
     assert_eq!(response.code, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST.0);
 
-    lite::ok(&mut peer, lite::create_parent(60)).await;
-    lite::ok(&mut peer, lite::send("Session", "x")).await;
+    peer.ok(lite::create_parent(60)).await;
+    peer.ok(lite::send("Session", "x")).await;
     assert_eq!(peer.call(lite::send("session", "x")).await.code, ResponseCode::MESSAGE_ILLEGAL.0);
     // Queues that have their own directories stay usable.
-    peer.put("both", 0, "", "x").await;
+    peer.send("both", 0, "", "x").await;
     peer.wait_for_offset("both", 0, 2).await;
 
-    lite::ok(&mut peer, Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "Orders")).await;
-    peer.put("orders", 0, "", "x").await;
+    peer.ok(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "Orders")).await;
+    peer.send("orders", 0, "", "x").await;
     peer.wait_for_offset("orders", 0, 1).await;
     broker.stop().await;
 }

@@ -5,8 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::common::client::{Peer, eventually, setup, until};
-use crate::common::{LIMIT, reserve_port};
+use crate::common::{LIMIT, TestClient, reserve_port, small_setup};
 use config::BrokerRole;
 use parking_lot::Mutex;
 use remoting::body::broker_member::{BrokerMemberGroup, BrokerMemberGroupBody};
@@ -15,6 +14,7 @@ use remoting::body::topic::DataVersion;
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome, Router, Server, ServerOptions};
 use remoting::{Reply, RequestCode};
+use test_support::{eventually, until};
 use tokio_util::sync::CancellationToken;
 
 /// A recorded request: the code, its fields, and the topics of a registration.
@@ -104,7 +104,7 @@ impl NameServer {
 async fn registered_when_the_start_returns_and_unregistered_at_the_stop() {
     let dir = tempfile::tempdir().unwrap();
     let (first, second) = (NameServer::start(None).await, NameServer::start(None).await);
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some(format!("{};{}", first.addr, second.addr));
     let running = broker::start(config).await.unwrap();
     for server in [&first, &second] {
@@ -120,8 +120,8 @@ async fn registered_when_the_start_returns_and_unregistered_at_the_stop() {
     }
 
     // The administrator's answer comes after the registration of the new topic.
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("Ordered", 1).await.code, 0);
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("Ordered", 1).await;
     for server in [&first, &second] {
         assert!(server.registrations().iter().any(|got| got.topics == ["Ordered"]));
     }
@@ -130,7 +130,7 @@ async fn registered_when_the_start_returns_and_unregistered_at_the_stop() {
     // The producer's answer also comes after the registration of the topic that its message creates, which may take a
     // second.
     let sent = Instant::now();
-    assert_eq!(peer.send("Auto", 0, "x").await.code, 0);
+    peer.send("Auto", 0, "", "x").await;
     for server in [&first, &second] {
         let is_registered = server.registrations().iter().any(|got| got.topics == ["Auto"]);
         assert!(is_registered || sent.elapsed() >= Duration::from_secs(1));
@@ -150,14 +150,14 @@ async fn a_restarted_name_server_gets_everything_again() {
     let (_reserved, port) = reserve_port();
     let addr = SocketAddr::from(([127, 0, 0, 1], port));
     let first = NameServer::start(Some(addr)).await;
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some(addr.to_string());
     config.broker.register_broker_timeout_mills = 600_000;
     let running = broker::start(config).await.unwrap();
     first.stop().await;
     // While the name server is down, a change waits only as long as a refused connection takes.
-    let peer = Peer::of(&running);
-    assert_eq!(peer.create_topic("T1", 1).await.code, 0);
+    let peer = TestClient::new(running.addr());
+    peer.create_topic("T1", 1).await;
     let again = NameServer::start(Some(addr)).await;
     until(|| again.registrations().iter().any(|got| got.topics.contains(&"T1".to_owned()) && got.topics.len() > 1))
         .await;
@@ -172,7 +172,7 @@ async fn a_restarted_name_server_gets_the_master_before_its_slave() {
     let (_reserved, port) = reserve_port();
     let addr = SocketAddr::from(([127, 0, 0, 1], port));
     let first = NameServer::start(Some(addr)).await;
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some(addr.to_string());
     config.broker.broker_id = 1;
     config.store.broker_role = BrokerRole::Slave;
@@ -197,10 +197,10 @@ async fn a_restarted_name_server_gets_the_master_before_its_slave() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_starts_without_any_name_server() {
     let dir = tempfile::tempdir().unwrap();
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some("127.0.0.1:1".to_owned());
     let running = broker::start(config).await.unwrap();
-    assert_eq!(Peer::of(&running).send("T1", 0, "x").await.code, 0);
+    TestClient::new(running.addr()).send("T1", 0, "", "x").await;
     running.stop().await;
 }
 
@@ -209,7 +209,7 @@ async fn a_name_server_that_starts_after_the_broker_gets_its_routes() {
     let dir = tempfile::tempdir().unwrap();
     let (_reserved, port) = reserve_port();
     let addr = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some(addr.to_string());
     let running = broker::start(config).await.unwrap();
     assert!(running.parts().link.why_unregistered().is_some());
@@ -226,7 +226,7 @@ async fn a_silent_name_server_holds_up_no_registration() {
     let dir = tempfile::tempdir().unwrap();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let server = NameServer::start(None).await;
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.namesrv_addr = Some(format!("{};{}", silent.local_addr().unwrap(), server.addr));
     config.broker.register_broker_timeout_mills = 600_000;
     let running = tokio::time::timeout(LIMIT, broker::start(config)).await.unwrap().unwrap();
@@ -250,7 +250,7 @@ async fn a_broker_registers_where_the_address_server_says() {
         write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{list}\n", list.len() + 1).unwrap();
     });
     let dir = tempfile::tempdir().unwrap();
-    let mut config = setup(dir.path());
+    let mut config = small_setup(dir.path());
     config.broker.fetch_namesrv_addr_by_address_server = true;
     config.properties.set("rmqAddressServerDomain", &domain);
     let running = broker::start(config).await.unwrap();
@@ -268,7 +268,7 @@ async fn a_start_that_cannot_work_touches_nothing() {
         (|setup| setup.broker.enable_controller_mode = true, "enableControllerMode=true needs the controllers"),
     ];
     for (change, refusal) in changes {
-        let mut config = setup(dir.path());
+        let mut config = small_setup(dir.path());
         change(&mut config);
         let error = broker::start(config).await.err().expect("a refusal").to_string();
         assert!(error.contains(refusal), "{error}");

@@ -11,7 +11,7 @@ use test_support::{LIMIT, Process, eventually, until};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use crate::common::{Peer, message, number, pull, records};
+use crate::common::{TestClient, message, number, pull, records};
 
 const MAX_FILES: u64 = 256;
 const FLUSH_TYPES: [&str; 2] = ["ASYNC_FLUSH", "SYNC_FLUSH"];
@@ -36,7 +36,7 @@ struct Broker {
     process: Process,
     addr: SocketAddr,
     /// Stays connected, so it would notice a restart inside the process.
-    client: Peer,
+    client: TestClient,
     dir: TempDir,
     /// Queue offset and key of each message that the topic `T` has accepted.
     accepted: Vec<(i64, String)>,
@@ -48,8 +48,8 @@ impl Broker {
         let root = dir.path().join("store");
         let text = format!("{SETTINGS}\n{settings}\nstorePathRootDir={}\n", root.display());
         std::fs::write(dir.path().join("broker.conf"), text).unwrap();
-        let mut broker = Broker::start(dir, Vec::new()).await;
-        broker.client.create_topic("T", 1, 6).await;
+        let broker = Broker::start(dir, Vec::new()).await;
+        broker.client.create_topic("T", 1).await;
         broker
     }
 
@@ -63,7 +63,7 @@ impl Broker {
         let mut lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
         let boot = lines.find(|line| line.contains("boot success")).expect("the broker starts");
         let addr = boot.split([' ', ']']).find_map(|word| word.parse().ok()).unwrap();
-        Broker { process, addr, client: Peer::connect(addr).await, dir, accepted }
+        Broker { process, addr, client: TestClient::connect(addr).await, dir, accepted }
     }
 
     fn limit_files(&self, files: u64) {
@@ -151,7 +151,7 @@ async fn a_time_without_any_descriptor_needs_no_restart_and_loses_nothing() {
         let second = broker.dir.path().join("store/commitlog/00000000000000102400");
         until(|| second.exists()).await;
         broker.limit_files(0);
-        broker.client.create_topic("Unsaved", 1, 6).await;
+        broker.client.create_topic("Unsaved", 1).await;
         let timed = broker.client.call(message("Unsaved", 0, "TIMER_DELAY_MS=1000;", "timed")).await;
         assert!(matches!(timed.code, 0 | 10), "{timed:?}");
         let mut last = 0;

@@ -3,8 +3,11 @@
 use std::time::{Duration, Instant};
 
 use remoting::{Command, RequestCode};
+pub(super) use test_cluster::requests::pop;
+use test_cluster::responses::popped;
+use test_cluster::{BROKER_NAME, requests};
 
-use crate::common::{LIMIT, Peer, Stored, TestBroker, number, records};
+use crate::common::{LIMIT, Stored, TestBroker, TestClient, number, set};
 
 pub(super) const RW: i32 = 6;
 
@@ -17,48 +20,9 @@ pub(super) async fn fast() -> TestBroker {
     .await
 }
 
-pub(super) fn pop(group: &str, topic: &str, queue_id: i32) -> Command {
-    Command::request(RequestCode::POP_MESSAGE)
-        .field("consumerGroup", group)
-        .field("topic", topic)
-        .field("queueId", queue_id)
-        .field("maxMsgNums", 32)
-        .field("invisibleTime", 60_000)
-        .field("pollTime", 0)
-        .field("bornTime", 0)
-        .field("initMode", 0)
-}
-
-pub(super) fn set(command: Command, name: &str, value: impl ToString) -> Command {
-    crate::common::set(command, name, value)
-}
-
 /// The messages of an answer with their handles, as a Java client builds them.
 pub(super) fn taken(answer: &Command) -> Vec<(Stored, String)> {
-    let info = |name: &str| answer.get(name).unwrap_or_default().to_owned();
-    let rows = |text: String| {
-        let rows: Vec<Vec<String>> = text
-            .split(';')
-            .filter(|row| !row.is_empty())
-            .map(|row| row.split(' ').map(str::to_owned).collect())
-            .collect();
-        rows
-    };
-    let starts = rows(info("startOffsetInfo"));
-    let offsets = rows(info("msgOffsetInfo"));
-    let places = starts.iter().zip(&offsets).flat_map(|(start, offsets)| {
-        assert_eq!(start[..2], offsets[..2]);
-        offsets[2].split(',').map(move |offset| (start.clone(), offset.to_owned()))
-    });
-    let messages = records(&answer.body);
-    let places: Vec<_> = places.collect();
-    assert_eq!(messages.len(), places.len());
-    let built = |(start, offset): (Vec<String>, String)| {
-        let [pop_time, invisible, revive] = ["popTime", "invisibleTime", "reviveQid"].map(info);
-        format!("{} {pop_time} {invisible} {revive} {} bk1 {} {offset}", start[2], start[0], start[1])
-    };
-    let handles: Vec<_> = places.into_iter().map(built).collect();
-    messages.into_iter().zip(handles).collect()
+    popped(answer, BROKER_NAME)
 }
 
 fn about(code: RequestCode, group: &str, topic: &str, handle: &str) -> Command {
@@ -89,7 +53,7 @@ pub(super) fn bodies(messages: &[(Stored, String)]) -> Vec<&str> {
 }
 
 /// Pops with long polling until `count` messages have come.
-pub(super) async fn pop_all(peer: &mut Peer, request: &Command, count: usize) -> Vec<(Stored, String)> {
+pub(super) async fn pop_all(peer: &TestClient, request: &Command, count: usize) -> Vec<(Stored, String)> {
     let limit = Instant::now() + LIMIT;
     let mut all = Vec::new();
     while all.len() < count {
@@ -100,7 +64,7 @@ pub(super) async fn pop_all(peer: &mut Peer, request: &Command, count: usize) ->
 }
 
 /// The offset of a group in queue 0.
-async fn committed(peer: &mut Peer, group: &str, topic: &str) -> i64 {
+async fn committed(peer: &TestClient, group: &str, topic: &str) -> i64 {
     let query = Command::request(RequestCode::QUERY_CONSUMER_OFFSET)
         .field("consumerGroup", group)
         .field("topic", topic)
@@ -108,9 +72,9 @@ async fn committed(peer: &mut Peer, group: &str, topic: &str) -> i64 {
     number(&peer.call(query).await, "offset")
 }
 
-pub(super) async fn send(peer: &mut Peer, topic: &str, queue_id: i32, bodies: &[&str]) {
+pub(super) async fn send(peer: &TestClient, topic: &str, queue_id: i32, bodies: &[&str]) {
     for body in bodies {
-        peer.put(topic, queue_id, "TAGS=A;", body).await;
+        peer.send(topic, queue_id, "TAGS=A;", body).await;
     }
     // A pop returns what is dispatched so far; this request waits for the rest.
     peer.max_offset(topic, queue_id).await;
@@ -119,9 +83,9 @@ pub(super) async fn send(peer: &mut Peer, topic: &str, queue_id: i32, bodies: &[
 #[tokio::test(flavor = "multi_thread")]
 async fn o_01_messages_without_acknowledgement_come_again() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TP", 1, RW).await;
-    send(&mut peer, "TP", 0, &["0", "1", "2", "3", "4", "5"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TP", 1).await;
+    send(&peer, "TP", 0, &["0", "1", "2", "3", "4", "5"]).await;
     let request = set(set(pop("GPOP", "TP", 0), "maxMsgNums", 4), "invisibleTime", 1000);
     let answer = peer.call(request.clone()).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (0, Some("FOUND")));
@@ -163,9 +127,9 @@ async fn o_01_messages_without_acknowledgement_come_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn o_02_the_invisible_time_of_messages_that_exist_can_be_changed() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TB", 1, RW).await;
-    send(&mut peer, "TB", 0, &["0", "1"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TB", 1).await;
+    send(&peer, "TB", 0, &["0", "1"]).await;
     let first = taken(&peer.call(pop("GB", "TB", 0)).await);
     let handle = &first[1].1;
     let before = peer.max_offset("rmq_sys_wheel_timer", 0).await;
@@ -184,9 +148,9 @@ async fn o_02_the_invisible_time_of_messages_that_exist_can_be_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn o_04_invalid_pops() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TV", 1, RW).await;
-    peer.create_topic("WriteOnly", 1, 2).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TV", 1).await;
+    peer.ok(set(requests::create_topic("WriteOnly", 1), "perm", 2)).await;
     let old = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() - 100_000;
     let valid = || pop("GV", "TV", 0);
     let cases = [
@@ -213,15 +177,15 @@ async fn o_04_invalid_pops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn o_06_messages_that_the_filter_drops_are_consumed() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TPF", 1, RW).await;
-    send(&mut peer, "TPF", 0, &["0", "1", "2", "3", "4"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TPF", 1).await;
+    send(&peer, "TPF", 0, &["0", "1", "2", "3", "4"]).await;
     let with = |exp: &str| pop("GPF", "TPF", -1).field("exp", exp);
     assert_eq!(peer.call(with("B")).await.code, 210);
-    assert_eq!(committed(&mut peer, "GPF", "TPF").await, 5);
+    assert_eq!(committed(&peer, "GPF", "TPF").await, 5);
     assert_eq!(peer.call(with("A")).await.code, 210);
     for size in 0..4 {
-        peer.put("TPF", 0, &format!("size={size};"), &format!("s{size}")).await;
+        peer.send("TPF", 0, &format!("size={size};"), &format!("s{size}")).await;
     }
     let answer = peer.call(with("size > 1").field("expType", "SQL92")).await;
     assert_eq!(bodies(&taken(&answer)), ["s2", "s3"]);
@@ -232,17 +196,17 @@ async fn o_06_messages_that_the_filter_drops_are_consumed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn o_07_a_new_group_begins_at_the_first_message_while_that_is_in_memory() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TPI", 1, RW).await;
-    send(&mut peer, "TPI", 0, &["0", "1", "2", "3", "4"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TPI", 1).await;
+    send(&peer, "TPI", 0, &["0", "1", "2", "3", "4"]).await;
     let found = taken(&peer.call(set(pop("GPI", "TPI", -1), "initMode", 1)).await);
     assert_eq!(bodies(&found), ["0", "1", "2", "3", "4"]);
     broker.stop().await;
 
     let broker = TestBroker::with(|setup| setup.broker.init_pop_offset_by_check_msg_in_mem = false).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TPI", 1, RW).await;
-    send(&mut peer, "TPI", 0, &["0", "1", "2"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TPI", 1).await;
+    send(&peer, "TPI", 0, &["0", "1", "2"]).await;
     let found = taken(&peer.call(set(pop("GPI", "TPI", -1), "initMode", 1)).await);
     assert_eq!(bodies(&found), ["2"]);
     broker.stop().await;
@@ -251,9 +215,9 @@ async fn o_07_a_new_group_begins_at_the_first_message_while_that_is_in_memory() 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_acknowledgements() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TA", 1, RW).await;
-    send(&mut peer, "TA", 0, &["0", "1"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TA", 1).await;
+    send(&peer, "TA", 0, &["0", "1"]).await;
     let first = taken(&peer.call(pop("GA", "TA", 0)).await);
     let valid = || ack("GA", "TA", &first[0].1);
     let cases = [
@@ -286,9 +250,9 @@ async fn invalid_acknowledgements() {
 #[tokio::test(flavor = "multi_thread")]
 async fn several_messages_are_acknowledged_at_once() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TM", 1, RW).await;
-    send(&mut peer, "TM", 0, &["0", "1", "2", "3"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TM", 1).await;
+    send(&peer, "TM", 0, &["0", "1", "2", "3"]).await;
     let answer = peer.call(set(pop("GM", "TM", 0), "invisibleTime", 800)).await;
     let (pop_time, revive) = (number(&answer, "popTime"), number(&answer, "reviveQid"));
     let batch = |bits: &str, retry: &str, topic: &str| {
@@ -307,7 +271,7 @@ async fn several_messages_are_acknowledged_at_once() {
         let request = Command::request(RequestCode::BATCH_ACK_MESSAGE).body(body.as_bytes().to_vec());
         assert_eq!(peer.call(request).await.code, 208);
     }
-    let again = pop_all(&mut peer, &pop("GM", "TM", 0), 2).await;
+    let again = pop_all(&peer, &pop("GM", "TM", 0), 2).await;
     assert_eq!(bodies(&again), ["1", "3"]);
     // They may be of two pops. The request names the topic, not the retry topic.
     let acks = again.iter().map(|(_, handle)| {
@@ -328,12 +292,12 @@ async fn several_messages_are_acknowledged_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pops_are_woken_one_by_one() {
     let broker = TestBroker::with(|setup| setup.broker.pop_polling_size = 1).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TW", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TW", 2).await;
     let mut waiting = Vec::new();
     for queue in [-1, -1, 1] {
-        let mut waiter = broker.connect().await;
-        let opaque = waiter.send(set(set(pop("GW", "TW", queue), "pollTime", 10_000), "maxMsgNums", 1)).await;
+        let waiter = broker.connect().await;
+        let opaque = waiter.write(set(set(pop("GW", "TW", queue), "pollTime", 10_000), "maxMsgNums", 1)).await;
         waiting.push((waiter, opaque));
         let expected = if queue == 1 { 1 } else { waiting.len() };
         let limit = Instant::now() + LIMIT;
@@ -345,9 +309,9 @@ async fn waiting_pops_are_woken_one_by_one() {
     // As in Java one more than `popPollingSize` waits.
     assert_eq!(peer.call(set(pop("GW", "TW", -1), "pollTime", 1000)).await.code, 209);
     for (at, queue, body) in [(0, 0, "a"), (1, 0, "b"), (2, 1, "c")] {
-        peer.put("TW", queue, "", body).await;
+        peer.send("TW", queue, "", body).await;
         let (waiter, opaque) = &mut waiting[at];
-        let answer = waiter.answer(*opaque).await;
+        let answer = waiter.response(*opaque).await;
         assert_eq!(bodies(&taken(&answer)), [body]);
     }
     broker.stop().await;
@@ -362,16 +326,16 @@ async fn retry_topics_of_the_second_kind_and_a_queue_for_each() {
         setup.broker.use_separate_retry_queue = true;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T2", 3, RW).await;
-    send(&mut peer, "T2", 2, &["x"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T2", 3).await;
+    send(&peer, "T2", 2, &["x"]).await;
     let request = set(pop("G2", "T2", -1), "invisibleTime", 100);
     assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["x"]);
-    let again = pop_all(&mut peer, &request, 1).await;
+    let again = pop_all(&peer, &request, 1).await;
     assert_eq!(again[0].1.split(' ').skip(4).collect::<Vec<_>>(), ["2", "bk1", "2", "0"]);
     assert_eq!((again[0].0.topic.as_str(), again[0].0.reconsume_times), ("T2", 1));
     // From there it comes again into the same topic.
-    let third = pop_all(&mut peer, &request, 1).await;
+    let third = pop_all(&peer, &request, 1).await;
     assert_eq!(
         (third[0].0.reconsume_times, third[0].0.property("1ST_POP_TIME")),
         (2, again[0].0.property("1ST_POP_TIME"))
@@ -383,17 +347,17 @@ async fn retry_topics_of_the_second_kind_and_a_queue_for_each() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_a_topic_that_was_created_again_are_not_revived() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TD", 1, RW).await;
-    send(&mut peer, "TD", 0, &["old"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TD", 1).await;
+    send(&peer, "TD", 0, &["old"]).await;
     assert_eq!(bodies(&taken(&peer.call(set(pop("GD", "TD", 0), "invisibleTime", 500)).await)), ["old"]);
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "TD");
     assert_eq!(peer.call(delete).await.code, 0);
-    peer.create_topic("TD", 1, RW).await;
-    send(&mut peer, "TD", 0, &["new"]).await;
+    peer.create_topic("TD", 1).await;
+    send(&peer, "TD", 0, &["new"]).await;
     // A check point of another topic, which is due later, is handled after the old one.
-    peer.create_topic("TE", 1, RW).await;
-    send(&mut peer, "TE", 0, &["other"]).await;
+    peer.create_topic("TE", 1).await;
+    send(&peer, "TE", 0, &["other"]).await;
     for _ in 0..8 {
         let _ = peer.call(set(pop("GD", "TE", 0), "invisibleTime", 600)).await;
     }
@@ -406,9 +370,9 @@ async fn messages_of_a_topic_that_was_created_again_are_not_revived() {
 #[tokio::test(flavor = "multi_thread")]
 async fn handles_are_valid_after_a_restart() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TR", 1, RW).await;
-    send(&mut peer, "TR", 0, &["0", "1", "2"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TR", 1).await;
+    send(&peer, "TR", 0, &["0", "1", "2"]).await;
     // The check point of a pop with less than 6 s is in the log at once.
     let first = taken(&peer.call(set(pop("GR", "TR", 0), "invisibleTime", 5900)).await);
     assert_eq!(peer.call(ack("GR", "TR", &first[0].1)).await.code, 0);
@@ -417,13 +381,13 @@ async fn handles_are_valid_after_a_restart() {
         setup.broker.revive_interval = 50;
     };
     broker.restart(adjust, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(ack("GR", "TR", &first[2].1)).await.code, 0);
-    let again = pop_all(&mut peer, &pop("GR", "TR", 0), 1).await;
+    let again = pop_all(&peer, &pop("GR", "TR", 0), 1).await;
     assert_eq!(bodies(&again), ["1"]);
     assert_eq!(peer.call(ack("GR", "TR", &again[0].1)).await.code, 0);
     broker.restart(adjust, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(set(pop("GR", "TR", 0), "pollTime", 1000)).await.code, 210);
     broker.stop().await;
 }
@@ -431,17 +395,17 @@ async fn handles_are_valid_after_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_are_acknowledged_soon_need_no_records() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TS", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TS", 1).await;
     for round in 1..=5 {
-        send(&mut peer, "TS", 0, &["0", "1", "2"]).await;
+        send(&peer, "TS", 0, &["0", "1", "2"]).await;
         let found = taken(&peer.call(pop("GS", "TS", 0)).await);
         assert_eq!(bodies(&found), ["0", "1", "2"]);
         for (_, handle) in &found {
             assert_eq!(peer.call(ack("GS", "TS", handle)).await.code, 0);
         }
         let limit = Instant::now() + LIMIT;
-        while committed(&mut peer, "GS", "TS").await < round * 3 {
+        while committed(&peer, "GS", "TS").await < round * 3 {
             assert!(Instant::now() < limit);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -452,15 +416,15 @@ async fn messages_that_are_acknowledged_soon_need_no_records() {
     assert!(records < 5 * 4, "{records} records");
 
     // Handles are valid after a restart, and what is not acknowledged does not come before its time.
-    send(&mut peer, "TS", 0, &["a", "b", "c"]).await;
+    send(&peer, "TS", 0, &["a", "b", "c"]).await;
     let found = taken(&peer.call(pop("GS", "TS", 0)).await);
     assert_eq!(peer.call(ack("GS", "TS", &found[1].1)).await.code, 0);
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(committed(&mut peer, "GS", "TS").await, 18);
+    let peer = broker.connect().await;
+    assert_eq!(committed(&peer, "GS", "TS").await, 18);
     assert_eq!(peer.call(pop("GS", "TS", 0)).await.code, 210);
     assert_eq!(peer.call(change("GS", "TS", &found[0].1, 100)).await.code, 0);
     assert_eq!(peer.call(ack("GS", "TS", &found[2].1)).await.code, 0);
-    assert_eq!(bodies(&pop_all(&mut peer, &pop("GS", "TS", 0), 1).await), ["a"]);
+    assert_eq!(bodies(&pop_all(&peer, &pop("GS", "TS", 0), 1).await), ["a"]);
     broker.stop().await;
 }

@@ -6,17 +6,17 @@ use std::time::Instant;
 use config::BrokerRole;
 use remoting::{Command, RequestCode};
 use store::record::RecordView;
+use test_support::until;
 
-use crate::common::client::until;
-use crate::common::{LIMIT, TestBroker, message, number};
-use crate::pop::{RW, ack, bodies, change, fast, pop, pop_all, send, set, taken};
+use crate::common::{LIMIT, TestBroker, message, number, set};
+use crate::pop::{ack, bodies, change, fast, pop, pop_all, send, taken};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_consumer_keeps_its_messages() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["done", "in work", "forgotten"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["done", "in work", "forgotten"]).await;
     let first = taken(&peer.call(set(pop("G", "T", 0), "invisibleTime", 1000)).await);
     assert_eq!(peer.call(ack("G", "T", &first[0].1)).await.code, 0);
     let changed = peer.call(change("G", "T", &first[1].1, 1000)).await;
@@ -26,7 +26,7 @@ async fn a_slow_consumer_keeps_its_messages() {
     let changed = peer.call(change("G", "T", &newer, 60_000)).await;
     assert_eq!(changed.code, 0);
     // The messages of one pop are due together.
-    assert_eq!(bodies(&pop_all(&mut peer, &pop("G", "T", 0), 1).await), ["forgotten"]);
+    assert_eq!(bodies(&pop_all(&peer, &pop("G", "T", 0), 1).await), ["forgotten"]);
     let newest = format!("1 {} 60000 {} 0 bk1 0 1", number(&changed, "popTime"), number(&changed, "reviveQid"));
     assert_eq!(peer.call(ack("G", "T", &newest)).await.code, 0);
     assert_eq!(peer.max_offset("%RETRY%G_T", 0).await, 1);
@@ -37,9 +37,9 @@ async fn a_slow_consumer_keeps_its_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retried_message_is_whole_and_wakes_a_waiting_pop() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["b_T", "T"] {
-        peer.create_topic(topic, 1, RW).await;
+        peer.create_topic(topic, 1).await;
         assert_eq!(peer.call(pop(if topic == "T" { "a_b" } else { "a" }, topic, 0)).await.code, 210);
     }
     assert_eq!(peer.call(set(message("T", 0, "TAGS=A;KEYS=k;own=1;", "x"), "flag", 7)).await.code, 0);
@@ -57,10 +57,10 @@ async fn a_retried_message_is_whole_and_wakes_a_waiting_pop() {
 async fn acknowledgements_without_check_point_do_not_stop_the_revival() {
     const MESSAGES: usize = 24;
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     let all: Vec<String> = (10..10 + MESSAGES).map(|number| number.to_string()).collect();
-    send(&mut peer, "T", 0, &all.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    send(&peer, "T", 0, &all.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis();
     for queue in 0..8 {
         for offset in 0..3 {
@@ -76,7 +76,7 @@ async fn acknowledgements_without_check_point_do_not_stop_the_revival() {
         assert!(Instant::now() < limit);
         first.extend(taken(&peer.call(one.clone()).await));
     }
-    let mut again = pop_all(&mut peer, &pop("G", "T", 0), MESSAGES).await;
+    let mut again = pop_all(&peer, &pop("G", "T", 0), MESSAGES).await;
     again.sort_by_key(|(message, _)| message.body.clone());
     assert_eq!(bodies(&again), all);
     let popper = broker.running().parts().popper.clone();
@@ -91,9 +91,9 @@ async fn a_queue_is_free_after_a_failed_pop() {
         setup.broker.enable_slave_acting_master = true;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["a", "b"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["a", "b"]).await;
     for (replicas, expected) in [(2, &[][..]), (1, &["a", "b"])] {
         let change = format!("inSyncReplicas={replicas}");
         let change = Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(change.into_bytes());

@@ -6,10 +6,10 @@ use broker::authorization::Principal;
 use broker::pop::{AckError, AutoRenew, InitialPosition, PopMode, PopRequest, Received, Redelivery};
 use config::FlushDiskType;
 use remoting::{Command, RequestCode};
+use test_support::until;
 
-use crate::common::client::until;
 use crate::common::{LIMIT, records};
-use crate::pop::{RW, send};
+use crate::pop::send;
 use crate::pop_state::{fill, start};
 
 fn request(max_messages: usize, invisible_time: Duration) -> PopRequest<'static> {
@@ -34,14 +34,13 @@ fn bodies(received: &Received) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cancelled_pop_takes_no_message() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let (popper, request) = (&broker.running().parts().popper, request(1, 10 * LIMIT));
     tokio::select! {
         _ = popper.receive(Principal::unchecked(), &request) => panic!("there is no message"),
         () = until(|| popper.waiting("T", "G", -1) == 1) => {}
     }
-    let (received, ()) =
-        tokio::join!(popper.receive(Principal::unchecked(), &request), send(&mut peer, "T", 0, &["x"]));
+    let (received, ()) = tokio::join!(popper.receive(Principal::unchecked(), &request), send(&peer, "T", 0, &["x"]));
     assert_eq!(bodies(&received.unwrap()), ["x"]);
     let short = PopRequest { timeout: Duration::from_millis(100), ..request };
     assert_eq!(popper.receive(Principal::unchecked(), &short).await.unwrap().messages().count(), 0);
@@ -51,7 +50,7 @@ async fn a_cancelled_pop_takes_no_message() {
 /// The future is dropped while it waits for the flush or has its result in the channel, or its result is dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_were_not_sent_come_again_without_counting() {
-    let (broker, mut peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
+    let (broker, peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
     let parts = broker.running().parts();
     let owner = AutoRenew { client_id: "c", limit: AutoRenew::DEFAULT_LIMIT, id: None };
     let ordered = PopMode::Ordered { attempt_id: "" };
@@ -62,7 +61,7 @@ async fn messages_that_were_not_sent_come_again_without_counting() {
         ("D", ordered, Some(owner)),
     ];
     for (topic, mode, owner) in cases {
-        peer.create_topic(topic, 1, RW).await;
+        peer.create_topic(topic, 1).await;
         let request = PopRequest { topic, mode, ..request(2, 10 * LIMIT) };
         let receive = || Box::pin(parts.popper.receive_guarded(Principal::unchecked(), &request, owner));
         let mut waiting = receive();
@@ -70,7 +69,7 @@ async fn messages_that_were_not_sent_come_again_without_counting() {
             _ = &mut waiting => panic!("there is no message"),
             () = until(|| parts.popper.waiting(topic, "G", -1) == 1) => {}
         }
-        send(&mut peer, topic, 0, &["x"]).await;
+        send(&peer, topic, 0, &["x"]).await;
         until(|| parts.popper.taken("G", topic, 0).is_some_and(|taken| taken.in_flight == 1)).await;
         drop(waiting);
         assert_eq!(bodies(&receive().await.unwrap()), ["x"], "{topic}");
@@ -87,9 +86,9 @@ async fn messages_that_were_not_sent_come_again_without_counting() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_right_after_the_pop_lose_no_message() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let (popper, short) = (&broker.running().parts().popper, Duration::from_millis(500));
-    fill(&mut peer, "T", 0, 300).await;
+    fill(&peer, "T", 0, 300).await;
     let (mut fresh, mut retried) = (0, 0);
     while fresh < 300 || retried < 300 {
         let invisible_time = if fresh < 300 { short } else { LIMIT };
@@ -115,9 +114,9 @@ async fn changes_right_after_the_pop_lose_no_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordered_messages_count_their_deliveries() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let popper = &broker.running().parts().popper;
-    send(&mut peer, "T", 0, &["a", "b"]).await;
+    send(&peer, "T", 0, &["a", "b"]).await;
     let ordered = PopRequest { mode: PopMode::Ordered { attempt_id: "" }, ..request(1, LIMIT) };
     for (body, redeliveries) in [("a", 0), ("a", 1), ("b", 0)] {
         let received = popper.receive(Principal::unchecked(), &ordered).await.unwrap();
@@ -133,13 +132,13 @@ async fn ordered_messages_count_their_deliveries() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handle_expires_with_its_topic() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let popper = &broker.running().parts().popper;
-    send(&mut peer, "T", 0, &["old"]).await;
+    send(&peer, "T", 0, &["old"]).await;
     let received = popper.receive(Principal::unchecked(), &request(1, LIMIT)).await.unwrap();
     assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
-    peer.create_topic("T", 1, RW).await;
-    fill(&mut peer, "T", 0, 1).await;
+    peer.create_topic("T", 1).await;
+    fill(&peer, "T", 0, 1).await;
     let handle = received.messages().next().unwrap().handle;
     assert_eq!(popper.change_visibility(handle, LIMIT.into(), Redelivery::Retry).await, Err(AckError::Expired));
     broker.stop().await;

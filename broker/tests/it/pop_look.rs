@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use remoting::{Command, RequestCode};
 
-use super::pop::{RW, fast, pop, send, set, taken};
-use crate::common::{Peer, number, records};
+use super::pop::{fast, pop, send, taken};
+use crate::common::{TestClient, number, records, set};
 
 fn look(code: RequestCode, group: &str, topic: &str, queue_id: i32) -> Command {
     Command::request(code).field("consumerGroup", group).field("topic", topic).field("queueId", queue_id)
@@ -15,7 +15,7 @@ pub(super) fn notification(queue_id: i32, poll_time: i64) -> Command {
     look(RequestCode::NOTIFICATION, "G", "T", queue_id).field("pollTime", poll_time).field("bornTime", 0)
 }
 
-async fn has_messages(peer: &mut Peer, request: Command) -> bool {
+async fn has_messages(peer: &TestClient, request: Command) -> bool {
     let answer = peer.call(request).await;
     assert_eq!((answer.code, answer.get("pollingFull")), (0, Some("false")), "{:?}", answer.remark);
     answer.get("hasMsg") == Some("true")
@@ -24,13 +24,13 @@ async fn has_messages(peer: &mut Peer, request: Command) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn peeks_change_nothing() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
     let peek = |queue_id, most: i32| look(RequestCode::PEEK_MESSAGE, "G", "T", queue_id).field("maxMsgNums", most);
     let empty = peer.call(peek(-1, 32)).await;
     assert_eq!((empty.code, empty.remark.as_deref()), (19, Some("NO_MESSAGE_IN_QUEUE")));
-    send(&mut peer, "T", 0, &["a", "b", "c"]).await;
-    send(&mut peer, "T", 1, &["d"]).await;
+    send(&peer, "T", 0, &["a", "b", "c"]).await;
+    send(&peer, "T", 1, &["d"]).await;
     for _ in 0..2 {
         let all = peer.call(peek(-1, 1000)).await;
         assert_eq!((all.code, records(&all.body).len(), number(&all, "restNum")), (0, 4, 4));
@@ -51,24 +51,24 @@ async fn peeks_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn notifications_wait_for_messages() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
-    assert!(!has_messages(&mut peer, notification(-1, 0)).await);
-    assert!(!has_messages(&mut peer, notification(-1, 150)).await, "its time is over");
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
+    assert!(!has_messages(&peer, notification(-1, 0)).await);
+    assert!(!has_messages(&peer, notification(-1, 150)).await, "its time is over");
 
-    let mut waiting = broker.connect().await;
-    let opaque = waiting.send(notification(-1, 15_000)).await;
+    let waiting = broker.connect().await;
+    let opaque = waiting.write(notification(-1, 15_000)).await;
     // It waits, or finds the message at once.
     assert!(waiting.next(Duration::from_millis(100)).await.is_none());
-    send(&mut peer, "T", 1, &["a"]).await;
-    assert_eq!(waiting.answer(opaque).await.get("hasMsg"), Some("true"));
-    assert!(has_messages(&mut peer, notification(1, 0)).await && !has_messages(&mut peer, notification(0, 0)).await);
+    send(&peer, "T", 1, &["a"]).await;
+    assert_eq!(waiting.response(opaque).await.get("hasMsg"), Some("true"));
+    assert!(has_messages(&peer, notification(1, 0)).await && !has_messages(&peer, notification(0, 0)).await);
     let tagged = |tag: &str| notification(-1, 0).field("expType", "TAG").field("exp", tag);
-    assert!(has_messages(&mut peer, tagged("A")).await && !has_messages(&mut peer, tagged("B")).await);
+    assert!(has_messages(&peer, tagged("A")).await && !has_messages(&peer, tagged("B")).await);
 
     let ordered = |id: &str| notification(1, 0).field("order", true).field("attemptId", id);
     peer.call(pop("G", "T", 1).field("order", true).field("attemptId", "a")).await;
-    assert!(has_messages(&mut peer, ordered("a")).await && !has_messages(&mut peer, ordered("b")).await);
+    assert!(has_messages(&peer, ordered("a")).await && !has_messages(&peer, ordered("b")).await);
     assert_eq!(peer.call(notification(2, 0)).await.code, 29);
     broker.stop().await;
 }
@@ -76,11 +76,11 @@ async fn notifications_wait_for_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pops_are_counted() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
-    let mut waiting = broker.connect().await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
+    let waiting = broker.connect().await;
     for queue_id in [-1, -1, 1] {
-        waiting.send(set(pop("G", "T", queue_id), "pollTime", 15_000)).await;
+        waiting.write(set(pop("G", "T", queue_id), "pollTime", 15_000)).await;
     }
     let limit = std::time::Instant::now() + crate::common::LIMIT;
     let info = |queue_id| look(RequestCode::POLLING_INFO, "G", "T", queue_id);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use remoting::Command;
 
-use super::pop::{RW, ack, bodies, change, fast, pop, send, set, taken};
-use crate::common::{Peer, Stored, TestBroker, number};
+use super::pop::{ack, bodies, change, fast, pop, send, taken};
+use crate::common::{Stored, TestBroker, TestClient, number, set};
 
 type Taken = Vec<(Stored, String)>;
 
@@ -15,18 +15,18 @@ fn attempt(id: &str, invisible_time: i64) -> Command {
     request.field("order", true).field("attemptId", id)
 }
 
-async fn with_messages(broker: &TestBroker) -> Peer {
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["0", "1", "2", "3", "4"]).await;
+async fn with_messages(broker: &TestBroker) -> TestClient {
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["0", "1", "2", "3", "4"]).await;
     peer
 }
 
-async fn take(peer: &mut Peer, id: &str, invisible_time: i64) -> Taken {
+async fn take(peer: &TestClient, id: &str, invisible_time: i64) -> Taken {
     taken(&peer.call(attempt(id, invisible_time)).await)
 }
 
-async fn acks(peer: &mut Peer, messages: &[&(Stored, String)]) {
+async fn acks(peer: &TestClient, messages: &[&(Stored, String)]) {
     for (_, handle) in messages {
         let answer = peer.call(ack("G", "T", handle)).await;
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
@@ -36,7 +36,7 @@ async fn acks(peer: &mut Peer, messages: &[&(Stored, String)]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_batch_at_a_time() {
     let broker = fast().await;
-    let mut peer = with_messages(&broker).await;
+    let peer = with_messages(&broker).await;
     let answer = peer.call(attempt("a", 60_000)).await;
     assert_eq!((number(&answer, "reviveQid"), number(&answer, "restNum")), (999, 2));
     assert_eq!(answer.get("orderCountInfo"), Some("0 0 0"));
@@ -48,18 +48,18 @@ async fn one_batch_at_a_time() {
 
     // The client repeats an attempt when it has lost the answer. The older handles are good for nothing then.
     tokio::time::sleep(Duration::from_millis(2)).await;
-    let first = take(&mut peer, "a", 60_000).await;
+    let first = take(&peer, "a", 60_000).await;
     assert_eq!(bodies(&first), ["0", "1", "2"]);
-    acks(&mut peer, &[&old[0], &old[1], &old[2]]).await;
-    assert!(take(&mut peer, "b", 60_000).await.is_empty());
+    acks(&peer, &[&old[0], &old[1], &old[2]]).await;
+    assert!(take(&peer, "b", 60_000).await.is_empty());
 
     let batch = r#"{"brokerName":"bk1","acks":[{"b":"BQ==","c":"G","it":60000,"pt":TIME,"q":0,"r":"0","rq":999,"so":0,"t":"T"}]}"#;
     let time = first[0].1.split(' ').nth(1).unwrap();
     let batch = Command::request(remoting::RequestCode::BATCH_ACK_MESSAGE).body(batch.replace("TIME", time));
     assert_eq!(peer.call(batch).await.code, 0);
-    assert!(take(&mut peer, "b", 60_000).await.is_empty(), "message 1 is open");
-    acks(&mut peer, &[&first[1], &first[1]]).await;
-    let second = take(&mut peer, "b", 60_000).await;
+    assert!(take(&peer, "b", 60_000).await.is_empty(), "message 1 is open");
+    acks(&peer, &[&first[1], &first[1]]).await;
+    let second = take(&peer, "b", 60_000).await;
     assert_eq!(bodies(&second), ["3", "4"]);
     let foreign = second[0].1.replace(" 0 3", " 0 5");
     assert_eq!(peer.call(ack("G", "T", &foreign)).await.code, 13);
@@ -69,7 +69,7 @@ async fn one_batch_at_a_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn handles_of_unknown_groups_leave_nothing_behind() {
     let broker = fast().await;
-    let mut peer = with_messages(&broker).await;
+    let peer = with_messages(&broker).await;
     peer.wait_for_offset("T", 0, 5).await;
     let forged = "0 0 0 999 0 bk1 0 1";
     assert_eq!(peer.call(ack("Forged", "T", forged)).await.code, 0);
@@ -82,13 +82,13 @@ async fn handles_of_unknown_groups_leave_nothing_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_free_queue_wakes_a_waiting_pop() {
     let broker = fast().await;
-    let mut peer = with_messages(&broker).await;
-    let mut waiting = broker.connect().await;
-    let first = take(&mut peer, "a", 60_000).await;
+    let peer = with_messages(&broker).await;
+    let waiting = broker.connect().await;
+    let first = take(&peer, "a", 60_000).await;
     let waits = set(attempt("b", 400), "pollTime", 15_000);
-    let opaque = waiting.send(waits.clone()).await;
-    acks(&mut peer, &[&first[0], &first[1], &first[2]]).await;
-    assert_eq!(bodies(&taken(&waiting.answer(opaque).await)), ["3", "4"], "freed by an acknowledgement");
+    let opaque = waiting.write(waits.clone()).await;
+    acks(&peer, &[&first[0], &first[1], &first[2]]).await;
+    assert_eq!(bodies(&taken(&waiting.response(opaque).await)), ["3", "4"], "freed by an acknowledgement");
 
     let answer = waiting.call(set(waits, "attemptId", "c")).await;
     let again = taken(&answer);
@@ -96,27 +96,27 @@ async fn a_free_queue_wakes_a_waiting_pop() {
     assert_eq!(answer.get("orderCountInfo"), Some("0 qo0%3 1;0 qo0%4 1;0 0 1"));
 
     let last = taken(&waiting.call(set(attempt("d", 60_000), "pollTime", 15_000)).await);
-    let opaque = waiting.send(set(attempt("e", 60_000), "pollTime", 15_000)).await;
-    acks(&mut peer, &[&last[0]]).await;
+    let opaque = waiting.write(set(attempt("e", 60_000), "pollTime", 15_000)).await;
+    acks(&peer, &[&last[0]]).await;
     let changed = peer.call(change("G", "T", &last[1].1, 200)).await;
     let pop_time: i64 = last[1].1.split(' ').nth(1).unwrap().parse().unwrap();
     assert_eq!((changed.code, number(&changed, "popTime"), number(&changed, "reviveQid")), (0, pop_time, 999));
-    assert_eq!(bodies(&taken(&waiting.answer(opaque).await)), ["4"], "freed by a shorter time");
+    assert_eq!(bodies(&taken(&waiting.response(opaque).await)), ["4"], "freed by a shorter time");
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn order_survives_a_restart() {
     let mut broker = fast().await;
-    let mut peer = with_messages(&broker).await;
-    let first = take(&mut peer, "a", 60_000).await;
-    acks(&mut peer, &[&first[1]]).await;
+    let peer = with_messages(&broker).await;
+    let first = take(&peer, "a", 60_000).await;
+    acks(&peer, &[&first[1]]).await;
     drop(peer);
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert!(take(&mut peer, "b", 60_000).await.is_empty());
-    acks(&mut peer, &[&first[0], &first[2]]).await;
-    let second = take(&mut peer, "b", 60_000).await;
+    let peer = broker.connect().await;
+    assert!(take(&peer, "b", 60_000).await.is_empty());
+    acks(&peer, &[&first[0], &first[2]]).await;
+    let second = take(&peer, "b", 60_000).await;
     assert_eq!(bodies(&second), ["3", "4"]);
     drop(peer);
 
@@ -127,8 +127,8 @@ async fn order_survives_a_restart() {
         }
     };
     broker.restart(|_| {}, lose).await;
-    let mut peer = broker.connect().await;
-    acks(&mut peer, &[&second[1], &second[0]]).await;
-    assert_eq!(bodies(&take(&mut peer, "c", 60_000).await), ["4"]);
+    let peer = broker.connect().await;
+    acks(&peer, &[&second[1], &second[0]]).await;
+    assert_eq!(bodies(&take(&peer, "c", 60_000).await), ["4"]);
     broker.stop().await;
 }

@@ -3,8 +3,8 @@
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 
-use crate::common::{TestBroker, number};
-use crate::pop::{RW, ack, bodies, pop, pop_all, send, set, taken};
+use crate::common::{TestBroker, number, set};
+use crate::pop::{ack, bodies, pop, pop_all, send, taken};
 use crate::topic_policy::must_set_topic;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,13 +16,13 @@ async fn messages_of_compacted_and_light_queues_come_again() {
         setup.store.enable_multi_dispatch = true;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    must_set_topic(&mut peer, "C", "+cleanup.policy=COMPACTION").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    must_set_topic(&peer, "C", "+cleanup.policy=COMPACTION").await;
     for body in ["0", "1", "2"] {
-        peer.put("T", 0, "", "only in T").await;
-        peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", body).await;
-        peer.put("C", 0, &format!("KEYS={body};"), body).await;
+        peer.send("T", 0, "", "only in T").await;
+        peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", body).await;
+        peer.send("C", 0, &format!("KEYS={body};"), body).await;
     }
     for topic in ["C", "%LMQ%a"] {
         let answer = peer.call(set(pop("G", topic, 0), "invisibleTime", 500)).await;
@@ -30,7 +30,7 @@ async fn messages_of_compacted_and_light_queues_come_again() {
         let first = taken(&answer);
         assert_eq!(bodies(&first), ["0", "1", "2"]);
         assert_eq!(peer.call(ack("G", topic, &first[1].1)).await.code, 0);
-        let again = pop_all(&mut peer, &pop("G", topic, 0), 2).await;
+        let again = pop_all(&peer, &pop("G", topic, 0), 2).await;
         assert_eq!(bodies(&again), ["0", "2"], "{topic}");
     }
     broker.stop().await;
@@ -45,8 +45,8 @@ async fn light_names_with_an_at_sign_keep_their_positions() {
     for (offset, (group, topic)) in (1..).zip(pairs) {
         assert!(broker.running().parts().offsets.commit(group, topic, 0, offset));
     }
-    let mut peer = broker.connect().await;
-    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a@b;", "x").await;
+    let peer = broker.connect().await;
+    peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a@b;", "x").await;
     for (group, ordered) in [("P", false), ("O", true)] {
         assert_eq!(bodies(&taken(&peer.call(pop(group, "%LMQ%a@b", 0).field("order", ordered)).await)), ["x"]);
     }
@@ -64,14 +64,14 @@ async fn a_light_group_has_a_position_in_each_queue_of_a_normal_topic() {
         Command::request(code).field("consumerGroup", "%LMQ%pull").field("topic", "T").field("queueId", queue_id)
     };
     let mut broker = TestBroker::with(light).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["0", "1"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["0", "1"]).await;
     assert_eq!(bodies(&taken(&peer.call(pop("%LMQ%pop", "T", -1)).await)), ["0", "1"]);
     assert_eq!(peer.call(request(RequestCode::UPDATE_CONSUMER_OFFSET, 0).field("commitOffset", 2)).await.code, 0);
 
-    peer.create_topic("T", 2, RW).await;
-    send(&mut peer, "T", 1, &["a", "b", "c"]).await;
+    peer.create_topic("T", 2).await;
+    send(&peer, "T", 1, &["a", "b", "c"]).await;
     let popped = taken(&peer.call(pop("%LMQ%pop", "T", -1)).await);
     let start = number(&peer.call(request(RequestCode::QUERY_CONSUMER_OFFSET, 1)).await, "offset");
     assert_eq!((bodies(&popped), start), (vec!["a", "b", "c"], 0));

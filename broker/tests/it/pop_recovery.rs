@@ -3,30 +3,30 @@
 use std::path::Path;
 
 use remoting::{Command, RequestCode};
+use test_support::{eventually, until};
 
-use crate::common::client::{eventually, until};
 use crate::common::controller::TestController;
-use crate::common::{TestBroker, message};
-use crate::pop::{RW, bodies, fast, pop, pop_all, send, set, taken};
+use crate::common::{TestBroker, message, set};
+use crate::pop::{bodies, fast, pop, pop_all, send, taken};
 use crate::pop_state::quick;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_crash_recreated_topics_and_resets_are_respected() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     // The check points are written at once, and not due during the test.
     let pop = |topic, count| set(set(pop("GK", topic, 0), "maxMsgNums", count), "invisibleTime", 5900);
     for topic in ["New", "Reset"] {
-        peer.create_topic(topic, 1, RW).await;
-        send(&mut peer, topic, 0, &["0", "1", "2", "3"]).await;
+        peer.create_topic(topic, 1).await;
+        send(&peer, topic, 0, &["0", "1", "2", "3"]).await;
         for expected in [&["0", "1", "2"][..], &["3"]] {
             assert_eq!(bodies(&taken(&peer.call(pop(topic, expected.len())).await)), expected);
         }
     }
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "New");
     assert_eq!(peer.call(delete).await.code, 0);
-    peer.create_topic("New", 1, RW).await;
-    send(&mut peer, "New", 0, &["a", "b"]).await;
+    peer.create_topic("New", 1).await;
+    send(&peer, "New", 0, &["a", "b"]).await;
     let reset = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
         .field("consumerGroup", "GK")
         .field("topic", "Reset")
@@ -42,7 +42,7 @@ async fn after_a_crash_recreated_topics_and_resets_are_respected() {
         }
     };
     broker.restart(|_| {}, crash).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(bodies(&taken(&peer.call(pop("New", 9)).await)), ["a", "b"]);
     assert_eq!(bodies(&taken(&peer.call(pop("Reset", 9)).await)), ["1", "2", "3"]);
     broker.stop().await;
@@ -59,11 +59,11 @@ async fn an_elected_master_knows_what_was_popped_before_a_crash() {
         setup.store.all_ack_in_sync_state_set = true;
     };
     let mut broker = TestBroker::with(adjust).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     eventually(async || peer.call(message("T", 0, "", "0")).await.code == 0).await;
-    send(&mut peer, "T", 0, &["1", "2"]).await;
+    send(&peer, "T", 0, &["1", "2"]).await;
     let pop = |count| set(set(pop("G", "T", 0), "maxMsgNums", count), "invisibleTime", 5900);
-    assert_eq!(bodies(&pop_all(&mut peer, &pop(2), 2).await), ["0", "1"]);
+    assert_eq!(bodies(&pop_all(&peer, &pop(2), 2).await), ["0", "1"]);
     let crash = |dir: std::path::PathBuf| {
         std::fs::write(dir.join("abort"), "1").unwrap();
         for name in ["config/consumerOffset.json", "config/consumerOffset.json.bak", "checkpoint"] {
@@ -75,16 +75,16 @@ async fn an_elected_master_knows_what_was_popped_before_a_crash() {
     assert_eq!(broker.running().parts().store.queue("T", 0).map_or(0, |queue| queue.max_offset()), 0);
     controller.elect(1);
     until(|| broker.running().parts().offsets.query("G", "T", 0) == Some(2)).await;
-    assert_eq!(bodies(&pop_all(&mut broker.connect().await, &pop(9), 1).await), ["2"]);
+    assert_eq!(bodies(&pop_all(&broker.connect().await, &pop(9), 1).await), ["2"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_revival_goes_on_in_a_queue_that_has_become_shorter() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TL", 1, RW).await;
-    send(&mut peer, "TL", 0, &["0"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TL", 1).await;
+    send(&peer, "TL", 0, &["0"]).await;
     let request = set(pop("GL", "TL", 0), "invisibleTime", 2500);
     assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
     // The check point is not in the revive topic yet.
@@ -98,8 +98,8 @@ async fn the_revival_goes_on_in_a_queue_that_has_become_shorter() {
         setup.broker.revive_interval = 3000;
     };
     broker.restart(late, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(bodies(&pop_all(&mut peer, &request, 1).await), ["0"]);
+    let peer = broker.connect().await;
+    assert_eq!(bodies(&pop_all(&peer, &request, 1).await), ["0"]);
     broker.stop().await;
 }
 
@@ -108,15 +108,15 @@ async fn a_revive_offset_beyond_its_queue_skips_no_later_checkpoint() {
     const REVIVE_TOPIC: &str = "rmq_sys_REVIVE_LOG_C1";
     let idle = |setup: &mut config::BrokerSetup| setup.broker.revive_interval = 60_000;
     let mut broker = TestBroker::with(idle).await;
-    broker.connect().await.put("T", 0, "", "0").await;
+    broker.connect().await.send("T", 0, "", "0").await;
     broker.running().parts().offsets.commit("CID_RMQ_SYS_REVIVE_GROUP", REVIVE_TOPIC, 0, 50);
     broker.restart(idle, |_| {}).await;
     let request = set(pop("G", "T", 0), "invisibleTime", 100);
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
     peer.wait_for_offset(REVIVE_TOPIC, 0, 1).await;
     broker.restart(quick, |_| {}).await;
-    assert_eq!(bodies(&pop_all(&mut broker.connect().await, &request, 1).await), ["0"]);
+    assert_eq!(bodies(&pop_all(&broker.connect().await, &request, 1).await), ["0"]);
     broker.stop().await;
 }
 
@@ -129,9 +129,9 @@ fn replace_topics(dir: &Path) {
 async fn pop_and_rename(rename: fn(&mut config::BrokerSetup), between: fn(&Path)) {
     let idle = |setup: &mut config::BrokerSetup| setup.broker.revive_interval = 60_000;
     let mut broker = TestBroker::with(idle).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["0"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["0"]).await;
     let request = set(pop("G", "T", 0), "invisibleTime", 2500);
     assert_eq!(bodies(&taken(&peer.call(request.clone()).await)), ["0"]);
     let renamed = |setup: &mut config::BrokerSetup| {
@@ -140,7 +140,7 @@ async fn pop_and_rename(rename: fn(&mut config::BrokerSetup), between: fn(&Path)
     };
     broker.restart(renamed, |dir| between(&dir)).await;
     broker.restart(renamed, |_| {}).await;
-    assert_eq!(bodies(&pop_all(&mut broker.connect().await, &request, 1).await), ["0"]);
+    assert_eq!(bodies(&pop_all(&broker.connect().await, &request, 1).await), ["0"]);
     broker.stop().await;
 }
 
@@ -173,13 +173,13 @@ async fn a_later_checkpoint_with_a_former_name_belongs_to_another_broker() {
         (setup.broker.broker_name, setup.broker.enable_remote_escape) = ("bk2".into(), true);
     };
     broker.restart(renamed, |_| {}).await;
-    let mut peer = broker.connect().await;
-    peer.create_group("G", "").await;
-    peer.put("T", 0, "", "local").await;
+    let peer = broker.connect().await;
+    peer.create_group("G").await;
+    peer.send("T", 0, "", "local").await;
     let pop_time = store::clock::now_millis() + 1;
     for phys in ["", r#","pp":777"#] {
         let body = format!(r#"{{"bn":"bk1","c":"G","t":"T","q":0,"so":0,"d":[0],"n":1,"it":1,"pt":{pop_time}{phys}}}"#);
-        peer.put("rmq_sys_REVIVE_LOG_C1", 0, "TAGS=ck;", &body).await;
+        peer.send("rmq_sys_REVIVE_LOG_C1", 0, "TAGS=ck;", &body).await;
     }
     // The other broker is unreachable: each checkpoint is stored again, and marked as done.
     peer.wait_for_offset("rmq_sys_wheel_timer", 0, 4).await;
@@ -190,9 +190,9 @@ async fn a_later_checkpoint_with_a_former_name_belongs_to_another_broker() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_survives_a_crash_that_loses_its_topic() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["0"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["0"]).await;
     let root = broker.running().parts().store_config.load().store_path_root_dir.clone();
     let [file, aside] = ["config/topics.json", "topics.json"].map(|name| Path::new(&root).join(name));
     // No save can replace a directory.

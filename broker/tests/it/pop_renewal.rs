@@ -6,10 +6,10 @@ use config::{BrokerSetup, FlushDiskType};
 use remoting::{Command, RequestCode};
 use serde_json::json;
 use store::clock::now_millis;
+use test_support::until;
 
-use crate::common::client::until;
-use crate::common::{Peer, TestBroker};
-use crate::pop::{ack, bodies, pop, pop_all, send, set, taken};
+use crate::common::{TestBroker, TestClient, set};
+use crate::pop::{ack, bodies, pop, pop_all, send, taken};
 use crate::pop_state::{fill, quick, start};
 
 const REVIVE_TOPIC: &str = "rmq_sys_REVIVE_LOG_C1";
@@ -19,12 +19,12 @@ pub(super) fn renewed(group: &str) -> Command {
     set(pop(group, "T", 0), "invisibleTime", 1).field("autoRenewClientId", "owner")
 }
 
-pub(super) async fn join(peer: &mut Peer, group: &str) {
+pub(super) async fn join(peer: &TestClient, group: &str) {
     let body = json!({"clientID": "owner", "consumerDataSet": [{"groupName": group, "messageModel": "BROADCASTING"}]});
     assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body.to_string())).await.code, 0);
 }
 
-pub(super) async fn unregister(peer: &mut Peer, group: &str) {
+pub(super) async fn unregister(peer: &TestClient, group: &str) {
     let request = Command::request(RequestCode::UNREGISTER_CLIENT).field("clientID", "owner");
     assert_eq!(peer.call(request.field("consumerGroup", group)).await.code, 0);
 }
@@ -42,9 +42,9 @@ async fn await_revival(broker: &TestBroker, delay: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_message_does_not_hold_back_the_revive_offset() {
-    let (mut broker, mut peer) = start(1, one_revive_queue).await;
-    fill(&mut peer, "T", 0, 303).await;
-    join(&mut peer, "G").await;
+    let (mut broker, peer) = start(1, one_revive_queue).await;
+    fill(&peer, "T", 0, 303).await;
+    join(&peer, "G").await;
     let held = taken(&peer.call(set(renewed("G"), "maxMsgNums", 3)).await);
     assert_eq!(peer.call(ack("G", "T", &held[0].1)).await.code, 0);
     for _ in 0..300 {
@@ -62,10 +62,10 @@ async fn a_held_message_does_not_hold_back_the_revive_offset() {
     let end = parts.store.queue(REVIVE_TOPIC, 0).unwrap().max_offset();
     assert_eq!(parts.offsets.query(REVIVE_GROUP, REVIVE_TOPIC, 0), Some(end - 2));
     await_revival(&broker, -2000).await;
-    let mut peer = broker.connect().await;
-    join(&mut peer, "G").await;
-    unregister(&mut peer, "G").await;
-    let again = pop_all(&mut peer, &pop("G", "T", 0), 1).await;
+    let peer = broker.connect().await;
+    join(&peer, "G").await;
+    unregister(&peer, "G").await;
+    let again = pop_all(&peer, &pop("G", "T", 0), 1).await;
     assert_eq!(again.iter().map(|(message, _)| message.reconsume_times).collect::<Vec<_>>(), [1]);
     assert_eq!(parts.store.queue("%RETRY%G_T", 0).unwrap().max_offset(), 1);
     broker.stop().await;
@@ -73,10 +73,10 @@ async fn a_held_message_does_not_hold_back_the_revive_offset() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_journal_keeps_an_old_ordered_batch() {
-    let (mut broker, mut peer) = start(1, |_| {}).await;
-    fill(&mut peer, "T", 0, 1200).await;
+    let (mut broker, peer) = start(1, |_| {}).await;
+    fill(&peer, "T", 0, 1200).await;
     for group in ["Slow", "Fast"] {
-        join(&mut peer, group).await;
+        join(&peer, group).await;
     }
     let slow = taken(&peer.call(set(renewed("Slow"), "maxMsgNums", 1).field("order", true)).await);
     for _ in 0..1200_usize.div_ceil(32) {
@@ -92,7 +92,7 @@ async fn a_long_journal_keeps_an_old_ordered_batch() {
     let last = store.record_at(journal.entry(journal.max_offset() - 1).unwrap().unit.phys as u64).unwrap();
     let last: serde_json::Value = serde_json::from_str(&crate::common::records(&last)[0].body).unwrap();
     assert!(last["from"].as_i64().unwrap() > 500, "{last}");
-    let (mut peer, other) = (broker.connect().await, pop("Slow", "T", 0).field("order", true));
+    let (peer, other) = (broker.connect().await, pop("Slow", "T", 0).field("order", true));
     assert_eq!(peer.call(other.clone()).await.code, 210);
     assert_eq!(peer.call(ack("Slow", "T", &slow[0].1)).await.code, 0);
     assert_eq!(taken(&peer.call(other).await)[0].0.queue_offset, 1);
@@ -102,13 +102,13 @@ async fn a_long_journal_keeps_an_old_ordered_batch() {
 /// A proxy unregisters a client that has moved to another proxy.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_owner_stays_while_one_of_its_connections_is_a_member() {
-    let (broker, mut peer) = start(1, |_| {}).await;
-    send(&mut peer, "T", 0, &["x"]).await;
-    let mut other = broker.connect().await;
-    join(&mut peer, "G").await;
-    join(&mut other, "G").await;
+    let (broker, peer) = start(1, |_| {}).await;
+    send(&peer, "T", 0, &["x"]).await;
+    let other = broker.connect().await;
+    join(&peer, "G").await;
+    join(&other, "G").await;
     assert_eq!(bodies(&taken(&peer.call(renewed("G")).await)), ["x"]);
-    unregister(&mut peer, "G").await;
+    unregister(&peer, "G").await;
     await_revival(&broker, 1100).await;
     assert_eq!(peer.call(pop("G", "T", 0)).await.code, 210);
     broker.stop().await;
@@ -117,24 +117,24 @@ async fn an_owner_stays_while_one_of_its_connections_is_a_member() {
 /// The store rejects writes with the same error as on a full disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_messages_of_an_owner_that_has_left_wait_for_a_writable_store() {
-    let (broker, mut peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
-    send(&mut peer, "T", 0, &["x"]).await;
-    join(&mut peer, "G").await;
+    let (broker, peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
+    send(&peer, "T", 0, &["x"]).await;
+    join(&peer, "G").await;
     let (_, handle) = taken(&peer.call(renewed("G")).await).remove(0);
     let store = &broker.running().parts().store;
     store.set_copied(true).unwrap();
     assert_ne!(peer.call(ack("G", "T", &handle)).await.code, 0);
-    unregister(&mut peer, "G").await;
+    unregister(&peer, "G").await;
     await_revival(&broker, 1100).await;
     store.set_copied(false).unwrap();
-    assert_eq!(bodies(&pop_all(&mut peer, &pop("G", "T", 0), 1).await), ["x"]);
+    assert_eq!(bodies(&pop_all(&peer, &pop("G", "T", 0), 1).await), ["x"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_fields_are_rejected() {
-    let (broker, mut peer) = start(1, |_| {}).await;
-    send(&mut peer, "T", 0, &["x"]).await;
+    let (broker, peer) = start(1, |_| {}).await;
+    send(&peer, "T", 0, &["x"]).await;
     for (field, value) in [("autoRenewClientId", "a\u{2}b"), ("autoRenewLimit", "-1"), ("autoRenewId", "x")] {
         assert_eq!(peer.call(set(renewed("G"), field, value)).await.code, 29, "{value}");
     }

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 use config::{BrokerSetup, FlushDiskType};
 use remoting::body::topic::TopicConfig;
 use remoting::{Command, RequestCode};
+use test_cluster::requests;
+use test_support::{eventually, until};
 
-use crate::common::client::{eventually, until};
-use crate::common::{Peer, TestBroker, batch, number};
-use crate::pop::{RW, ack, bodies, change, pop, pop_all, send, set, taken};
+use crate::common::{TestBroker, TestClient, batch, number, set};
+use crate::pop::{RW, ack, bodies, change, pop, pop_all, send, taken};
 use crate::pop_look::notification;
 
 pub(super) fn quick(setup: &mut BrokerSetup) {
@@ -18,18 +19,18 @@ pub(super) fn quick(setup: &mut BrokerSetup) {
 }
 
 /// A broker with the topic T.
-pub(super) async fn start(queues: i32, adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, Peer) {
+pub(super) async fn start(queues: i32, adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, TestClient) {
     let broker = TestBroker::with(|setup| {
         quick(setup);
         adjust(setup);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", queues, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", queues).await;
     (broker, peer)
 }
 
-pub(super) async fn fill(peer: &mut Peer, topic: &str, queue_id: i32, count: usize) {
+pub(super) async fn fill(peer: &TestClient, topic: &str, queue_id: i32, count: usize) {
     assert_eq!(peer.call(batch(topic, queue_id, "", &vec![("", "x"); count])).await.code, 0);
     peer.wait_for_offset(topic, queue_id, count as i64).await;
 }
@@ -39,19 +40,19 @@ pub(super) fn pop_some(count: usize, invisible_time: i64) -> Command {
 }
 
 /// Sends a pop that waits for longer than any test. Returns its opaque.
-async fn park(broker: &TestBroker, peer: &mut Peer, request: Command) -> i32 {
+async fn park(broker: &TestBroker, peer: &TestClient, request: Command) -> i32 {
     let group = request.get("consumerGroup").unwrap().to_owned();
     let waiting = || broker.running().parts().popper.waiting("T", &group, -1);
     let before = waiting();
-    let opaque = peer.send(set(request, "pollTime", 600_000)).await;
+    let opaque = peer.write(set(request, "pollTime", 600_000)).await;
     until(|| waiting() > before).await;
     opaque
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fewer_revive_queues_lose_neither_messages_nor_acknowledgements() {
-    let (mut broker, mut peer) = start(1, |_| {}).await;
-    fill(&mut peer, "T", 0, 20).await;
+    let (mut broker, peer) = start(1, |_| {}).await;
+    fill(&peer, "T", 0, 20).await;
     let mut handles = Vec::new();
     for invisible_time in [600_000; 8].into_iter().chain([2000; 12]) {
         handles.push(taken(&peer.call(pop_some(1, invisible_time)).await).remove(0).1);
@@ -61,33 +62,33 @@ async fn fewer_revive_queues_lose_neither_messages_nor_acknowledgements() {
         setup.broker.revive_queue_num = 3;
     };
     broker.restart(fewer, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for handle in &handles[..8] {
         assert!(number(&peer.call(change("G", "T", handle, 100)).await, "reviveQid") < 3);
     }
-    assert_eq!(pop_all(&mut peer, &pop_some(32, 600_000), 20).await.len(), 20);
+    assert_eq!(pop_all(&peer, &pop_some(32, 600_000), 20).await.len(), 20);
     until(|| broker.running().parts().popper.taken("G", "T", 0).is_none()).await;
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_without_write_queues_still_gets_retries() {
-    let (broker, mut peer) = start(1, |setup| setup.broker.use_separate_retry_queue = true).await;
-    fill(&mut peer, "T", 0, 1).await;
+    let (broker, peer) = start(1, |setup| setup.broker.use_separate_retry_queue = true).await;
+    fill(&peer, "T", 0, 1).await;
     let topics = &broker.running().parts().topics;
     topics.update(vec![TopicConfig { write_queue_nums: 0, ..TopicConfig::new("T", 1, RW) }]).unwrap();
-    assert_eq!(pop_all(&mut peer, &pop_some(1, 100), 2).await[1].0.reconsume_times, 1);
+    assert_eq!(pop_all(&peer, &pop_some(1, 100), 2).await[1].0.reconsume_times, 1);
     broker.stop().await;
 }
 
 /// Light queues, and groups from version 4, have names of up to 255 bytes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pop_is_rejected_if_its_retry_topic_cannot_exist() {
-    let (broker, mut peer) =
+    let (broker, peer) =
         start(1, |setup| (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true)).await;
     let topic = format!("%LMQ%{}", "a".repeat(255 - "%RETRY%G_%LMQ%".len()));
-    peer.put("T", 0, &format!("INNER_MULTI_DISPATCH={topic};"), "x").await;
-    assert_eq!(pop_all(&mut peer, &set(pop("G", &topic, 0), "invisibleTime", 100), 2).await[1].0.reconsume_times, 1);
+    peer.send("T", 0, &format!("INNER_MULTI_DISPATCH={topic};"), "x").await;
+    assert_eq!(pop_all(&peer, &set(pop("G", &topic, 0), "invisibleTime", 100), 2).await[1].0.reconsume_times, 1);
     let rejected = peer.call(pop("GG", &topic, 0)).await;
     assert!(rejected.code == 29 && rejected.remark.unwrap().contains("255"));
     assert_eq!(bodies(&taken(&peer.call(pop("GG", &topic, 0).field("order", true)).await)), ["x"]);
@@ -97,19 +98,19 @@ async fn a_pop_is_rejected_if_its_retry_topic_cannot_exist() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pops_follow_the_settings_of_group_topic_and_broker() {
     for forbidden in ["group", "topic", "broker"] {
-        let (broker, mut peer) = start(1, |_| {}).await;
-        let mut waiting = vec![peer.send(notification(-1, 600_000)).await];
+        let (broker, peer) = start(1, |_| {}).await;
+        let mut waiting = vec![peer.write(notification(-1, 600_000)).await];
         for _ in 0..3 {
-            waiting.push(park(&broker, &mut peer, pop_some(1, 60_000)).await);
+            waiting.push(park(&broker, &peer, pop_some(1, 60_000)).await);
         }
         match forbidden {
-            "group" => peer.create_group("G", r#","consumeEnable":false"#).await,
-            "topic" => peer.create_topic("T", 1, 2).await,
+            "group" => _ = peer.ok(requests::create_group("G", r#","consumeEnable":false"#)).await,
+            "topic" => _ = peer.ok(set(requests::create_topic("T", 1), "perm", 2)).await,
             _ => _ = broker.running().parts().config.update(&[("brokerPermission", "2")]).unwrap(),
         }
-        send(&mut peer, "T", 0, &["x"]).await;
+        send(&peer, "T", 0, &["x"]).await;
         for opaque in waiting {
-            let response = peer.answer(opaque).await;
+            let response = peer.response(opaque).await;
             assert_eq!((response.code, response.body.len()), (16, 0), "{forbidden}");
         }
         assert!(broker.running().parts().popper.taken("G", "T", 0).is_none());
@@ -119,18 +120,18 @@ async fn waiting_pops_follow_the_settings_of_group_topic_and_broker() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_pops_see_a_new_queue_and_a_deletion() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let mut waiting = Vec::new();
     for _ in 0..3 {
-        waiting.push(park(&broker, &mut peer, pop_some(1, 60_000)).await);
+        waiting.push(park(&broker, &peer, pop_some(1, 60_000)).await);
     }
-    peer.create_topic("T", 2, RW).await;
-    send(&mut peer, "T", 1, &["new"]).await;
+    peer.create_topic("T", 2).await;
+    send(&peer, "T", 1, &["new"]).await;
     until(|| broker.running().parts().popper.taken("G", "T", 1).is_some()).await;
     assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
     let mut codes = Vec::new();
     for opaque in waiting {
-        codes.push(peer.answer(opaque).await.code);
+        codes.push(peer.response(opaque).await.code);
     }
     codes.sort_unstable();
     assert_eq!(codes, [0, 17, 17]);
@@ -139,37 +140,37 @@ async fn waiting_pops_see_a_new_queue_and_a_deletion() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newer_filter_of_a_group_counts() {
-    let (broker, mut peer) = start(1, |_| {}).await;
-    let old = park(&broker, &mut peer, pop_some(1, 60_000).field("exp", "old")).await;
-    let new = park(&broker, &mut peer, pop_some(1, 60_000).field("exp", "old || new")).await;
-    peer.put("T", 0, "TAGS=new;", "x").await;
-    assert_eq!(peer.answer(old).await.code, 210);
-    assert_eq!(bodies(&taken(&peer.answer(new).await)), ["x"]);
+    let (broker, peer) = start(1, |_| {}).await;
+    let old = park(&broker, &peer, pop_some(1, 60_000).field("exp", "old")).await;
+    let new = park(&broker, &peer, pop_some(1, 60_000).field("exp", "old || new")).await;
+    peer.send("T", 0, "TAGS=new;", "x").await;
+    assert_eq!(peer.response(old).await.code, 210);
+    assert_eq!(bodies(&taken(&peer.response(new).await)), ["x"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_in_v2_topics_reach_every_waiting_group() {
-    let (broker, mut peer) = start(1, |setup| setup.broker.enable_retry_topic_v2 = true).await;
-    send(&mut peer, "T", 0, &["x"]).await;
+    let (broker, peer) = start(1, |setup| setup.broker.enable_retry_topic_v2 = true).await;
+    send(&peer, "T", 0, &["x"]).await;
     let mut waiting = Vec::new();
     for group in 0..36 {
         let request = pop(&format!("G{group}"), "T", -1);
         assert_eq!(peer.call(set(request.clone(), "invisibleTime", 100)).await.code, 0);
-        waiting.push(peer.send(set(request, "pollTime", 600_000)).await);
+        waiting.push(peer.write(set(request, "pollTime", 600_000)).await);
     }
     for opaque in waiting {
-        assert_eq!(bodies(&taken(&peer.answer(opaque).await)), ["x"]);
+        assert_eq!(bodies(&taken(&peer.response(opaque).await)), ["x"]);
     }
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_fits_into_one_frame() {
-    let (broker, mut peer) = start(8, |_| {}).await;
+    let (broker, peer) = start(8, |_| {}).await;
     let body = "x".repeat(3_500_000);
     for queue in 0..8 {
-        peer.put("T", queue, "", &body).await;
+        peer.send("T", queue, "", &body).await;
     }
     for (group, ordered) in [("G", true), ("H", false)] {
         let peek = Command { code: RequestCode::PEEK_MESSAGE.0, ..pop(group, "T", -1) };
@@ -184,9 +185,9 @@ async fn a_response_fits_into_one_frame() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_queue_of_a_large_topic_starves() {
-    let (broker, mut peer) = start(128, |_| {}).await;
+    let (broker, peer) = start(128, |_| {}).await;
     for queue in 0..128 {
-        send(&mut peer, "T", queue, &[&queue.to_string()]).await;
+        send(&peer, "T", queue, &[&queue.to_string()]).await;
     }
     let mut unread: BTreeSet<i32> = (0..128).collect();
     // The chance that 5,000 fair pops miss a queue is 1 in 10^15.
@@ -196,7 +197,7 @@ async fn no_queue_of_a_large_topic_starves() {
         if unread.remove(&queue) && unread.is_empty() {
             break;
         }
-        send(&mut peer, "T", queue, &[&message.body]).await;
+        send(&peer, "T", queue, &[&message.body]).await;
     }
     assert_eq!(unread, BTreeSet::new());
     broker.stop().await;
@@ -205,9 +206,9 @@ async fn no_queue_of_a_large_topic_starves() {
 /// The store rejects writes with the same error as on a full disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_stored_is_an_error_and_can_be_repeated() {
-    let (broker, mut peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
+    let (broker, peer) = start(1, |setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
     let parts = broker.running().parts();
-    fill(&mut peer, "T", 0, 8).await;
+    fill(&peer, "T", 0, 8).await;
     let plain = taken(&peer.call(pop_some(3, 600_000)).await);
     let ordered = taken(&peer.call(pop("O", "T", 0).field("order", true)).await);
     let requests = [
@@ -233,9 +234,9 @@ async fn what_cannot_be_stored_is_an_error_and_can_be_repeated() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn buffered_acknowledgements_wait_for_a_writable_store() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let parts = broker.running().parts();
-    fill(&mut peer, "T", 0, 3).await;
+    fill(&peer, "T", 0, 3).await;
     parts.store.set_copied(true).unwrap();
     let messages = taken(&peer.call(pop_some(3, 600_000)).await);
     assert_eq!(peer.call(ack("G", "T", &messages[1].1)).await.code, 0);
@@ -249,9 +250,9 @@ async fn buffered_acknowledgements_wait_for_a_writable_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_rejects_acknowledgements_that_would_be_buffered() {
-    let (broker, mut peer) = start(1, |_| {}).await;
+    let (broker, peer) = start(1, |_| {}).await;
     let store = &broker.running().parts().store;
-    fill(&mut peer, "T", 0, 3).await;
+    fill(&peer, "T", 0, 3).await;
     // No flush succeeds, even when the cleaner has found the real disk empty.
     store.set_copied(true).unwrap();
     for (group, ordered) in [("G", false), ("O", true)] {
@@ -274,15 +275,15 @@ async fn an_existing_group_starts_a_new_queue_at_its_first_message() {
     let (mut broker, mut peer) = start(2, cold).await;
     let query = |group, queue| Command { code: RequestCode::QUERY_CONSUMER_OFFSET.0, ..pop(group, "T", queue) };
     let latest = |queue| set(pop("G", "T", queue), "initMode", 1);
-    fill(&mut peer, "T", 0, 6).await;
-    fill(&mut peer, "T", 1, 6).await;
+    fill(&peer, "T", 0, 6).await;
+    fill(&peer, "T", 1, 6).await;
     for queue in [0, 1] {
         assert_eq!(peer.call(query("G", queue)).await.code, 22, "the client chooses in queues older than the group");
         assert_eq!(taken(&peer.call(latest(queue)).await).len(), 1);
     }
-    peer.create_topic("T", 4, RW).await;
-    fill(&mut peer, "T", 2, 6).await;
-    fill(&mut peer, "T", 3, 6).await;
+    peer.create_topic("T", 4).await;
+    fill(&peer, "T", 2, 6).await;
+    fill(&peer, "T", 3, 6).await;
     for queue in [2, 3] {
         assert_eq!(peer.call(query("New", queue)).await.code, 22);
         assert_eq!(number(&peer.call(query("G", queue)).await, "offset"), 0);
@@ -295,16 +296,16 @@ async fn an_existing_group_starts_a_new_queue_at_its_first_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_demotion_ends_long_polls_and_forgets_what_is_in_flight() {
-    let (broker, mut peer) = start(1, |_| {}).await;
-    fill(&mut peer, "T", 0, 2).await;
+    let (broker, peer) = start(1, |_| {}).await;
+    fill(&peer, "T", 0, 2).await;
     let parts = broker.running().parts();
     for request in [pop("G", "T", 0), pop("Ordered", "T", 0).field("order", true)] {
         assert_eq!(taken(&peer.call(set(request, "invisibleTime", 600_000)).await).len(), 2);
     }
-    let waiting = peer.send(set(pop("G", "T", 0), "pollTime", 600_000)).await;
+    let waiting = peer.write(set(pop("G", "T", 0), "pollTime", 600_000)).await;
     until(|| parts.popper.waiting("T", "G", 0) == 1).await;
     parts.role_switch.take(1, broker::failover::NewRole::Slave { id: 1, master: None }).await.unwrap();
-    assert_eq!(peer.answer(waiting).await.code, 210);
+    assert_eq!(peer.response(waiting).await.code, 210);
     assert!(["G", "Ordered"].iter().all(|group| parts.popper.taken(group, "T", 0).is_none()));
     broker.stop().await;
 }

@@ -4,11 +4,11 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use broker::pop::TopicKind;
+use test_support::until;
 
-use super::pop::{RW, ack, bodies, change, fast, pop, send, set, taken};
+use super::pop::{ack, bodies, change, fast, pop, send, taken};
 use super::pop_look::notification;
-use crate::common::client::until;
-use crate::common::{LIMIT, Peer, TestBroker, batch};
+use crate::common::{LIMIT, TestBroker, TestClient, batch, set};
 
 /// Holds the turn of group G at queue 0 of topic T until the result is dropped, `limit` at most. The group must have
 /// popped from it.
@@ -25,9 +25,9 @@ fn hold_turn(broker: &TestBroker, limit: Duration) -> Sender<()> {
     release
 }
 
-async fn waiting(broker: &TestBroker, queue_id: i32, poll_time: u64) -> (Peer, i32) {
-    let mut peer = broker.connect().await;
-    let opaque = peer.send(set(set(pop("G", "T", queue_id), "pollTime", poll_time), "maxMsgNums", 1)).await;
+async fn waiting(broker: &TestBroker, queue_id: i32, poll_time: u64) -> (TestClient, i32) {
+    let peer = broker.connect().await;
+    let opaque = peer.write(set(set(pop("G", "T", queue_id), "pollTime", poll_time), "maxMsgNums", 1)).await;
     until(|| broker.running().parts().popper.waiting("T", "G", queue_id) == 1).await;
     (peer, opaque)
 }
@@ -36,16 +36,16 @@ async fn waiting(broker: &TestBroker, queue_id: i32, poll_time: u64) -> (Peer, i
 async fn a_pop_whose_time_is_over_takes_no_messages() {
     const POLL_TIME: u64 = 3000;
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    let (mut patient, first) = waiting(&broker, 0, 15_000).await;
-    let (mut late, second) = waiting(&broker, -1, POLL_TIME).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    let (patient, first) = waiting(&broker, 0, 15_000).await;
+    let (late, second) = waiting(&broker, -1, POLL_TIME).await;
     // The messages wake both. The second looks after the first, which waits for the turn.
     let turn = hold_turn(&broker, Duration::from_millis(POLL_TIME));
-    let sent = peer.send(batch("T", 0, "", &[("", "a"), ("", "b")])).await;
-    assert_eq!(peer.answer(sent).await.code, 0);
-    assert_eq!(bodies(&taken(&patient.answer(first).await)), ["a"]);
-    assert_eq!(late.answer(second).await.code, 210);
+    let sent = peer.write(batch("T", 0, "", &[("", "a"), ("", "b")])).await;
+    assert_eq!(peer.response(sent).await.code, 0);
+    assert_eq!(bodies(&taken(&patient.response(first).await)), ["a"]);
+    assert_eq!(late.response(second).await.code, 210);
     assert_eq!(bodies(&taken(&peer.call(set(pop("G", "T", 0), "pollTime", 5000)).await)), ["b"]);
     drop(turn);
     broker.stop().await;
@@ -54,10 +54,10 @@ async fn a_pop_whose_time_is_over_takes_no_messages() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_notification_needs_no_turn() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     assert_eq!(peer.call(pop("G", "T", 0)).await.code, 210);
-    peer.put("T", 0, "", "a").await;
+    peer.send("T", 0, "", "a").await;
     let turn = hold_turn(&broker, LIMIT);
     let answer = peer.call(notification(0, 0)).await;
     assert_eq!((answer.code, answer.get("hasMsg")), (0, Some("true")));
@@ -68,13 +68,13 @@ async fn a_notification_needs_no_turn() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pop_finds_a_message_behind_many_that_its_filter_drops() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     let dropped = [("", "x"); 1000];
     for _ in 0..3 {
         assert_eq!(peer.call(batch("T", 0, "", &dropped)).await.code, 0);
     }
-    peer.put("T", 0, "a=1;", "found").await;
+    peer.send("T", 0, "a=1;", "found").await;
     let filtered = pop("G", "T", 0).field("exp", "a = 1").field("expType", "SQL92");
     assert_eq!(bodies(&taken(&peer.call(set(filtered, "pollTime", 15_000)).await)), ["found"]);
     broker.stop().await;
@@ -86,16 +86,16 @@ async fn a_group_with_too_many_messages_in_flight_waits() {
     let parts = broker.running().parts();
     parts.config.update(&[("enablePopMessageThreshold", "true"), ("popInflightMessageThreshold", "1")]).unwrap();
     let in_flight = || parts.popper.taken("G", "T", 0).map_or(0, |taken| taken.in_flight);
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, RW).await;
-    send(&mut peer, "T", 0, &["a", "b", "c", "d"]).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
+    send(&peer, "T", 0, &["a", "b", "c", "d"]).await;
     let soon = set(set(pop("G", "T", 0), "maxMsgNums", 2), "invisibleTime", 1500);
     let first = taken(&peer.call(soon).await);
     assert_eq!((first.len(), in_flight()), (2, 2));
 
-    let (mut patient, opaque) = waiting(&broker, 0, 15_000).await;
+    let (patient, opaque) = waiting(&broker, 0, 15_000).await;
     assert_eq!(peer.call(ack("G", "T", &first[0].1)).await.code, 0);
-    let second = taken(&patient.answer(opaque).await);
+    let second = taken(&patient.response(opaque).await);
     assert_eq!((bodies(&second), in_flight()), (vec!["c"], 2), "an acknowledgement makes room");
     assert_eq!(peer.call(change("G", "T", &second[0].1, 60_000)).await.code, 0);
     assert_eq!(in_flight(), 2, "the message has a new time");
@@ -113,19 +113,19 @@ async fn a_group_with_too_many_messages_in_flight_waits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_wakes_any_number_of_groups() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for (topic, groups) in [("Few", 20), ("Many", 200)] {
-        peer.create_topic(topic, 1, RW).await;
-        let mut waiting = broker.connect().await;
+        peer.create_topic(topic, 1).await;
+        let waiting = broker.connect().await;
         let mut opaques = Vec::new();
         for group in 0..groups {
-            opaques.push(waiting.send(set(pop(&format!("G{group}"), topic, 0), "pollTime", 15_000)).await);
+            opaques.push(waiting.write(set(pop(&format!("G{group}"), topic, 0), "pollTime", 15_000)).await);
         }
         let last = format!("G{}", groups - 1);
         until(|| broker.running().parts().popper.waiting(topic, &last, 0) == 1).await;
-        peer.put(topic, 0, "", "x").await;
+        peer.send(topic, 0, "", "x").await;
         for opaque in opaques {
-            assert_eq!(bodies(&taken(&waiting.answer(opaque).await)), ["x"]);
+            assert_eq!(bodies(&taken(&waiting.response(opaque).await)), ["x"]);
         }
     }
     broker.stop().await;

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::client::{eventually, until};
-use crate::common::{LIMIT, Peer, TestBroker, batch, number, pull, records, set};
+use crate::common::{LIMIT, TestBroker, TestClient, batch, number, pull, records, set};
 use broker::pull::{Client, Request, Status, Subscription};
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::RecordView;
-
-const RW: i32 = 6;
+use test_cluster::requests;
+use test_support::{eventually, until};
 
 /// Returns code, remark, next, minimum and maximum offset.
 fn page(answer: &Command) -> (i32, &str, i64, i64, i64) {
@@ -21,7 +20,7 @@ fn page(answer: &Command) -> (i32, &str, i64, i64, i64) {
     )
 }
 
-async fn query_offset(peer: &mut Peer, group: &str, topic: &str, zero: Option<bool>) -> Command {
+async fn query_offset(peer: &TestClient, group: &str, topic: &str, zero: Option<bool>) -> Command {
     let mut command = Command::request(RequestCode::QUERY_CONSUMER_OFFSET)
         .field("consumerGroup", group)
         .field("topic", topic)
@@ -46,16 +45,16 @@ fn update_offset(group: &str, topic: &str, queue_id: i32, offset: Option<i64>) -
 #[tokio::test(flavor = "multi_thread")]
 async fn p_01_pull_status() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.create_group("GP", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_group("GP").await;
     // In an empty queue a pull can wait only at the beginning.
     let answer = peer.call(pull("GP", "T1", 0, 0, "*")).await;
     assert_eq!(page(&answer), (19, "NO_MESSAGE_IN_QUEUE", 0, 0, 0));
     let answer = peer.call(pull("GP", "T1", 0, 3, "*")).await;
     assert_eq!(page(&answer), (21, "NO_MESSAGE_IN_QUEUE", 0, 0, 0));
     for i in 0..5 {
-        peer.put("T1", 0, "", &format!("m{i}")).await;
+        peer.send("T1", 0, "", &format!("m{i}")).await;
     }
     for (offset, code, remark, next) in [
         (-1, 21, "OFFSET_TOO_SMALL", 0),
@@ -82,18 +81,18 @@ async fn a_large_pull_is_cut_by_a_set_limit_only() {
     const KEY: &str = "maxTransferCountOnMessageInMemory";
     let broker = TestBroker::start().await;
     let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
+    peer.create_topic("T1", 1).await;
     let inner = vec![("", "x"); 700];
     for _ in 0..2 {
         assert_eq!(peer.call(batch("T1", 0, "", &inner)).await.code, 0);
     }
-    let pulled = async |peer: &mut Peer, max: i32| {
+    let pulled = async |peer: &TestClient, max: i32| {
         let answer = peer.call(set(pull("GP", "T1", 0, 10, "*"), "maxMsgNums", max)).await;
         let count = records(&answer.body).len() as i64;
         assert_eq!(page(&answer), (0, "FOUND", 10 + count, 0, 1400));
         count
     };
-    let listed = async |peer: &mut Peer| {
+    let listed = async |peer: &TestClient| {
         let answer = peer.call(Command::request(RequestCode::GET_BROKER_CONFIG)).await;
         let lines = String::from_utf8(answer.body.to_vec()).unwrap();
         lines.lines().find_map(|line| line.strip_prefix(KEY)).map(str::to_owned)
@@ -113,10 +112,10 @@ async fn a_large_pull_is_cut_by_a_set_limit_only() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_without_a_connection() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     for (tag, body) in [("A", "m0"), ("B", "m1"), ("A", "m2")] {
-        peer.put("T1", 0, &format!("TAGS={tag}"), body).await;
+        peer.send("T1", 0, &format!("TAGS={tag}"), body).await;
     }
     peer.wait_for_offset("T1", 0, 3).await;
     let parts = broker.running().parts();
@@ -148,10 +147,10 @@ async fn a_read_without_a_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pulls_that_may_not_be_served() {
     let broker = TestBroker::with(|setup| setup.broker.auto_create_subscription_group = false).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.create_group("GP", "").await;
-    peer.create_group("GD", ",\"consumeEnable\":false").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_group("GP").await;
+    peer.ok(requests::create_group("GD", ",\"consumeEnable\":false")).await;
     let answer = peer.call(pull("Gnone", "T1", 0, 0, "*")).await;
     assert_eq!(answer.code, 26);
     let answer = peer.call(pull("GD", "T1", 0, 0, "*")).await;
@@ -175,15 +174,15 @@ async fn pulls_that_may_not_be_served() {
 #[tokio::test(flavor = "multi_thread")]
 async fn p_03_consumer_offset_query() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.put("T1", 0, "", "first").await;
-    let answer = query_offset(&mut peer, "Gnew", "T1", None).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "first").await;
+    let answer = query_offset(&peer, "Gnew", "T1", None).await;
     assert_eq!((answer.code, answer.get("offset")), (0, Some("0")));
-    let answer = query_offset(&mut peer, "Gnew", "T1", Some(false)).await;
+    let answer = query_offset(&peer, "Gnew", "T1", Some(false)).await;
     assert_eq!((answer.code, answer.get("offset")), (22, None));
     assert!(answer.remark.unwrap().contains("do not set to zero"));
-    let answer = query_offset(&mut peer, "Gnew", "Tnone", None).await;
+    let answer = query_offset(&peer, "Gnew", "Tnone", None).await;
     assert_eq!((answer.code, answer.get("offset")), (22, None));
     assert!(answer.remark.unwrap().ends_with("maybe this group consumer boot first"));
     broker.stop().await;
@@ -194,16 +193,16 @@ async fn p_03_consumer_offset_query() {
 async fn p_03_queues_that_begin_above_zero() {
     let small = |setup: &mut config::BrokerSetup| setup.store.mapped_file_size_commit_log = 102_400;
     let mut broker = TestBroker::with(small).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["DG", "T2"] {
-        peer.create_topic(topic, 1, RW).await;
+        peer.create_topic(topic, 1).await;
     }
     for i in 0..6 {
-        peer.put("DG", 0, "", &format!("old{i}")).await;
+        peer.send("DG", 0, "", &format!("old{i}")).await;
     }
     let body = "x".repeat(10_000);
     for _ in 0..40 {
-        peer.put("T2", 0, "", &body).await;
+        peer.send("T2", 0, "", &body).await;
     }
     drop(peer);
     let remove = |dir: std::path::PathBuf| {
@@ -214,9 +213,9 @@ async fn p_03_queues_that_begin_above_zero() {
         files[..2].iter().for_each(|file| std::fs::remove_file(file).unwrap());
     };
     broker.restart(small, remove).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["DG", "T2"] {
-        let answer = query_offset(&mut peer, "Gnew", topic, None).await;
+        let answer = query_offset(&peer, "Gnew", topic, None).await;
         assert_eq!((answer.code, answer.get("offset")), (22, None), "{topic}");
         assert_eq!(
             answer.remark.as_deref(),
@@ -236,7 +235,7 @@ async fn p_03_queues_that_begin_above_zero() {
     let answer = peer.call(pull("GP", "T2", 0, min, "*")).await;
     assert_eq!((answer.code, records(&answer.body)[0].queue_offset), (0, min));
 
-    let sent = peer.put("DG", 0, "", "new").await;
+    let sent = peer.send("DG", 0, "", "new").await;
     assert_eq!(number(&sent, "queueOffset"), 6);
     let answer = peer.call(pull("GP", "DG", 0, 0, "*")).await;
     assert_eq!(page(&answer), (21, "OFFSET_TOO_SMALL", 6, 6, 7));
@@ -249,9 +248,9 @@ async fn p_03_queues_that_begin_above_zero() {
 async fn groups_that_may_not_consume() {
     let broker = TestBroker::start().await;
     let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.put("T1", 0, "", "m").await;
-    let heartbeat = async |peer: &mut Peer, group: &str, model: &str| {
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "m").await;
+    let heartbeat = async |peer: &TestClient, group: &str, model: &str| {
         let body = format!(
             r#"{{"clientID":"c","consumerDataSet":[{{"groupName":"{group}","consumeType":"CONSUME_PASSIVELY","messageModel":"{model}","subscriptionDataSet":[{{"topic":"T1","subString":"*","subVersion":1}}]}}],"producerDataSet":[]}}"#
         );
@@ -265,23 +264,23 @@ async fn groups_that_may_not_consume() {
     };
     let by = |kind: &str, remark: &str| (16, Some(kind.to_owned()), remark.to_owned());
 
-    peer.create_group("GX", ",\"consumeEnable\":false").await;
+    peer.ok(requests::create_group("GX", ",\"consumeEnable\":false")).await;
     heartbeat(&mut peer, "GX", "CLUSTERING").await;
     let expected = by("2", "subscription group no permission, GX");
     assert_eq!(judged(peer.call(ask("GX")).await), expected);
     // A change of the settings takes effect at once, in both directions.
-    peer.create_group("GX", "").await;
+    peer.create_group("GX").await;
     assert_eq!(peer.call(ask("GX")).await.code, 0);
-    peer.create_group("GX", ",\"consumeEnable\":false").await;
+    peer.ok(requests::create_group("GX", ",\"consumeEnable\":false")).await;
     assert_eq!(judged(peer.call(ask("GX")).await), expected);
 
-    peer.create_group("GB", ",\"consumeBroadcastEnable\":false").await;
+    peer.ok(requests::create_group("GB", ",\"consumeBroadcastEnable\":false")).await;
     heartbeat(&mut peer, "GB", "BROADCASTING").await;
     let expected = by("4", "the consumer group[GB] can not consume by broadcast way");
     assert_eq!(judged(peer.call(ask("GB")).await), expected);
     // Java checks the message model of the heartbeat; a subscription in the request is accepted.
     assert_eq!(peer.call(pull("GB", "T1", 0, 0, "*")).await.code, 0);
-    peer.create_group("GB2", ",\"consumeBroadcastEnable\":false").await;
+    peer.ok(requests::create_group("GB2", ",\"consumeBroadcastEnable\":false")).await;
     heartbeat(&mut peer, "GB2", "CLUSTERING").await;
     assert_eq!(peer.call(ask("GB2")).await.code, 0);
     broker.stop().await;
@@ -290,11 +289,11 @@ async fn groups_that_may_not_consume() {
 #[tokio::test(flavor = "multi_thread")]
 async fn p_05_pull_subscription_check() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.create_topic("T2", 1, RW).await;
-    peer.create_group("GSV", "").await;
-    peer.put("T1", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_topic("T2", 1).await;
+    peer.create_group("GSV").await;
+    peer.send("T1", 0, "", "m").await;
     let heartbeat = r#"{"clientID":"c1","consumerDataSet":[{"consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","consumeType":"CONSUME_PASSIVELY","groupName":"GSV","messageModel":"CLUSTERING","subscriptionDataSet":[{"classFilterMode":false,"codeSet":[],"expressionType":"TAG","subString":"*","subVersion":100,"tagsSet":[],"topic":"T1"}],"unitMode":false}],"producerDataSet":[]}"#;
     let answer = peer.call(Command::request(RequestCode::HEART_BEAT).body(heartbeat.as_bytes().to_vec())).await;
     assert_eq!(answer.code, 0);
@@ -320,9 +319,9 @@ async fn p_05_pull_subscription_check() {
 #[tokio::test(flavor = "multi_thread")]
 async fn p_06_consumer_offset_update() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.create_group("GP", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_group("GP").await;
     for (command, code) in [
         (update_offset("GP", "Nope", 0, Some(1)), 17),
         (update_offset("Gunknown", "T1", 0, Some(1)), 26),
@@ -334,7 +333,7 @@ async fn p_06_consumer_offset_update() {
     }
     for offset in [500_000, 1] {
         assert_eq!(peer.call(update_offset("GP", "T1", 0, Some(offset))).await.code, 0);
-        let answer = query_offset(&mut peer, "GP", "T1", None).await;
+        let answer = query_offset(&peer, "GP", "T1", None).await;
         assert_eq!((answer.code, number(&answer, "offset")), (0, offset));
     }
     broker.stop().await;
@@ -343,19 +342,19 @@ async fn p_06_consumer_offset_update() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pull_can_commit_an_offset() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
-    peer.put("T1", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "m").await;
     let ask = set(set(pull("GP", "T1", 0, 0, "*"), "sysFlag", 5), "commitOffset", 42);
     assert_eq!(peer.call(ask).await.code, 0);
-    assert_eq!(number(&query_offset(&mut peer, "GP", "T1", None).await, "offset"), 42);
+    assert_eq!(number(&query_offset(&peer, "GP", "T1", None).await, "offset"), 42);
     broker.stop().await;
 }
 
 async fn filtered(queue_file: i32, expected: &[i64]) {
     let broker = TestBroker::with(|setup| setup.store.mapped_file_size_consume_queue = queue_file).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TF", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TF", 1).await;
     let inner = vec![("TAGS=A;", "x"); 100];
     for _ in 0..10 {
         assert_eq!(peer.call(batch("TF", 0, "", &inner)).await.code, 0);
@@ -386,19 +385,19 @@ fn waiting(group: &str, topic: &str, offset: i64, millis: i64) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn p_08_long_polling() {
     let broker = TestBroker::start().await;
-    let (mut consumer, mut producer) = (broker.connect().await, broker.connect().await);
-    producer.create_topic("TL", 1, RW).await;
+    let (consumer, producer) = (broker.connect().await, broker.connect().await);
+    producer.create_topic("TL", 1).await;
     let start = Instant::now();
-    let opaque = consumer.send(waiting("GL", "TL", 0, 3000)).await;
-    let answer = consumer.answer(opaque).await;
+    let opaque = consumer.write(waiting("GL", "TL", 0, 3000)).await;
+    let answer = consumer.response(opaque).await;
     assert_eq!(page(&answer), (19, "NO_MESSAGE_IN_QUEUE", 0, 0, 0));
     assert!(start.elapsed() >= Duration::from_secs(3));
     assert_eq!(broker.running().parts().puller.waiting(), 0);
 
-    let opaque = consumer.send(waiting("GL", "TL", 0, 600_000)).await;
+    let opaque = consumer.write(waiting("GL", "TL", 0, 600_000)).await;
     wait_for_waiters(&broker, 1).await;
-    producer.put("TL", 0, "TAGS=x;", "hello").await;
-    let answer = consumer.answer(opaque).await;
+    producer.send("TL", 0, "TAGS=x;", "hello").await;
+    let answer = consumer.response(opaque).await;
     assert_eq!(page(&answer), (0, "FOUND", 1, 0, 1));
     assert_eq!(records(&answer.body)[0].body, "hello");
     assert!(consumer.next(Duration::from_millis(700)).await.is_none(), "a second answer");
@@ -412,24 +411,24 @@ async fn wait_for_waiters(broker: &TestBroker, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_with_a_filter_waits_for_its_tag() {
     let broker = TestBroker::start().await;
-    let (mut consumer, mut producer) = (broker.connect().await, broker.connect().await);
-    producer.create_topic("TW", 1, RW).await;
+    let (consumer, producer) = (broker.connect().await, broker.connect().await);
+    producer.create_topic("TW", 1).await;
     let ask = |millis: i64| set(waiting("GW", "TW", 0, millis), "subscription", "Aa || c");
-    let opaque = consumer.send(ask(15_000)).await;
+    let opaque = consumer.write(ask(15_000)).await;
     wait_for_waiters(&broker, 1).await;
     let inner = vec![("TAGS=no;", "x"); 900];
     assert_eq!(producer.call(batch("TW", 0, "", &inner)).await.code, 0);
     assert!(consumer.next(Duration::from_millis(300)).await.is_none());
-    producer.put("TW", 0, "TAGS=BB;", "same hash").await;
-    let answer = consumer.answer(opaque).await;
+    producer.send("TW", 0, "TAGS=BB;", "same hash").await;
+    let answer = consumer.response(opaque).await;
     assert_eq!((answer.code, number(&answer, "nextBeginOffset")), (0, 901));
     assert_eq!(records(&answer.body)[0].body, "same hash");
 
     // No message matches until the time limit; the answer is that of a pull that does not wait.
-    let opaque = consumer.send(set(set(ask(3000), "queueOffset", 901), "subscription", "zz")).await;
+    let opaque = consumer.write(set(set(ask(3000), "queueOffset", 901), "subscription", "zz")).await;
     wait_for_waiters(&broker, 1).await;
-    producer.put("TW", 0, "TAGS=no;", "y").await;
-    let answer = consumer.answer(opaque).await;
+    producer.send("TW", 0, "TAGS=no;", "y").await;
+    let answer = consumer.response(opaque).await;
     assert_eq!(page(&answer), (20, "NO_MATCHED_MESSAGE", 902, 0, 902));
     broker.stop().await;
 }
@@ -439,10 +438,10 @@ async fn a_waiter_with_a_filter_waits_for_its_tag() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_with_tags_of_before_asks_again() {
     let broker = TestBroker::start().await;
-    let (mut consumer, mut producer) = (broker.connect().await, broker.connect().await);
-    producer.create_topic("TW", 1, RW).await;
-    producer.create_group("GW", "").await;
-    let subscribe = async |consumer: &mut Peer, tag: &str, code: i32, version: i64| {
+    let (mut consumer, producer) = (broker.connect().await, broker.connect().await);
+    producer.create_topic("TW", 1).await;
+    producer.create_group("GW").await;
+    let subscribe = async |consumer: &TestClient, tag: &str, code: i32, version: i64| {
         let body = format!(
             r#"{{"clientID":"c1","consumerDataSet":[{{"consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","consumeType":"CONSUME_PASSIVELY","groupName":"GW","messageModel":"CLUSTERING","subscriptionDataSet":[{{"classFilterMode":false,"codeSet":[{code}],"expressionType":"TAG","subString":"{tag}","subVersion":{version},"tagsSet":["{tag}"],"topic":"TW"}}],"unitMode":false}}],"producerDataSet":[]}}"#
         );
@@ -452,40 +451,40 @@ async fn a_waiter_with_tags_of_before_asks_again() {
         set(set(waiting("GW", "TW", offset, millis), "sysFlag", 2), "subVersion", version)
     };
     subscribe(&mut consumer, "A", 65, 100).await;
-    let waits = consumer.send(ask(0, 100, 15_000)).await;
+    let waits = consumer.write(ask(0, 100, 15_000)).await;
     wait_for_waiters(&broker, 1).await;
     subscribe(&mut consumer, "B", 66, 101).await;
-    producer.put("TW", 0, "TAGS=B;", "wanted now").await;
-    let answer = consumer.answer(waits).await;
+    producer.send("TW", 0, "TAGS=B;", "wanted now").await;
+    let answer = consumer.response(waits).await;
     assert_eq!(page(&answer), (20, "NO_MATCHED_MESSAGE", 0, 0, 1));
     let answer = consumer.call(ask(0, 101, 15_000)).await;
     assert_eq!((answer.code, records(&answer.body)[0].body.as_str()), (0, "wanted now"));
 
     // The same holds at the time limit, but not if only the version has changed.
-    let waits = consumer.send(ask(1, 101, 3_000)).await;
+    let waits = consumer.write(ask(1, 101, 3_000)).await;
     wait_for_waiters(&broker, 1).await;
     subscribe(&mut consumer, "A", 65, 102).await;
-    assert_eq!(page(&consumer.answer(waits).await), (20, "NO_MATCHED_MESSAGE", 1, 0, 1));
-    let waits = consumer.send(ask(1, 102, 15_000)).await;
+    assert_eq!(page(&consumer.response(waits).await), (20, "NO_MATCHED_MESSAGE", 1, 0, 1));
+    let waits = consumer.write(ask(1, 102, 15_000)).await;
     wait_for_waiters(&broker, 1).await;
     subscribe(&mut consumer, "A", 65, 103).await;
-    producer.put("TW", 0, "TAGS=A;", "at once").await;
-    assert_eq!(page(&consumer.answer(waits).await), (0, "FOUND", 2, 0, 2));
+    producer.send("TW", 0, "TAGS=A;", "at once").await;
+    assert_eq!(page(&consumer.response(waits).await), (0, "FOUND", 2, 0, 2));
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_of_a_closed_connection_go() {
     let broker = TestBroker::start().await;
-    let mut producer = broker.connect().await;
-    producer.create_topic("TC", 1, RW).await;
-    let mut consumer = broker.connect().await;
-    consumer.send(waiting("GC", "TC", 0, 600_000)).await;
+    let producer = broker.connect().await;
+    producer.create_topic("TC", 1).await;
+    let consumer = broker.connect().await;
+    consumer.write(waiting("GC", "TC", 0, 600_000)).await;
     wait_for_waiters(&broker, 1).await;
     drop(consumer);
     // The broker drops such a pull when it finds it, here at the next message.
     eventually(async || {
-        producer.put("TC", 0, "", "m").await;
+        producer.send("TC", 0, "", "m").await;
         broker.running().parts().puller.waiting() == 0
     })
     .await;
@@ -497,13 +496,13 @@ async fn waiters_of_a_closed_connection_go() {
 async fn very_many_waiters_on_one_queue() {
     const WAITERS: usize = 10_000;
     let broker = TestBroker::start().await;
-    let (mut consumer, mut producer) = (broker.connect().await, broker.connect().await);
-    producer.create_topic("TV", 1, RW).await;
+    let (consumer, producer) = (broker.connect().await, broker.connect().await);
+    producer.create_topic("TV", 1).await;
     for _ in 0..WAITERS {
-        consumer.send(waiting("GV", "TV", 0, 600_000)).await;
+        consumer.write(waiting("GV", "TV", 0, 600_000)).await;
     }
     wait_for_waiters(&broker, WAITERS).await;
-    producer.put("TV", 0, "", "for all").await;
+    producer.send("TV", 0, "", "for all").await;
     for _ in 0..WAITERS {
         let answer = consumer.next(LIMIT).await.expect("an answer");
         assert_eq!(page(&answer), (0, "FOUND", 1, 0, 1));
@@ -516,11 +515,11 @@ async fn very_many_waiters_on_one_queue() {
 async fn many_consumers_miss_nothing() {
     const MESSAGES: i64 = 400;
     let broker = TestBroker::start().await;
-    let mut producer = broker.connect().await;
-    producer.create_topic("TM", 1, RW).await;
+    let producer = broker.connect().await;
+    producer.create_topic("TM", 1).await;
     let mut consumers = Vec::new();
     for i in 0..6 {
-        let mut peer = broker.connect().await;
+        let peer = broker.connect().await;
         consumers.push(tokio::spawn(async move {
             let (mut offset, mut seen) = (0, 0);
             while offset < MESSAGES {
@@ -536,7 +535,7 @@ async fn many_consumers_miss_nothing() {
         }));
     }
     for i in 0..MESSAGES {
-        producer.put("TM", 0, "", &format!("m{i}")).await;
+        producer.send("TM", 0, "", &format!("m{i}")).await;
     }
     for consumer in consumers {
         let seen = tokio::time::timeout(LIMIT, consumer).await.unwrap().unwrap();
@@ -552,8 +551,8 @@ async fn short_polling() {
         setup.broker.short_polling_time_mills = 300;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TS", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TS", 1).await;
     let start = Instant::now();
     let answer = peer.call(waiting("GS", "TS", 0, 600_000)).await;
     assert_eq!(answer.code, 19);
@@ -564,8 +563,8 @@ async fn short_polling() {
 #[tokio::test(flavor = "multi_thread")]
 async fn p_10_offset_admin_reads() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     for (topic, queue_id) in [("Tunk", 0), ("T1", 9)] {
         let ask = |code| Command::request(code).field("topic", topic).field("queueId", queue_id);
         for code in [RequestCode::GET_MAX_OFFSET, RequestCode::GET_MIN_OFFSET] {
@@ -586,8 +585,8 @@ async fn p_10_offset_admin_reads() {
 #[tokio::test(flavor = "multi_thread")]
 async fn s_01_search_by_timestamp() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     assert_eq!(peer.call(batch("TT", 0, "", &[("", "a"), ("", "b"), ("", "c")])).await.code, 0);
     tokio::time::sleep(Duration::from_millis(20)).await;
     assert_eq!(peer.call(batch("TT", 0, "", &[("", "d"), ("", "e")])).await.code, 0);
@@ -612,10 +611,10 @@ async fn s_01_search_by_timestamp() {
 #[tokio::test(flavor = "multi_thread")]
 async fn q_01_tag_filter() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TTC", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TTC", 1).await;
     for (properties, body) in [("TAGS=Aa;", "Aa"), ("TAGS=BB;", "BB"), ("", "none")] {
-        peer.put("TTC", 0, properties, body).await;
+        peer.send("TTC", 0, properties, body).await;
     }
     for expression in ["Aa", "a || Aa"] {
         let answer = peer.call(pull("GQ", "TTC", 0, 0, expression)).await;
@@ -628,11 +627,11 @@ async fn q_01_tag_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn z_01_a_reset_offset_is_given_once() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TZ", 1, RW).await;
-    peer.create_group("GZ", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TZ", 1).await;
+    peer.create_group("GZ").await;
     for _ in 0..10 {
-        peer.put("TZ", 0, "", "m").await;
+        peer.send("TZ", 0, "", "m").await;
     }
     assert_eq!(peer.call(update_offset("GZ", "TZ", 0, Some(8))).await.code, 0);
     broker.running().parts().offsets.assign_reset("GZ", "TZ", 0, 0);
@@ -643,17 +642,17 @@ async fn z_01_a_reset_offset_is_given_once() {
     assert_eq!(page(&answer), (21, "OFFSET_RESET", 0, 0, 10));
     let answer = peer.call(pull("GZ", "TZ", 0, 8, "*")).await;
     assert_eq!(page(&answer), (0, "FOUND", 10, 0, 10));
-    assert_eq!(number(&query_offset(&mut peer, "GZ", "TZ", None).await, "offset"), 0);
+    assert_eq!(number(&query_offset(&peer, "GZ", "TZ", None).await, "offset"), 0);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn m_07_topic_permission() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("Tro", 1, 4).await;
-    peer.create_topic("Two", 1, 2).await;
-    peer.put("Tro", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.ok(set(requests::create_topic("Tro", 1), "perm", 4)).await;
+    peer.ok(set(requests::create_topic("Two", 1), "perm", 2)).await;
+    peer.send("Tro", 0, "", "m").await;
     let answer = peer.call(pull("G", "Two", 0, 0, "*")).await;
     assert_eq!((answer.code, answer.get("forbiddenType")), (16, Some("3")));
     assert_eq!(answer.remark.as_deref(), Some("the topic[Two] pulling message is forbidden"));

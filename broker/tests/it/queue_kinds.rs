@@ -2,15 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::client::until;
-use crate::common::{Peer, TestBroker, batch, message, number, pull, records, set};
+use crate::common::{TestBroker, TestClient, batch, message, number, pull, records, set};
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use store::record::{RecordView, sys_flag};
+use test_support::until;
 
 const RW: i32 = 6;
 
-async fn create_batch_topic(peer: &mut Peer, name: &str) {
+async fn create_batch_topic(peer: &TestClient, name: &str) {
     let command = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
         .field("topic", name)
         .field("defaultTopic", "TBW102")
@@ -41,9 +41,9 @@ const INNER: i32 = sys_flag::INNER_BATCH | sys_flag::NEED_UNWRAP;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_stays_one_record_in_a_batch_topic() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    create_batch_topic(&mut peer, "TB").await;
-    peer.create_group("G1", "").await;
+    let peer = broker.connect().await;
+    create_batch_topic(&peer, "TB").await;
+    peer.create_group("G1").await;
     let two = [("KEYS=a;", "one"), ("", "two!")];
     let body_len = batch("TB", 0, "", &two).body.len();
     let answer = peer.call(batch("TB", 0, "UNIQ_KEY=U1;WAIT=true;INNER_BASE=9;", &two)).await;
@@ -54,7 +54,7 @@ async fn a_batch_stays_one_record_in_a_batch_topic() {
     let plain = peer.call(batch("TB", 0, "", &two)).await;
     assert_eq!((number(&plain, "queueOffset"), plain.get("batchUniqId")), (2, None));
     assert_eq!(plain.get("msgId").map(|ids| ids.split(',').count()), Some(2));
-    let single = peer.put("TB", 0, "UNIQ_KEY=S;", "alone").await;
+    let single = peer.send("TB", 0, "UNIQ_KEY=S;", "alone").await;
     assert_eq!((number(&single, "queueOffset"), single.get("batchUniqId")), (4, None));
     // The broker ignores a number of messages in the request.
     let again = peer.call(batch("TB", 0, "UNIQ_KEY=U2;INNER_NUM=9;", &[("", "x"), ("", "y"), ("", "z")])).await;
@@ -87,14 +87,14 @@ async fn a_batch_stays_one_record_in_a_batch_topic() {
     assert_eq!((shapes(&few.body).len(), number(&few, "nextBeginOffset")), (2, 3));
     // A waiting consumer gets the next batch as a whole.
     let waiting = set(set(pull("G1", "TB", 0, 8, "*"), "sysFlag", 6), "suspendTimeoutMillis", 15_000);
-    let mut waiter = broker.connect().await;
-    let opaque = waiter.send(waiting).await;
+    let waiter = broker.connect().await;
+    let opaque = waiter.write(waiting).await;
     peer.call(batch("TB", 0, "UNIQ_KEY=U3;", &two)).await;
-    let woken = waiter.answer(opaque).await;
+    let woken = waiter.response(opaque).await;
     assert_eq!((woken.code, number(&woken, "nextBeginOffset"), shapes(&woken.body).len()), (0, 10, 1));
 
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let after = peer.call(batch("TB", 0, "UNIQ_KEY=U4;", &two)).await;
     assert_eq!(number(&after, "queueOffset"), 10);
     broker.stop().await;
@@ -103,9 +103,9 @@ async fn a_batch_stays_one_record_in_a_batch_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_topic_refuses_other_messages() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    create_batch_topic(&mut peer, "TB").await;
-    peer.create_topic("TS", 1, RW).await;
+    let peer = broker.connect().await;
+    create_batch_topic(&peer, "TB").await;
+    peer.create_topic("TS", 1).await;
     let two = [("", "a"), ("", "b")];
     let mut broken = batch("TB", 0, "UNIQ_KEY=U;", &two);
     broken.body = broken.body.slice(..broken.body.len() - 3);
@@ -141,13 +141,13 @@ fn offset_request(code: RequestCode, group: &str, topic: &str, queue_id: i32) ->
 #[tokio::test(flavor = "multi_thread")]
 async fn light_queues_exist_without_being_created() {
     let mut broker = TestBroker::with(light).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
     let topics = broker.running().parts().topics.len();
     let groups = broker.running().parts().groups.names().len();
     for i in 0..6 {
         let names = if i % 2 == 0 { "%LMQ%a" } else { "%LMQ%b,%LMQ%a" };
-        peer.put("T", i % 2, &format!("TAGS=t{};INNER_MULTI_DISPATCH={names};", i % 2), &format!("m{i}")).await;
+        peer.send("T", i % 2, &format!("TAGS=t{};INNER_MULTI_DISPATCH={names};", i % 2), &format!("m{i}")).await;
     }
     let found = peer.call(pull("%LMQ%g", "%LMQ%a", 0, 0, "*")).await;
     assert_eq!((found.code, number(&found, "nextBeginOffset"), number(&found, "minOffset")), (0, 6, 0));
@@ -161,14 +161,14 @@ async fn light_queues_exist_without_being_created() {
     // The topic has one queue; other queue ids are refused as for any topic.
     assert_eq!(peer.call(pull("%LMQ%g", "%LMQ%a", 1, 0, "*")).await.code, 29);
     // This message goes directly to a light queue.
-    assert_eq!(number(&peer.put("%LMQ%b", 0, "", "direct").await, "queueOffset"), 3);
+    assert_eq!(number(&peer.send("%LMQ%b", 0, "", "direct").await, "queueOffset"), 3);
     // A pull can wait at a light queue without messages.
     let waiting = set(set(pull("G", "%LMQ%new", 0, 0, "*"), "sysFlag", 6), "suspendTimeoutMillis", 15_000);
-    let mut waiter = broker.connect().await;
-    let opaque = waiter.send(waiting).await;
+    let waiter = broker.connect().await;
+    let opaque = waiter.write(waiting).await;
     until(|| broker.running().parts().puller.waiting() > 0).await;
-    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%new;", "late").await;
-    assert_eq!(records(&waiter.answer(opaque).await.body)[0].body, "late");
+    peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%new;", "late").await;
+    assert_eq!(records(&waiter.response(opaque).await.body)[0].body, "late");
 
     // The offsets belong to a group of light queues and to an ordinary one.
     for (group, offset) in [("%LMQ%g", 4), ("G", 5)] {
@@ -186,7 +186,7 @@ async fn light_queues_exist_without_being_created() {
             assert!(!topics.contains("%LMQ%"), "{topics}");
         })
         .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for (group, offset) in [("%LMQ%g", 4), ("G", 5)] {
         let answer = peer.call(offset_request(RequestCode::QUERY_CONSUMER_OFFSET, group, "%LMQ%a", 0)).await;
         assert_eq!(number(&answer, "offset"), offset, "{group}");
@@ -203,16 +203,16 @@ async fn light_queues_are_limited_and_off_by_default() {
         setup.store.max_lmq_consume_queue_num = 1;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
+    let peer = broker.connect().await;
+    peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
     let refused = peer.call(message("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a,%LMQ%b;", "m")).await;
     assert_eq!(refused.code, 2017);
     assert_eq!(refused.remark.as_deref(), Some("[LMQ_CONSUME_QUEUE_NUM_EXCEEDED]lmq consume queue num exceeded."));
-    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
+    peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
     assert_eq!((peer.max_offset("T", 0).await, peer.max_offset("%LMQ%a", 0).await), (2, 2));
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    peer.put("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
+    let peer = broker.connect().await;
+    peer.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%a;", "m").await;
     assert_eq!((peer.max_offset("T", 0).await, peer.max_offset("%LMQ%a", 0).await), (3, 2));
     assert_eq!(peer.call(pull("G", "%LMQ%a", 0, 0, "*")).await.code, 17);
     broker.stop().await;
@@ -229,9 +229,9 @@ async fn delayed_messages_in_extended_queues_are_on_time() {
     for lost in [false, true] {
         let mut broker = TestBroker::with(extended).await;
         let mut peer = broker.connect().await;
-        peer.create_topic("T", 1, RW).await;
+        peer.create_topic("T", 1).await;
         let sent = Instant::now();
-        peer.put("T", 0, "DELAY=2;", "late").await;
+        peer.send("T", 0, "DELAY=2;", "late").await;
         if lost {
             broker.restart(extended, |dir| std::fs::remove_dir_all(dir.join("consumequeue_ext")).unwrap()).await;
             peer = broker.connect().await;

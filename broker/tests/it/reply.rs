@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::common::client::until;
-use crate::common::{LIMIT, Peer, TestBroker, message, number, pull, records, separated, set};
+use crate::common::{LIMIT, TestBroker, TestClient, message, number, pull, records, separated, set};
 use remoting::wire::{FLAG_ONEWAY, FLAG_RESPONSE};
 use remoting::{Command, RequestCode, SerializeType};
+use test_support::until;
 
 const REPLY_TOPIC: &str = "C1_REPLY_TOPIC";
 const PUSH: i32 = RequestCode::PUSH_REPLY_MESSAGE_TO_CLIENT.0;
@@ -35,19 +35,19 @@ fn reply_v2(properties: &str, body: &str) -> Command {
 }
 
 /// Sends a heartbeat of a producer, as a client does before its first request.
-async fn join(peer: &mut Peer, client_id: &str) {
+async fn join(peer: &TestClient, client_id: &str) {
     let body = format!(r#"{{"clientID":"{client_id}","consumerDataSet":[],"producerDataSet":[{{"groupName":"PG"}}]}}"#);
     assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body.into_bytes())).await.code, 0);
 }
 
 /// Waits for a pushed reply and answers it with a code.
-async fn confirm(peer: &mut Peer, code: i32) -> Command {
+async fn confirm(peer: &TestClient, code: i32) -> Command {
     let pushed = peer.next(LIMIT).await.expect("a pushed reply");
     assert_eq!((pushed.code, pushed.flag), (PUSH, 0));
     let answer = Command { code, flag: FLAG_RESPONSE, opaque: pushed.opaque, ..Command::request(RequestCode(0)) };
     let mut bytes = Vec::new();
     answer.encode(SerializeType::Json, &mut bytes);
-    peer.send_raw(&bytes).await;
+    peer.write_raw(&bytes).await;
     pushed
 }
 
@@ -62,10 +62,10 @@ fn entries(properties: &str) -> Vec<(&str, &str)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn m_08_request_and_reply() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.create_group("GP", "").await;
-    peer.put("T1", 0, "", "a question").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_group("GP").await;
+    peer.send("T1", 0, "", "a question").await;
     let found = records(&peer.call(pull("GP", "T1", 0, 0, "*")).await.body);
     assert_eq!(found[0].property("CLUSTER"), Some("C1"));
 
@@ -96,11 +96,11 @@ async fn m_08_request_and_reply() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_reaches_the_client_that_asked() {
     let broker = TestBroker::start().await;
-    let (mut requester, mut replier) = (broker.connect().await, broker.connect().await);
-    join(&mut requester, "127.0.0.1@requester").await;
+    let (requester, replier) = (broker.connect().await, broker.connect().await);
+    join(&requester, "127.0.0.1@requester").await;
     let properties = "MSG_TYPE=reply;REPLY_TO_CLIENT=127.0.0.1@requester;UNIQ_KEY=7F00;TTL=8000;CORRELATION_ID=c1";
-    let opaque = replier.send(reply_v2(properties, "reply to ask")).await;
-    let pushed = confirm(&mut requester, 0).await;
+    let opaque = replier.write(reply_v2(properties, "reply to ask")).await;
+    let pushed = confirm(&requester, 0).await;
 
     let local = replier.local().to_string();
     let stored_at = broker.running().parts().identity.addr.clone();
@@ -143,7 +143,7 @@ async fn a_reply_reaches_the_client_that_asked() {
     );
     assert!(properties.ends_with('\x02'));
 
-    let answer = replier.answer(opaque).await;
+    let answer = replier.response(opaque).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (0, None));
     assert_eq!(answer.get("msgId").map(str::len), Some(32));
     assert_eq!((number(&answer, "queueId"), number(&answer, "queueOffset")), (0, 0));
@@ -157,25 +157,25 @@ async fn a_reply_reaches_the_client_that_asked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_that_are_not_stored() {
     let broker = TestBroker::with(|setup| setup.broker.store_reply_message_enable = false).await;
-    let (mut requester, mut replier) = (broker.connect().await, broker.connect().await);
-    join(&mut requester, "asks").await;
-    let opaque = replier.send(reply("REPLY_TO_CLIENT=asks", "yes")).await;
-    assert_eq!(confirm(&mut requester, 0).await.body, "yes");
-    let answer = replier.answer(opaque).await;
+    let (requester, replier) = (broker.connect().await, broker.connect().await);
+    join(&requester, "asks").await;
+    let opaque = replier.write(reply("REPLY_TO_CLIENT=asks", "yes")).await;
+    assert_eq!(confirm(&requester, 0).await.body, "yes");
+    let answer = replier.response(opaque).await;
     assert_eq!((answer.code, answer.get("msgId"), number(&answer, "queueOffset")), (0, Some("0"), 0));
 
     // The client refuses the reply.
-    let opaque = replier.send(reply("REPLY_TO_CLIENT=asks", "no")).await;
-    confirm(&mut requester, 1).await;
-    let answer = replier.answer(opaque).await;
+    let opaque = replier.write(reply("REPLY_TO_CLIENT=asks", "no")).await;
+    confirm(&requester, 1).await;
+    let answer = replier.response(opaque).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some("push reply message to asksfail.")));
     assert_eq!((answer.get("msgId"), answer.get("MSG_REGION")), (None, Some("DefaultRegion")));
 
     // The client disconnects before it answers.
-    let opaque = replier.send(reply("REPLY_TO_CLIENT=asks", "late")).await;
+    let opaque = replier.write(reply("REPLY_TO_CLIENT=asks", "late")).await;
     assert_eq!(requester.next(LIMIT).await.unwrap().code, PUSH);
     drop(requester);
-    let answer = replier.answer(opaque).await;
+    let answer = replier.response(opaque).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some("push reply message to asksfail.")));
     // The client is no longer known a moment later.
     until(|| broker.running().parts().clients.producers.find("asks").is_none()).await;
@@ -188,8 +188,8 @@ async fn replies_that_are_not_stored() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_are_checked_as_messages_are() {
     let broker = TestBroker::with(|setup| setup.broker.auto_create_topic_enable = false).await;
-    let (mut requester, mut replier) = (broker.connect().await, broker.connect().await);
-    join(&mut requester, "asks").await;
+    let (requester, replier) = (broker.connect().await, broker.connect().await);
+    join(&requester, "asks").await;
     let to = "REPLY_TO_CLIENT=asks";
     for (request, code) in [
         (set(reply(to, "m"), "topic", "a/b"), 29),
@@ -204,8 +204,8 @@ async fn replies_are_checked_as_messages_are() {
     }
     // None of these replies was pushed. The one-way reply is pushed and gets no answer.
     let oneway = Command { flag: FLAG_ONEWAY, ..set(reply(to, "one-way"), "queueId", -1) };
-    let opaque = replier.send(oneway).await;
-    let pushed = confirm(&mut requester, 0).await;
+    let opaque = replier.write(oneway).await;
+    let pushed = confirm(&requester, 0).await;
     assert_eq!((&pushed.body[..], pushed.get("queueId")), (&b"one-way"[..], Some("-1")));
     replier.wait_for_offset(REPLY_TOPIC, 0, 1).await;
     while let Some(frame) = replier.next(Duration::ZERO).await {
@@ -217,7 +217,7 @@ async fn replies_are_checked_as_messages_are() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_reply_waits_for_the_disk() {
     let broker = TestBroker::with(|setup| setup.store.flush_disk_type = config::FlushDiskType::Sync).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let answer = peer.call(reply("REPLY_TO_CLIENT=nobody", "m")).await;
     assert_eq!((answer.code, number(&answer, "queueOffset")), (1, 0));
     let store = &broker.running().parts().store;

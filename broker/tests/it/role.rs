@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use super::pop::{pop, taken};
-use crate::common::client::until;
-use crate::common::{Peer, TestBroker, message, name_server, pull, records};
+use crate::common::{TestBroker, TestClient, message, name_server, pull, records};
 use broker::Running;
 use broker::failover::{ChangeError, NewRole};
 use config::{BrokerRole, BrokerSetup};
 use remoting::{Command, RequestCode, ResponseCode};
 use tempfile::TempDir;
+use test_support::until;
 
 /// Two brokers of the group `bk1`: the first starts as master, the second as its slave.
 struct Pair {
@@ -69,7 +69,7 @@ async fn copied(from: &Running, to: &Running) {
 
 /// The bodies of all messages in queue 0 of a topic.
 async fn bodies(running: &Running, topic: &str) -> Vec<String> {
-    let mut peer = Peer::connect(running.addr()).await;
+    let peer = TestClient::connect(running.addr()).await;
     let (mut bodies, end) = (Vec::new(), peer.max_offset(topic, 0).await);
     while (bodies.len() as i64) < end {
         let answer = peer.call(pull("G", topic, 0, bodies.len() as i64, "*")).await;
@@ -79,7 +79,7 @@ async fn bodies(running: &Running, topic: &str) -> Vec<String> {
     bodies
 }
 
-async fn shown(peer: &mut Peer, key: &str) -> String {
+async fn shown(peer: &TestClient, key: &str) -> String {
     let answer = peer.call(Command::request(RequestCode::GET_BROKER_CONFIG)).await;
     let text = String::from_utf8(answer.body.to_vec()).unwrap();
     text.lines().find_map(|line| line.strip_prefix(&format!("{key}="))).unwrap_or_default().to_owned()
@@ -90,12 +90,12 @@ async fn shown(peer: &mut Peer, key: &str) -> String {
 async fn a_master_hands_over_to_its_slave_and_back() {
     let pair = Pair::start().await;
     let (first, second) = (&pair.first, &pair.second);
-    let mut peer = Peer::connect(first.addr()).await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.create_topic("Later", 1, 6).await;
-    peer.put("Later", 0, "DELAY=1", "delayed").await;
+    let peer = TestClient::connect(first.addr()).await;
+    peer.create_topic("T1", 1).await;
+    peer.create_topic("Later", 1).await;
+    peer.send("Later", 0, "DELAY=1", "delayed").await;
     let due = broker::stats::now_millis() + 4000;
-    peer.put("Later", 0, &format!("TIMER_DELIVER_MS={due}"), "timed").await;
+    peer.send("Later", 0, &format!("TIMER_DELIVER_MS={due}"), "timed").await;
     copied(first, second).await;
     assert!(second.parts().slave.sync.copy_all().await);
 
@@ -106,7 +106,7 @@ async fn a_master_hands_over_to_its_slave_and_back() {
         let senders: Vec<_> = (0..4)
             .map(|sender| {
                 tokio::spawn(async move {
-                    let mut peer = Peer::connect(addr).await;
+                    let peer = TestClient::connect(addr).await;
                     let mut taken = Vec::new();
                     loop {
                         let body = format!("{epoch}-{sender}-{}", taken.len());
@@ -139,18 +139,18 @@ async fn a_master_hands_over_to_its_slave_and_back() {
         sent.sort();
         assert_eq!(stored, sent);
         // The old master refuses messages as any slave, and copies the new ones.
-        let mut peer = Peer::connect(old.addr()).await;
+        let peer = TestClient::connect(old.addr()).await;
         assert_eq!(peer.call(message("T1", 0, "", "x")).await.code, ResponseCode::SYSTEM_BUSY.0);
         assert_eq!(
-            (shown(&mut peer, "brokerRole").await, shown(&mut peer, "brokerId").await),
+            (shown(&peer, "brokerRole").await, shown(&peer, "brokerId").await),
             ("SLAVE".into(), ids[0].to_string())
         );
-        let mut peer = Peer::connect(new.addr()).await;
+        let peer = TestClient::connect(new.addr()).await;
         assert_eq!(
-            (shown(&mut peer, "brokerRole").await, shown(&mut peer, "brokerId").await),
+            (shown(&peer, "brokerRole").await, shown(&peer, "brokerId").await),
             ("SYNC_MASTER".into(), "0".into())
         );
-        peer.put("T1", 0, "", &format!("after {epoch}")).await;
+        peer.send("T1", 0, "", &format!("after {epoch}")).await;
         sent.push(format!("after {epoch}"));
         copied(new, old).await;
         assert_eq!(bodies(old, "T1").await, bodies(new, "T1").await);
@@ -171,17 +171,17 @@ async fn a_master_hands_over_to_its_slave_and_back() {
 async fn popped_messages_stay_with_their_consumers() {
     let pair = Pair::start().await;
     let (first, second) = (&pair.first, &pair.second);
-    let mut peer = Peer::connect(first.addr()).await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.put("T1", 0, "", "popped").await;
+    let peer = TestClient::connect(first.addr()).await;
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "popped").await;
     copied(first, second).await;
     assert!(second.parts().slave.sync.copy_all().await);
     assert_eq!(taken(&peer.call(pop("G", "T1", 0)).await).len(), 1);
     change(first, 1, slave_of(2, None)).await;
     copied(first, second).await;
     change(second, 1, NewRole::Master).await;
-    let mut peer = Peer::connect(second.addr()).await;
-    peer.put("T1", 0, "", "new").await;
+    let peer = TestClient::connect(second.addr()).await;
+    peer.send("T1", 0, "", "new").await;
     let messages = taken(&peer.call(pop("G", "T1", 0)).await);
     assert_eq!(super::pop::bodies(&messages), ["new"]);
     pair.stop().await;
@@ -191,9 +191,9 @@ async fn popped_messages_stay_with_their_consumers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_replica_replays_the_latest_pops() {
     let Pair { dir: _dir, names, first, second } = Pair::start().await;
-    let mut peer = Peer::connect(first.addr()).await;
-    peer.create_topic("T1", 1, 6).await;
-    super::pop::send(&mut peer, "T1", 0, &["acked", "in flight"]).await;
+    let peer = TestClient::connect(first.addr()).await;
+    peer.create_topic("T1", 1).await;
+    super::pop::send(&peer, "T1", 0, &["acked", "in flight"]).await;
     copied(&first, &second).await;
     assert!(second.parts().slave.sync.copy_all().await);
     let messages = taken(&peer.call(pop("G", "T1", 0)).await);
@@ -203,10 +203,10 @@ async fn a_promoted_replica_replays_the_latest_pops() {
     first.stop().await;
 
     change(&second, 3, NewRole::Master).await;
-    let mut peer = Peer::connect(second.addr()).await;
+    let peer = TestClient::connect(second.addr()).await;
     assert_eq!(peer.call(pop("G", "T1", 0)).await.code, 210);
     assert_eq!(peer.call(super::pop::change("G", "T1", &messages[1].1, 100)).await.code, 0);
-    assert_eq!(super::pop::bodies(&super::pop::pop_all(&mut peer, &pop("G", "T1", 0), 1).await), ["in flight"]);
+    assert_eq!(super::pop::bodies(&super::pop::pop_all(&peer, &pop("G", "T1", 0), 1).await), ["in flight"]);
     second.stop().await;
     names.stop().await;
 }
@@ -217,12 +217,12 @@ async fn owners_keep_their_messages_in_a_failover() {
     use super::pop::{ack, pop_all};
     use super::pop_renewal::{join, renewed, unregister};
     let Pair { dir: _dir, names, first, second } = Pair::start().await;
-    let mut peer = Peer::connect(first.addr()).await;
-    peer.create_topic("T", 1, 6).await;
-    super::pop::send(&mut peer, "T", 0, &["acked", "held"]).await;
+    let peer = TestClient::connect(first.addr()).await;
+    peer.create_topic("T", 1).await;
+    super::pop::send(&peer, "T", 0, &["acked", "held"]).await;
     let mut handles = Vec::new();
     for (group, order) in [("G", false), ("O", true)] {
-        join(&mut peer, group).await;
+        join(&peer, group).await;
         handles.push((group, order, taken(&peer.call(renewed(group).field("order", order)).await).remove(0).1));
     }
     first.parts().popper.settle(0, true);
@@ -233,18 +233,15 @@ async fn owners_keep_their_messages_in_a_failover() {
     change(&second, 3, NewRole::Master).await;
     let promoted = store::clock::now_millis();
     until(|| second.parts().popper.revived() > promoted - 2000).await;
-    let mut peer = Peer::connect(second.addr()).await;
+    let peer = TestClient::connect(second.addr()).await;
     for (group, order, handle) in &handles {
         assert_eq!(peer.call(pop(group, "T", 0).field("order", order)).await.code, 210);
         assert_eq!(peer.call(ack(group, "T", handle)).await.code, 0);
-        join(&mut peer, group).await;
-        unregister(&mut peer, group).await;
+        join(&peer, group).await;
+        unregister(&peer, group).await;
     }
     for (group, order, _) in &handles {
-        assert_eq!(
-            super::pop::bodies(&pop_all(&mut peer, &pop(group, "T", 0).field("order", order), 1).await),
-            ["held"]
-        );
+        assert_eq!(super::pop::bodies(&pop_all(&peer, &pop(group, "T", 0).field("order", order), 1).await), ["held"]);
     }
     second.stop().await;
     names.stop().await;
@@ -254,13 +251,13 @@ async fn owners_keep_their_messages_in_a_failover() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_takes_over_from_a_dead_master() {
     let Pair { dir, names, first, second } = Pair::start().await;
-    let mut peer = Peer::connect(first.addr()).await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.put("T1", 0, "", "before").await;
+    let peer = TestClient::connect(first.addr()).await;
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "before").await;
     copied(&first, &second).await;
     assert!(second.parts().slave.sync.copy_all().await);
-    peer.create_topic("T2", 3, 6).await;
-    peer.put("T2", 1, "", "in a new topic").await;
+    peer.create_topic("T2", 3).await;
+    peer.send("T2", 1, "", "in a new topic").await;
     copied(&first, &second).await;
     first.stop().await;
     // The slave has not copied the table again.
@@ -268,14 +265,14 @@ async fn a_slave_takes_over_from_a_dead_master() {
 
     change(&second, 3, NewRole::Master).await;
     assert_eq!(second.parts().topics.get("T2").unwrap().read_queue_nums, 2);
-    let mut peer = Peer::connect(second.addr()).await;
-    peer.put("T1", 0, "", "after").await;
+    let peer = TestClient::connect(second.addr()).await;
+    peer.send("T1", 0, "", "after").await;
     assert_eq!(bodies(&second, "T1").await, ["before", "after"]);
     let switch = &second.parts().role_switch;
     let outdated = switch.change(2, slave_of(1, None)).await;
     assert!(matches!(outdated, Err(ChangeError::OldEpoch { epoch: 2, current: 3 })));
     assert!(matches!(switch.change(4, slave_of(0, None)).await, Err(ChangeError::SlaveId(0))));
-    peer.put("T1", 0, "", "still the master").await;
+    peer.send("T1", 0, "", "still the master").await;
 
     // The old master comes back as a slave, although its configuration says otherwise.
     let first = broker::start(member(dir.path(), 0, "127.0.0.1:1")).await.unwrap();
@@ -291,7 +288,7 @@ async fn a_slave_takes_over_from_a_dead_master() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_role_is_no_setting() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let update = |body: &str| Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body.as_bytes().to_vec());
     let answer = peer.call(update("brokerRole=SLAVE\n")).await;
     assert_eq!(answer.code, ResponseCode::SYSTEM_ERROR.0);
@@ -299,6 +296,6 @@ async fn the_role_is_no_setting() {
     assert_eq!(peer.call(update("brokerRole=SYNC_MASTER\ninSyncReplicas=2\nslaveTimeout=100\n")).await.code, 0);
     assert_eq!(peer.call(message("T", 0, "", "x")).await.code, ResponseCode::FLUSH_SLAVE_TIMEOUT.0);
     assert_eq!(peer.call(update("brokerRole=ASYNC_MASTER\n")).await.code, 0);
-    peer.put("T", 0, "", "x").await;
+    peer.send("T", 0, "", "x").await;
     broker.stop().await;
 }

@@ -2,20 +2,20 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::client::until;
 use crate::common::{TestBroker, batch, message, number, pull, records, separated, set, without};
 use broker::send::Request;
 use config::FlushDiskType;
 use remoting::header::SendMessageV2;
 use remoting::{Command, RequestCode, ResponseCode, SerializeType, Text};
 use store::record::RecordView;
+use test_support::until;
 
 const RW: i32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn m_01_topic_name() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let long = "x".repeat(128);
     for (name, remark) in [
         ("a b", "contains illegal characters, allowing only ^[%|a-zA-Z0-9_-]+$"),
@@ -30,7 +30,7 @@ async fn m_01_topic_name() {
         assert!(answer.remark.unwrap().contains(remark), "{name}");
         assert!(!broker.running().parts().topics.contains(name));
     }
-    peer.put(&"x".repeat(127), 0, "", "m").await;
+    peer.send(&"x".repeat(127), 0, "", "m").await;
     let answer = peer.call(message("SCHEDULE_TOPIC_XXXX", 0, "", "m")).await;
     assert_eq!(answer.code, 16);
     assert_eq!(answer.remark.as_deref(), Some("Sending message to topic[SCHEDULE_TOPIC_XXXX] is forbidden."));
@@ -40,8 +40,8 @@ async fn m_01_topic_name() {
 #[tokio::test(flavor = "multi_thread")]
 async fn m_03_queue_id() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T2", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T2", 2).await;
     for id in [2, 99] {
         let answer = peer.call(message("T2", id, "", "m")).await;
         assert_eq!(answer.code, 29);
@@ -55,7 +55,7 @@ async fn m_03_queue_id() {
     }
     let mut seen = [false; 2];
     for _ in 0..64 {
-        let answer = peer.put("T2", -1, "", "m").await;
+        let answer = peer.send("T2", -1, "", "m").await;
         seen[usize::try_from(number(&answer, "queueId")).unwrap()] = true;
     }
     assert_eq!(seen, [true, true]);
@@ -65,10 +65,10 @@ async fn m_03_queue_id() {
 #[tokio::test(flavor = "multi_thread")]
 async fn m_05_property_string() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T2", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T2", 1).await;
     for properties in ["A=1", "A=1;;B=2;;", "A;B=;C=x;", "UNIQ_KEY=mine;MSG_REGION=elsewhere;POP_CK=1 2 3;A=1"] {
-        let answer = peer.put("T2", 0, properties, "m").await;
+        let answer = peer.send("T2", 0, properties, "m").await;
         assert_eq!((answer.get("MSG_REGION"), answer.get("TRACE_ON")), (Some("DefaultRegion"), Some("true")));
         assert_eq!(number(&answer, "queueId"), 0);
     }
@@ -102,9 +102,9 @@ async fn m_05_property_string() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_read_with_sends_to_many_topics() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for number in 0..200 {
-        peer.create_topic(&format!("Many{number}"), 4, RW).await;
+        peer.create_topic(&format!("Many{number}"), 4).await;
     }
     for round in 0..3 {
         let (mut bytes, mut expected) = (Vec::new(), Vec::new());
@@ -120,9 +120,9 @@ async fn one_read_with_sends_to_many_topics() {
             command.encode(SerializeType::Json, &mut bytes);
             expected.push((topic, queue, code));
         }
-        peer.send_raw(&bytes).await;
+        peer.write_raw(&bytes).await;
         for (opaque, (topic, queue, code)) in (1000..).zip(expected) {
-            let answer = peer.answer(opaque).await;
+            let answer = peer.response(opaque).await;
             assert_eq!(answer.code, code, "{topic} {queue}: {:?}", answer.remark);
             if topic.starts_with("New") {
                 assert_eq!(number(&answer, "queueOffset"), round, "{topic}");
@@ -141,9 +141,9 @@ async fn one_read_with_sends_to_many_topics() {
 #[tokio::test(flavor = "multi_thread")]
 async fn m_06_batch() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TB", 1, RW).await;
-    peer.create_group("G1", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TB", 1).await;
+    peer.create_group("G1").await;
     let one = [("", "m")];
     let answer = peer.call(batch("%RETRY%G1", 0, "", &one)).await;
     assert_eq!(answer.code, 13);
@@ -176,8 +176,8 @@ async fn m_06_batch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn m_08_a_normal_message_names_its_cluster() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.put("TN", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.send("TN", 0, "", "m").await;
     let stored = records(&peer.call(pull("G", "TN", 0, 0, "*")).await.body);
     assert_eq!(stored[0].property("CLUSTER"), Some("C1"));
     broker.stop().await;
@@ -186,10 +186,10 @@ async fn m_08_a_normal_message_names_its_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn i_06_message_id_address() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TI", 1, RW).await;
-    peer.put("TI", 0, "", "zero").await;
-    let answer = peer.put("TI", 0, "", "one").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TI", 1).await;
+    peer.send("TI", 0, "", "zero").await;
+    let answer = peer.send("TI", 0, "", "one").await;
     let id = answer.get("msgId").unwrap().to_owned();
     let addr = broker.running().addr();
     assert_eq!((id.len(), &id[..16]), (32, format!("7F000001{:08X}", addr.port()).as_str()));
@@ -215,9 +215,9 @@ async fn i_06_message_id_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn i_06_message_id_of_an_ipv6_address() {
     let broker = TestBroker::with(|setup| setup.broker.broker_ip1 = "fe80::1".into()).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TI", 1, RW).await;
-    let answer = peer.put("TI", 0, "", "six").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TI", 1).await;
+    let answer = peer.send("TI", 0, "", "six").await;
     let id = answer.get("msgId").unwrap();
     assert_eq!((id.len(), &id[..32]), (56, "FE800000000000000000000000000001"));
     let offset = i64::from_str_radix(&id[40..], 16).unwrap();
@@ -234,7 +234,7 @@ async fn i_06_message_id_of_an_ipv6_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn b_03_missing_and_wrong_fields() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let max = |queue: Option<&str>| {
         let command = Command::request(RequestCode::GET_MAX_OFFSET).field("topic", "T");
         queue.into_iter().fold(command, |command, queue| command.field("queueId", queue))
@@ -259,8 +259,8 @@ async fn b_03_missing_and_wrong_fields() {
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_size() {
     let broker = TestBroker::with(|setup| setup.store.max_message_size = 2048).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TS", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TS", 1).await;
     let illegal = "the message is illegal, maybe msg body or properties length not matched. msg body length limit 2048B, \
                    msg properties length limit 32KB.";
     let answer = peer.call(message("TS", 0, "", &"x".repeat(3000))).await;
@@ -269,7 +269,7 @@ async fn limits_of_size() {
     assert_eq!((answer.code, answer.remark.as_deref()), (13, Some(illegal)));
     // The limit can change while the broker runs.
     broker.running().parts().store_config.update(&[("maxMessageSize", "4096")]).unwrap();
-    peer.put("TS", 0, "", &"x".repeat(3000)).await;
+    peer.send("TS", 0, "", &"x".repeat(3000)).await;
     assert_eq!(peer.max_offset("TS", 0).await, 1);
     broker.stop().await;
 }
@@ -281,11 +281,11 @@ async fn sends_that_are_refused() {
         setup.broker.reject_transaction_message = true;
     })
     .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let answer = peer.call(message("Tnone", 0, "", "m")).await;
     assert_eq!(answer.code, 17);
     assert!(answer.remark.unwrap().starts_with("topic[Tnone] not exist, apply first please!"));
-    peer.create_topic("T", 1, RW).await;
+    peer.create_topic("T", 1).await;
     let answer = peer.call(message("T", 0, "TRAN_MSG=true;", "m")).await;
     assert_eq!(answer.code, 16);
     let answer = peer.call(message("T", 0, "TIMER_DELAY_SEC=400000;", "m")).await;
@@ -309,8 +309,8 @@ async fn a_broker_without_permission() {
     const READ: &str = "4";
     const WRITE: &str = "2";
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TP", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TP", 1).await;
     let ordered = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
         .field("topic", "TO")
         .field("defaultTopic", "TBW102")
@@ -321,9 +321,9 @@ async fn a_broker_without_permission() {
         .field("topicSysFlag", 0)
         .field("order", true);
     assert_eq!(peer.call(ordered).await.code, 0);
-    peer.create_group("GP", "").await;
-    peer.put("TP", 0, "", "m").await;
-    peer.put("TO", 0, "", "m").await;
+    peer.create_group("GP").await;
+    peer.send("TP", 0, "", "m").await;
+    peer.send("TO", 0, "", "m").await;
     let send_back = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)
         .field("group", "GP")
         .field("offset", 0)
@@ -337,7 +337,7 @@ async fn a_broker_without_permission() {
             let expected = if refused { (16, Some(sending.as_str())) } else { (0, None) };
             assert_eq!((answer.code, answer.remark.as_deref()), expected, "{permission}");
         }
-        peer.put("TP", 0, "", "m").await;
+        peer.send("TP", 0, "", "m").await;
         let answer = peer.call(pull("GP", "TP", 0, 0, "*")).await;
         let pulling = format!("the broker[{address}] pulling message is forbidden");
         let expected = if refused { (0, None, Some("FOUND")) } else { (16, Some("1"), Some(pulling.as_str())) };
@@ -351,8 +351,8 @@ async fn a_broker_without_permission() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_without_a_connection() {
     let broker = TestBroker::with(|setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T2", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T2", 1).await;
     let sender = &broker.running().parts().sender;
     let host = "10.0.0.7:1234".parse().unwrap();
     let send = |queue_id: i32, properties: &str| {
@@ -381,16 +381,16 @@ async fn a_message_without_a_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sync_flush_is_waited_for() {
     let broker = TestBroker::with(|setup| setup.store.flush_disk_type = FlushDiskType::Sync).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TF", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TF", 1).await;
     let mut opaques = Vec::new();
     for i in 0..50 {
         let properties = if i % 2 == 0 { "" } else { "WAIT=false;" };
-        opaques.push(peer.send(message("TF", 0, properties, &format!("m{i}"))).await);
+        opaques.push(peer.write(message("TF", 0, properties, &format!("m{i}"))).await);
     }
     let store = broker.running().parts().store.clone();
     for (i, opaque) in opaques.into_iter().enumerate() {
-        let answer = peer.answer(opaque).await;
+        let answer = peer.response(opaque).await;
         assert_eq!((answer.code, number(&answer, "queueOffset")), (0, i as i64));
         if i % 2 == 0 {
             let id = answer.get("msgId").unwrap();
@@ -404,13 +404,13 @@ async fn a_sync_flush_is_waited_for() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_survive_a_restart() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for i in 0..100 {
-        peer.put("TR", 0, "KEYS=k;", &format!("m{i}")).await;
+        peer.send("TR", 0, "KEYS=k;", &format!("m{i}")).await;
     }
     drop(peer);
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let limit = Instant::now() + Duration::from_secs(60);
     let (mut offset, mut bodies) = (0, Vec::new());
     while bodies.len() < 100 {

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::client::until;
-use crate::common::{Peer, TestBroker, message, name_server, number, pull};
+use crate::common::{TestBroker, TestClient, json, message, name_server, number, pull};
 use broker::Running;
 use broker::namesrv_link::MasterInfo;
 use config::{BrokerRole, BrokerSetup};
@@ -17,6 +16,8 @@ use remoting::server::{Cx, Handler, Lane, Outcome, Router, Server, ServerOptions
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 use store::Queue;
 use tempfile::TempDir;
+use test_cluster::requests;
+use test_support::until;
 use tokio_util::sync::CancellationToken;
 
 /// Returns the configuration of a master (id 0) or slave of the group `bk1`.
@@ -50,8 +51,8 @@ impl Group {
         Group { dir, names, master, slave }
     }
 
-    async fn peers(&self) -> (Peer, Peer) {
-        (Peer::connect(self.master.addr()).await, Peer::connect(self.slave.addr()).await)
+    async fn peers(&self) -> (TestClient, TestClient) {
+        (TestClient::connect(self.master.addr()).await, TestClient::connect(self.slave.addr()).await)
     }
 
     /// Copies all tables at once.
@@ -83,17 +84,17 @@ fn committed(group: &str, topic: &str) -> Command {
         .field("setZeroIfNotFound", false)
 }
 
-async fn runtime(peer: &mut Peer, key: &str) -> String {
+async fn runtime(peer: &TestClient, key: &str) -> String {
     let answer = peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await;
-    crate::common::client::json(&answer)["table"][key].as_str().unwrap_or_default().to_owned()
+    json(&answer)["table"][key].as_str().unwrap_or_default().to_owned()
 }
 
 /// A restarted name server may hear of the slave first, and with `forceRegister=false` it is not asked again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_keeps_a_master_that_a_name_server_does_not_know() {
     let group = Group::start(|_| {}).await;
-    let (mut master, _) = group.peers().await;
-    master.create_topic("T", 1, 6).await;
+    let (master, _) = group.peers().await;
+    master.create_topic("T", 1).await;
     assert_eq!(master.call(message("T", 0, "", "x")).await.code, 0);
     let parts = group.slave.parts();
     until(|| parts.ha.is_compared()).await;
@@ -105,9 +106,9 @@ async fn a_slave_keeps_a_master_that_a_name_server_does_not_know() {
 #[tokio::test(flavor = "multi_thread")]
 async fn h_05_a_slave_refuses_messages_and_copies_the_tables() {
     let group = Group::start(|_| {}).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_topic("Old", 2, 6).await;
-    master.create_group("G-old", ",\"retryMaxTimes\":3").await;
+    let (master, slave) = group.peers().await;
+    master.create_topic("Old", 2).await;
+    master.ok(requests::create_group("G-old", ",\"retryMaxTimes\":3")).await;
     group.copy().await;
 
     let answer = slave.call(message("Old", 0, "", "x")).await;
@@ -115,7 +116,7 @@ async fn h_05_a_slave_refuses_messages_and_copies_the_tables() {
     assert_eq!(answer.remark.as_deref(), Some("[REJECTREQUEST]system busy, start flow control for a while"));
     assert_eq!(slave.call(crate::common::batch("Old", 0, "", &[("", "x")])).await.code, ResponseCode::SYSTEM_BUSY.0);
 
-    master.create_topic("New", 3, 6).await;
+    master.create_topic("New", 3).await;
     assert_eq!(master.call(commit("G-old", "Old", 4)).await.code, 0);
     group.copy().await;
     let parts = group.slave.parts();
@@ -140,10 +141,10 @@ async fn h_05_a_slave_refuses_messages_and_copies_the_tables() {
 #[tokio::test(flavor = "multi_thread")]
 async fn h_05_readers_of_a_slave() {
     let group = Group::start(|_| {}).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
+    let (master, slave) = group.peers().await;
+    master.create_topic("T1", 1).await;
     for i in 0..5 {
-        master.put("T1", 0, "", &format!("m{i}")).await;
+        master.send("T1", 0, "", &format!("m{i}")).await;
     }
     group.copy().await;
     let end = group.master.parts().store.wrote().get();
@@ -171,16 +172,16 @@ async fn h_05_readers_of_a_slave() {
 async fn a_slave_becomes_the_master() {
     let adjust = |setup: &mut BrokerSetup| setup.store.message_delay_level = "1s 9s".to_owned();
     let group = Group::start(adjust).await;
-    let (mut master, _) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
+    let (master, _) = group.peers().await;
+    master.create_topic("T1", 1).await;
     // The slave's copy of the timer's progress is older than the first delivery.
     group.copy().await;
     group.slave.parts().slave.sync.copy_timer_marks().await.unwrap();
     let now = broker::stats::now_millis();
-    master.put("T1", 0, "DELAY=1;UNIQ_KEY=a", "delayed, delivered").await;
-    master.put("T1", 0, &format!("TIMER_DELIVER_MS={};UNIQ_KEY=b", now + 1500), "timed, delivered").await;
-    master.put("T1", 0, "DELAY=2;UNIQ_KEY=c", "delayed").await;
-    master.put("T1", 0, &format!("TIMER_DELIVER_MS={};UNIQ_KEY=d", now + 9000), "timed").await;
+    master.send("T1", 0, "DELAY=1;UNIQ_KEY=a", "delayed, delivered").await;
+    master.send("T1", 0, &format!("TIMER_DELIVER_MS={};UNIQ_KEY=b", now + 1500), "timed, delivered").await;
+    master.send("T1", 0, "DELAY=2;UNIQ_KEY=c", "delayed").await;
+    master.send("T1", 0, &format!("TIMER_DELIVER_MS={};UNIQ_KEY=d", now + 9000), "timed").await;
     master.wait_for_offset("T1", 0, 2).await;
     let of_master = group.master.parts();
     until(|| of_master.schedule.progress().iter().any(|(level, offset, _)| (*level, *offset) == (1, 1))).await;
@@ -199,9 +200,9 @@ async fn a_slave_becomes_the_master() {
     .await
     .unwrap();
     assert_eq!(promoted.parts().identity.role.id(), 0);
-    let mut peer = Peer::connect(promoted.addr()).await;
+    let peer = TestClient::connect(promoted.addr()).await;
     peer.wait_for_offset("T1", 0, 4).await;
-    peer.put("T1", 0, "", "new").await;
+    peer.send("T1", 0, "", "new").await;
     let answer = peer.call(pull("G", "T1", 0, 0, "*")).await;
     let mut bodies: Vec<_> = crate::common::records(&answer.body).into_iter().map(|record| record.body).collect();
     bodies.sort();
@@ -219,14 +220,14 @@ async fn attributes_of_topics_hold_from_the_first_message() {
     let names = name_server(dir.path()).await;
     let addr = names.addr().to_string();
     let master = broker::start(member(dir.path(), 0, &addr, |_| {})).await.unwrap();
-    let mut peer = Peer::connect(master.addr()).await;
+    let peer = TestClient::connect(master.addr()).await;
     let mut batches = TopicConfig::new("Batches", 1, 6);
     batches.attributes.insert("+queue.type".to_owned(), "BatchCQ".to_owned());
     let mut compacted = TopicConfig::new("Compacted", 1, 6);
     compacted.attributes.insert("+cleanup.policy".to_owned(), "COMPACTION".to_owned());
     master.parts().topics.update(vec![batches, compacted]).unwrap();
-    peer.put("Batches", 0, "", "one").await;
-    peer.put("Compacted", 0, "KEYS=k", "two").await;
+    peer.send("Batches", 0, "", "one").await;
+    peer.send("Compacted", 0, "KEYS=k", "two").await;
 
     let slave = broker::start(member(dir.path(), 1, &addr, |_| {})).await.unwrap();
     let (of_master, of_slave) = (&master.parts().store, &slave.parts().store);
@@ -236,8 +237,8 @@ async fn attributes_of_topics_hold_from_the_first_message() {
     until(|| dir.path().join("store-1/compaction/compactionLog/Compacted/0").is_dir()).await;
 
     // A topic that is created later is copied soon after its first messages.
-    peer.create_topic("Later", 1, 6).await;
-    peer.put("Later", 0, "", "three").await;
+    peer.create_topic("Later", 1).await;
+    peer.send("Later", 0, "", "three").await;
     until(|| slave.parts().topics.contains("Later")).await;
     slave.stop().await;
     master.stop().await;
@@ -284,12 +285,12 @@ impl Group {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_created_again() {
     let group = Group::start(|_| {}).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_group("G", "").await;
+    let (master, slave) = group.peers().await;
+    master.create_group("G").await;
     for topic in ["T1", "Other"] {
-        master.create_topic(topic, 2, 6).await;
+        master.create_topic(topic, 2).await;
         for i in 0..6 {
-            master.put(topic, i % 2, "KEYS=k", &format!("old {i}")).await;
+            master.send(topic, i % 2, "KEYS=k", &format!("old {i}")).await;
         }
         assert_eq!(master.call(commit("G", topic, 2)).await.code, 0);
     }
@@ -300,9 +301,9 @@ async fn a_topic_that_is_created_again() {
     // The new topic gets fewer or more messages than before, and none in one of its queues.
     for count in [2, 9] {
         assert_eq!(master.call(delete("T1")).await.code, 0);
-        master.create_topic("T1", 2, 6).await;
+        master.create_topic("T1", 2).await;
         for i in 0..count {
-            master.put("T1", 0, "", &format!("new {i}")).await;
+            master.send("T1", 0, "", &format!("new {i}")).await;
         }
         group.caught_up().await;
         let answer = slave.call(pull("G", "T1", 0, 0, "*")).await;
@@ -315,7 +316,7 @@ async fn a_topic_that_is_created_again() {
         // The consumer offsets were deleted together with the topic.
         let answers = [master.call(committed("G", "T1")).await, slave.call(committed("G", "T1")).await];
         assert_eq!(answers.map(|answer| answer.code), [ResponseCode::QUERY_NOT_FOUND.0; 2]);
-        master.put("T1", 1, "", "in the other queue").await;
+        master.send("T1", 1, "", "in the other queue").await;
         assert_eq!(master.call(commit("G", "T1", 1)).await.code, 0);
         group.copy().await;
         assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 1);
@@ -328,7 +329,7 @@ async fn a_topic_that_is_created_again() {
     // The topic is deleted without a new one, or the new one gets no message.
     assert_eq!(master.call(delete("T1")).await.code, 0);
     assert_eq!(master.call(delete("Other")).await.code, 0);
-    master.create_topic("Other", 2, 6).await;
+    master.create_topic("Other", 2).await;
     group.compare().await;
     assert!(group.slave.parts().store.queues_of("T1").is_empty());
     assert!(!group.dir.path().join("store-1/consumequeue/T1").exists());
@@ -347,7 +348,7 @@ async fn a_topic_that_is_created_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn attributes_that_arrive_after_the_messages() {
     let group = Group::start(|_| {}).await;
-    let (mut master, _) = group.peers().await;
+    let (master, _) = group.peers().await;
     until(|| group.slave.parts().ha.is_compared() || group.slave.parts().ha.master().is_some()).await;
     let batches = ("+queue.type", "BatchCQ");
     let compacted = ("+cleanup.policy", "COMPACTION");
@@ -357,8 +358,8 @@ async fn attributes_that_arrive_after_the_messages() {
         assert_eq!(master.call(delete("T1")).await.code, 0);
         group.master.parts().topics.update(vec![topic]).unwrap();
         for i in 0..5 {
-            master.put("T1", 0, "KEYS=k", &format!("single {i}")).await;
-            master.put("T1", 1, "KEYS=k", &format!("single {i}")).await;
+            master.send("T1", 0, "KEYS=k", &format!("single {i}")).await;
+            master.send("T1", 1, "KEYS=k", &format!("single {i}")).await;
             if attribute == Some(batches) {
                 let batch = crate::common::batch("T1", 0, "UNIQ_KEY=U", &[("", "a"), ("", "b")]);
                 assert_eq!(master.call(batch).await.code, 0);
@@ -373,7 +374,7 @@ async fn attributes_that_arrive_after_the_messages() {
             (attribute == Some(batches), attribute == Some(compacted))
         );
         // Later messages follow the attributes as well.
-        master.put("T1", 0, "KEYS=k", "later").await;
+        master.send("T1", 0, "KEYS=k", "later").await;
         group.caught_up().await;
         group.same_queues("T1");
     }
@@ -390,10 +391,10 @@ async fn readers_far_behind() {
     })
     .await;
     let (mut master, mut slave) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
-    master.create_group("G2", ",\"whichBrokerWhenConsumeSlowly\":2").await;
+    master.create_topic("T1", 1).await;
+    master.ok(requests::create_group("G2", ",\"whichBrokerWhenConsumeSlowly\":2")).await;
     for i in 0..3 {
-        master.put("T1", 0, "", &format!("m{i}")).await;
+        master.send("T1", 0, "", &format!("m{i}")).await;
     }
     group.copy().await;
     let end = group.master.parts().store.wrote().get();
@@ -410,8 +411,8 @@ async fn readers_far_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_a_slave_refuses_or_serves() {
     let group = Group::start(|_| {}).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
+    let (master, slave) = group.peers().await;
+    master.create_topic("T1", 1).await;
     group.copy().await;
 
     let end = Command::request(RequestCode::END_TRANSACTION)
@@ -441,19 +442,19 @@ async fn requests_that_a_slave_refuses_or_serves() {
 
     // Only the master delivers delayed messages and checks transactions.
     assert_eq!(
-        (runtime(&mut master, "brokerActive").await, runtime(&mut slave, "brokerActive").await),
+        (runtime(&master, "brokerActive").await, runtime(&slave, "brokerActive").await),
         ("true".into(), "false".into())
     );
     assert!(group.master.parts().master_services.are_running() && !group.slave.parts().master_services.are_running());
 
     // A topic that an administrator creates on a slave exists until the next copy of the master's topics.
-    slave.create_topic("SlaveMade", 8, 6).await;
+    slave.create_topic("SlaveMade", 8).await;
     assert!(group.slave.parts().topics.contains("SlaveMade"));
     group.copy().await;
     assert!(!group.slave.parts().topics.contains("SlaveMade") && group.slave.parts().topics.contains("T1"));
 
     // Consumers commit at the broker from which they read.
-    slave.create_group("G", "").await;
+    slave.create_group("G").await;
     assert_eq!(slave.call(commit("G", "T1", 9)).await.code, 0);
     assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9);
     group.copy().await;
@@ -464,8 +465,8 @@ async fn requests_that_a_slave_refuses_or_serves() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_that_does_not_serve_readers() {
     let group = Group::start(|setup| setup.broker.slave_read_enable = false).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
+    let (master, slave) = group.peers().await;
+    master.create_topic("T1", 1).await;
     group.copy().await;
     let answer = slave.call(pull("G", "T1", 0, 0, "*")).await;
     assert_eq!(answer.code, ResponseCode::SYSTEM_BUSY.0);
@@ -477,8 +478,8 @@ async fn a_slave_that_does_not_serve_readers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_are_sent_back_to_the_master() {
     let group = Group::start(|_| {}).await;
-    let (mut master, mut slave) = group.peers().await;
-    master.create_topic("T1", 1, 6).await;
+    let (master, slave) = group.peers().await;
+    master.create_topic("T1", 1).await;
     group.copy().await;
     let waits = crate::common::set(
         crate::common::set(pull("G", "T1", 0, 0, "*"), "sysFlag", 6),
@@ -498,16 +499,16 @@ async fn readers_are_sent_back_to_the_master() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_in_pages_and_all_others() {
     let group = Group::start(|setup| setup.broker.split_metadata_size = 3).await;
-    let (mut master, _) = group.peers().await;
+    let (master, _) = group.peers().await;
     for i in 0..20 {
-        master.create_topic(&format!("Topic-{i}"), 1, 6).await;
-        master.create_group(&format!("Group-{i}"), "").await;
+        master.create_topic(&format!("Topic-{i}"), 1).await;
+        master.create_group(&format!("Group-{i}")).await;
     }
     let mode = r#"{"topic":"Topic-1","consumerGroup":"Group-1","mode":"POP","popShareQueueNum":2}"#;
     let answer = master.call(Command::request(RequestCode::SET_MESSAGE_REQUEST_MODE).body(mode)).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
     group.master.parts().groups.set_forbidden("Group-1", "Topic-1", 0, true);
-    master.put("Topic-1", 0, "DELAY=1", "later").await;
+    master.send("Topic-1", 0, "DELAY=1", "later").await;
     until(|| group.master.parts().schedule.progress().iter().any(|(level, offset, _)| (*level, *offset) == (1, 1)))
         .await;
 
@@ -530,9 +531,9 @@ async fn tables_in_pages_and_all_others() {
 async fn offsets_wait_for_the_log() {
     let nowhere = |setup: &mut BrokerSetup| setup.store.ha_master_address = Some("127.0.0.1:1".into());
     let group = Group::start(nowhere).await;
-    let mut master = group.peers().await.0;
-    master.create_topic("T", 1, 6).await;
-    master.put("T", 0, "", "0").await;
+    let master = group.peers().await.0;
+    master.create_topic("T", 1).await;
+    master.send("T", 0, "", "0").await;
     group.master.parts().offsets.commit("G", "T", 0, 1);
     group.copy().await;
     let parts = group.slave.parts();

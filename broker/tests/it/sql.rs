@@ -4,13 +4,12 @@
 use std::path::Path;
 use std::process::Command as Process;
 
-use crate::common::client::{json, until};
-use crate::common::{Peer, TestBroker, number, pull, records, set};
+use crate::common::{TestBroker, TestClient, json, number, pull, records, set};
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
+use test_support::until;
 
-const RW: i32 = 6;
 /// The sysFlag of a pull that uses the group's subscription.
 const BY_HEARTBEAT: i32 = 0;
 
@@ -45,18 +44,18 @@ fn failure(answer: &Command) -> (i32, &str) {
 }
 
 /// Creates topic TQ with the messages of the case.
-async fn fill(peer: &mut Peer) {
-    peer.create_topic("TQ", 1, RW).await;
+async fn fill(peer: &TestClient) {
+    peer.create_topic("TQ", 1).await;
     for properties in ["a=1", "a=5", "", "a=x", "a=7;TAGS=TagA"] {
-        peer.put("TQ", 0, properties, "body").await;
+        peer.send("TQ", 0, properties, "body").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn q_02_sql_filter() {
     let broker = TestBroker::with(with_filters).await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     for (version, (expression, expected)) in [
         ("a > 3", vec![1, 4]),
         ("a IS NULL", vec![2]),
@@ -88,8 +87,8 @@ async fn q_02_sql_filter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_have_versions() {
     let broker = TestBroker::with(with_filters).await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     let none = peer.call(pull_as_subscribed("GV", "TQ", 0, 1)).await;
     assert_eq!(none.code, 24);
     peer.call(heartbeat("GV", "TQ", "SQL92", "a > 3", 10)).await;
@@ -118,8 +117,8 @@ async fn subscriptions_have_versions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_filter_that_is_not_the_latest() {
     let broker = TestBroker::with(with_filters).await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     peer.call(heartbeat("GL", "TQ", "SQL92", "a > 3", 10)).await;
     // An empty expression is not stored, but the subscription is accepted.
     peer.call(heartbeat("GL", "TQ", "SQL92", "", 11)).await;
@@ -137,7 +136,7 @@ fn check(kind: &str, expression: &str) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn subscriptions_are_checked() {
     let broker = TestBroker::with(with_filters).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(check("SQL92", "a > 3")).await.code, 0);
     assert_eq!(peer.call(check("TAG", "A || B")).await.code, 0);
     let answer = peer.call(check("SQL92", "a >>> 0")).await;
@@ -154,8 +153,8 @@ async fn subscriptions_are_checked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_property_filter_nothing_is_filtered_by_expression() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     let refused = (1, "The broker does not support consumer to filter message by SQL92");
     assert_eq!(failure(&peer.call(check("SQL92", "a > 3")).await), refused);
     assert_eq!(failure(&peer.call(check("SQL92", ">")).await), refused);
@@ -169,16 +168,16 @@ async fn without_the_property_filter_nothing_is_filtered_by_expression() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_pull_gets_matching_messages() {
     let broker = TestBroker::with(with_filters).await;
-    let (mut peer, mut sender) = (broker.connect().await, broker.connect().await);
-    fill(&mut sender).await;
+    let (peer, sender) = (broker.connect().await, broker.connect().await);
+    fill(&sender).await;
     peer.call(heartbeat("GW", "TQ", "SQL92", "a > 100", 1)).await;
     let waiting = set(set(pull_as_subscribed("GW", "TQ", 5, 1), "sysFlag", 2), "suspendTimeoutMillis", 15_000);
-    let opaque = peer.send(waiting).await;
+    let opaque = peer.write(waiting).await;
     until(|| broker.running().parts().puller.waiting() == 1).await;
     for a in [1, 100, 101] {
-        sender.put("TQ", 0, &format!("a={a}"), "body").await;
+        sender.send("TQ", 0, &format!("a={a}"), "body").await;
     }
-    let answer = peer.answer(opaque).await;
+    let answer = peer.response(opaque).await;
     assert_eq!((offsets(&answer), number(&answer, "nextBeginOffset")), (vec![7], 8));
     broker.stop().await;
 }
@@ -192,13 +191,13 @@ async fn retries_are_filtered_when_asked_for() {
             setup.broker.filter_support_retry = support;
         })
         .await;
-        let mut peer = broker.connect().await;
-        fill(&mut peer).await;
-        peer.create_topic("%RETRY%GR", 1, RW).await;
+        let peer = broker.connect().await;
+        fill(&peer).await;
+        peer.create_topic("%RETRY%GR", 1).await;
         peer.call(heartbeat("GR", "TQ", "SQL92", "a > 3", 1)).await;
         for properties in ["a=1;RETRY_TOPIC=TQ", "a=5;RETRY_TOPIC=TQ", "a=9;RETRY_TOPIC=TOther"] {
             // Only the broker may send to this topic; it does the same for messages that consumers send back.
-            peer.put("%RETRY%GR", 0, properties, "body").await;
+            peer.send("%RETRY%GR", 0, properties, "body").await;
         }
         let answer = peer.call(pull_by("GR", "%RETRY%GR", 0, "a < 6")).await;
         assert_eq!(offsets(&answer), expected, "filterSupportRetry={support}");
@@ -213,8 +212,8 @@ fn saved(dir: &Path) -> Value {
 #[tokio::test(flavor = "multi_thread")]
 async fn expressions_survive_a_restart_and_end() {
     let mut broker = TestBroker::with(with_filters).await;
-    let mut peer = broker.connect().await;
-    fill(&mut peer).await;
+    let peer = broker.connect().await;
+    fill(&peer).await;
     peer.call(heartbeat("GS", "TQ", "SQL92", "a > 3", 10)).await;
     broker
         .restart(with_filters, |dir| {
@@ -229,7 +228,7 @@ async fn expressions_survive_a_restart_and_end() {
     let found = filters.get("TQ", "GS").expect("the expression is known");
     assert!(found.is_dead() && found.compiled.is_some());
     // The expression is active again when its group is back.
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     peer.call(heartbeat("GS", "TQ", "SQL92", "a > 3", 10)).await;
     assert!(!filters.get("TQ", "GS").unwrap().is_dead());
     assert_eq!(filters.get("TQ", "GS").unwrap().born_time, found.born_time);
@@ -273,7 +272,7 @@ async fn the_file_of_a_java_broker() {
 }
 
 /// Checks QUERY_CONSUME_QUEUE on that store against the answers of the Java broker.
-async fn entries_with_filter_bits(peer: &mut Peer) {
+async fn entries_with_filter_bits(peer: &TestClient) {
     let query = |group: Option<&str>| {
         let mut query = Command::request(RequestCode::QUERY_CONSUME_QUEUE)
             .field("topic", "TopicSql")
@@ -330,7 +329,7 @@ async fn the_store_of_a_java_broker_with_filter_bits() {
         setup.store.file_reserved_time = 1_000_000;
     });
     let running = broker::start(setup).await.unwrap();
-    let mut peer = Peer::connect(running.addr()).await;
+    let peer = TestClient::connect(running.addr()).await;
     let wanted = |group: &str, message: &Value| {
         let properties = &message["properties"];
         let n = properties["n"].as_str().and_then(|n| n.parse::<i64>().ok());
@@ -375,7 +374,7 @@ async fn the_store_of_a_java_broker_with_filter_bits() {
         };
         assert_eq!(expected.len(), count, "{group}: as the recorded consumer counted");
     }
-    entries_with_filter_bits(&mut peer).await;
+    entries_with_filter_bits(&peer).await;
     running.stop().await;
 }
 
@@ -388,14 +387,14 @@ async fn filter_bits_of_new_messages() {
         setup.store.enable_consume_queue_ext = true;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TB", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TB", 1).await;
     peer.call(heartbeat("GB1", "TB", "SQL92", "a > 3", 1)).await;
     // A message from the same millisecond as the expression counts as older.
     let born = broker.running().parts().filters.get("TB", "GB1").unwrap().born_time;
     until(|| broker::stats::now_millis() > born).await;
     for a in 0..10 {
-        peer.put("TB", 0, &format!("a={a}"), "body").await;
+        peer.send("TB", 0, &format!("a={a}"), "body").await;
     }
     assert_eq!(offsets(&peer.call(pull_as_subscribed("GB1", "TB", 0, 1)).await), [4, 5, 6, 7, 8, 9]);
     // The messages have no bits for a later group, so the expression is evaluated.

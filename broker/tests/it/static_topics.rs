@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::common::client::{json, until};
-use crate::common::{LIMIT, Peer, TestBroker, message, name_server, number, pull, records, separated, set};
+use crate::common::{LIMIT, TestBroker, TestClient, json, message, name_server, number, pull, records, separated, set};
 use remoting::body::fastjson;
 use remoting::body::topic_queue_mapping::{LogicQueueMappingItem, TopicQueueMappingDetail};
 use remoting::{Command, RequestCode, ResponseCode};
 use tempfile::TempDir;
+use test_support::until;
 
 const NOT_LEADER: i32 = ResponseCode::NOT_LEADER_FOR_QUEUE.0;
 const EPOCH: i64 = 1_795_971_933_179;
@@ -43,7 +43,7 @@ fn create(queues: i32, mapping: &TopicQueueMappingDetail, force: bool) -> Comman
         .body(fastjson::to_vec(mapping).unwrap())
 }
 
-pub async fn set_mapping(peer: &mut Peer, queues: i32, mapping: &TopicQueueMappingDetail) {
+pub async fn set_mapping(peer: &TestClient, queues: i32, mapping: &TopicQueueMappingDetail) {
     let answer = peer.call(create(queues, mapping, false)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (0, Some("not set any response code")));
 }
@@ -115,8 +115,8 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn g_01_static_topic() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    set_mapping(&mut peer, 2, &mapping("bk1", 2, &[(0, vec![item(0, "bk1", 0, 0)])])).await;
+    let peer = broker.connect().await;
+    set_mapping(&peer, 2, &mapping("bk1", 2, &[(0, vec![item(0, "bk1", 0, 0)])])).await;
     for request in [
         message("TST", 1, "", "x"),
         pull("GS", "TST", 1, 0, "*"),
@@ -132,7 +132,7 @@ async fn g_01_static_topic() {
         assert!(remark.contains("TST-1") && remark.contains("bk1"), "{request:?}: {remark}");
         assert_eq!(answer.code, NOT_LEADER, "{request:?}");
     }
-    let sent = peer.put("TST", 0, "", "x").await;
+    let sent = peer.send("TST", 0, "", "x").await;
     assert_eq!((sent.get("queueId"), sent.get("queueOffset")), (Some("0"), Some("0")));
     let answer = peer.call(pull("GS", "TST", 0, 0, "*")).await;
     assert_eq!((answer.get("offsetDelta"), found(&answer)), (Some("0"), bodies(0, &["x"])));
@@ -146,15 +146,15 @@ async fn g_01_static_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_go_to_the_brokers_queue_and_show_the_logical_one() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let queues = [(3, vec![item(0, "other", 0, 0), item(1, "bk1", 1, 500)]), (7, vec![item(0, "bk1", 0, 0)])];
-    set_mapping(&mut peer, 2, &mapping("bk1", 8, &queues)).await;
-    let sent = peer.put("TST", 3, "", "one").await;
+    set_mapping(&peer, 2, &mapping("bk1", 8, &queues)).await;
+    let sent = peer.send("TST", 3, "", "one").await;
     assert_eq!((number(&sent, "queueId"), number(&sent, "queueOffset")), (3, 500));
     let sent = peer.call(crate::common::batch("TST", 3, "", &[("", "two"), ("", "three")])).await;
     assert_eq!((sent.code, number(&sent, "queueId"), number(&sent, "queueOffset")), (0, 3, 501));
     // Without a queue id, the first logical queue of this broker is used.
-    let sent = peer.put("TST", -1, "", "four").await;
+    let sent = peer.send("TST", -1, "", "four").await;
     assert_eq!((number(&sent, "queueId"), number(&sent, "queueOffset")), (3, 503));
     let own_end = peer.call(own(ask(RequestCode::GET_MAX_OFFSET, 1))).await;
     assert_eq!(number(&own_end, "offset"), 4);
@@ -168,26 +168,26 @@ async fn messages_go_to_the_brokers_queue_and_show_the_logical_one() {
     let answer = peer.call(pull("GS", "TST", 7, 0, "*")).await;
     assert_eq!(found(&answer), bodies(0, &["five"]));
     // Ordinary topics are not affected.
-    peer.create_topic("T", 1, 6).await;
-    peer.put("T", 0, "", "x").await;
+    peer.create_topic("T", 1).await;
+    peer.send("T", 0, "", "x").await;
     assert_eq!(peer.call(pull("GS", "T", 0, 0, "*")).await.get("offsetDelta"), None);
     broker.stop().await;
 }
 
 /// Creates a logical queue that has moved from b0 to b1, with messages on both.
-async fn moved(cluster: &Cluster) -> (Peer, Peer) {
+async fn moved(cluster: &Cluster) -> (TestClient, TestClient) {
     let (mut old, mut new) = (cluster.brokers[0].connect().await, cluster.brokers[1].connect().await);
     for peer in [&mut old, &mut new] {
-        peer.create_group("GS", "").await;
+        peer.create_group("GS").await;
     }
     let first = |broker: &str| match broker {
         "b0" => mapping("b0", 1, &[(0, vec![item(0, "b0", 1, 0)])]),
         other => mapping(other, 1, &[]),
     };
-    set_mapping(&mut old, 2, &first("b0")).await;
-    set_mapping(&mut new, 1, &first("b1")).await;
+    set_mapping(&old, 2, &first("b0")).await;
+    set_mapping(&new, 1, &first("b1")).await;
     for at in 0..10 {
-        let sent = old.put("TST", 0, "", &format!("old-{at}")).await;
+        let sent = old.send("TST", 0, "", &format!("old-{at}")).await;
         assert_eq!(number(&sent, "queueOffset"), at);
     }
     // The steps are those of the tool: the new leader without a logical offset, then the old one, then the
@@ -196,14 +196,14 @@ async fn moved(cluster: &Cluster) -> (Peer, Peer) {
         epoch: EPOCH + 1,
         ..mapping(broker, 1, &[(0, vec![item(0, "b0", 1, 0), item(1, "b1", 0, place)])])
     };
-    set_mapping(&mut new, 1, &next("b1", -1)).await;
-    let sent = new.put("TST", 0, "", "new-0").await;
+    set_mapping(&new, 1, &next("b1", -1)).await;
+    let sent = new.send("TST", 0, "", "new-0").await;
     assert_eq!(number(&sent, "queueOffset"), -1, "where it is in the logical queue is not decided");
-    set_mapping(&mut old, 2, &next("b0", -1)).await;
-    set_mapping(&mut new, 1, &next("b1", 100)).await;
+    set_mapping(&old, 2, &next("b0", -1)).await;
+    set_mapping(&new, 1, &next("b1", 100)).await;
     assert_eq!(old.call(message("TST", 0, "", "x")).await.code, NOT_LEADER);
     for at in 1..4 {
-        let sent = new.put("TST", 0, "", &format!("new-{at}")).await;
+        let sent = new.send("TST", 0, "", &format!("new-{at}")).await;
         assert_eq!((number(&sent, "queueId"), number(&sent, "queueOffset")), (0, 100 + at));
     }
     (old, new)
@@ -212,7 +212,7 @@ async fn moved(cluster: &Cluster) -> (Peer, Peer) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_that_moved_is_read_through_its_new_leader() {
     let cluster = Cluster::start(2).await;
-    let (mut old, mut new) = moved(&cluster).await;
+    let (old, new) = moved(&cluster).await;
     let (mut next, mut all) = (0, Vec::new());
     while all.len() < 14 {
         let answer = new.call(set(pull("GS", "TST", 0, next, "*"), "maxMsgNums", 4)).await;
@@ -246,7 +246,7 @@ async fn a_queue_that_moved_is_read_through_its_new_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_by_time_are_found_in_the_item_that_has_them() {
     let cluster = Cluster::start(2).await;
-    let (mut old, mut new) = moved(&cluster).await;
+    let (old, new) = moved(&cluster).await;
     let theirs = old.call(own(pull("GS", "TST", 1, 0, "*"))).await;
     let ours = new.call(own(pull("GS", "TST", 0, 0, "*"))).await;
     let times =
@@ -265,7 +265,7 @@ async fn offsets_by_time_are_found_in_the_item_that_has_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn consumer_offsets_stay_with_the_item_that_they_are_of() {
     let cluster = Cluster::start(2).await;
-    let (mut old, mut new) = moved(&cluster).await;
+    let (old, new) = moved(&cluster).await;
     let offset = |answer: Command| (answer.code, number(&answer, "offset"));
     let answer = new.call(committed(0)).await;
     let remark = "Not found, maybe this group consumer boot first";
@@ -298,25 +298,25 @@ async fn consumer_offsets_stay_with_the_item_that_they_are_of() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_pull_is_answered_when_the_queue_moves() {
     let cluster = Cluster::start(2).await;
-    let (_, mut new) = moved(&cluster).await;
-    let mut waiting = cluster.brokers[1].connect().await;
+    let (_, new) = moved(&cluster).await;
+    let waiting = cluster.brokers[1].connect().await;
     let wait = |offset: i64, millis: i64| {
         let pull = set(pull("GS", "TST", 0, offset, "*"), "sysFlag", 2 | 4);
         set(pull, "suspendTimeoutMillis", millis)
     };
-    let parked = waiting.send(wait(104, 15_000)).await;
+    let parked = waiting.write(wait(104, 15_000)).await;
     until_waiting(&cluster.brokers[1], 1).await;
-    new.put("TST", 0, "", "late").await;
-    let answer = waiting.answer(parked).await;
+    new.send("TST", 0, "", "late").await;
+    let answer = waiting.response(parked).await;
     assert_eq!(found(&answer), bodies(104, &["late"]));
     assert_eq!(number(&answer, "maxOffset"), 105);
     // A pull that waits while the queue moves is answered at its time limit.
-    let parked = waiting.send(wait(105, 4_000)).await;
+    let parked = waiting.write(wait(105, 4_000)).await;
     until_waiting(&cluster.brokers[1], 1).await;
     let items = vec![item(0, "b0", 1, 0), item(1, "b1", 0, 100), item(2, "b0", 0, -1)];
     let onward = TopicQueueMappingDetail { epoch: EPOCH + 2, ..mapping("b1", 1, &[(0, items)]) };
-    set_mapping(&mut new, 1, &onward).await;
-    let answer = waiting.answer(parked).await;
+    set_mapping(&new, 1, &onward).await;
+    let answer = waiting.response(parked).await;
     assert_eq!(answer.code, NOT_LEADER, "{answer:?}");
     cluster.stop().await;
 }
@@ -328,7 +328,7 @@ async fn until_waiting(broker: &TestBroker, count: usize) {
 #[tokio::test(flavor = "multi_thread")]
 async fn mappings_are_listed_routed_saved_and_deleted() {
     let mut cluster = Cluster::start(2).await;
-    let (mut old, _) = moved(&cluster).await;
+    let (old, _) = moved(&cluster).await;
     let settings =
         |logical: bool| Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", "TST").field("lo", logical);
     let shown = json(&old.call(settings(true)).await);
@@ -339,14 +339,14 @@ async fn mappings_are_listed_routed_saved_and_deleted() {
     assert_eq!(all["topicQueueMappingDetailMap"]["TST"]["bname"], "b0");
     assert!(all["mappingDataVersion"]["counter"].as_i64() >= Some(2));
     let route = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "TST");
-    let mut names = Peer::connect(cluster.names.addr()).await;
+    let names = TestClient::connect(cluster.names.addr()).await;
     let by_broker = json(&names.call(route.clone()).await)["topicQueueMappingByBroker"].clone();
     assert_eq!(by_broker["b0"]["currIdMap"], serde_json::json!({}));
     assert_eq!(by_broker["b1"]["currIdMap"], serde_json::json!({"0": 0}));
 
     let adjust = cluster.settings(1);
     cluster.brokers[1].restart(adjust, |_| {}).await;
-    let mut new = cluster.brokers[1].connect().await;
+    let new = cluster.brokers[1].connect().await;
     assert_eq!(number(&new.call(ask(RequestCode::GET_MAX_OFFSET, 0)).await, "offset"), 104);
     let by_broker = json(&names.call(route).await)["topicQueueMappingByBroker"].clone();
     assert_eq!(by_broker["b1"]["currIdMap"], serde_json::json!({"0": 0}));
@@ -364,11 +364,11 @@ async fn mappings_are_listed_routed_saved_and_deleted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_mappings_and_lost_brokers_are_refused() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let held = vec![item(0, "nowhere", 0, 0), item(1, "bk1", 0, 100)];
     let good = mapping("bk1", 1, &[(0, held)]);
-    set_mapping(&mut peer, 1, &good).await;
-    let mut refused = async |mapping: TopicQueueMappingDetail, remark: &str| {
+    set_mapping(&peer, 1, &good).await;
+    let refused = async |mapping: TopicQueueMappingDetail, remark: &str| {
         let answer = peer.call(create(1, &mapping, false)).await;
         assert_eq!((answer.code, answer.remark.as_deref()), (1, Some(remark)));
     };
@@ -413,8 +413,8 @@ async fn unused_mapping_items_are_removed() {
     }
     // Queue 0 began empty on b0 and moved through b1 to b2; queue 1 has a message on b0 and moved to b1.
     let (empty, full) = (vec![item(0, "b0", 0, 0)], vec![item(0, "b0", 1, 0)]);
-    set_mapping(&mut peers[0], 2, &mapping("b0", 2, &[(0, empty.clone()), (1, full.clone())])).await;
-    peers[0].put("TST", 1, "", "x").await;
+    set_mapping(&peers[0], 2, &mapping("b0", 2, &[(0, empty.clone()), (1, full.clone())])).await;
+    peers[0].send("TST", 1, "", "x").await;
     let handed = |items: &[LogicQueueMappingItem], more: &[LogicQueueMappingItem]| [items, more].concat();
     let (to_b1, to_b2) = (item(1, "b1", 0, 100), item(2, "b2", 0, 200));
     let at = |broker: &str, queues: &[(i32, Vec<LogicQueueMappingItem>)]| TopicQueueMappingDetail {
@@ -424,9 +424,9 @@ async fn unused_mapping_items_are_removed() {
     let last = handed(&empty, &[to_b1.clone(), to_b2]);
     let kept = handed(&full, &[item(1, "b1", 1, 100)]);
     let known_to_b0 = [(0, handed(&empty, &[to_b1])), (1, kept.clone())];
-    set_mapping(&mut peers[0], 2, &at("b0", &known_to_b0)).await;
-    set_mapping(&mut peers[1], 2, &at("b1", &[(0, last.clone()), (1, kept.clone())])).await;
-    set_mapping(&mut peers[2], 1, &at("b2", &[(0, last)])).await;
+    set_mapping(&peers[0], 2, &at("b0", &known_to_b0)).await;
+    set_mapping(&peers[1], 2, &at("b1", &[(0, last.clone()), (1, kept.clone())])).await;
+    set_mapping(&peers[2], 1, &at("b2", &[(0, last)])).await;
     let items = |broker: usize, queue: i32| {
         let mapping = cluster.brokers[broker].running().parts().static_topics.get("TST").unwrap();
         let items = mapping.detail().hosted_queues.get(&queue);
@@ -445,7 +445,7 @@ async fn unused_mapping_items_are_removed() {
 /// A logical queue that moves between brokers, with its expected content.
 struct MovingQueue {
     cluster: Cluster,
-    peers: Vec<Peer>,
+    peers: Vec<TestClient>,
     items: Vec<LogicQueueMappingItem>,
     epoch: i64,
     /// Number of used queues on each broker.
@@ -461,8 +461,8 @@ impl MovingQueue {
         let cluster = Cluster::start(3).await;
         let mut peers = Vec::new();
         for broker in &cluster.brokers {
-            let mut peer = broker.connect().await;
-            peer.create_group("GS", "").await;
+            let peer = broker.connect().await;
+            peer.create_group("GS").await;
             peers.push(peer);
         }
         let mut wanderer = MovingQueue {
@@ -502,13 +502,13 @@ impl MovingQueue {
     async fn tell(&mut self, broker: usize) {
         let queues = [(0, self.items.clone())];
         let mapping = TopicQueueMappingDetail { epoch: self.epoch, ..mapping(&format!("b{broker}"), 1, &queues) };
-        set_mapping(&mut self.peers[broker], self.used[broker], &mapping).await;
+        set_mapping(&self.peers[broker], self.used[broker], &mapping).await;
     }
 
     async fn send(&mut self) {
         for _ in 0..1 + self.below(12) {
             let body = format!("m{}", self.sent.len());
-            let sent = self.peers[self.leader].put("TST", 0, "", &body).await;
+            let sent = self.peers[self.leader].send("TST", 0, "", &body).await;
             let item = self.items.last().unwrap();
             let offset = number(&sent, "queueOffset");
             let last = self.sent.last().map_or(-1, |(offset, _)| *offset);

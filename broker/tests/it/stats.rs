@@ -1,12 +1,12 @@
 //! Statistics for tools: VIEW_BROKER_STATS_DATA (315), GET_BROKER_CONSUME_STATS (317), QUERY_CONSUME_QUEUE
 //! (321).
 
-use crate::common::client::{eventually, json};
-use crate::common::{Peer, TestBroker, pull};
+use crate::common::{TestBroker, TestClient, json, pull};
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
+use test_support::eventually;
 
-async fn figure(peer: &mut Peer, name: &str, key: &str) -> Command {
+async fn figure(peer: &TestClient, name: &str, key: &str) -> Command {
     peer.call(Command::request(RequestCode::VIEW_BROKER_STATS_DATA).field("statsName", name).field("statsKey", key))
         .await
 }
@@ -20,20 +20,20 @@ fn tick(broker: &TestBroker) {
 #[tokio::test(flavor = "multi_thread")]
 async fn figures_of_topics_and_groups() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 4, 6).await;
-    peer.create_group("G1", "").await;
-    let answer = figure(&mut peer, "TOPIC_PUT_NUMS", "T1").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 4).await;
+    peer.create_group("G1").await;
+    let answer = figure(&peer, "TOPIC_PUT_NUMS", "T1").await;
     assert_eq!(answer.code, 1);
     assert_eq!(answer.remark.as_deref(), Some("The stats <TOPIC_PUT_NUMS> <T1> not exist"));
     for _ in 0..6 {
-        peer.put("T1", 2, "", "hello").await;
+        peer.send("T1", 2, "", "hello").await;
     }
-    peer.put("T1", 3, "DELAY=3", "later").await;
+    peer.send("T1", 3, "DELAY=3", "later").await;
     let answer = peer.call(pull("G1", "T1", 2, 0, "*")).await;
     assert_eq!(answer.code, 0);
     tick(&broker);
-    let answer = figure(&mut peer, "TOPIC_PUT_NUMS", "T1").await;
+    let answer = figure(&peer, "TOPIC_PUT_NUMS", "T1").await;
     let window = |period: f64| json!({"avgpt": 1.0, "sum": 6, "tps": 6.0 / period});
     let (day, hour, minute) = (window(3600.0), window(600.0), window(10.0));
     assert_eq!(json(&answer), json!({"statsDay": day, "statsHour": hour, "statsMinute": minute}));
@@ -49,7 +49,7 @@ async fn figures_of_topics_and_groups() {
         ("BROKER_GET_NUMS", "C1", Some(6)),
         ("CHANNEL_ACTIVITY", "CONNECT", Some(1)),
     ] {
-        let answer = figure(&mut peer, name, key).await;
+        let answer = figure(&peer, name, key).await;
         assert_eq!(answer.code, 0, "{name} {key}: {:?}", answer.remark);
         if let Some(sum) = sum {
             assert_eq!(json(&answer)["statsMinute"]["sum"], sum, "{name} {key}");
@@ -59,7 +59,7 @@ async fn figures_of_topics_and_groups() {
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T1");
     assert_eq!(peer.call(delete).await.code, 0);
     for (name, key) in [("TOPIC_PUT_NUMS", "T1"), ("TOPIC_PUT_LATENCY", "2@T1"), ("GROUP_GET_NUMS", "T1@G1")] {
-        assert_eq!(figure(&mut peer, name, key).await.code, 1, "{name} {key}");
+        assert_eq!(figure(&peer, name, key).await.code, 1, "{name} {key}");
     }
     broker.stop().await;
 }
@@ -67,26 +67,26 @@ async fn figures_of_topics_and_groups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_group_is_forgotten() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.create_group("G1", "").await;
-    peer.put("T1", 0, "", "hello").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.create_group("G1").await;
+    peer.send("T1", 0, "", "hello").await;
     assert_eq!(peer.call(pull("G1", "T1", 0, 0, "*")).await.code, 0);
-    assert_eq!(figure(&mut peer, "GROUP_GET_NUMS", "T1@G1").await.code, 0);
+    assert_eq!(figure(&peer, "GROUP_GET_NUMS", "T1@G1").await.code, 0);
     let delete = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", "G1");
     assert_eq!(peer.call(delete).await.code, 0);
-    assert_eq!(figure(&mut peer, "GROUP_GET_NUMS", "T1@G1").await.code, 1);
+    assert_eq!(figure(&peer, "GROUP_GET_NUMS", "T1@G1").await.code, 1);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn offsets_of_all_groups() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 2, 6).await;
-    peer.create_group("G1", "").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 2).await;
+    peer.create_group("G1").await;
     for _ in 0..3 {
-        peer.put("T1", 1, "", "hello").await;
+        peer.send("T1", 1, "", "hello").await;
     }
     let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
         .field("consumerGroup", "G1")
@@ -115,10 +115,10 @@ async fn offsets_of_all_groups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entries_of_a_queue() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     for _ in 0..3 {
-        peer.put("T1", 0, "TAGS=TagA", "hello").await;
+        peer.send("T1", 0, "TAGS=TagA", "hello").await;
     }
     let query = |queue: i32, index: i64, count: i32| {
         Command::request(RequestCode::QUERY_CONSUME_QUEUE)
@@ -148,16 +148,16 @@ async fn entries_of_a_queue() {
 async fn e_04_today_counters() {
     let broker = TestBroker::start().await;
     let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.create_group("G1", "").await;
-    let today = async |peer: &mut Peer| {
+    peer.create_topic("T1", 1).await;
+    peer.create_group("G1").await;
+    let today = async |peer: &TestClient| {
         let table = json(&peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await)["table"].clone();
         let number = |key: &str| table[key].as_str().unwrap().parse::<i64>().unwrap();
         (number("msgPutTotalTodayNow"), number("msgGetTotalTodayNow"))
     };
     let (puts, gets) = today(&mut peer).await;
     for number in 0..12 {
-        peer.put("T1", 0, if number % 4 == 0 { "DELAY=1" } else { "" }, "m").await;
+        peer.send("T1", 0, if number % 4 == 0 { "DELAY=1" } else { "" }, "m").await;
     }
     eventually(async || today(&mut peer).await.0 >= puts + 12).await;
     peer.wait_for_offset("T1", 0, 12).await;

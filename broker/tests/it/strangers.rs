@@ -6,11 +6,11 @@ use broker::namesrv_link::MasterInfo;
 use config::value::Value;
 use config::{Addresses, BrokerRole};
 use remoting::{Command, RequestCode, ResponseCode};
+use test_support::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::common::client::eventually;
 use crate::common::controller::TestController;
 use crate::common::{LIMIT, TestBroker, message};
 use crate::transaction::{half, quick};
@@ -91,7 +91,7 @@ async fn a_slave_has_no_quota_for_the_sends_of_others() {
             setup.quotas.address_requests = std::num::NonZeroU64::new(1);
         })
         .await;
-        let mut peer = broker.connect().await;
+        let peer = broker.connect().await;
         let mut codes = Vec::new();
         for _ in 0..4 {
             let passed_on = Command { remark: Some("passed on by a slave".into()), ..message("T", 0, "", "x") };
@@ -133,9 +133,9 @@ async fn only_those_who_may_send_are_asked_about_transactions() {
         quick(setup);
     })
     .await;
-    let (mut alice, mut eve) = (broker.connect().await, broker.connect().await);
-    create_user(&mut alice, "alice", &[("Topic:Orders", "Pub")]).await;
-    create_user(&mut alice, "eve", &[("Topic:Other", "Pub")]).await;
+    let (alice, eve) = (broker.connect().await, broker.connect().await);
+    create_user(&alice, "alice", &[("Topic:Orders", "Pub")]).await;
+    create_user(&alice, "eve", &[("Topic:Other", "Pub")]).await;
     let (of_alice, of_eve) = (("alice", "alice-secret"), ("eve", "eve-secret"));
     assert_eq!(eve.call(signed(of_eve, heartbeat("eve", "PG"))).await.code, 0);
     assert_eq!(alice.call(signed(of_alice, half("Orders", 0, "", "card 4711"))).await.code, 0);
@@ -153,9 +153,9 @@ async fn only_those_who_may_send_are_asked_about_transactions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_id_belongs_to_its_first_user() {
     let broker = TestBroker::with(protected).await;
-    let (mut alice, mut eve) = (broker.connect().await, broker.connect().await);
-    create_user(&mut alice, "alice", &[("Topic:T", "Pub")]).await;
-    create_user(&mut alice, "eve", &[("Topic:T", "Pub")]).await;
+    let (alice, eve) = (broker.connect().await, broker.connect().await);
+    create_user(&alice, "alice", &[("Topic:T", "Pub")]).await;
+    create_user(&alice, "eve", &[("Topic:T", "Pub")]).await;
     let id = "10.0.0.1@7";
     assert_eq!(alice.call(signed(("alice", "alice-secret"), heartbeat(id, "PG"))).await.code, 0);
     assert_eq!(eve.call(signed(("eve", "eve-secret"), heartbeat(id, "Mine"))).await.code, 0);
@@ -182,10 +182,10 @@ async fn administrators_come_from_listed_addresses() {
             setup.protection.ha_addresses = addresses(brokers);
         })
         .await;
-        let mut peer = broker.connect().await;
+        let peer = broker.connect().await;
         let answer = peer.call(Command::request(RequestCode::GET_BROKER_CONFIG)).await;
         assert_eq!(answer.code, code, "{admins} {brokers} {:?}", answer.remark);
-        peer.put("T", 0, "", "x").await;
+        peer.ok(message("T", 0, "", "x")).await;
         broker.stop().await;
     }
 }
@@ -193,8 +193,8 @@ async fn administrators_come_from_listed_addresses() {
 #[tokio::test(flavor = "multi_thread")]
 async fn quotas_change_while_the_broker_runs() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 1, 6).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 1).await;
     let set = |body: &str| Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body.as_bytes().to_vec());
     let body = "quotaTopicRequests=2\nquotaNewTopics=1\nquotaAddressConnections=2";
     assert_eq!(peer.call(set(body)).await.code, 0);
@@ -204,7 +204,7 @@ async fn quotas_change_while_the_broker_runs() {
     assert_eq!(peer.call(message("New1", 0, "", "x")).await.code, 0);
     let answer = peer.call(message("New2", 0, "", "x")).await;
     assert_eq!(answer.remark.as_deref(), Some("[QUOTA]system busy, quotaNewTopics is used up, try again later"));
-    let mut second = broker.connect().await;
+    let second = broker.connect().await;
     assert_eq!(second.call(heartbeat("c", "PG")).await.code, 0);
     let mut third = TcpStream::connect(broker.running().addr()).await.unwrap();
     assert_eq!(timeout(LIMIT, third.read(&mut [0; 9])).await.expect("it stays open").unwrap_or(0), 0);
@@ -212,7 +212,7 @@ async fn quotas_change_while_the_broker_runs() {
     let off = "quotaTopicRequests=0\nquotaNewTopics=\nquotaAddressConnections=0";
     assert_eq!(peer.call(set(off)).await.code, 1, "an empty value is none");
     assert_eq!(peer.call(set(&off.replace("Topics=", "Topics=0"))).await.code, 0);
-    peer.put("T", 0, "", "x").await;
-    peer.put("New2", 0, "", "x").await;
+    peer.send("T", 0, "", "x").await;
+    peer.send("New2", 0, "", "x").await;
     broker.stop().await;
 }

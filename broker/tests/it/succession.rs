@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use super::pop::{bodies, pop, taken};
-use crate::common::client::until;
-use crate::common::{Peer, TestBroker, name_server, number, pull, set, wait_until_scheduled};
+use crate::common::{TestBroker, TestClient, json, name_server, number, pull, set, wait_until_scheduled};
 use broker::Running;
 use config::{BrokerRole, BrokerSetup};
 use remoting::{Command, RequestCode, ResponseCode};
 use tempfile::TempDir;
+use test_support::until;
 
 /// A name server, a master (`bk1`, id 0) with its slave (id 1), and the master of another group (`bk2`).
 struct World {
@@ -52,12 +52,12 @@ impl World {
     }
 
     /// Creates a topic in both groups, and waits until the slave has it.
-    async fn topic(&self, name: &str) -> Peer {
+    async fn topic(&self, name: &str) -> TestClient {
         for running in [&self.other, self.master()] {
-            Peer::connect(running.addr()).await.create_topic(name, 1, 6).await;
+            TestClient::connect(running.addr()).await.create_topic(name, 1).await;
         }
         assert!(self.slave.parts().slave.sync.copy_all().await);
-        Peer::connect(self.master().addr()).await
+        TestClient::connect(self.master().addr()).await
     }
 
     /// Waits until the slave has the whole log of the master.
@@ -86,16 +86,16 @@ impl World {
 }
 
 async fn is_active(running: &Running) -> bool {
-    let mut peer = Peer::connect(running.addr()).await;
+    let peer = TestClient::connect(running.addr()).await;
     let answer = peer.call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await;
-    crate::common::client::json(&answer)["table"]["brokerActive"] == "true"
+    json(&answer)["table"]["brokerActive"] == "true"
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_acts_as_master_until_the_master_is_back() {
     let mut world = World::start(|_| {}).await;
-    let mut peer = world.topic("T1").await;
-    peer.put("T1", 0, "", "one").await;
+    let peer = world.topic("T1").await;
+    peer.send("T1", 0, "", "one").await;
     world.copied().await;
     assert!(is_active(world.master()).await && !is_active(&world.slave).await);
 
@@ -107,7 +107,7 @@ async fn a_slave_acts_as_master_until_the_master_is_back() {
     let sync = parts.slave.sync.clone();
     until(|| sync.master().is_none() && parts.ha.master().is_none()).await;
     // The slave still accepts no messages, but now the store refuses them.
-    let mut slave = Peer::connect(world.slave.addr()).await;
+    let slave = TestClient::connect(world.slave.addr()).await;
     let answer = slave.call(crate::common::message("T1", 0, "", "x")).await;
     assert_eq!(answer.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
     let back = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)
@@ -121,11 +121,11 @@ async fn a_slave_acts_as_master_until_the_master_is_back() {
     let answer = slave.call(pull("G", "T1", 0, 0, "*")).await;
     assert_eq!((answer.code, number(&answer, "suggestWhichBrokerId")), (0, 0));
     let waits = set(set(pull("G", "T1", 0, 1, "*"), "sysFlag", 6), "suspendTimeoutMillis", 60_000);
-    let waiting = slave.send(waits).await;
+    let waiting = slave.write(waits).await;
     until(|| parts.puller.waiting() == 1).await;
 
     world.start_master(|_| {}).await;
-    let answer = slave.answer(waiting).await;
+    let answer = slave.response(waiting).await;
     assert_eq!(answer.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
     assert_eq!(number(&answer, "suggestWhichBrokerId"), 0);
     until(|| !parts.master_services.are_running()).await;
@@ -138,10 +138,10 @@ async fn a_slave_acts_as_master_until_the_master_is_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_due_without_a_master_go_to_another_group() {
     let mut world = World::start(|setup| setup.broker.enable_remote_escape = true).await;
-    let mut peer = world.topic("T1").await;
+    let peer = world.topic("T1").await;
     let due = broker::stats::now_millis() + 15_000;
-    peer.put("T1", 0, "DELAY=1;K=v", "delayed").await;
-    peer.put("T1", 0, &format!("TIMER_DELIVER_MS={due};UNIQ_KEY=k"), "timed").await;
+    peer.send("T1", 0, "DELAY=1;K=v", "delayed").await;
+    peer.send("T1", 0, &format!("TIMER_DELIVER_MS={due};UNIQ_KEY=k"), "timed").await;
     let half = set(crate::common::message("T1", 0, "TRAN_MSG=true;PGROUP=PG;UNIQ_KEY=t", "half"), "sysFlag", 4);
     assert_eq!(peer.call(half).await.code, 0);
     world.copied().await;
@@ -150,7 +150,7 @@ async fn messages_due_without_a_master_go_to_another_group() {
     world.slave.parts().slave.sync.copy_timer_marks().await.unwrap();
     world.stop_master().await;
 
-    let mut other = Peer::connect(world.other.addr()).await;
+    let other = TestClient::connect(world.other.addr()).await;
     other.wait_for_offset("T1", 0, 2).await;
     let answer = other.call(pull("G", "T1", 0, 0, "*")).await;
     let mut records = crate::common::records(&answer.body);
@@ -172,10 +172,10 @@ async fn messages_due_without_a_master_go_to_another_group() {
 #[tokio::test(flavor = "multi_thread")]
 async fn popped_messages_come_again_from_another_group() {
     let mut world = World::start(|setup| setup.broker.enable_remote_escape = true).await;
-    let mut peer = world.topic("T1").await;
-    let mut other = Peer::connect(world.other.addr()).await;
+    let peer = world.topic("T1").await;
+    let other = TestClient::connect(world.other.addr()).await;
     assert_eq!(other.call(pop("G", "T1", 0)).await.code, 210);
-    peer.put("T1", 0, "K=v", "popped").await;
+    peer.send("T1", 0, "K=v", "popped").await;
     assert_eq!(taken(&peer.call(set(pop("G", "T1", 0), "invisibleTime", 5000)).await).len(), 1);
     wait_until_scheduled(world.master()).await;
     world.copied().await;
@@ -200,16 +200,16 @@ async fn two_brokers_synchronize_before_they_serve() {
     until(|| members(&world) == 2).await;
     let serves = |running: &Running| !running.parts().link.is_isolated();
     until(|| serves(world.master()) && world.master().parts().master_services.are_running()).await;
-    let mut peer = world.topic("T1").await;
-    peer.create_group("G", "").await;
-    peer.put("T1", 0, "", "one").await;
-    peer.put("T1", 0, "DELAY=1", "delayed").await;
+    let peer = world.topic("T1").await;
+    peer.create_group("G").await;
+    peer.send("T1", 0, "", "one").await;
+    peer.send("T1", 0, "DELAY=1", "delayed").await;
     world.copied().await;
     assert!(world.slave.parts().slave.sync.copy_all().await);
 
     world.stop_master().await;
     until(|| world.slave.parts().master_services.are_running()).await;
-    let mut slave = Peer::connect(world.slave.addr()).await;
+    let slave = TestClient::connect(world.slave.addr()).await;
     let commit = Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
         .field("consumerGroup", "G")
         .field("topic", "T1")
@@ -222,7 +222,7 @@ async fn two_brokers_synchronize_before_they_serve() {
     assert_eq!(world.master().parts().offsets.query("G", "T1", 0), Some(1));
     until(|| !world.slave.parts().master_services.are_running()).await;
     // Messages that could not be delivered during the master's absence are delivered now.
-    let mut peer = Peer::connect(world.master().addr()).await;
+    let peer = TestClient::connect(world.master().addr()).await;
     peer.wait_for_offset("T1", 0, 2).await;
     world.stop().await;
 }
@@ -247,7 +247,7 @@ async fn notifications_of_the_minimum_id() {
         })
         .await;
         let parts = broker.running().parts().clone();
-        let mut peer = broker.connect().await;
+        let peer = broker.connect().await;
         assert_eq!(peer.call(news(1, "127.0.0.1:3", "127.0.0.1:1")).await.code, 0);
         // A master stays master, and a slave without the permission does not become acting master.
         assert_eq!(parts.master_services.are_running(), id == 0 || acting, "{id} {acting}");

@@ -7,7 +7,7 @@ use broker::tables::saved_table::SavedTable;
 use remoting::body::topic::TopicConfigTable;
 use remoting::{Command, RequestCode};
 
-use crate::common::{Peer, TestBroker, message, setup};
+use crate::common::{TestBroker, TestClient, message, setup};
 
 /// Many producers send the first messages of a new topic at once. At the first answer the file must contain the
 /// topic, because a crash may follow.
@@ -18,13 +18,13 @@ async fn a_new_topic_is_on_disk_when_its_first_message_is_acknowledged() {
     let file = dir.path().join("config/topics.json");
     let mut peers = Vec::new();
     for _ in 0..6 {
-        peers.push(Peer::connect(running.addr()).await);
+        peers.push(TestClient::connect(running.addr()).await);
     }
     for round in 0..25 {
         let name = format!("New{round}");
         let sends: Vec<_> = peers
             .into_iter()
-            .map(|mut peer| {
+            .map(|peer| {
                 let (name, file) = (name.clone(), file.clone());
                 tokio::spawn(async move {
                     let answer = peer.call(message(&name, 0, "", "first")).await;
@@ -47,7 +47,7 @@ async fn a_new_topic_is_on_disk_when_its_first_message_is_acknowledged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn numbers_of_queues_have_a_limit() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let create = |code: RequestCode, read: i32, write: i32| {
         Command::request(code)
             .field("topic", "Q")
@@ -85,8 +85,8 @@ async fn numbers_of_queues_have_a_limit() {
     // This is the maximum number of queues, with a message in the first and in the last one.
     assert_eq!(peer.call(create(RequestCode::UPDATE_AND_CREATE_TOPIC, 65_536, 65_536)).await.code, 0);
     for queue in [0, 1023, 1024, 65_535] {
-        peer.put("Q", queue, "", "x").await;
-        peer.put("Q", queue, "", "x").await;
+        peer.send("Q", queue, "", "x").await;
+        peer.send("Q", queue, "", "x").await;
         assert_eq!(peer.max_offset("Q", queue).await, 2);
     }
     assert_eq!(peer.call(group(65_536)).await.code, 0);
@@ -100,8 +100,8 @@ async fn an_update_of_the_configuration_sets_no_path_and_no_second_key() {
     let conf = dir.path().join("broker.conf");
     fs::write(&conf, "brokerName=bk1\n").unwrap();
     let running = broker::start(setup(dir.path(), |setup| setup.file = Some(conf.clone()))).await.unwrap();
-    let mut peer = Peer::connect(running.addr()).await;
-    let mut update = async |body: &str| {
+    let peer = TestClient::connect(running.addr()).await;
+    let update = async |body: &str| {
         peer.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body.as_bytes().to_vec())).await.code
     };
     for key in ["storePathRootDir", "storePathCommitLog", "readOnlyCommitLogStorePaths", "storePathOfSomeLaterVersion"]

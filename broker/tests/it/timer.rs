@@ -3,13 +3,12 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::common::client::until;
-use crate::common::{Peer, Stored, TestBroker, batch, message, number, pull, records, wait_until_scheduled};
+use crate::common::{Stored, TestBroker, TestClient, batch, message, number, pull, records, wait_until_scheduled};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE;
 use remoting::{Command, RequestCode};
+use test_support::until;
 
-const RW: i32 = 6;
 const TIMER: &str = "rmq_sys_wheel_timer";
 
 fn now() -> i64 {
@@ -21,7 +20,7 @@ async fn fast() -> TestBroker {
     TestBroker::with(|setup| setup.store.timer_precision_ms = 100).await
 }
 
-async fn read(peer: &mut Peer, topic: &str) -> Vec<Stored> {
+async fn read(peer: &TestClient, topic: &str) -> Vec<Stored> {
     records(&peer.call(pull("Gread", topic, 0, 0, "*")).await.body)
 }
 
@@ -52,15 +51,15 @@ fn recall(topic: &str, handle: &str) -> Command {
 #[tokio::test(flavor = "multi_thread")]
 async fn t_03_messages_arrive_on_time() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RT", 1).await;
     // The delivery time is between two ticks.
     let t = now() / 1000 * 1000 + 1371;
     let mut handles = Vec::new();
     for (after, key) in [(2000, "K1"), (4000, "K2")] {
         let due = t + after;
         let properties = format!("TIMER_DELIVER_MS={due};UNIQ_KEY={key};TAGS=t;");
-        let answer = peer.put("RT", 0, &properties, key).await;
+        let answer = peer.send("RT", 0, &properties, key).await;
         assert_eq!((number(&answer, "queueId"), number(&answer, "queueOffset")), (0, handles.len() as i64));
         let handle = answer.get("recallHandle").unwrap().to_owned();
         let text = String::from_utf8(URL_SAFE.decode(&handle).unwrap()).unwrap();
@@ -69,7 +68,7 @@ async fn t_03_messages_arrive_on_time() {
     }
     assert_eq!(peer.max_offset(TIMER, 0).await, 2);
     peer.wait_for_offset("RT", 0, 2).await;
-    let found = read(&mut peer, "RT").await;
+    let found = read(&peer, "RT").await;
     assert_eq!(bodies(&found), ["K1", "K2"]);
     for (record, (due, _)) in found.iter().zip(&handles) {
         let late = record.store_timestamp - due;
@@ -89,19 +88,19 @@ async fn t_03_messages_arrive_on_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn delays_by_seconds_and_milliseconds() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RD", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RD", 1).await;
     let sent = now();
     // A past time and an empty value count as missing.
-    let answer = peer.put("RD", 0, &format!("TIMER_DELIVER_MS={sent};"), "past").await;
+    let answer = peer.send("RD", 0, &format!("TIMER_DELIVER_MS={sent};"), "past").await;
     assert_eq!(answer.get("recallHandle"), None);
-    peer.put("RD", 0, "TIMER_DELAY_MS=0;", "zero").await;
-    peer.put("RD", 0, "TIMER_DELAY_SEC=;", "empty").await;
+    peer.send("RD", 0, "TIMER_DELAY_MS=0;", "zero").await;
+    peer.send("RD", 0, "TIMER_DELAY_SEC=;", "empty").await;
     // Seconds take precedence over milliseconds, and these over a delivery time.
-    peer.put("RD", 0, &format!("TIMER_DELAY_MS=350;TIMER_DELIVER_MS={sent};"), "millis").await;
-    peer.put("RD", 0, &format!("TIMER_DELAY_SEC=1;TIMER_DELAY_MS=50;TIMER_DELIVER_MS={sent};"), "seconds").await;
+    peer.send("RD", 0, &format!("TIMER_DELAY_MS=350;TIMER_DELIVER_MS={sent};"), "millis").await;
+    peer.send("RD", 0, &format!("TIMER_DELAY_SEC=1;TIMER_DELAY_MS=50;TIMER_DELIVER_MS={sent};"), "seconds").await;
     peer.wait_for_offset("RD", 0, 5).await;
-    let found = read(&mut peer, "RD").await;
+    let found = read(&peer, "RD").await;
     assert_eq!(bodies(&found), ["past", "zero", "empty", "millis", "seconds"]);
     for (at, after) in [(3, 350), (4, 1000)] {
         let late = found[at].store_timestamp - sent - after;
@@ -113,16 +112,16 @@ async fn delays_by_seconds_and_milliseconds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delay_level_takes_precedence_over_a_time() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RL", 1, RW).await;
-    let answer = peer.put("RL", 0, "DELAY=1;TIMER_DELAY_SEC=1000;", "level").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RL", 1).await;
+    let answer = peer.send("RL", 0, "DELAY=1;TIMER_DELAY_SEC=1000;", "level").await;
     assert_eq!(answer.get("recallHandle"), None);
     assert_eq!((peer.max_offset(TIMER, 0).await, peer.max_offset("SCHEDULE_TOPIC_XXXX", 0).await), (0, 1));
     peer.wait_for_offset("RL", 0, 1).await;
-    let found = read(&mut peer, "RL").await;
+    let found = read(&peer, "RL").await;
     assert_eq!(found[0].property("TIMER_DELAY_SEC"), None);
     // Levels of 0 and below count as missing.
-    peer.put("RL", 0, "DELAY=0;TIMER_DELAY_MS=200;", "timed").await;
+    peer.send("RL", 0, "DELAY=0;TIMER_DELAY_MS=200;", "timed").await;
     assert_eq!(peer.max_offset(TIMER, 0).await, 1);
     peer.wait_for_offset("RL", 0, 2).await;
     broker.stop().await;
@@ -131,8 +130,8 @@ async fn a_delay_level_takes_precedence_over_a_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_delivery_times_are_refused() {
     let broker = TestBroker::with(|setup| setup.store.timer_max_delay_sec = 100).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RR", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RR", 1).await;
     let far = now() + 200_000;
     for properties in [
         "TIMER_DELAY_SEC=102;",
@@ -158,8 +157,8 @@ async fn invalid_delivery_times_are_refused() {
     broker.stop().await;
 
     let broker = TestBroker::with(|setup| setup.store.timer_wheel_enable = false).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RR", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RR", 1).await;
     for properties in ["TIMER_DELAY_SEC=1;", "TIMER_DELIVER_MS=1;", "TIMER_DELAY_MS=x;"] {
         let answer = peer.call(message("RR", 0, properties, "m")).await;
         assert_eq!(answer.code, 1);
@@ -177,11 +176,11 @@ async fn invalid_delivery_times_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn full_slots_are_refused() {
     let broker = TestBroker::with(|setup| setup.store.timer_congest_num_each_slot = 1).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RF", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RF", 1).await;
     let properties = format!("TIMER_DELIVER_MS={};", now() + 60_000);
     for _ in 0..2 {
-        peer.put("RF", 0, &properties, "m").await;
+        peer.send("RF", 0, &properties, "m").await;
     }
     wait_until_scheduled(broker.running()).await;
     let answer = peer.call(message("RF", 0, &properties, "m")).await;
@@ -191,17 +190,17 @@ async fn full_slots_are_refused() {
         "timer message is under flow control, max num limit is 2 or the current value is greater than 1 and less than 2, \
          trigger random flow control"
     );
-    peer.put("RF", 0, &format!("TIMER_DELIVER_MS={};", now() + 65_000), "m").await;
+    peer.send("RF", 0, &format!("TIMER_DELIVER_MS={};", now() + 65_000), "m").await;
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn t_05_a_recall_is_forbidden_by_default() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RC", 1, RW).await;
-    peer.create_topic("RO", 1, RW).await;
-    let answer = peer.put("RC", 0, "TIMER_DELAY_MS=700;UNIQ_KEY=K;", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("RC", 1).await;
+    peer.create_topic("RO", 1).await;
+    let answer = peer.send("RC", 0, "TIMER_DELAY_MS=700;UNIQ_KEY=K;", "m").await;
     let handle = answer.get("recallHandle").unwrap().to_owned();
     for (topic, handle) in [("RC", handle.as_str()), ("RC", "zzz"), ("RO", handle.as_str())] {
         let answer = peer.call(recall(topic, handle)).await;
@@ -219,13 +218,13 @@ async fn t_05_a_recall_removes_only_its_message() {
         setup.store.timer_precision_ms = 100;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RC", 1, RW).await;
-    peer.create_topic("RO", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RC", 1).await;
+    peer.create_topic("RO", 1).await;
     let due = now() + 4000;
     let mut handles = Vec::new();
     for key in ["K1", "K2", "K3"] {
-        let answer = peer.put("RC", 0, &format!("TIMER_DELIVER_MS={due};UNIQ_KEY={key};"), key).await;
+        let answer = peer.send("RC", 0, &format!("TIMER_DELIVER_MS={due};UNIQ_KEY={key};"), key).await;
         handles.push(answer.get("recallHandle").unwrap().to_owned());
     }
     let answer = peer.call(recall("RC", &handles[1])).await;
@@ -246,14 +245,14 @@ async fn t_05_a_recall_removes_only_its_message() {
         assert_eq!((answer.code, answer.remark.as_deref()), (code, Some(remark)));
     }
     // Producers recall a message by sending one that deletes it.
-    peer.put("RC", 0, &format!("TIMER_DELIVER_MS={due};TIMER_DEL_UNIQKEY=K3;"), "delete").await;
+    peer.send("RC", 0, &format!("TIMER_DELIVER_MS={due};TIMER_DEL_UNIQKEY=K3;"), "delete").await;
     let stored = records(&peer.call(pull("Gread", TIMER, 0, 3, "*")).await.body);
     assert_eq!(bodies(&stored), ["0", "delete"]);
     assert_eq!(stored[0].property("TAGS"), Some("_RECALL_TAG_"));
     assert_eq!(stored[0].property("TIMER_DEL_UNIQKEY"), Some("K2"));
     assert_eq!((stored[0].property("UNIQ_KEY"), stored[0].property("PGROUP")), (Some("K2"), Some("PG")));
     wait_until_empty(&broker).await;
-    assert_eq!(bodies(&read(&mut peer, "RC").await), ["K1"]);
+    assert_eq!(bodies(&read(&peer, "RC").await), ["K1"]);
     broker.stop().await;
 }
 
@@ -265,7 +264,7 @@ async fn a_recall_ends_with_its_permissions() {
         setup.broker.broker_permission = 4;
     })
     .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let answer = peer.call(recall("RC", "zzz")).await;
     let remark = "recall failed, broker service not available";
     assert_eq!((answer.code, answer.remark.as_deref()), (14, Some(remark)));
@@ -275,20 +274,20 @@ async fn a_recall_ends_with_its_permissions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_messages_survive_a_restart() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RS", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RS", 1).await;
     for (after, body) in [(100, "before"), (3000, "after"), (1_000_000, "far")] {
-        peer.put("RS", 0, &format!("TIMER_DELAY_MS={after};"), body).await;
+        peer.send("RS", 0, &format!("TIMER_DELAY_MS={after};"), body).await;
     }
     peer.wait_for_offset("RS", 0, 1).await;
     broker.restart(|setup| setup.store.timer_precision_ms = 100, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     // The message "after" may be due already.
     assert!((1..=2).contains(&broker.running().parts().timer.as_ref().unwrap().waiting()));
     peer.wait_for_offset("RS", 0, 2).await;
-    assert_eq!(bodies(&read(&mut peer, "RS").await), ["before", "after"]);
+    assert_eq!(bodies(&read(&peer, "RS").await), ["before", "after"]);
     // The message is overdue when the broker restarts.
-    peer.put("RS", 0, "TIMER_DELAY_MS=600;", "overdue").await;
+    peer.send("RS", 0, "TIMER_DELAY_MS=600;", "overdue").await;
     let due = Instant::now() + Duration::from_millis(800);
     broker
         .restart(
@@ -296,9 +295,9 @@ async fn waiting_messages_survive_a_restart() {
             |_| std::thread::sleep(due.saturating_duration_since(Instant::now())),
         )
         .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     peer.wait_for_offset("RS", 0, 3).await;
-    assert_eq!(bodies(&read(&mut peer, "RS").await), ["before", "after", "overdue"]);
+    assert_eq!(bodies(&read(&peer, "RS").await), ["before", "after", "overdue"]);
     broker.stop().await;
 }
 
@@ -307,10 +306,10 @@ async fn waiting_messages_survive_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn t_06_a_checkpoint_beyond_the_topic() {
     let mut broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RK", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RK", 1).await;
     for i in 0..10 {
-        peer.put("RK", 0, "TIMER_DELAY_SEC=1;", &format!("m{i}")).await;
+        peer.send("RK", 0, "TIMER_DELAY_SEC=1;", &format!("m{i}")).await;
     }
     wait_until_scheduled(broker.running()).await;
     let adjust = |setup: &mut config::BrokerSetup| setup.store.timer_precision_ms = 100;
@@ -331,11 +330,11 @@ async fn t_06_a_checkpoint_beyond_the_topic() {
             std::fs::write(path, log).unwrap();
         })
         .await;
-    let mut peer = broker.connect().await;
-    peer.put("RK", 0, "TIMER_DELAY_MS=1200;", "new").await;
+    let peer = broker.connect().await;
+    peer.send("RK", 0, "TIMER_DELAY_MS=1200;", "new").await;
     peer.wait_for_offset("RK", 0, 11).await;
     wait_until_empty(&broker).await;
-    let mut found = read(&mut peer, "RK").await;
+    let mut found = read(&peer, "RK").await;
     found.sort_by(|a, b| a.body.cmp(&b.body));
     found.dedup_by(|a, b| a.body == b.body);
     assert_eq!((found.len(), peer.max_offset("RK", 0).await), (11, 11));
@@ -352,11 +351,11 @@ async fn t_06_a_checkpoint_beyond_the_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_of_tools() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RI", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RI", 1).await;
     let before = now();
     for _ in 0..3 {
-        peer.put("RI", 0, "TIMER_DELAY_SEC=100;", "m").await;
+        peer.send("RI", 0, "TIMER_DELAY_SEC=100;", "m").await;
     }
     wait_until_scheduled(broker.running()).await;
     let answer = peer.call(Command::request(RequestCode::GET_TIMER_METRICS)).await;
@@ -405,14 +404,14 @@ async fn requests_of_tools() {
 #[tokio::test(flavor = "multi_thread")]
 async fn strange_messages_do_not_stop_the_timer() {
     let broker = fast().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("RX", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("RX", 1).await;
     for properties in ["", "TIMER_OUT_MS=x;REAL_TOPIC=RX;REAL_QID=0;", "TIMER_OUT_MS=5;", "TIMER_DELAY_SEC=100;"] {
-        peer.put(TIMER, 0, properties, "strange").await;
+        peer.send(TIMER, 0, properties, "strange").await;
     }
     // The targets are a missing queue and a system topic.
-    peer.put(TIMER, 0, &format!("TIMER_OUT_MS={};REAL_TOPIC=rmq_sys_X;REAL_QID=5;", now() + 300), "system").await;
-    peer.put("RX", 0, "TIMER_DELAY_MS=300;", "good").await;
+    peer.send(TIMER, 0, &format!("TIMER_OUT_MS={};REAL_TOPIC=rmq_sys_X;REAL_QID=5;", now() + 300), "system").await;
+    peer.send("RX", 0, "TIMER_DELAY_MS=300;", "good").await;
     peer.wait_for_offset("RX", 0, 1).await;
     let store = &broker.running().parts().store;
     until(|| store.queue("rmq_sys_X", 5).is_some_and(|queue| queue.max_offset() >= 1)).await;

@@ -2,17 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use crate::common::client::json;
-use crate::common::{LIMIT, Peer, TestBroker, pull, records};
+use crate::common::{LIMIT, TestBroker, TestClient, json, pull, records};
 use remoting::{Command, RequestCode};
 use serde_json::json;
 
-async fn call(peer: &mut Peer, code: RequestCode, body: &str) -> Command {
+async fn call(peer: &TestClient, code: RequestCode, body: &str) -> Command {
     peer.call(Command::request(code).body(body.as_bytes().to_vec())).await
 }
 
 /// Registers the connection as a member of a group with the given consume type.
-async fn join(peer: &mut Peer, group: &str, consume_type: &str) {
+async fn join(peer: &TestClient, group: &str, consume_type: &str) {
     let body = format!(
         r#"{{"clientID":"c1","consumerDataSet":[{{"groupName":"{group}","consumeType":"{consume_type}","messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_LAST_OFFSET","unitMode":false,"subscriptionDataSet":[{{"topic":"T1","subString":"*","subVersion":1,"tagsSet":[],"codeSet":[]}}]}}],"producerDataSet":[]}}"#
     );
@@ -22,18 +21,18 @@ async fn join(peer: &mut Peer, group: &str, consume_type: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn limits_of_cold_reads() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    let info = json(&call(&mut peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await);
+    let peer = broker.connect().await;
+    let info = json(&call(&peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await);
     let mut expected = json!({"runtimeTable": {}, "configTable": {}, "cgColdReadThreshold": 3_145_728,
         "globalColdReadThreshold": 104_857_600, "globalAcc": 0});
     assert_eq!(info, expected);
     let body = "CG_alive=1024\nCG_odd=many\n";
-    assert_eq!(call(&mut peer, RequestCode::UPDATE_COLD_DATA_FLOW_CTR_CONFIG, body).await.code, 0);
+    assert_eq!(call(&peer, RequestCode::UPDATE_COLD_DATA_FLOW_CTR_CONFIG, body).await.code, 0);
     expected["configTable"] = json!({"CG_alive": 1024});
-    assert_eq!(json(&call(&mut peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await), expected);
-    assert_eq!(call(&mut peer, RequestCode::REMOVE_COLD_DATA_FLOW_CTR_CONFIG, "CG_alive").await.code, 0);
+    assert_eq!(json(&call(&peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await), expected);
+    assert_eq!(call(&peer, RequestCode::REMOVE_COLD_DATA_FLOW_CTR_CONFIG, "CG_alive").await.code, 0);
     expected["configTable"] = json!({});
-    assert_eq!(json(&call(&mut peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await), expected);
+    assert_eq!(json(&call(&peer, RequestCode::GET_COLD_DATA_FLOW_CTR_INFO, "").await), expected);
     broker.stop().await;
 }
 
@@ -46,15 +45,15 @@ async fn readers_of_cold_data_are_put_off() {
         setup.broker.cg_cold_read_threshold = 1;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     for group in ["GP", "GA"] {
-        peer.create_group(group, "").await;
+        peer.create_group(group).await;
     }
     for _ in 0..3 {
-        peer.put("T1", 0, "", "hello").await;
+        peer.send("T1", 0, "", "hello").await;
     }
-    join(&mut peer, "GP", "CONSUME_PASSIVELY").await;
+    join(&peer, "GP", "CONSUME_PASSIVELY").await;
     let limit = Instant::now() + LIMIT;
     let (mut served, mut busy) = (0, 0);
     // A new period may begin between two pulls.
@@ -72,7 +71,7 @@ async fn readers_of_cold_data_are_put_off() {
         }
     }
     assert!(served > 0);
-    join(&mut peer, "GA", "CONSUME_ACTIVELY").await;
+    join(&peer, "GA", "CONSUME_ACTIVELY").await;
     loop {
         assert!(Instant::now() < limit);
         let start = Instant::now();
@@ -97,7 +96,7 @@ async fn readers_of_cold_data_are_put_off() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reading_ahead() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     let mode = |mode: &str| Command::request(RequestCode::SET_COMMITLOG_READ_MODE).field("READ_AHEAD_MODE", mode);
     let is_on = || broker.running().parts().store_config.load().data_read_ahead_enable;
     let answer = peer.call(mode("1")).await;
@@ -110,7 +109,7 @@ async fn reading_ahead() {
     let answer = peer.call(mode("x")).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (1, Some("set commitlog readahead mode failed")));
     // The configuration key has the same effect.
-    assert_eq!(call(&mut peer, RequestCode::UPDATE_BROKER_CONFIG, "dataReadAheadEnable=false").await.code, 0);
+    assert_eq!(call(&peer, RequestCode::UPDATE_BROKER_CONFIG, "dataReadAheadEnable=false").await.code, 0);
     assert!(!is_on());
     broker.stop().await;
 }
@@ -118,8 +117,8 @@ async fn reading_ahead() {
 #[tokio::test(flavor = "multi_thread")]
 async fn request_modes() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
     let set = |topic: &str, group: &str| {
         format!(r#"{{"consumerGroup":"{group}","mode":"POP","popShareQueueNum":2,"topic":"{topic}"}}"#)
     };
@@ -129,13 +128,13 @@ async fn request_modes() {
         ("T1", "bad.group", 26, Some("subscription group does not exist")),
         ("T1", "G1", 0, None),
     ] {
-        let answer = call(&mut peer, RequestCode::SET_MESSAGE_REQUEST_MODE, &set(topic, group)).await;
+        let answer = call(&peer, RequestCode::SET_MESSAGE_REQUEST_MODE, &set(topic, group)).await;
         assert_eq!((answer.code, answer.remark.as_deref()), (code, remark), "{topic} {group}");
     }
     drop(peer);
     broker.restart(|_| {}, |_| {}).await;
-    let mut peer = broker.connect().await;
-    let answer = call(&mut peer, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE, "").await;
+    let peer = broker.connect().await;
+    let answer = call(&peer, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE, "").await;
     let text = format!(r#"{{"messageRequestModeMap":{{"T1":{{"G1":{}}}}}}}"#, set("T1", "G1"));
     assert_eq!(String::from_utf8_lossy(&answer.body), text);
     broker.stop().await;
@@ -144,9 +143,9 @@ async fn request_modes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_missing_features() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T1", 1, 6).await;
-    peer.put("T1", 0, "", "hello").await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 1).await;
+    peer.send("T1", 0, "", "hello").await;
     let check = Command::request(RequestCode::CHECK_ROCKSDB_CQ_WRITE_PROGRESS).field("topic", "T1");
     assert_eq!(json(&peer.call(check).await), json!({"checkStatus": 2}));
     let export = |kinds: &str| Command::request(RequestCode::EXPORT_ROCKSDB_CONFIG_TO_JSON).field("configType", kinds);

@@ -6,16 +6,16 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::common::client::eventually;
-use crate::common::{LIMIT, Peer, Stored, TestBroker, batch, message, number, pull, records};
+use crate::common::{LIMIT, Stored, TestBroker, TestClient, batch, message, number, pull, records};
 use config::BrokerSetup;
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::RecordView;
+use test_support::eventually;
 
 const HOUR: i64 = 3_600_000;
 
 /// Sends an UPDATE_AND_CREATE_TOPIC with attributes and one queue.
-async fn set_topic(peer: &mut Peer, name: &str, attributes: &str) -> Command {
+async fn set_topic(peer: &TestClient, name: &str, attributes: &str) -> Command {
     let command = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
         .field("topic", name)
         .field("defaultTopic", "TBW102")
@@ -29,13 +29,13 @@ async fn set_topic(peer: &mut Peer, name: &str, attributes: &str) -> Command {
     peer.call(command).await
 }
 
-pub(super) async fn must_set_topic(peer: &mut Peer, name: &str, attributes: &str) {
+pub(super) async fn must_set_topic(peer: &TestClient, name: &str, attributes: &str) {
     let answer = set_topic(peer, name, attributes).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
 }
 
 /// Returns all messages from offset 0 on, as a consumer reads them.
-async fn read(peer: &mut Peer, topic: &str) -> Vec<Stored> {
+async fn read(peer: &TestClient, topic: &str) -> Vec<Stored> {
     let mut found: Vec<Stored> = Vec::new();
     let mut offset = 0;
     loop {
@@ -64,8 +64,8 @@ fn small(setup: &mut BrokerSetup) {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_each_key_the_last_message_is_kept() {
     let mut broker = TestBroker::with(small).await;
-    let mut peer = broker.connect().await;
-    must_set_topic(&mut peer, "C", "+cleanup.policy=COMPACTION").await;
+    let peer = broker.connect().await;
+    must_set_topic(&peer, "C", "+cleanup.policy=COMPACTION").await;
     let refused = peer.call(message("C", 0, "TAGS=a", "no keys")).await;
     assert_eq!(
         (refused.code, refused.remark.as_deref()),
@@ -78,7 +78,7 @@ async fn of_each_key_the_last_message_is_kept() {
     let mut last = BTreeMap::new();
     for number in 0..300 {
         let (key, body) = (format!("k{}", number % 9), format!("value {number}"));
-        peer.put("C", 0, &format!("KEYS={key};TAGS=t{number};"), &body).await;
+        peer.send("C", 0, &format!("KEYS={key};TAGS=t{number};"), &body).await;
         last.insert(key, body);
     }
     // A message without a body deletes its key. It can only arrive in a batch.
@@ -86,13 +86,13 @@ async fn of_each_key_the_last_message_is_kept() {
     assert_eq!(sent.code, 0, "{:?}", sent.remark);
     last.remove("k3");
     for number in 0..50 {
-        peer.put("C", 0, "KEYS=more;", &format!("more {number}")).await;
+        peer.send("C", 0, "KEYS=more;", &format!("more {number}")).await;
     }
     last.insert("more".to_owned(), "more 49".to_owned());
 
     let limit = Instant::now() + LIMIT;
     let kept = loop {
-        let kept = read(&mut peer, "C").await;
+        let kept = read(&peer, "C").await;
         if kept.len() <= last.len() + 41 && kept.iter().all(|message| message.property("KEYS") != Some("k3")) {
             break kept;
         }
@@ -112,24 +112,24 @@ async fn of_each_key_the_last_message_is_kept() {
     assert_eq!((beyond.code, number(&beyond, "nextBeginOffset")), (ResponseCode::PULL_OFFSET_MOVED.0, 351));
 
     broker.restart(small, |_| {}).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(of_key(&read(&mut peer, "C").await), last);
-    assert_eq!(number(&peer.put("C", 0, "KEYS=k3;", "again").await, "queueOffset"), 351);
-    assert_eq!(read(&mut peer, "C").await.last().unwrap().body, "again");
+    let peer = broker.connect().await;
+    assert_eq!(of_key(&read(&peer, "C").await), last);
+    assert_eq!(number(&peer.send("C", 0, "KEYS=k3;", "again").await, "queueOffset"), 351);
+    assert_eq!(read(&peer, "C").await.last().unwrap().body, "again");
     // As in Java the attribute cannot be changed.
-    assert_ne!(set_topic(&mut peer, "C", "+cleanup.policy=DELETE").await.code, 0);
+    assert_ne!(set_topic(&peer, "C", "+cleanup.policy=DELETE").await.code, 0);
     // Each message of a batch needs a key of its own, otherwise it is not kept.
     let sent = peer.call(batch("C", 0, "", &[("KEYS=b1;", "1"), ("TAGS=x;", "2"), ("KEYS=b2;", "3")])).await;
     assert_eq!(sent.code, 0, "{:?}", sent.remark);
-    let bodies: Vec<_> = read(&mut peer, "C").await.into_iter().map(|message| message.body).collect();
+    let bodies: Vec<_> = read(&peer, "C").await.into_iter().map(|message| message.body).collect();
     assert_eq!(bodies[bodies.len() - 2..], ["1", "3"]);
 
     let delete = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "C");
     assert_eq!(peer.call(delete).await.code, 0);
-    must_set_topic(&mut peer, "C", "").await;
-    assert!(read(&mut peer, "C").await.is_empty());
-    peer.put("C", 0, "", "no keys").await;
-    assert_eq!(read(&mut peer, "C").await.len(), 1);
+    must_set_topic(&peer, "C", "").await;
+    assert!(read(&peer, "C").await.is_empty());
+    peer.send("C", 0, "", "no keys").await;
+    assert_eq!(read(&peer, "C").await.len(), 1);
     broker.stop().await;
 }
 
@@ -137,16 +137,16 @@ async fn of_each_key_the_last_message_is_kept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_parked_pull_is_answered() {
     let broker = TestBroker::with(small).await;
-    let mut peer = broker.connect().await;
-    must_set_topic(&mut peer, "C", "+cleanup.policy=COMPACTION").await;
-    peer.put("C", 0, "KEYS=k;", "first").await;
-    let mut waiting = broker.connect().await;
+    let peer = broker.connect().await;
+    must_set_topic(&peer, "C", "+cleanup.policy=COMPACTION").await;
+    peer.send("C", 0, "KEYS=k;", "first").await;
+    let waiting = broker.connect().await;
     let command = pull("CG", "C", 0, 1, "*");
     let command = crate::common::set(crate::common::set(command, "sysFlag", 6), "suspendTimeoutMillis", 15_000);
-    let opaque = waiting.send(command).await;
+    let opaque = waiting.write(command).await;
     assert!(waiting.next(Duration::from_millis(200)).await.is_none());
-    peer.put("C", 0, "KEYS=k;", "second").await;
-    let answer = waiting.answer(opaque).await;
+    peer.send("C", 0, "KEYS=k;", "second").await;
+    let answer = waiting.response(opaque).await;
     assert_eq!((answer.code, records(&answer.body)[0].body.as_str()), (0, "second"));
     broker.stop().await;
 }
@@ -169,7 +169,7 @@ fn age(root: &Path, millis: i64, messages: i64) {
     }
 }
 
-async fn min_offset(peer: &mut Peer, topic: &str) -> i64 {
+async fn min_offset(peer: &TestClient, topic: &str) -> i64 {
     let command = Command::request(RequestCode::GET_MIN_OFFSET).field("topic", topic).field("queueId", 0);
     number(&peer.call(command).await, "offset")
 }
@@ -177,28 +177,28 @@ async fn min_offset(peer: &mut Peer, topic: &str) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_has_its_own_retention_time() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    must_set_topic(&mut peer, "Short", "+retention.hours=5").await;
-    must_set_topic(&mut peer, "Other", "").await;
+    let peer = broker.connect().await;
+    must_set_topic(&peer, "Short", "+retention.hours=5").await;
+    must_set_topic(&peer, "Other", "").await;
     let mut ids = Vec::new();
     for number in 0..10 {
-        let sent = peer.put("Short", 0, "KEYS=k;", &format!("{number}")).await;
+        let sent = peer.send("Short", 0, "KEYS=k;", &format!("{number}")).await;
         ids.push(sent.get("msgId").unwrap().to_owned());
-        peer.put("Other", 0, "KEYS=k;", &format!("{number}")).await;
+        peer.send("Other", 0, "KEYS=k;", &format!("{number}")).await;
     }
-    assert_eq!((min_offset(&mut peer, "Short").await, read(&mut peer, "Short").await.len()), (0, 10));
+    assert_eq!((min_offset(&peer, "Short").await, read(&peer, "Short").await.len()), (0, 10));
     for (value, remark) in [
         ("0", "value is not in range(1, 878400)"),
         ("x", "For input string: \"x\""),
         ("-3", "value is not in range(1, 878400)"),
     ] {
-        let answer = set_topic(&mut peer, "Short", &format!("+retention.hours={value}")).await;
+        let answer = set_topic(&peer, "Short", &format!("+retention.hours={value}")).await;
         assert_eq!((answer.code, answer.remark.as_deref()), (ResponseCode::SYSTEM_ERROR.0, Some(remark)));
     }
 
     broker.restart(|_| {}, |root| age(&root, 6 * HOUR, 7)).await;
-    let mut peer = broker.connect().await;
-    assert_eq!([min_offset(&mut peer, "Short").await, min_offset(&mut peer, "Other").await], [7, 0]);
+    let peer = broker.connect().await;
+    assert_eq!([min_offset(&peer, "Short").await, min_offset(&peer, "Other").await], [7, 0]);
     let answer = peer.call(pull("CG", "Short", 0, 2, "*")).await;
     assert_eq!(
         (answer.code, number(&answer, "nextBeginOffset"), number(&answer, "minOffset")),
@@ -207,7 +207,7 @@ async fn a_topic_has_its_own_retention_time() {
     let bodies = |messages: Vec<Stored>| messages.into_iter().map(|message| message.body).collect::<Vec<_>>();
     let answer = peer.call(pull("CG", "Short", 0, 7, "*")).await;
     assert_eq!(bodies(records(&answer.body)), ["7", "8", "9"]);
-    assert_eq!(read(&mut peer, "Other").await.len(), 10);
+    assert_eq!(read(&peer, "Other").await.len(), 10);
     // The log still has the messages.
     let view = Command::request(RequestCode::QUERY_MESSAGE)
         .field("topic", "Short")
@@ -218,12 +218,12 @@ async fn a_topic_has_its_own_retention_time() {
     assert_eq!(records(&peer.call(view).await.body).len(), 10);
 
     // A longer or no retention time makes the existing messages visible; a shorter one hides them.
-    must_set_topic(&mut peer, "Short", "+retention.hours=7").await;
-    assert_eq!(min_offset(&mut peer, "Short").await, 0);
-    must_set_topic(&mut peer, "Short", "+retention.hours=6").await;
-    assert_eq!(min_offset(&mut peer, "Short").await, 7);
-    must_set_topic(&mut peer, "Short", "-retention.hours").await;
-    assert_eq!((min_offset(&mut peer, "Short").await, read(&mut peer, "Short").await.len()), (0, 10));
+    must_set_topic(&peer, "Short", "+retention.hours=7").await;
+    assert_eq!(min_offset(&peer, "Short").await, 0);
+    must_set_topic(&peer, "Short", "+retention.hours=6").await;
+    assert_eq!(min_offset(&peer, "Short").await, 7);
+    must_set_topic(&peer, "Short", "-retention.hours").await;
+    assert_eq!((min_offset(&peer, "Short").await, read(&peer, "Short").await.len()), (0, 10));
     broker.stop().await;
 }
 
@@ -231,17 +231,17 @@ async fn a_topic_has_its_own_retention_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cleaner_moves_the_lowest_offset() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    must_set_topic(&mut peer, "Short", "+retention.hours=1").await;
+    let peer = broker.connect().await;
+    must_set_topic(&peer, "Short", "+retention.hours=1").await;
     for number in 0..5 {
-        peer.put("Short", 0, "", &format!("{number}")).await;
+        peer.send("Short", 0, "", &format!("{number}")).await;
     }
     // The messages are three seconds younger than an hour.
     let quick = |setup: &mut BrokerSetup| setup.store.clean_resource_interval = 1000;
     broker.restart(quick, |root| age(&root, HOUR - 3000, 5)).await;
-    let mut peer = broker.connect().await;
-    eventually(async || min_offset(&mut peer, "Short").await == 5).await;
-    assert_eq!(number(&peer.put("Short", 0, "", "new").await, "queueOffset"), 5);
+    let peer = broker.connect().await;
+    eventually(async || min_offset(&peer, "Short").await == 5).await;
+    assert_eq!(number(&peer.send("Short", 0, "", "new").await, "queueOffset"), 5);
     let answer = peer.call(pull("CG", "Short", 0, 5, "*")).await;
     assert_eq!(records(&answer.body).len(), 1);
     broker.stop().await;

@@ -5,15 +5,14 @@ use std::path::Path;
 use std::process::Command as Process;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::common::client::eventually;
-use crate::common::{LIMIT, Peer, TestBroker, end_transaction, message, number, pull, set};
+use crate::common::{LIMIT, TestBroker, TestClient, end_transaction, message, number, pull, set};
 use broker::failover::NewRole;
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use store::NewMessage;
 use store::record::{MessageId, RecordView};
+use test_support::eventually;
 
-const RW: i32 = 6;
 const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 const OP: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
 const GIVEN_UP: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
@@ -47,7 +46,7 @@ pub fn half(topic: &str, queue_id: i32, properties: &str, body: &str) -> Command
     set(set(message(topic, queue_id, &properties, body), "bornTimestamp", now()), "sysFlag", 4)
 }
 
-async fn prepare(peer: &mut Peer, topic: &str, queue_id: i32, properties: &str, body: &str) -> Place {
+async fn prepare(peer: &TestClient, topic: &str, queue_id: i32, properties: &str, body: &str) -> Place {
     let answer = peer.call(half(topic, queue_id, properties, body)).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
     assert_eq!(number(&answer, "queueId"), i64::from(queue_id));
@@ -60,19 +59,19 @@ fn end(place: Place, how: i32) -> Command {
     end_transaction(place.queue_offset, place.phys_offset, how)
 }
 
-async fn must_end(peer: &mut Peer, place: Place, how: i32) {
+async fn must_end(peer: &TestClient, place: Place, how: i32) {
     let answer = peer.call(end(place, how)).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
 }
 
 /// Joins the group `PG`.
-async fn join(peer: &mut Peer, client_id: &str) {
+async fn join(peer: &TestClient, client_id: &str) {
     let body = format!(r#"{{"clientID":"{client_id}","consumerDataSet":[],"producerDataSet":[{{"groupName":"PG"}}]}}"#);
     assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body.into_bytes())).await.code, 0);
 }
 
 /// Returns the next transaction check that this producer receives.
-async fn question(peer: &mut Peer, limit: Duration) -> Option<Command> {
+async fn question(peer: &TestClient, limit: Duration) -> Option<Command> {
     let question = peer.next(limit).await?;
     assert_eq!(question.code, RequestCode::CHECK_TRANSACTION_STATE.0, "{question:?}");
     assert!(question.flag & 2 != 0, "one-way");
@@ -80,7 +79,7 @@ async fn question(peer: &mut Peer, limit: Duration) -> Option<Command> {
 }
 
 /// Waits until this producer receives no more transaction checks.
-async fn until_quiet(producer: &mut Peer) {
+async fn until_quiet(producer: &TestClient) {
     let limit = Instant::now() + LIMIT;
     while question(producer, QUIET).await.is_some() {
         assert!(Instant::now() < limit, "the questions do not end");
@@ -119,7 +118,7 @@ impl Record {
 }
 
 /// Returns all messages of a queue.
-async fn read(peer: &mut Peer, topic: &str, queue_id: i32) -> Vec<Record> {
+async fn read(peer: &TestClient, topic: &str, queue_id: i32) -> Vec<Record> {
     let mut found = Vec::new();
     while found.len() < peer.max_offset(topic, queue_id).await as usize {
         let answer = peer.call(pull("Gread", topic, queue_id, found.len() as i64, "*")).await;
@@ -134,7 +133,7 @@ async fn read(peer: &mut Peer, topic: &str, queue_id: i32) -> Vec<Record> {
     found
 }
 
-async fn bodies(peer: &mut Peer, topic: &str) -> Vec<String> {
+async fn bodies(peer: &TestClient, topic: &str) -> Vec<String> {
     read(peer, topic, 0).await.into_iter().map(|record| record.body).collect()
 }
 
@@ -145,11 +144,11 @@ fn position(broker: &TestBroker, topic: &str) -> Option<i64> {
 #[tokio::test(flavor = "multi_thread")]
 async fn records_of_a_transaction() {
     let broker = TestBroker::with(|setup| setup.broker.transaction_op_batch_interval = 50).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 3, RW).await;
-    let place = prepare(&mut peer, "TT", 2, "UNIQ_KEY=U1;TAGS=a;KEYS=k;WAIT=true;own=mine;", "one").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 3).await;
+    let place = prepare(&peer, "TT", 2, "UNIQ_KEY=U1;TAGS=a;KEYS=k;WAIT=true;own=mine;", "one").await;
     assert_eq!(peer.max_offset("TT", 2).await, 0);
-    let halves = read(&mut peer, HALF, 0).await;
+    let halves = read(&peer, HALF, 0).await;
     let half = &halves[0];
     assert_eq!((half.sys_flag, half.prepared, half.body.as_str()), (0, 0, "one"));
     for (name, value) in [
@@ -164,8 +163,8 @@ async fn records_of_a_transaction() {
         assert_eq!(half.property(name), Some(value), "{name}");
     }
 
-    must_end(&mut peer, place, COMMIT).await;
-    let stored = read(&mut peer, "TT", 2).await;
+    must_end(&peer, place, COMMIT).await;
+    let stored = read(&peer, "TT", 2).await;
     let committed = &stored[0];
     assert_eq!((committed.sys_flag, committed.prepared, committed.body.as_str()), (8, place.phys_offset, "one"));
     let mut expected = half.properties.clone();
@@ -174,12 +173,12 @@ async fn records_of_a_transaction() {
     // The committed message has its tag for filters.
     assert_eq!(peer.call(pull("Gread", "TT", 2, 0, "a")).await.code, 0);
 
-    let second = prepare(&mut peer, "TT", 0, "", "two").await;
+    let second = prepare(&peer, "TT", 0, "", "two").await;
     let answer = peer.call(end(second, ROLLBACK)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (0, Some("not set any response code")));
     peer.wait_for_offset(OP, 0, 1).await;
-    eventually(async || read(&mut peer, OP, 0).await.iter().map(|op| op.body.len()).sum::<usize>() == 4).await;
-    let ops = read(&mut peer, OP, 0).await;
+    eventually(async || read(&peer, OP, 0).await.iter().map(|op| op.body.len()).sum::<usize>() == 4).await;
+    let ops = read(&peer, OP, 0).await;
     assert_eq!(ops.iter().map(|op| op.body.as_str()).collect::<String>(), "0,1,");
     for op in ops {
         assert_eq!(op.properties, [("TAGS".to_owned(), "d".to_owned()), ("WAIT".to_owned(), "true".to_owned())]);
@@ -191,22 +190,22 @@ async fn records_of_a_transaction() {
 #[tokio::test(flavor = "multi_thread")]
 async fn x_01_second_commit() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    let place = prepare(&mut peer, "TT", 0, "UNIQ_KEY=U;", "once").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let place = prepare(&peer, "TT", 0, "UNIQ_KEY=U;", "once").await;
     for how in [COMMIT, COMMIT, ROLLBACK, COMMIT] {
         assert_eq!(peer.call(end(place, how)).await.code, 0);
-        let stored = read(&mut peer, "TT", 0).await;
+        let stored = read(&peer, "TT", 0).await;
         assert_eq!(stored.len(), 1);
         assert_eq!((stored[0].sys_flag, stored[0].prepared), (8, place.phys_offset));
         assert_eq!((stored[0].property("__transactionId__"), stored[0].property("UNIQ_KEY")), (Some("U"), Some("U")));
     }
     // A commit after a rollback delivers the message.
-    let place = prepare(&mut peer, "TT", 0, "", "after all").await;
+    let place = prepare(&peer, "TT", 0, "", "after all").await;
     for how in [ROLLBACK, COMMIT, COMMIT] {
         assert_eq!(peer.call(end(place, how)).await.code, 0);
     }
-    assert_eq!(bodies(&mut peer, "TT").await, ["once", "after all"]);
+    assert_eq!(bodies(&peer, "TT").await, ["once", "after all"]);
     let counts = broker.running().parts().transactions.snapshot();
     assert_eq!((counts.len(), counts[0].1.open()), (1, 0));
     broker.stop().await;
@@ -215,14 +214,14 @@ async fn x_01_second_commit() {
 #[tokio::test(flavor = "multi_thread")]
 async fn x_02_end_request_checks() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    let ordinary = peer.put("TT", 0, "PGROUP=PG;REAL_TOPIC=TT;REAL_QID=0;", "ordinary").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let ordinary = peer.send("TT", 0, "PGROUP=PG;REAL_TOPIC=TT;REAL_QID=0;", "ordinary").await;
     let ordinary = Place {
         queue_offset: 0,
         phys_offset: MessageId::parse(ordinary.get("msgId").unwrap()).unwrap().phys_offset as i64,
     };
-    let place = prepare(&mut peer, "TT", 0, "", "half").await;
+    let place = prepare(&peer, "TT", 0, "", "half").await;
     let not_found = "Find prepared transaction message failed";
     for (request, remark) in [
         (set(end(place, COMMIT), "producerGroup", "other"), "The producer group wrong"),
@@ -241,13 +240,13 @@ async fn x_02_end_request_checks() {
         assert_eq!((answer.code, answer.remark.as_deref()), (1, Some(remark)));
     }
     for from_check in [false, true] {
-        let opaque = peer.send(set(end(place, 0), "fromTransactionCheck", from_check)).await;
+        let opaque = peer.write(set(end(place, 0), "fromTransactionCheck", from_check)).await;
         let other = peer.max_offset("TT", 0).await;
         assert_eq!(other, 1);
         assert!(peer.next(Duration::ZERO).await.is_none(), "no answer to {opaque}");
     }
-    must_end(&mut peer, place, COMMIT).await;
-    assert_eq!(bodies(&mut peer, "TT").await, ["ordinary", "half"]);
+    must_end(&peer, place, COMMIT).await;
+    assert_eq!(bodies(&peer, "TT").await, ["ordinary", "half"]);
     // Java requires these fields.
     let answer = peer.call(crate::common::without(end(place, COMMIT), "commitLogOffset")).await;
     assert_eq!(answer.code, 1);
@@ -261,13 +260,13 @@ async fn x_04_check_immunity_time() {
         setup.broker.transaction_check_max = 3;
     })
     .await;
-    let (mut peer, mut producer) = (broker.connect().await, broker.connect().await);
-    join(&mut producer, "one").await;
-    peer.create_topic("TT", 1, RW).await;
+    let (peer, producer) = (broker.connect().await, broker.connect().await);
+    join(&producer, "one").await;
+    peer.create_topic("TT", 1).await;
     let sent = Instant::now();
-    prepare(&mut peer, "TT", 0, "CHECK_IMMUNITY_TIME_IN_SECONDS=2;UNIQ_KEY=U;", "immune").await;
+    prepare(&peer, "TT", 0, "CHECK_IMMUNITY_TIME_IN_SECONDS=2;UNIQ_KEY=U;", "immune").await;
     let mut copies = Vec::new();
-    while let Some(question) = question(&mut producer, LIMIT).await {
+    while let Some(question) = question(&producer, LIMIT).await {
         assert!(sent.elapsed() >= Duration::from_millis(1990), "{:?}", sent.elapsed());
         copies.push(asked_for(&question).queue_offset);
         if copies.len() == 3 {
@@ -276,8 +275,8 @@ async fn x_04_check_immunity_time() {
     }
     assert_eq!(copies.len(), 3);
     peer.wait_for_offset(GIVEN_UP, 0, 1).await;
-    assert!(question(&mut producer, QUIET).await.is_none());
-    let given_up = read(&mut peer, GIVEN_UP, 0).await;
+    assert!(question(&producer, QUIET).await.is_none());
+    let given_up = read(&peer, GIVEN_UP, 0).await;
     assert_eq!((given_up[0].property("TRANSACTION_CHECK_TIMES"), given_up[0].body.as_str()), (Some("3"), "immune"));
     assert_eq!(given_up[0].property("TRAN_PREPARED_QUEUE_OFFSET"), Some("0"));
     assert_eq!(broker.running().parts().transactions.snapshot()[0].1.open(), 0);
@@ -289,11 +288,11 @@ async fn x_04_check_immunity_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_immune_half_is_ended_by_its_first_offset() {
     let mut broker = TestBroker::with(quick).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    let place = prepare(&mut peer, "TT", 0, "CHECK_IMMUNITY_TIME_IN_SECONDS=6;", "immune").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let place = prepare(&peer, "TT", 0, "CHECK_IMMUNITY_TIME_IN_SECONDS=6;", "immune").await;
     peer.wait_for_offset(HALF, 0, 4).await;
-    must_end(&mut peer, place, COMMIT).await;
+    must_end(&peer, place, COMMIT).await;
     eventually(async || {
         position(&broker, HALF) == Some(broker.running().parts().store.queue(HALF, 0).unwrap().max_offset())
     })
@@ -301,10 +300,10 @@ async fn an_immune_half_is_ended_by_its_first_offset() {
     drop(peer);
     // The same works after a restart, which forgets the new offsets.
     broker.restart(quick, |_| {}).await;
-    let (mut peer, mut producer) = (broker.connect().await, broker.connect().await);
-    join(&mut producer, "one").await;
-    assert!(question(&mut producer, Duration::from_secs(7)).await.is_none());
-    assert_eq!(bodies(&mut peer, "TT").await, ["immune"]);
+    let (peer, producer) = (broker.connect().await, broker.connect().await);
+    join(&producer, "one").await;
+    assert!(question(&producer, Duration::from_secs(7)).await.is_none());
+    assert_eq!(bodies(&peer, "TT").await, ["immune"]);
 
     // This half message has already been checked.
     let late = half("TT", 0, "CHECK_IMMUNITY_TIME_IN_SECONDS=1;", "late");
@@ -315,21 +314,21 @@ async fn an_immune_half_is_ended_by_its_first_offset() {
         let answer = peer.call(end(place, how)).await;
         assert_eq!((answer.code, answer.remark.as_deref()), (604, Some("not set any response code")));
     }
-    let asked = asked_for(&question(&mut producer, LIMIT).await.expect("a question"));
+    let asked = asked_for(&question(&producer, LIMIT).await.expect("a question"));
     let answer = peer.call(set(end(asked, COMMIT), "fromTransactionCheck", true)).await;
     assert_eq!(answer.code, 0);
-    assert_eq!(bodies(&mut peer, "TT").await, ["immune", "late"]);
+    assert_eq!(bodies(&peer, "TT").await, ["immune", "late"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_is_asked_and_answers() {
     let broker = TestBroker::with(quick).await;
-    let (mut peer, mut producer) = (broker.connect().await, broker.connect().await);
-    join(&mut producer, "one").await;
-    peer.create_topic("TT", 2, RW).await;
-    let first = prepare(&mut peer, "TT", 1, "UNIQ_KEY=U;WAIT=true;TAGS=t;", "unknown").await;
-    let asked = question(&mut producer, LIMIT).await.expect("a question");
+    let (peer, producer) = (broker.connect().await, broker.connect().await);
+    join(&producer, "one").await;
+    peer.create_topic("TT", 2).await;
+    let first = prepare(&peer, "TT", 1, "UNIQ_KEY=U;WAIT=true;TAGS=t;", "unknown").await;
+    let asked = question(&producer, LIMIT).await.expect("a question");
     let place = asked_for(&asked);
     assert!(place.queue_offset > first.queue_offset && place.phys_offset > first.phys_offset);
     let field = |name: &str| asked.get(name).map(str::to_owned);
@@ -344,21 +343,21 @@ async fn a_producer_is_asked_and_answers() {
     let record = Record::of(&view);
     assert_eq!((record.property("WAIT"), record.property("TRANSACTION_CHECK_TIMES")), (Some("false"), Some("1")));
     assert_eq!((record.property("REAL_TOPIC"), record.property("REAL_QID")), (Some("TT"), Some("1")));
-    let halves = read(&mut peer, HALF, 0).await;
+    let halves = read(&peer, HALF, 0).await;
     let copy = &halves[place.queue_offset as usize];
     assert_eq!((copy.property("WAIT"), copy.property("TRANSACTION_CHECK_TIMES")), (Some("true"), Some("1")));
 
     // The producer answers "unknown" and is asked again.
-    producer.send(set(end(place, 0), "fromTransactionCheck", true)).await;
-    let again = question(&mut producer, LIMIT).await.expect("another question");
+    producer.write(set(end(place, 0), "fromTransactionCheck", true)).await;
+    let again = question(&producer, LIMIT).await.expect("another question");
     let view = RecordView::parse(&again.body).unwrap();
     assert_eq!(Record::of(&view).property("TRANSACTION_CHECK_TIMES"), Some("2"));
     let place = asked_for(&again);
-    must_end(&mut peer, place, COMMIT).await;
+    must_end(&peer, place, COMMIT).await;
     // An answer with an older offset changes nothing.
-    must_end(&mut peer, first, COMMIT).await;
-    must_end(&mut peer, first, ROLLBACK).await;
-    let stored = read(&mut peer, "TT", 1).await;
+    must_end(&peer, first, COMMIT).await;
+    must_end(&peer, first, ROLLBACK).await;
+    let stored = read(&peer, "TT", 1).await;
     assert_eq!((stored.len(), stored[0].prepared), (1, place.phys_offset));
     assert_eq!(stored[0].property("TRANSACTION_CHECK_TIMES"), Some("2"));
     eventually(async || {
@@ -367,7 +366,7 @@ async fn a_producer_is_asked_and_answers() {
     })
     .await;
     // Further questions were on their way before the commit.
-    until_quiet(&mut producer).await;
+    until_quiet(&producer).await;
     broker.stop().await;
 }
 
@@ -376,19 +375,19 @@ async fn a_producer_is_asked_and_answers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_commit_by_the_first_offset_ends_the_copies() {
     let broker = TestBroker::with(quick).await;
-    let (mut peer, mut producer) = (broker.connect().await, broker.connect().await);
-    join(&mut producer, "one").await;
-    peer.create_topic("TT", 1, RW).await;
-    let first = prepare(&mut peer, "TT", 0, "", "slow").await;
-    let asked = asked_for(&question(&mut producer, LIMIT).await.expect("a question"));
-    must_end(&mut peer, first, COMMIT).await;
-    must_end(&mut peer, asked, COMMIT).await;
+    let (peer, producer) = (broker.connect().await, broker.connect().await);
+    join(&producer, "one").await;
+    peer.create_topic("TT", 1).await;
+    let first = prepare(&peer, "TT", 0, "", "slow").await;
+    let asked = asked_for(&question(&producer, LIMIT).await.expect("a question"));
+    must_end(&peer, first, COMMIT).await;
+    must_end(&peer, asked, COMMIT).await;
     eventually(async || {
         position(&broker, HALF) == Some(broker.running().parts().store.queue(HALF, 0).unwrap().max_offset())
     })
     .await;
-    until_quiet(&mut producer).await;
-    assert_eq!(bodies(&mut peer, "TT").await, ["slow"]);
+    until_quiet(&producer).await;
+    assert_eq!(bodies(&peer, "TT").await, ["slow"]);
     broker.stop().await;
 }
 
@@ -399,9 +398,9 @@ async fn without_a_producer_the_checks_end_and_can_be_resumed() {
         setup.broker.transaction_check_max = 2;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    prepare(&mut peer, "TT", 0, "UNIQ_KEY=lost;", "lost").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    prepare(&peer, "TT", 0, "UNIQ_KEY=lost;", "lost").await;
     peer.wait_for_offset(GIVEN_UP, 0, 1).await;
     let answer = peer.call(pull("Gread", GIVEN_UP, 0, 0, "*")).await;
     let given_up = crate::common::records(&answer.body);
@@ -415,13 +414,13 @@ async fn without_a_producer_the_checks_end_and_can_be_resumed() {
         let answer = peer.call(resume(bad)).await;
         assert_eq!((answer.code, answer.remark.as_deref()), (1, Some(threw)));
     }
-    let mut producer = broker.connect().await;
-    join(&mut producer, "one").await;
+    let producer = broker.connect().await;
+    join(&producer, "one").await;
     assert_eq!(peer.call(resume(id(given_up[0].phys_offset as u64))).await.code, 0);
-    let asked = question(&mut producer, LIMIT).await.expect("a question");
+    let asked = question(&producer, LIMIT).await.expect("a question");
     assert_eq!(Record::of(&RecordView::parse(&asked.body).unwrap()).property("TRANSACTION_CHECK_TIMES"), Some("1"));
-    must_end(&mut peer, asked_for(&asked), COMMIT).await;
-    assert_eq!(bodies(&mut peer, "TT").await, ["lost"]);
+    must_end(&peer, asked_for(&asked), COMMIT).await;
+    assert_eq!(bodies(&peer, "TT").await, ["lost"]);
     broker.stop().await;
 }
 
@@ -432,18 +431,18 @@ async fn any_live_producer_of_the_group_is_asked() {
         setup.broker.transaction_check_max = 1000;
     })
     .await;
-    let (mut peer, mut one, mut two) = (broker.connect().await, broker.connect().await, broker.connect().await);
-    peer.create_topic("TT", 1, RW).await;
-    join(&mut one, "one").await;
-    join(&mut two, "two").await;
-    prepare(&mut peer, "TT", 0, "", "m").await;
-    assert!(question(&mut one, LIMIT).await.is_some());
-    assert!(question(&mut two, LIMIT).await.is_some());
+    let (peer, one, two) = (broker.connect().await, broker.connect().await, broker.connect().await);
+    peer.create_topic("TT", 1).await;
+    join(&one, "one").await;
+    join(&two, "two").await;
+    prepare(&peer, "TT", 0, "", "m").await;
+    assert!(question(&one, LIMIT).await.is_some());
+    assert!(question(&two, LIMIT).await.is_some());
     drop(one);
-    let asked = question(&mut two, LIMIT).await.expect("a question");
-    assert!(question(&mut two, LIMIT).await.is_some(), "only one is left");
-    must_end(&mut peer, asked_for(&asked), ROLLBACK).await;
-    until_quiet(&mut two).await;
+    let asked = question(&two, LIMIT).await.expect("a question");
+    assert!(question(&two, LIMIT).await.is_some(), "only one is left");
+    must_end(&peer, asked_for(&asked), ROLLBACK).await;
+    until_quiet(&two).await;
     assert_eq!(peer.max_offset("TT", 0).await, 0);
     broker.stop().await;
 }
@@ -451,30 +450,30 @@ async fn any_live_producer_of_the_group_is_asked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delayed_transaction_waits_from_its_commit_on() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     let refused = peer.call(half("TT", 0, "DELAY=abc;", "m")).await;
     assert_eq!(refused.code, 1);
-    let place = prepare(&mut peer, "TT", 0, "DELAY=1;TAGS=t;", "later").await;
+    let place = prepare(&peer, "TT", 0, "DELAY=1;TAGS=t;", "later").await;
     assert_eq!((place.queue_offset, peer.max_offset(HALF, 0).await), (0, 1));
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let committed = now();
-    must_end(&mut peer, place, COMMIT).await;
+    must_end(&peer, place, COMMIT).await;
     peer.wait_for_offset("TT", 0, 1).await;
-    let stored = read(&mut peer, "TT", 0).await;
+    let stored = read(&peer, "TT", 0).await;
     assert!(stored[0].store_timestamp >= committed + 1000, "{} after {committed}", stored[0].store_timestamp);
     assert_eq!((stored[0].sys_flag, stored[0].body.as_str()), (8, "later"));
 
     // The same holds for an arbitrary delivery time.
     let refused = peer.call(half("TT", 0, "TIMER_DELAY_MS=abc;", "m")).await;
     assert_eq!(refused.code, 13);
-    let place = prepare(&mut peer, "TT", 0, "TIMER_DELAY_MS=2000;", "timed").await;
+    let place = prepare(&peer, "TT", 0, "TIMER_DELAY_MS=2000;", "timed").await;
     assert_eq!((place.queue_offset, peer.max_offset(HALF, 0).await), (1, 2));
     tokio::time::sleep(Duration::from_millis(1100)).await;
     let committed = now();
-    must_end(&mut peer, place, COMMIT).await;
+    must_end(&peer, place, COMMIT).await;
     peer.wait_for_offset("TT", 0, 2).await;
-    let stored = read(&mut peer, "TT", 0).await;
+    let stored = read(&peer, "TT", 0).await;
     assert!(stored[1].store_timestamp >= committed + 2000, "{} after {committed}", stored[1].store_timestamp);
     assert_eq!((stored[1].sys_flag, stored[1].body.as_str()), (8, "timed"));
     broker.stop().await;
@@ -484,13 +483,13 @@ async fn a_delayed_transaction_waits_from_its_commit_on() {
 async fn open_transactions_survive_a_restart() {
     let slow = |setup: &mut BrokerSetup| setup.broker.transaction_check_interval = 600_000;
     let mut broker = TestBroker::with(slow).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     for i in 0..30 {
-        let place = prepare(&mut peer, "TT", 0, "", &format!("m{i}")).await;
+        let place = prepare(&peer, "TT", 0, "", &format!("m{i}")).await;
         match i % 3 {
-            0 => must_end(&mut peer, place, COMMIT).await,
-            1 => must_end(&mut peer, place, ROLLBACK).await,
+            0 => must_end(&peer, place, COMMIT).await,
+            1 => must_end(&peer, place, ROLLBACK).await,
             _ => {}
         }
     }
@@ -501,14 +500,14 @@ async fn open_transactions_survive_a_restart() {
             assert!(counts.contains("\"TT\":{\"count\":10,"), "{counts}");
         })
         .await;
-    let mut producer = broker.connect().await;
-    join(&mut producer, "one").await;
+    let producer = broker.connect().await;
+    join(&producer, "one").await;
     let mut asked = Vec::new();
     while asked.len() < 10 {
-        let question = question(&mut producer, LIMIT).await.expect("a question for each");
+        let question = question(&producer, LIMIT).await.expect("a question for each");
         let body = String::from_utf8(RecordView::parse(&question.body).unwrap().body().to_vec()).unwrap();
         if !asked.contains(&body) {
-            must_end(&mut producer, asked_for(&question), COMMIT).await;
+            must_end(&producer, asked_for(&question), COMMIT).await;
             asked.push(body);
         }
     }
@@ -518,11 +517,11 @@ async fn open_transactions_survive_a_restart() {
         position(&broker, OP) == broker.running().parts().store.queue(OP, 0).map(|queue| queue.max_offset())
     })
     .await;
-    assert_eq!(bodies(&mut producer, "TT").await.len(), 20);
+    assert_eq!(bodies(&producer, "TT").await.len(), 20);
     broker.restart(quick, |_| {}).await;
-    let mut producer = broker.connect().await;
-    join(&mut producer, "one").await;
-    assert!(question(&mut producer, QUIET).await.is_none());
+    let producer = broker.connect().await;
+    join(&producer, "one").await;
+    assert!(question(&producer, QUIET).await.is_none());
     broker.stop().await;
 }
 
@@ -535,22 +534,22 @@ async fn a_shutdown_on_a_full_disk_reopens_no_committed_transaction() {
         setup.broker.transaction_op_msg_max_size = 5;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     let mut places = Vec::new();
     for i in 0..8 {
-        places.push(prepare(&mut peer, "TT", 0, "", &format!("m{i}")).await);
-        must_end(&mut peer, places[i], COMMIT).await;
+        places.push(prepare(&peer, "TT", 0, "", &format!("m{i}")).await);
+        must_end(&peer, places[i], COMMIT).await;
     }
-    assert_eq!(read(&mut peer, OP, 0).await.len(), 2);
+    assert_eq!(read(&peer, OP, 0).await.len(), 2);
     drop(peer);
     broker.running().parts().store.log().set_disk_full(true);
     broker.restart(quick, |_| {}).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for place in places {
         peer.call(end(place, COMMIT)).await;
     }
-    assert_eq!(bodies(&mut peer, "TT").await.len(), 8);
+    assert_eq!(bodies(&peer, "TT").await.len(), 8);
     broker.stop().await;
 }
 
@@ -561,13 +560,13 @@ async fn ends_of_transactions_are_batched() {
         setup.broker.transaction_op_msg_max_size = 100;
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     for i in 0..200 {
-        let place = prepare(&mut peer, "TT", 0, "", "m").await;
-        must_end(&mut peer, place, if i % 2 == 0 { COMMIT } else { ROLLBACK }).await;
+        let place = prepare(&peer, "TT", 0, "", "m").await;
+        must_end(&peer, place, if i % 2 == 0 { COMMIT } else { ROLLBACK }).await;
     }
-    let ops = read(&mut peer, OP, 0).await;
+    let ops = read(&peer, OP, 0).await;
     let listed: String = ops.iter().map(|op| op.body.as_str()).collect();
     assert!(ops.iter().all(|op| (101..=104).contains(&op.body.len())), "{ops:?}");
     let expected: String = (0..200).map(|i| format!("{i},")).collect();
@@ -579,10 +578,10 @@ async fn ends_of_transactions_are_batched() {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_op_records() {
     let mut broker = TestBroker::with(|setup| setup.broker.transaction_check_interval = 600_000).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    let first = prepare(&mut peer, "TT", 0, "", "open").await;
-    let second = prepare(&mut peer, "TT", 0, "", "committed").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let first = prepare(&peer, "TT", 0, "", "open").await;
+    let second = prepare(&peer, "TT", 0, "", "committed").await;
     let write = |broker: &TestBroker, properties: &[u8], body: &[u8]| {
         let store = &broker.running().parts().store;
         let message = NewMessage {
@@ -605,36 +604,36 @@ async fn damaged_op_records() {
     let later: String = (2..1000).map(|offset| format!("{offset},")).collect();
     write(&broker, b"TAGS\x01d\x02", later.as_bytes());
     write(&broker, b"TAGS\x01d\x02", b"");
-    must_end(&mut peer, second, COMMIT).await;
+    must_end(&peer, second, COMMIT).await;
     drop(peer);
     broker.restart(quick, |_| {}).await;
-    let mut producer = broker.connect().await;
-    join(&mut producer, "one").await;
-    let asked = question(&mut producer, LIMIT).await.expect("a question");
+    let producer = broker.connect().await;
+    join(&producer, "one").await;
+    let asked = question(&producer, LIMIT).await.expect("a question");
     assert_eq!(RecordView::parse(&asked.body).unwrap().body(), b"open");
     assert!(asked_for(&asked).queue_offset > first.queue_offset);
-    must_end(&mut producer, asked_for(&asked), COMMIT).await;
-    let third = prepare(&mut producer, "TT", 0, "", "later").await;
+    must_end(&producer, asked_for(&asked), COMMIT).await;
+    let third = prepare(&producer, "TT", 0, "", "later").await;
     assert!(third.queue_offset < 1000);
-    let mut next = question(&mut producer, LIMIT).await.expect("a question for the later one");
+    let mut next = question(&producer, LIMIT).await.expect("a question for the later one");
     while RecordView::parse(&next.body).unwrap().body() != b"later" {
-        next = question(&mut producer, LIMIT).await.expect("a question for the later one");
+        next = question(&producer, LIMIT).await.expect("a question for the later one");
     }
-    must_end(&mut producer, asked_for(&next), ROLLBACK).await;
+    must_end(&producer, asked_for(&next), ROLLBACK).await;
     eventually(async || {
         let store = &broker.running().parts().store;
         [HALF, OP].iter().all(|topic| position(&broker, topic) == store.queue(topic, 0).map(|queue| queue.max_offset()))
     })
     .await;
-    assert_eq!(bodies(&mut producer, "TT").await, ["committed", "open"]);
+    assert_eq!(bodies(&producer, "TT").await, ["committed", "open"]);
     broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_refuses_transactions() {
     let broker = TestBroker::with(|setup| setup.broker.reject_transaction_message = true).await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
     let answer = peer.call(half("TT", 0, "", "m")).await;
     let remark = "the broker[127.0.0.1] sending transaction message is forbidden";
     assert_eq!((answer.code, answer.remark.as_deref()), (16, Some(remark)));
@@ -648,15 +647,15 @@ async fn a_broker_that_refuses_transactions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slave_ends_nothing() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("TT", 1, RW).await;
-    let place = prepare(&mut peer, "TT", 0, "", "m").await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let place = prepare(&peer, "TT", 0, "", "m").await;
     let switch = &broker.running().parts().role_switch;
     switch.change(1, NewRole::Slave { id: 1, master: None }).await.unwrap();
     let answer = peer.call(end(place, COMMIT)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (11, Some("not set any response code")));
     switch.change(2, NewRole::Master).await.unwrap();
-    must_end(&mut peer, place, COMMIT).await;
+    must_end(&peer, place, COMMIT).await;
     broker.stop().await;
 }
 
@@ -699,19 +698,19 @@ async fn a_java_store_with_open_transactions() {
         setup.store.file_reserved_time = 2_000_000;
     };
     broker.restart(adjust, |dir| unpack(&dir)).await;
-    let mut peer = broker.connect().await;
-    let before = read(&mut peer, "TopicTx", 3).await.len();
+    let peer = broker.connect().await;
+    let before = read(&peer, "TopicTx", 3).await.len();
     let counts = broker.running().parts().transactions.snapshot();
     assert_eq!(
         counts.iter().map(|(topic, count)| (topic.as_str(), count.open())).collect::<Vec<_>>(),
         [("TopicTx", 6)]
     );
-    let mut producer = broker.connect().await;
+    let producer = broker.connect().await;
     let body = r#"{"clientID":"c","consumerDataSet":[],"producerDataSet":[{"groupName":"PG_tx"}]}"#;
     assert_eq!(producer.call(Command::request(RequestCode::HEART_BEAT).body(body)).await.code, 0);
     let mut asked: Vec<String> = Vec::new();
     while asked.len() < 6 {
-        let question = question(&mut producer, LIMIT).await.expect("a question for each");
+        let question = question(&producer, LIMIT).await.expect("a question for each");
         let view = RecordView::parse(&question.body).unwrap();
         let keys = view.keys().unwrap().to_owned();
         if !asked.contains(&keys) {
@@ -723,7 +722,7 @@ async fn a_java_store_with_open_transactions() {
     }
     asked.sort();
     assert_eq!(asked, ["pending0", "pending1", "pending2", "unknown0", "unknown1", "unknown2"]);
-    let delivered = read(&mut peer, "TopicTx", 3).await;
+    let delivered = read(&peer, "TopicTx", 3).await;
     let keys: Vec<_> = delivered[before..].iter().map(|record| record.property("KEYS").unwrap()).collect();
     assert_eq!((keys.len(), keys.contains(&"pending1"), keys.contains(&"unknown0")), (2, true, true));
     eventually(async || {
@@ -731,7 +730,7 @@ async fn a_java_store_with_open_transactions() {
         [HALF, OP].iter().all(|topic| position(&broker, topic) == store.queue(topic, 0).map(|queue| queue.max_offset()))
     })
     .await;
-    until_quiet(&mut producer).await;
+    until_quiet(&producer).await;
     let counts = broker.running().parts().transactions.snapshot();
     assert_eq!(counts[0].1.open(), 0);
     broker.stop().await;

@@ -3,12 +3,10 @@
 use broker::stats::now_millis;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::json;
+use test_support::eventually;
 
-use crate::common::client::{eventually, json as body};
-use crate::common::{Peer, TestBroker, set};
+use crate::common::{TestBroker, TestClient, json as body, set};
 use crate::static_topics::{item, mapping, set_mapping};
-
-const RW: i32 = 6;
 
 fn commit(topic: &str, queue_id: i32) -> Command {
     Command::request(RequestCode::UPDATE_CONSUMER_OFFSET)
@@ -24,12 +22,12 @@ async fn offsets_are_stored_for_queues_that_exist_or_existed() {
         (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true);
     })
     .await;
-    let mut peer = broker.connect().await;
-    peer.create_group("G", "").await;
-    peer.create_topic("T", 4, RW).await;
-    peer.put("T", 3, "", "x").await;
+    let peer = broker.connect().await;
+    peer.create_group("G").await;
+    peer.create_topic("T", 4).await;
+    peer.send("T", 3, "", "x").await;
     // The remark says why nothing was stored.
-    let mut is_stored = async |topic: &str, queue: i32| {
+    let is_stored = async |topic: &str, queue: i32| {
         let answer = peer.call(commit(topic, queue)).await;
         assert_eq!(answer.code, 0, "{topic} {queue}");
         let remark = answer.remark.unwrap_or_default();
@@ -42,14 +40,14 @@ async fn offsets_are_stored_for_queues_that_exist_or_existed() {
     // The topic of a light queue needs no creation.
     assert!(is_stored("%LMQ%a", 0).await && !is_stored("%LMQ%a", 1).await);
     // A consumer stores its last offset when its queue is gone.
-    broker.connect().await.create_topic("T", 2, RW).await;
+    broker.connect().await.create_topic("T", 2).await;
     assert!(is_stored("T", 3).await && !is_stored("T", 2).await);
     let offsets = broker.running().parts().offsets.queues("G", "T").unwrap();
     assert_eq!(offsets, [(0, 1), (3, 1)].into());
     broker.stop().await;
 }
 
-async fn lock(peer: &mut Peer, group: &str, client: &str, queues: &[(&str, i32)]) -> Command {
+async fn lock(peer: &TestClient, group: &str, client: &str, queues: &[(&str, i32)]) -> Command {
     let queue = |(topic, id): &(&str, i32)| json!({"topic": topic, "brokerName": "bk1", "queueId": id});
     let queues: Vec<_> = queues.iter().map(queue).collect();
     let body = json!({"consumerGroup": group, "clientId": client, "mqSet": queues}).to_string();
@@ -59,20 +57,20 @@ async fn lock(peer: &mut Peer, group: &str, client: &str, queues: &[(&str, i32)]
 #[tokio::test(flavor = "multi_thread")]
 async fn only_queues_that_exist_are_locked() {
     let mut broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_topic("T", 2, RW).await;
+    let peer = broker.connect().await;
+    peer.create_topic("T", 2).await;
     // A logical queue has another id than the broker's queue.
-    set_mapping(&mut peer, 1, &mapping("bk1", 8, &[(5, vec![item(0, "bk1", 0, 0)])])).await;
+    set_mapping(&peer, 1, &mapping("bk1", 8, &[(5, vec![item(0, "bk1", 0, 0)])])).await;
     let all = [("T", -1), ("T", 0), ("T", 1), ("T", 2), ("T", i32::MAX), ("Tnone", 0), ("TST", 5), ("TST", 6)];
-    let held = body(&lock(&mut peer, "GL", "A", &all).await)["lockOKMQSet"].clone();
+    let held = body(&lock(&peer, "GL", "A", &all).await)["lockOKMQSet"].clone();
     let held: Vec<_> = held.as_array().unwrap().iter().map(|queue| (&queue["topic"], &queue["queueId"])).collect();
     assert_eq!(held, [(&json!("T"), &json!(0)), (&json!("T"), &json!(1)), (&json!("TST"), &json!(5))]);
-    assert_eq!(lock(&mut peer, "GL", &"x".repeat(1025), &all).await.code, ResponseCode::SYSTEM_ERROR.0);
+    assert_eq!(lock(&peer, "GL", &"x".repeat(1025), &all).await.code, ResponseCode::SYSTEM_ERROR.0);
     assert!(!broker.running().parts().clients.locks.is_free("GL", now_millis()));
 
     broker.restart(|setup| setup.broker.auto_create_subscription_group = false, |_| ()).await;
-    let mut peer = broker.connect().await;
-    let codes = [lock(&mut peer, "GL", "A", &all).await.code, lock(&mut peer, "Gnone", "A", &all).await.code];
+    let peer = broker.connect().await;
+    let codes = [lock(&peer, "GL", "A", &all).await.code, lock(&peer, "Gnone", "A", &all).await.code];
     assert_eq!(codes, [0, ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST.0]);
     broker.stop().await;
 }
@@ -81,10 +79,10 @@ async fn only_queues_that_exist_are_locked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_that_are_sent_back_have_a_quota() {
     let broker = TestBroker::start().await;
-    let mut peer = broker.connect().await;
-    peer.create_group("G", "").await;
+    let peer = broker.connect().await;
+    peer.create_group("G").await;
     let position = broker.running().parts().store.wrote().get();
-    peer.put("T", 0, "", &"x".repeat(8000)).await;
+    peer.send("T", 0, "", &"x".repeat(8000)).await;
     let body = b"quotaAddressBytes=10000".to_vec();
     assert_eq!(peer.call(Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body)).await.code, 0);
     let back = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
-use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use config::{BrokerRole, BrokerSetup};
 use remoting::{Command, RequestCode, ResponseCode};
+pub use test_cluster::requests::signed;
 
-use crate::common::client::json;
-use crate::common::{Peer, TestBroker, message, name_server, setup};
+use crate::common::{TestBroker, TestClient, json, message, name_server, setup};
 
 pub const ADMIN: (&str, &str) = ("rmqadmin", "12345678");
 
@@ -24,15 +23,7 @@ pub fn protected(setup: &mut BrokerSetup) {
     auth.inner_client_authentication_credentials = Some(r#"{"accessKey":"inner","secretKey":"s3cret"}"#.to_owned());
 }
 
-pub fn signed((user, password): (&str, &str), command: Command) -> Command {
-    let signer = Signer::new(user, &Password::new(password));
-    let command = command.field(ACCESS_KEY, signer.access_key());
-    let fields = command.fields.iter().map(|(name, value)| (name, value.as_str()));
-    let signature = signer.sign(fields, Signed { version: command.version, body: &command.body });
-    command.field(SIGNATURE, signature)
-}
-
-async fn manage(peer: &mut Peer, code: RequestCode, fields: &[(&str, &str)], body: &str) -> Command {
+async fn manage(peer: &TestClient, code: RequestCode, fields: &[(&str, &str)], body: &str) -> Command {
     let command = Command::request(code).body(body.as_bytes().to_vec());
     let command = fields.iter().fold(command, |command, (name, value)| command.field(name, value));
     let answer = peer.call(signed(ADMIN, command)).await;
@@ -41,7 +32,7 @@ async fn manage(peer: &mut Peer, code: RequestCode, fields: &[(&str, &str)], bod
 }
 
 /// Creates a user who may do what the pairs of resource and action say.
-pub async fn create_user(peer: &mut Peer, name: &str, rights: &[(&str, &str)]) {
+pub async fn create_user(peer: &TestClient, name: &str, rights: &[(&str, &str)]) {
     let body = format!(r#"{{"username":"{name}","password":"{name}-secret"}}"#);
     manage(peer, RequestCode::AUTH_CREATE_USER, &[("username", name)], &body).await;
     let entry = |(resource, action): &(&str, &str)| {
@@ -53,7 +44,7 @@ pub async fn create_user(peer: &mut Peer, name: &str, rights: &[(&str, &str)]) {
 }
 
 /// Returns the remark of a refusal.
-pub async fn refusal(peer: &mut Peer, command: Command) -> String {
+pub async fn refusal(peer: &TestClient, command: Command) -> String {
     let answer = peer.call(command).await;
     assert_eq!(answer.code, ResponseCode::NO_PERMISSION.0, "{answer:?}");
     answer.remark.unwrap()
@@ -62,41 +53,41 @@ pub async fn refusal(peer: &mut Peer, command: Command) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_need_a_signature_and_a_right() {
     let broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
-    create_user(&mut peer, "alice", &[("Topic:Orders", "Pub"), ("Group:G", "Sub")]).await;
+    let peer = broker.connect().await;
+    create_user(&peer, "alice", &[("Topic:Orders", "Pub"), ("Group:G", "Sub")]).await;
     let alice = ("alice", "alice-secret");
     let send = |topic: &str| message(topic, 0, "", "x");
 
-    assert_eq!(refusal(&mut peer, send("Orders")).await, "username cannot be null.");
-    assert_eq!(refusal(&mut peer, signed(("eve", "x"), send("Orders"))).await, "User:eve is not found.");
-    assert_eq!(refusal(&mut peer, signed(("alice", "x"), send("Orders"))).await, "check signature failed.");
+    assert_eq!(refusal(&peer, send("Orders")).await, "username cannot be null.");
+    assert_eq!(refusal(&peer, signed(("eve", "x"), send("Orders"))).await, "User:eve is not found.");
+    assert_eq!(refusal(&peer, signed(("alice", "x"), send("Orders"))).await, "check signature failed.");
     assert_eq!(
-        refusal(&mut peer, signed(alice, send("Other"))).await,
+        refusal(&peer, signed(alice, send("Other"))).await,
         "User:alice has no permission to access Topic:Other from 127.0.0.1, no matched policies."
     );
     assert_eq!(peer.call(signed(alice, send("Orders"))).await.code, 0);
 
     // A retry topic counts as its group.
     assert_ne!(peer.call(signed(alice, send("%RETRY%G"))).await.code, ResponseCode::NO_PERMISSION.0);
-    assert!(refusal(&mut peer, signed(alice, send("%RETRY%H"))).await.contains("Group:H"));
+    assert!(refusal(&peer, signed(alice, send("%RETRY%H"))).await.contains("Group:H"));
 
     // Requests of administrators, and those that nothing answers.
     let read = || Command::request(RequestCode::GET_BROKER_CONFIG);
-    assert!(refusal(&mut peer, signed(alice, read())).await.contains("Cluster:C1"));
+    assert!(refusal(&peer, signed(alice, read())).await.contains("Cluster:C1"));
     let settings = peer.call(signed(ADMIN, read())).await;
     assert!(settings.code == 0 && !String::from_utf8_lossy(&settings.body).contains("s3cret"));
     let unknown = || Command::request(RequestCode(9999));
-    assert!(refusal(&mut peer, signed(alice, unknown())).await.contains("9999"));
-    assert!(refusal(&mut peer, unknown()).await.contains("username"));
+    assert!(refusal(&peer, signed(alice, unknown())).await.contains("9999"));
+    assert!(refusal(&peer, unknown()).await.contains("username"));
     let code = peer.call(signed(ADMIN, unknown())).await.code;
     assert_eq!(code, ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0);
     let nameless = Command::request(RequestCode::GET_MAX_OFFSET);
-    assert_eq!(refusal(&mut peer, signed(alice, nameless)).await, "parse authorization context error.");
+    assert_eq!(refusal(&peer, signed(alice, nameless)).await, "parse authorization context error.");
 
     let mut second = broker.running().addr();
     second.set_port(second.port() - 2);
-    let mut second = Peer::connect(second).await;
-    assert_eq!(refusal(&mut second, send("Orders")).await, "username cannot be null.");
+    let second = TestClient::connect(second).await;
+    assert_eq!(refusal(&second, send("Orders")).await, "username cannot be null.");
     assert_eq!(second.call(signed(alice, send("Orders"))).await.code, 0);
     broker.stop().await;
 }
@@ -105,13 +96,13 @@ async fn requests_need_a_signature_and_a_right() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_super_users_change_which_servers_are_trusted() {
     let broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
-    create_user(&mut peer, "operator", &[("Cluster:C1", "Update")]).await;
+    let peer = broker.connect().await;
+    create_user(&peer, "operator", &[("Cluster:C1", "Update")]).await;
     let update = |body: &str| Command::request(RequestCode::UPDATE_BROKER_CONFIG).body(body.as_bytes().to_vec());
     let operator = ("operator", "operator-secret");
     assert_eq!(peer.call(signed(operator, update("longPollingEnable=true"))).await.code, 0);
     let asked = "longPollingEnable=true\nnamesrvAddr=127.0.0.1:1";
-    assert!(refusal(&mut peer, signed(operator, update(asked))).await.contains("super users"));
+    assert!(refusal(&peer, signed(operator, update(asked))).await.contains("super users"));
     assert_eq!(broker.running().parts().config.load().namesrv_addr, None);
     assert_eq!(peer.call(signed(ADMIN, update(asked))).await.code, 0);
     broker.stop().await;
@@ -121,9 +112,9 @@ async fn only_super_users_change_which_servers_are_trusted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stored_message_belongs_to_the_topic_it_was_sent_to() {
     let broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
-    create_user(&mut peer, "alice", &[("Topic:Orders", "Get")]).await;
-    create_user(&mut peer, "bob", &[("Topic:SCHEDULE_TOPIC_XXXX", "Get"), ("Topic:Other", "Get")]).await;
+    let peer = broker.connect().await;
+    create_user(&peer, "alice", &[("Topic:Orders", "Get")]).await;
+    create_user(&peer, "bob", &[("Topic:SCHEDULE_TOPIC_XXXX", "Get"), ("Topic:Other", "Get")]).await;
     let delayed = peer.call(signed(ADMIN, message("Orders", 0, "DELAY=18", "later"))).await;
     let position = u64::from_str_radix(&delayed.get("msgId").unwrap()[16..], 16).unwrap();
     let view =
@@ -131,7 +122,7 @@ async fn a_stored_message_belongs_to_the_topic_it_was_sent_to() {
     for (topic, code) in [("Orders", 0), ("", 0), ("SCHEDULE_TOPIC_XXXX", 0), ("Other", 16)] {
         assert_eq!(peer.call(signed(("alice", "alice-secret"), view(topic))).await.code, code, "{topic}");
     }
-    assert!(refusal(&mut peer, signed(("bob", "bob-secret"), view("Other"))).await.contains("Topic:Orders"));
+    assert!(refusal(&peer, signed(("bob", "bob-secret"), view("Other"))).await.contains("Topic:Orders"));
     broker.stop().await;
 }
 
@@ -141,8 +132,8 @@ async fn a_record_inside_a_message_gives_no_right() {
     const POSITION: std::ops::Range<usize> = 28..36;
     const BODY: u64 = 88;
     let broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
-    create_user(&mut peer, "alice", &[("Topic:Orders", "All")]).await;
+    let peer = broker.connect().await;
+    create_user(&peer, "alice", &[("Topic:Orders", "All")]).await;
     let alice = ("alice", "alice-secret");
     let view = |offset: u64| Command::request(RequestCode::VIEW_MESSAGE_BY_ID).field("offset", offset);
     let position = |sent: &Command| u64::from_str_radix(&sent.get("msgId").unwrap()[16..], 16).unwrap();
@@ -154,7 +145,7 @@ async fn a_record_inside_a_message_gives_no_right() {
         let second = peer.call(signed(alice, message("Orders", 0, "", "").body(record))).await;
         // The broker may have stored a message of its own in between.
         if position(&second) + BODY == inside {
-            assert!(refusal(&mut peer, signed(alice, view(inside))).await.contains("Topic:*"));
+            assert!(refusal(&peer, signed(alice, view(inside))).await.contains("Topic:*"));
             break;
         }
     }
@@ -164,32 +155,32 @@ async fn a_record_inside_a_message_gives_no_right() {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_policies_are_managed_and_survive_a_restart() {
     let mut broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
-    create_user(&mut peer, "alice", &[("Topic:Orders", "Pub"), ("Topic:Bills", "Pub")]).await;
-    create_user(&mut peer, "bob", &[("*", "All")]).await;
+    let peer = broker.connect().await;
+    create_user(&peer, "alice", &[("Topic:Orders", "Pub"), ("Topic:Bills", "Pub")]).await;
+    create_user(&peer, "bob", &[("*", "All")]).await;
     let (alice, subject) = ([("username", "alice")], ("subject", "User:alice"));
-    manage(&mut peer, RequestCode::AUTH_UPDATE_USER, &alice, r#"{"password":"new"}"#).await;
+    manage(&peer, RequestCode::AUTH_UPDATE_USER, &alice, r#"{"password":"new"}"#).await;
     let body = r#"{"policies":[{"entries":[{"resource":"Topic:Orders","actions":["Sub"],"decision":"Deny"}]}]}"#;
-    manage(&mut peer, RequestCode::AUTH_UPDATE_ACL, &[subject], body).await;
-    manage(&mut peer, RequestCode::AUTH_DELETE_ACL, &[subject, ("resource", "Topic:Bills")], "").await;
-    manage(&mut peer, RequestCode::AUTH_DELETE_USER, &[("username", "bob")], "").await;
+    manage(&peer, RequestCode::AUTH_UPDATE_ACL, &[subject], body).await;
+    manage(&peer, RequestCode::AUTH_DELETE_ACL, &[subject, ("resource", "Topic:Bills")], "").await;
+    manage(&peer, RequestCode::AUTH_DELETE_USER, &[("username", "bob")], "").await;
 
     drop(peer);
     broker.restart(protected, |_| {}).await;
-    let mut peer = broker.connect().await;
-    let user = json(&manage(&mut peer, RequestCode::AUTH_GET_USER, &alice, "").await);
+    let peer = broker.connect().await;
+    let user = json(&manage(&peer, RequestCode::AUTH_GET_USER, &alice, "").await);
     assert_eq!((user["password"].as_str(), user["userType"].as_str()), (Some("new"), Some("Normal")));
-    let users = json(&manage(&mut peer, RequestCode::AUTH_LIST_USER, &[], "").await);
+    let users = json(&manage(&peer, RequestCode::AUTH_LIST_USER, &[], "").await);
     let names: Vec<_> = users.as_array().unwrap().iter().map(|user| user["username"].as_str().unwrap()).collect();
     assert_eq!(names, ["alice", "inner", "rmqadmin"]);
-    let policies = json(&manage(&mut peer, RequestCode::AUTH_GET_ACL, &[subject], "").await);
+    let policies = json(&manage(&peer, RequestCode::AUTH_GET_ACL, &[subject], "").await);
     let entries = policies["policies"][0]["entries"].as_array().unwrap().clone();
     assert_eq!(entries.len(), 1);
     assert_eq!(
         (entries[0]["resource"].as_str(), entries[0]["decision"].as_str()),
         (Some("Topic:Orders"), Some("Deny"))
     );
-    let all = json(&manage(&mut peer, RequestCode::AUTH_LIST_ACL, &[], "").await);
+    let all = json(&manage(&peer, RequestCode::AUTH_LIST_ACL, &[], "").await);
     assert_eq!(all.as_array().unwrap().len(), 1);
     broker.stop().await;
 }
@@ -209,14 +200,14 @@ async fn a_slave_copies_the_users_of_its_master() {
     };
     let master = broker::start(member(0)).await.unwrap();
     let slave = broker::start(member(1)).await.unwrap();
-    create_user(&mut Peer::connect(master.addr()).await, "alice", &[("Topic:Orders", "Get")]).await;
+    create_user(&TestClient::connect(master.addr()).await, "alice", &[("Topic:Orders", "Get")]).await;
     assert!(slave.parts().slave.sync.copy_all().await);
 
-    let mut peer = Peer::connect(slave.addr()).await;
+    let peer = TestClient::connect(slave.addr()).await;
     let offset = |topic| Command::request(RequestCode::GET_MAX_OFFSET).field("topic", topic).field("queueId", 0);
     let alice = ("alice", "alice-secret");
     assert_ne!(peer.call(signed(alice, offset("Orders"))).await.code, ResponseCode::NO_PERMISSION.0);
-    assert!(refusal(&mut peer, signed(alice, offset("Other"))).await.contains("Topic:Other"));
+    assert!(refusal(&peer, signed(alice, offset("Other"))).await.contains("Topic:Other"));
     slave.stop().await;
     master.stop().await;
     names.stop().await;
@@ -231,8 +222,8 @@ async fn a_file_with_a_byte_order_mark_and_a_utf_8_password_protects_the_broker(
         initAuthenticationUser={\"username\":\"admin\",\"password\":\"clé #123456\"}\r\n";
     std::fs::write(&file, text).unwrap();
     let broker = TestBroker::with(|setup| setup.auth = BrokerSetup::read(Some(&file)).unwrap().0.auth).await;
-    let mut peer = broker.connect().await;
-    assert_eq!(refusal(&mut peer, message("Orders", 0, "", "x")).await, "username cannot be null.");
+    let peer = broker.connect().await;
+    assert_eq!(refusal(&peer, message("Orders", 0, "", "x")).await, "username cannot be null.");
     assert_eq!(peer.call(signed(("admin", "clé #123456"), message("Orders", 0, "", "x"))).await.code, 0);
     broker.stop().await;
 }
@@ -254,11 +245,9 @@ async fn a_configuration_of_version_4_never_runs_open() {
     std::fs::create_dir(dir.path().join("conf")).unwrap();
     std::fs::write(dir.path().join("conf/plain_acl.yml"), lists).unwrap();
     let running = broker::start(version_4(Some(dir.path()))).await.unwrap();
-    let mut peer = Peer::connect(running.addr()).await;
-    assert_eq!(refusal(&mut peer, message("Orders", 0, "", "x")).await, "username cannot be null.");
+    let peer = TestClient::connect(running.addr()).await;
+    assert_eq!(refusal(&peer, message("Orders", 0, "", "x")).await, "username cannot be null.");
     assert_eq!(peer.call(signed(("old", "12345678"), message("Orders", 0, "", "x"))).await.code, 0);
-    assert!(
-        refusal(&mut peer, signed(("old", "12345678"), message("Bills", 0, "", "x"))).await.contains("Topic:Bills")
-    );
+    assert!(refusal(&peer, signed(("old", "12345678"), message("Bills", 0, "", "x"))).await.contains("Topic:Bills"));
     running.stop().await;
 }

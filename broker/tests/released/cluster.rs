@@ -1,15 +1,15 @@
-//! Servers in this process, started from configuration files as their programs do, and a client that signs requests.
+//! Servers in this process, started from configuration files as their programs do.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use config::{BrokerSetup, ControllerSetup, NamesrvSetup};
 use remoting::{Command, RequestCode};
 use serde_json::Value;
+use test_cluster::requests::request;
 use test_support::{FreePort, eventually, free_port};
 
-use crate::common::Peer;
+use crate::common::TestClient;
 use crate::recording::{ByName, text};
 
 pub const NAMESRV: &str = "mqnamesrv";
@@ -98,9 +98,9 @@ impl Cluster {
     }
 
     /// Connects to a program as `user`; the empty name sends no signature.
-    pub async fn connect(&self, program: &str, user: &str) -> Client {
-        let signer = (!user.is_empty()).then(|| Signer::new(user, &Password::new(format!("pw-{user}"))));
-        Client { peer: Peer::connect(self.addr(program)).await, signer }
+    pub async fn connect(&self, program: &str, user: &str) -> TestClient {
+        let client = TestClient::connect(self.addr(program)).await;
+        if user.is_empty() { client } else { client.signed((user, &format!("pw-{user}"))) }
     }
 
     pub async fn stop(self) {
@@ -110,40 +110,6 @@ impl Cluster {
         }
         self.namesrv.stop().await;
     }
-}
-
-/// One connection to a server.
-pub struct Client {
-    pub peer: Peer,
-    signer: Option<Signer>,
-}
-
-impl Client {
-    pub async fn call(&mut self, mut request: Command) -> Command {
-        if let Some(signer) = &self.signer {
-            request = request.field(ACCESS_KEY, signer.access_key());
-            let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
-            let signature = signer.sign(fields, Signed { version: request.version, body: &request.body });
-            request = request.field(SIGNATURE, signature);
-        }
-        self.peer.call(request).await
-    }
-
-    /// Sends a request that must succeed.
-    pub async fn ok(&mut self, request: Command) -> Command {
-        let sent = format!("request {} {:?}", request.code, request.fields);
-        let response = self.call(request).await;
-        assert_eq!(response.code, 0, "{sent}: {:?}", response.remark);
-        response
-    }
-}
-
-pub fn request(code: RequestCode, fields: &[(&str, &str)]) -> Command {
-    fields.iter().fold(Command::request(code), |request, (name, value)| request.field(name, value))
-}
-
-pub fn with_json(code: RequestCode, body: &Value) -> Command {
-    Command::request(code).body(body.to_string().into_bytes())
 }
 
 /// Builds a pop of all visible messages, which then stay invisible for an hour.

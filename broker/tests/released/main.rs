@@ -2,7 +2,6 @@
 //! completely, and their interfaces remain. These tests set the clock of the process, so they are a program of their own.
 
 mod cluster;
-#[allow(unused_imports)]
 #[path = "../common/mod.rs"]
 mod common;
 mod recording;

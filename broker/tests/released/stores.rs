@@ -1,24 +1,25 @@
-//! Each recorded store opens completely, as a client sees it.
+//! Each recorded store and backup opens completely, as a client sees it.
 //!
 //! The stores of one release run side by side, through three stages: just after the recording, when the pending messages
 //! are due, and after a restart.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 use store::clock;
+use store::ctl::{self, Restore, VerifyBackup};
 use store::record::RecordView;
 use tempfile::TempDir;
+use test_cluster::requests::{request, with_json};
 use test_support::{LIMIT, eventually, until};
 use tokio::runtime::Handle;
 
-use crate::cluster::{BROKER, Client, Cluster, Files, NAMESRV, commit, pop, request, with_json};
-use crate::common::client::json;
-use crate::common::{Peer, message, number, pull};
+use crate::cluster::{BROKER, Cluster, Files, NAMESRV, commit, pop};
+use crate::common::{TestClient, json, message, number, pull};
 use crate::recording::{self, ByName, Manifest, Message, Permissions, text};
 
 const SECOND_MS: i64 = 1_000;
@@ -98,6 +99,7 @@ impl Store {
         assert!(status.success(), "{}", archive.display());
         let manifest: Manifest = recording::read(&archive.with_extension("").with_extension("json"));
         let files = Files::write(dir.path(), &manifest.settings, &ByName::new());
+        restore_backup(dir.path());
         Store { archive, manifest, files, cluster: None, dir }
     }
 
@@ -138,7 +140,7 @@ impl Store {
         self.cluster.as_ref().unwrap()
     }
 
-    async fn admin(&self) -> Client {
+    async fn admin(&self) -> TestClient {
         self.cluster().connect(BROKER, if self.manifest.users.is_empty() { "" } else { "admin" }).await
     }
 
@@ -160,9 +162,9 @@ impl Store {
     async fn check_controller(&self) {
         let Some(recorded) = &self.manifest.controller else { return };
         let controller = self.files.start_controller().await.unwrap();
-        let mut peer = Peer::connect(controller.addr()).await;
+        let peer = TestClient::connect(controller.addr()).await;
         let has_leader = async || {
-            let metadata = peer.call(request(RequestCode::CONTROLLER_GET_METADATA_INFO, &[])).await;
+            let metadata = peer.call(Command::request(RequestCode::CONTROLLER_GET_METADATA_INFO)).await;
             metadata.get("isLeader") == Some("true")
         };
         eventually(has_leader).await;
@@ -179,14 +181,14 @@ impl Store {
 
     async fn check_epochs(&self) {
         let Some(recorded) = &self.manifest.controller else { return };
-        let cache = json(&self.admin().await.ok(request(RequestCode::GET_BROKER_EPOCH_CACHE, &[])).await);
+        let cache = json(&self.admin().await.ok(Command::request(RequestCode::GET_BROKER_EPOCH_CACHE)).await);
         let epoch = |entry: &Value| (entry["epoch"].as_i64().unwrap(), entry["startOffset"].as_i64().unwrap());
         let epochs: Vec<_> = cache["epochList"].as_array().unwrap().iter().map(epoch).collect();
         assert!(epochs.starts_with(&recorded.epochs), "{epochs:?}");
     }
 
     async fn check_metadata(&self) {
-        let (mut broker, mut namesrv) = (self.admin().await, self.cluster().connect(NAMESRV, "").await);
+        let (broker, namesrv) = (self.admin().await, self.cluster().connect(NAMESRV, "").await);
         for (code, table, recorded) in [
             (RequestCode::GET_ALL_TOPIC_CONFIG, "topicConfigTable", &self.manifest.topics),
             (RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, "subscriptionGroupTable", &self.manifest.groups),
@@ -217,12 +219,12 @@ impl Store {
 
     /// Each queue has exactly its recorded messages, followed by those of `added` in any order.
     async fn check_messages(&self, added: &ByName<Vec<String>>) {
-        let (manifest, mut broker) = (&self.manifest, self.admin().await);
+        let (manifest, broker) = (&self.manifest, self.admin().await);
         let queues: BTreeSet<_> = manifest.queues.keys().chain(manifest.due.keys()).chain(added.keys()).collect();
         for queue in queues {
             let recorded = manifest.queues.get(queue).map_or(&[][..], Vec::as_slice);
             let mut added = added.get(queue).cloned().unwrap_or_default();
-            let found = read_at_least(&mut broker, queue, recorded.len() + added.len()).await;
+            let found = read_at_least(&broker, queue, recorded.len() + added.len()).await;
             let (old, new) = found.split_at(recorded.len());
             assert_eq!(old, recorded, "{queue}");
             let mut new: Vec<_> = new.iter().map(|message| message.body.clone()).collect();
@@ -237,7 +239,7 @@ impl Store {
             assert_eq!(sorted_bodies(&found), Vec::from_iter(recorded.iter().cloned()), "{name}");
         }
         if let Some(compacted) = &manifest.compacted {
-            let found = read_at_least(&mut broker, &compacted.queue, compacted.kept.len()).await;
+            let found = read_at_least(&broker, &compacted.queue, compacted.kept.len()).await;
             assert_eq!(found.iter().map(|message| message.body.clone()).collect::<Vec<_>>(), compacted.kept);
             let last: ByName<_> =
                 found.into_iter().map(|found| (found.properties["KEYS"].clone(), found.body)).collect();
@@ -252,7 +254,7 @@ impl Store {
             _ => panic!("{response:?}"),
         };
         for (user, recorded) in &self.manifest.users {
-            let mut client = self.cluster().connect(BROKER, user).await;
+            let client = self.cluster().connect(BROKER, user).await;
             let send = is_allowed(client.call(message("Guarded", 0, "", "probe")).await);
             let pull = is_allowed(client.call(pull("Reader", "Plain", 0, 0, "*")).await);
             assert_eq!(&Permissions { send, pull }, recorded, "user {user:?}");
@@ -270,7 +272,7 @@ impl Store {
     /// Messages in flight stay invisible. The last of them is acknowledged with its recorded receipt handle.
     async fn check_pops_in_flight(&self) {
         let Some(recorded) = &self.manifest.pop else { return };
-        let mut broker = self.admin().await;
+        let broker = self.admin().await;
         let query = json!({"clientId": "c", "consumerGroup": recorded.group, "topic": recorded.topic,
             "messageModel": "BROADCASTING", "strategyName": "AVG"});
         let assigned = json(&broker.ok(with_json(RequestCode::QUERY_ASSIGNMENT, &query)).await);
@@ -288,7 +290,7 @@ impl Store {
     async fn check_redelivery(&self) {
         self.wait_for_revival().await;
         let Some(recorded) = &self.manifest.pop else { return };
-        let mut broker = self.admin().await;
+        let broker = self.admin().await;
         let mut unacknowledged: Vec<_> = recorded.in_flight.keys().cloned().collect();
         unacknowledged.pop();
         assert_eq!(sorted_bodies(&broker.ok(pop(&recorded.group, &recorded.topic)).await), unacknowledged);
@@ -300,12 +302,12 @@ impl Store {
     /// Commits each transaction that the broker checks; only the open ones may be checked.
     async fn commit_open_transactions(&self) {
         let Some(recorded) = &self.manifest.open_transactions else { return };
-        let mut producer = self.admin().await;
+        let producer = self.admin().await;
         let heartbeat = json!({"clientID": "p", "consumerDataSet": [], "producerDataSet": [{"groupName": recorded.producer_group}]});
         producer.ok(with_json(RequestCode::HEART_BEAT, &heartbeat)).await;
         let mut open: BTreeSet<_> = recorded.bodies.iter().collect();
         while !open.is_empty() {
-            let check = producer.peer.next(LIMIT).await.expect("a transaction check");
+            let check = producer.next(LIMIT).await.expect("a transaction check");
             assert_eq!(check.code, RequestCode::CHECK_TRANSACTION_STATE.0);
             let body = messages(&check).remove(0).body;
             assert!(recorded.bodies.contains(&body), "the finished transaction {body} is checked");
@@ -315,6 +317,19 @@ impl Store {
             }
         }
     }
+}
+
+/// Verifies the archive's backup, if it has one, and restores it as its store.
+fn restore_backup(unpacked: &Path) {
+    let (dir, store, out) = (&unpacked.join("backup"), &unpacked.join("store"), &mut Vec::new());
+    if !dir.exists() {
+        return;
+    }
+    let verify = VerifyBackup { dir, number: None, trial_restore: None, conf: None };
+    let errors = ctl::verify_backup(&verify, &mut |_, _| {}, out).unwrap();
+    let restore = Restore { dir, number: None, store, log_dirs: &[], conf: None };
+    let differences = tokio::task::block_in_place(|| ctl::restore(&restore, &mut |_, _| {}, out)).unwrap();
+    assert_eq!((errors, differences), (0, 0), "{}", String::from_utf8_lossy(out));
 }
 
 #[track_caller]
@@ -334,7 +349,7 @@ fn contains(found: &Value, recorded: &Value) -> bool {
 }
 
 /// Pulls a queue to its end, once it has `count` messages.
-async fn read_at_least(broker: &mut Client, queue: &str, count: usize) -> Vec<Message> {
+async fn read_at_least(broker: &TestClient, queue: &str, count: usize) -> Vec<Message> {
     let (topic, id) = queue.rsplit_once('/').unwrap();
     let (mut found, mut offset, start) = (Vec::new(), 0, Instant::now());
     loop {

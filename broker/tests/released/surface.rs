@@ -7,11 +7,11 @@ use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::json;
 use store::clock;
 use store::record::MessageId;
+use test_cluster::requests::{request, with_json};
 use test_support::{LIMIT, http_get};
 
-use crate::cluster::{BROKER, CONTROLLER, Cluster, Files, NAMESRV, Settings, commit, pop, request, with_json};
-use crate::common::client::json;
-use crate::common::{message, number, pull, set};
+use crate::cluster::{BROKER, CONTROLLER, Cluster, Files, NAMESRV, Settings, commit, pop};
+use crate::common::{json, message, number, pull, set};
 use crate::recording::{self, ByName, Metric, Surface};
 
 /// Labels that were removed on purpose, by metric. The Java broker does not put them on the series of pulls.
@@ -83,10 +83,10 @@ fn settings() -> Settings {
 
 /// Gives every metric a series. Returns the connection of a producer and consumer, which must stay open.
 async fn use_every_feature(cluster: &Cluster) -> impl Sized + use<> {
-    let mut client = cluster.connect(BROKER, "").await;
-    client.peer.create_topic("T", 1, 6).await;
-    client.peer.create_group("Pulls", "").await;
-    client.peer.create_group("Pops", "").await;
+    let client = cluster.connect(BROKER, "").await;
+    client.create_topic("T", 1).await;
+    client.create_group("Pulls").await;
+    client.create_group("Pops").await;
     let heartbeat = json!({"clientID": "c", "producerDataSet": [{"groupName": "PG"}], "consumerDataSet": [{
         "groupName": "Pulls", "consumeType": "CONSUME_PASSIVELY", "messageModel": "CLUSTERING",
         "subscriptionDataSet": [{"topic": "T", "subString": "*", "expressionType": "TAG"}],
@@ -99,7 +99,7 @@ async fn use_every_feature(cluster: &Cluster) -> impl Sized + use<> {
     let half = client.ok(set(half, "bornTimestamp", START_TIME_MS)).await;
     let position = MessageId::parse(half.get("msgId").unwrap()).unwrap().phys_offset;
     client.ok(commit("PG", number(&half, "queueOffset"), position.try_into().unwrap())).await;
-    client.peer.wait_for_offset("T", 0, 2).await;
+    client.wait_for_offset("T", 0, 2).await;
     client.ok(pull("Pulls", "T", 0, 0, "*")).await;
     client.ok(pop("Pops", "T")).await;
     // The message of the first delay level is delivered, and the pop gets its checkpoint.
@@ -134,7 +134,8 @@ async fn check_keys(release: &Path, surface: &Surface, cluster: &Cluster) {
 }
 
 async fn missing_status_names(surface: &Surface, cluster: &Cluster) -> Vec<String> {
-    let status = json(&cluster.connect(BROKER, "").await.ok(request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await);
+    let status =
+        json(&cluster.connect(BROKER, "").await.ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
     surface.status.iter().filter(|name| status["table"].get(name).is_none()).cloned().collect()
 }
 
@@ -190,7 +191,7 @@ async fn missing_paths(surface: &Surface, ports: &ByName<Vec<u16>>) -> Vec<Strin
 async fn check_requests(release: &Path, surface: &Surface, cluster: &Cluster) {
     const UNASSIGNED_REQUEST_CODE: i32 = 9999;
     for (program, codes) in &surface.requests {
-        let mut client = cluster.connect(program, "").await;
+        let client = cluster.connect(program, "").await;
         for &code in codes.iter().chain(&[UNASSIGNED_REQUEST_CODE]) {
             let response = client.call(Command::request(RequestCode(code))).await;
             let is_supported = response.code != ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;

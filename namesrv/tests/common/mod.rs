@@ -6,13 +6,10 @@ use std::path::Path;
 use config::NamesrvSetup;
 use namesrv::Running;
 use remoting::body::data_version::DataVersion;
-use remoting::body::fastjson;
 use remoting::body::register::RegisterBrokerBody;
-use remoting::body::route::TopicRouteData;
 use remoting::body::topic::TopicConfig;
-use remoting::client::Client;
 use remoting::{Command, RequestCode};
-use test_support::LIMIT;
+use test_cluster::TestClient;
 
 pub struct World {
     pub server: Running,
@@ -39,36 +36,14 @@ pub async fn world(change: impl FnOnce(&mut NamesrvSetup)) -> World {
 }
 
 impl World {
-    /// A client with connections of its own.
-    pub fn peer(&self) -> Peer {
-        Peer { client: Client::new(None), addr: self.addr.clone() }
+    /// A client with a connection of its own.
+    pub fn peer(&self) -> TestClient {
+        TestClient::new(self.server.addr())
     }
 }
 
-pub struct Peer {
-    pub client: Client,
-    pub addr: String,
-}
-
-impl Peer {
-    pub async fn call(&self, command: Command) -> Command {
-        self.client.call(&self.addr, command, LIMIT).await.unwrap()
-    }
-
-    pub async fn register(&self, broker: &Broker, topics: &[&str], counter: i64) -> Command {
-        self.call(broker.command(topics, counter)).await
-    }
-
-    /// Returns code and body of a route query.
-    pub async fn route(&self, topic: &str) -> (i32, TopicRouteData) {
-        let answer = self.call(Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic)).await;
-        let route: Option<TopicRouteData> = fastjson::from_slice(&answer.body).unwrap();
-        (answer.code, route.unwrap_or_default())
-    }
-
-    pub async fn perm(&self, topic: &str) -> i32 {
-        self.route(topic).await.1.queue_datas[0].perm
-    }
+pub async fn perm(client: &TestClient, topic: &str) -> i32 {
+    client.route(topic).await.unwrap().queue_datas[0].perm
 }
 
 pub struct Broker {

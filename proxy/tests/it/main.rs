@@ -1,9 +1,9 @@
-//! The proxy in front of a name server and brokers that run in the test's process.
+//! The proxy in front of a name server and brokers.
 
-mod cluster;
 mod gateway;
 mod process;
 mod renewal;
+mod requests;
 mod sdk;
 mod service;
 mod users;

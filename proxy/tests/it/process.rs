@@ -38,6 +38,7 @@ async fn the_program_starts_without_a_cluster_exports_metrics_and_stops_on_a_sig
     let (_, text) = http_get(metrics.number(), "/metrics").await;
     for parts in [
         ["rocketmq_proxy_up{", r#"node_id="p1""#],
+        ["ferromq_build_info{", concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1")],
         ["rocketmq_grpc_connections{", "} 1"],
         ["rocketmq_grpc_latency_milliseconds_count{", r#"method="QueryRoute""#],
     ] {

@@ -14,10 +14,11 @@ use remoting::client::{Client, ClientOptions};
 use remoting::server::{Outcome, Router, Server, ServerOptions};
 use remoting::{Command, Reply, RequestCode};
 use store::record::RecordView;
+use test_cluster::Cluster;
 use test_support::{LIMIT, until};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Cluster, send_request};
+use crate::requests::{send_request, start_at_zero, topic};
 
 /// A request, with its response once that has come.
 type Exchange = (Command, Option<Command>);
@@ -40,10 +41,10 @@ impl Inbox for NoInbox {
 
 impl Fixture {
     async fn start() -> Fixture {
-        let cluster = Cluster::start(1, |_| {}).await;
-        cluster.create_topic("T", "NORMAL", &[0]).await;
-        cluster.admin(0).start_at_zero("G", "T").await;
-        let (client, address) = (Client::new(None), cluster.brokers[0].as_ref().unwrap().addr().to_string());
+        let cluster = Cluster::builder().start().await;
+        cluster.create_topic(topic("T", "NORMAL"), [0]).await;
+        start_at_zero(&cluster.client(0), "G", "T").await;
+        let (client, address) = (Client::new(None), cluster.addr(0).to_string());
         let (mut router, log) = (Router::new(), Arc::new(Mutex::new(Vec::new())));
         let shared = log.clone();
         router.set_gate(move |_, request| {
@@ -80,7 +81,7 @@ impl Fixture {
             broker_client: ClientOptions::default(),
             needs_grpc_ports: false,
         };
-        let broker = Remote::new(Arc::new(config), options).broker_at("b0".into(), &addr.to_string());
+        let broker = Remote::new(Arc::new(config), options).broker_at("bk1".into(), &addr.to_string());
         let mut metadata = http::HeaderMap::new();
         metadata.insert("x-mq-client-id", "c1".parse().unwrap());
         let caller = Caller::new(Rpc::ReceiveMessage, Peer { socket: addr, client: addr, local: addr }, None, metadata);
@@ -113,7 +114,7 @@ async fn the_first_handle_acknowledges_a_renewed_message_and_a_lost_client_relea
     let Fixture { broker, caller, cluster, .. } = &fixture;
     let renewed = request(Renewal::Automatic { limit: Duration::from_secs(3600), id: ReceiveId(1) });
     let connection = broker.connect(caller, Arc::new(NoInbox));
-    cluster.admin(0).ok(send_request("T", "acknowledged")).await;
+    cluster.client(0).ok(send_request("T", "acknowledged")).await;
     let first = broker.receive(caller, &renewed).await.unwrap().remove(0);
     let confirming = Receive { confirmed: &[ReceiveId(1)], timeout: Duration::ZERO, ..request(Renewal::Manual) };
     let renewals = || fixture.logged(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).len();
@@ -131,7 +132,7 @@ async fn the_first_handle_acknowledges_a_renewed_message_and_a_lost_client_relea
     assert_eq!(ack.get("extraInfo").unwrap().split(' ').nth(1), newest.get("popTime"));
     assert_ne!(newest.get("popTime").unwrap(), first.handle.pop_time.to_string());
 
-    cluster.admin(0).ok(send_request("T", "released")).await;
+    cluster.client(0).ok(send_request("T", "released")).await;
     assert_eq!(broker.receive(caller, &renewed).await.unwrap().len(), 1);
     drop(connection);
     let retry = broker.receive(caller, &request(Renewal::Manual)).await.unwrap().remove(0);
@@ -149,7 +150,7 @@ async fn a_dropped_receive_gives_its_message_back_uncounted() {
         _ = broker.receive(caller, &request) => panic!("there is no message yet"),
         () = until(|| !fixture.logged(RequestCode::POP_MESSAGE).is_empty()) => {}
     }
-    cluster.admin(0).ok(send_request("T", "m")).await;
+    cluster.client(0).ok(send_request("T", "m")).await;
     until(|| !fixture.logged(RequestCode::CHANGE_MESSAGE_INVISIBLETIME).is_empty()).await;
     let again = broker.receive(caller, &request).await.unwrap().remove(0);
     let record = RecordView::parse(&again.record).unwrap();

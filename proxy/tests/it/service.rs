@@ -4,19 +4,23 @@ use std::time::Duration;
 
 use grpc::proto::{self, Code};
 use remoting::RequestCode;
+use serde_json::json;
+use test_cluster::Cluster;
 use test_support::eventually;
 
-use crate::cluster::{Cluster, queue_request};
+use crate::requests::{queue_request, start_at_zero, topic};
 use crate::sdk::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_that_starts_first_serves_two_brokers_on_both_ports() {
-    let mut cluster = Cluster::new(|_| {});
-    let proxy = cluster.proxy("");
+    let mut cluster = Cluster::builder().masters(2).without_starting_brokers().await;
+    cluster.name_server().stop().await;
+    let mut proxy = cluster.start_proxy(json!({})).await;
     let client = connect(proxy.grpc_addr(), "c1").await;
     assert_eq!(code(&query_route(&client, "T").await.status), Code::InternalServerError);
-    cluster.start_servers(2).await;
-    cluster.create_topic("T", "NORMAL", &[0, 1]).await;
+    cluster.name_server().start().await;
+    cluster.start_brokers().await;
+    cluster.create_topic(topic("T", "NORMAL"), [0, 1]).await;
     eventually(async || query_route(&client, "T").await.message_queues.len() == 2).await;
     for queue in query_route(&client, "T").await.message_queues {
         assert_eq!(queue.accept_message_types, [i32::from(proto::MessageType::Normal)]);
@@ -26,14 +30,14 @@ async fn a_proxy_that_starts_first_serves_two_brokers_on_both_ports() {
     assert_eq!(missing.code(), Code::TopicNotFound);
     assert!(missing.message.contains("CODE: 17  DESC: No topic route info in name server for the topic: U"));
 
-    let consumer = connect(proxy.remoting_addr(), "c2").await;
+    let consumer = connect(proxy.addr(), "c2").await;
     for body in ["m0", "m1", "m2", "m3"] {
         send(&client, message("T", body)).await;
     }
     let mut bodies = Vec::new();
     for index in 0..2 {
-        cluster.admin(index).start_at_zero("G", "T").await;
-        let (_, messages) = receive(&consumer, &receive_request(&format!("b{index}"), "G", "T")).await;
+        start_at_zero(&cluster.client(index), "G", "T").await;
+        let (_, messages) = receive(&consumer, &receive_request(&format!("bk{}", index + 1), "G", "T")).await;
         assert_eq!(messages.len(), 2);
         for message in messages {
             assert_eq!(ack(&consumer, "G", &message).await, Code::Ok);
@@ -48,15 +52,18 @@ async fn a_proxy_that_starts_first_serves_two_brokers_on_both_ports() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sends_follow_a_broker_to_a_new_address_and_outlive_the_name_server() {
-    let mut cluster = Cluster::start(1, |_| {}).await;
-    cluster.create_topic("T", "NORMAL", &[0]).await;
-    let proxy = cluster.proxy(r#""topicRouteServiceCacheRefreshSeconds": 0"#);
+    let mut cluster = Cluster::builder().start().await;
+    cluster.create_topic(topic("T", "NORMAL"), [0]).await;
+    let mut proxy = cluster.start_proxy(json!({"topicRouteServiceCacheRefreshSeconds": 0})).await;
     let client = connect(proxy.grpc_addr(), "c1").await;
     assert_eq!(send(&client, message("T", "m0")).await.offset, 0);
-    cluster.start_broker(0).await;
+    let broker = cluster.broker(0);
+    broker.stop().await;
+    broker.change_ports();
+    broker.start().await;
     eventually(async || code(&try_send(&client, message("T", "m1")).await.status) == Code::Ok).await;
 
-    cluster.namesrv.take().unwrap().stop().await;
+    cluster.name_server().stop().await;
     // Each of these finds its route due.
     for offset in 2..4 {
         tokio::time::sleep(Duration::from_millis(600)).await;
@@ -68,25 +75,25 @@ async fn sends_follow_a_broker_to_a_new_address_and_outlive_the_name_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_message_and_an_open_transaction_outlive_their_proxy() {
-    let cluster = Cluster::start(1, |_| {}).await;
-    cluster.create_topic("T", "NORMAL", &[0]).await;
-    cluster.create_topic("Tx", "TRANSACTION", &[0]).await;
-    let admin = cluster.admin(0);
-    admin.start_at_zero("G", "T").await;
-    let settings = r#""defaultInvisibleTimeMills": 1000, "minInvisibleTimeMillsForRecv": 1000"#;
-    let proxy = cluster.proxy(settings);
+    let cluster = Cluster::builder().start().await;
+    cluster.create_topic(topic("T", "NORMAL"), [0]).await;
+    cluster.create_topic(topic("Tx", "TRANSACTION"), [0]).await;
+    let admin = cluster.client(0);
+    start_at_zero(&admin, "G", "T").await;
+    let settings = json!({"defaultInvisibleTimeMills": 1000, "minInvisibleTimeMillsForRecv": 1000});
+    let mut proxy = cluster.start_proxy(settings.clone()).await;
     let client = connect(proxy.grpc_addr(), "c1").await;
     let _telemetry = register_push_consumer(&client, "G", "T").await;
     send(&client, message("T", "held")).await;
     let mut half = message("Tx", "half");
     half.system_properties.as_mut().unwrap().message_type = proto::MessageType::Transaction.into();
     let transaction_id = send(&connect(proxy.grpc_addr(), "p1").await, half).await.transaction_id;
-    let mut request = proto::ReceiveMessageRequest { auto_renew: true, ..receive_request("b0", "G", "T") };
+    let mut request = proto::ReceiveMessageRequest { auto_renew: true, ..receive_request("bk1", "G", "T") };
     let (_, held) = receive(&client, &request).await;
     assert_eq!(held.len(), 1);
     proxy.stop().await;
 
-    let proxy = cluster.proxy(settings);
+    let mut proxy = cluster.start_proxy(settings.clone()).await;
     let client = connect(proxy.grpc_addr(), "c1").await;
     request.long_polling_timeout = Duration::from_secs(3).try_into().ok();
     assert_eq!(receive(&client, &request).await, (Code::MessageNotFound, Vec::new()));
@@ -94,7 +101,7 @@ async fn a_renewed_message_and_an_open_transaction_outlive_their_proxy() {
     let committed = queue_request(RequestCode::QUERY_CONSUMER_OFFSET, "G", "T");
     eventually(async || admin.ok(committed.clone()).await.get("offset") == Some("1")).await;
 
-    assert_eq!(admin.max_offset("Tx").await, 0);
+    assert_eq!(admin.max_offset("Tx", 0).await, 0);
     let commit = proto::EndTransactionRequest {
         topic: resource("Tx"),
         message_id: "half".to_owned(),
@@ -104,7 +111,7 @@ async fn a_renewed_message_and_an_open_transaction_outlive_their_proxy() {
     };
     let response: proto::EndTransactionResponse = client.unary("EndTransaction", &commit).await.unwrap();
     assert_eq!(code(&response.status), Code::Ok, "{response:?}");
-    eventually(async || admin.max_offset("Tx").await == 1).await;
+    eventually(async || admin.max_offset("Tx", 0).await == 1).await;
     proxy.stop().await;
     cluster.stop().await;
 }

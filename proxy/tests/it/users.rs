@@ -2,51 +2,31 @@
 
 use grpc::proto::Code;
 use remoting::{Command, RequestCode, ResponseCode};
+use serde_json::json;
 use store::record::MessageId;
+use test_cluster::{Cluster, TestClient};
 use test_support::eventually;
 
-use crate::cluster::{Cluster, Peer, protected, pull_request, send_request};
+use crate::requests::{pull_request, send_request, start_at_zero, topic};
 use crate::sdk::*;
 
-const CREDENTIALS: &str =
-    r#""innerClientAuthenticationCredentials": "{\"accessKey\":\"inner\",\"secretKey\":\"s3cret\"}""#;
 const WRITER: (&str, &str) = ("writer", "secret");
 const READER: (&str, &str) = ("reader", "secret");
 
 /// A protected broker with the topics `T` and `Other`, and users who may only write and only read `T`.
 async fn cluster() -> Cluster {
-    let cluster = Cluster::start(1, protected).await;
-    cluster.create_topic("T", "NORMAL", &[0]).await;
-    cluster.create_topic("Other", "NORMAL", &[0]).await;
-    let admin = cluster.admin(0);
-    admin.start_at_zero("G", "T").await;
-    for (user, action, resources) in [("writer", "Pub", &["Topic:T"][..]), ("reader", "Sub", &["Topic:T", "Group:G"])] {
-        admin
-            .ok(Command::request(RequestCode::AUTH_CREATE_USER)
-                .field("username", user)
-                .body(r#"{"password":"secret"}"#))
-            .await;
-        let entry =
-            |resource: &&str| format!(r#"{{"resource":"{resource}","actions":["{action}"],"decision":"Allow"}}"#);
-        let entries = resources.iter().map(entry).collect::<Vec<_>>().join(",");
-        let acl = Command::request(RequestCode::AUTH_CREATE_ACL).field("subject", format!("User:{user}"));
-        admin.ok(acl.body(format!(r#"{{"policies":[{{"policyType":"Custom","entries":[{entries}]}}]}}"#))).await;
-    }
+    let builder = Cluster::builder().user(WRITER, &[("Topic:T", "Pub")]);
+    let cluster = builder.user(READER, &[("Topic:T", "Sub"), ("Group:G", "Sub")]).start().await;
+    cluster.create_topic(topic("T", "NORMAL"), [0]).await;
+    cluster.create_topic(topic("Other", "NORMAL"), [0]).await;
+    start_at_zero(&cluster.client(0), "G", "T").await;
     cluster
-}
-
-fn checking_proxy(cluster: &Cluster) -> proxy::Running {
-    cluster.proxy(&format!(
-        r#"{CREDENTIALS}, "enableAclRpcHookForClusterMode": true, "userCacheRefreshSeconds": 0,
-        "authenticationEnabled": true, "authorizationEnabled": true,
-        "authenticationMetadataProvider": "org.apache.rocketmq.proxy.auth.ProxyAuthenticationMetadataProvider""#
-    ))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_users_have_their_own_permissions_until_they_are_deleted() {
     let cluster = cluster().await;
-    let proxy = checking_proxy(&cluster);
+    let mut proxy = cluster.start_proxy(json!({})).await;
     let anonymous = connect(proxy.grpc_addr(), "c1").await;
     let [writer, reader] = [WRITER, READER].map(|(user, password)| anonymous.with_credentials(user, password));
     send(&writer, message("T", "m")).await;
@@ -55,12 +35,12 @@ async fn grpc_users_have_their_own_permissions_until_they_are_deleted() {
         assert_eq!(code(&try_send(client, message(topic, "m")).await.status), Code::Unauthorized);
     }
     for (client, group, topic) in [(&writer, "G", "T"), (&reader, "H", "T"), (&reader, "G", "Other")] {
-        assert_eq!(receive(client, &receive_request("b0", group, topic)).await.0, Code::Unauthorized);
+        assert_eq!(receive(client, &receive_request("bk1", group, topic)).await.0, Code::Unauthorized);
     }
-    let (_, messages) = receive(&reader, &receive_request("b0", "G", "T")).await;
+    let (_, messages) = receive(&reader, &receive_request("bk1", "G", "T")).await;
     assert_eq!((messages.len(), ack(&reader, "G", &messages[0]).await), (1, Code::Ok));
 
-    cluster.admin(0).ok(Command::request(RequestCode::AUTH_DELETE_USER).field("username", "writer")).await;
+    cluster.client(0).ok(Command::request(RequestCode::AUTH_DELETE_USER).field("username", "writer")).await;
     eventually(async || code(&query_route(&writer, "T").await.status) == Code::Unauthorized).await;
     proxy.stop().await;
     cluster.stop().await;
@@ -71,7 +51,7 @@ async fn remoting_users_have_their_own_permissions_whether_or_not_the_proxy_sign
     let cluster = cluster().await;
     let mut offsets = Vec::new();
     for topic in ["T", "Other"] {
-        let sent = cluster.admin(0).ok(send_request(topic, "m")).await;
+        let sent = cluster.client(0).ok(send_request(topic, "m")).await;
         offsets.push(MessageId::parse(sent.get("msgId").unwrap()).unwrap().phys_offset);
     }
     let send_back = |offset| {
@@ -80,10 +60,13 @@ async fn remoting_users_have_their_own_permissions_whether_or_not_the_proxy_sign
         request.field("offset", offset).field("delayLevel", 0)
     };
     // The credentials alone give nothing away: the broker then checks the signatures of clients.
-    for proxy in [checking_proxy(&cluster), cluster.proxy(CREDENTIALS)] {
-        let anonymous = Peer::new(proxy.remoting_addr());
+    let credentials_only =
+        json!({"enableAclRpcHookForClusterMode": false, "authenticationEnabled": false, "authorizationEnabled": false});
+    for keys in [json!({}), credentials_only] {
+        let mut proxy = cluster.start_proxy(keys).await;
+        let anonymous = TestClient::new(proxy.addr());
         let [writer, reader, wrong] =
-            [WRITER, READER, ("writer", "x")].map(|user| Peer::new(proxy.remoting_addr()).signing(user));
+            [WRITER, READER, ("writer", "x")].map(|user| TestClient::new(proxy.addr()).signed(user));
         let (allowed, denied) = (ResponseCode::SUCCESS, ResponseCode::NO_PERMISSION);
         for (peer, request, expected) in [
             (&writer, send_request("T", "m"), allowed),

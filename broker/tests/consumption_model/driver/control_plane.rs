@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use test_support::{FreePort, eventually, free_port};
 
 use super::{Name, temp_dir};
-use crate::common::{self, Peer};
+use crate::common::{self, TestClient};
 
 pub struct ControlPlane {
     name_server: namesrv::Running,
@@ -54,7 +54,7 @@ impl ControlPlane {
     }
 
     async fn call(&self, request: Command) -> Command {
-        Peer::connect(self.controller.addr()).await.call(request).await
+        TestClient::connect(self.controller.addr()).await.call(request).await
     }
 
     pub async fn replicas(&self, broker: Name) -> ReplicasInfo {

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use remoting::{Command, RequestCode};
 use store::record::MessageId;
 use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
+use test_cluster::{Cluster, Half, TestClient, requests};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{Client, Cluster, Half, requests};
 use crate::common::{lite, message, number, set};
 
 /// The longest pause of a client between two rounds, in ms.
@@ -118,7 +118,7 @@ pub fn offset_of(generation: usize) -> i64 {
     generation as i64 % 3 + 1
 }
 
-async fn run_round(kind: Kind, round: usize, client: &Client, facts: &Mutex<Facts>, random: &mut fastrand::Rng) {
+async fn run_round(kind: Kind, round: usize, client: &TestClient, facts: &Mutex<Facts>, random: &mut fastrand::Rng) {
     let body = format!("{kind:?} {round}");
     match kind {
         Kind::Plain => {

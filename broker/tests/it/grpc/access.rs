@@ -7,6 +7,7 @@ use ::grpc::proto::{self, ClientType, Code};
 use grpc_client::Client;
 use remoting::{Command, RequestCode};
 use serde_json::json;
+use test_support::until;
 
 use super::{
     ack, code, connect, consumer_settings, message, producer_settings, query_route, receive, receive_request, register,
@@ -14,7 +15,6 @@ use super::{
 };
 use crate::authorization::{Session, acl, configure, update_user};
 use crate::common::TestBroker;
-use crate::common::client::until;
 use crate::users::{ADMIN, protected};
 
 const UNAUTHENTICATED: u32 = 16;

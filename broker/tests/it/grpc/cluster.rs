@@ -6,6 +6,7 @@ use ::grpc::proto::{ClientType, Code, QueryRouteResponse};
 use config::{BrokerRole, BrokerSetup};
 use grpc_client::Client;
 use remoting::{Command, RequestCode};
+use test_support::{eventually, until};
 use tokio::net::TcpListener;
 
 use super::access::{CONSUMER, PRODUCER, create_topics, dead_letter, user, with_log_offset_of};
@@ -13,7 +14,6 @@ use super::{
     ack, code, connect, consumer_settings, create_topic, message, query_route, receive, receive_request, register,
     send, topic_request, try_send,
 };
-use crate::common::client::{eventually, until};
 use crate::common::{TestBroker, name_server, reserve_port};
 use crate::controlled::{Group, notify};
 use crate::users::{ADMIN, protected};
@@ -42,10 +42,10 @@ async fn changes_of_topics_count_at_once_with_and_without_a_name_server() {
     let names = name_server(dir.path()).await;
     for broker in [TestBroker::start().await, member(&names, "bk1", |_| {}).await] {
         let addr = broker.running().addr();
-        let (client, mut admin) = (connect(addr, "c1").await, broker.connect().await);
+        let (client, admin) = (connect(addr, "c1").await, broker.connect().await);
         assert_eq!(code(&query_route(&client, addr, "T").await.status), Code::TopicNotFound);
         for queues in [2, 5, 1] {
-            create_topic(&mut admin, "T", queues, "NORMAL").await;
+            create_topic(&admin, "T", queues, "NORMAL").await;
             assert_eq!(query_route(&client, addr, "T").await.message_queues.len(), queues as usize);
             send(&client, message("T", "x")).await;
         }
@@ -118,7 +118,7 @@ async fn a_slave_names_its_master_and_forwards_to_it() {
     let dir = tempfile::tempdir().unwrap();
     let names = name_server(dir.path()).await;
     let master = member(&names, "bk1", |_| {}).await;
-    create_topic(&mut master.connect().await, "T", 1, "NORMAL").await;
+    create_topic(&master.connect().await, "T", 1, "NORMAL").await;
     let slave =
         member(&names, "bk1", |setup| (setup.broker.broker_id, setup.store.broker_role) = (1, BrokerRole::Slave)).await;
     let addr = slave.running().addr();
@@ -140,7 +140,7 @@ async fn clients_of_a_demoted_master_reach_its_successor() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
-    create_topic(&mut first.peer().await, "T", 1, "NORMAL").await;
+    create_topic(&first.peer().await, "T", 1, "NORMAL").await;
     let client = connect(first.addr, "c1").await;
     let _stream = register(&client, consumer_settings(ClientType::SimpleConsumer, "G", "T")).await;
     send(&client, message("T", "before")).await;
@@ -166,13 +166,13 @@ async fn all_ports_serve_grpc_after_an_in_process_restart() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
-    first.peer().await.put("T", 0, "", "lost").await;
+    first.peer().await.send("T", 0, "", "lost").await;
     first.stop().await;
     let second = group.member("b").await;
     group.controller.elect(2);
     notify(&second).await;
     group.until_routed(&[(0, &second)]).await;
-    second.peer().await.put("T", 0, "", "new").await;
+    second.peer().await.send("T", 0, "", "new").await;
 
     // It restarts to truncate its log.
     let (reserved, mut proxy) = ([reserve_port(), reserve_port()], super::tools::proxy());

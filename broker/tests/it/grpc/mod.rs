@@ -17,7 +17,7 @@ use ::grpc::proto::{self, Code};
 use grpc_client::{Call, Client};
 use remoting::{Command, RequestCode};
 
-use crate::common::{LIMIT, Peer, TestBroker};
+use crate::common::{LIMIT, TestBroker, TestClient};
 
 /// Connects a client with an id, which identifies itself as the Java SDK.
 pub async fn connect(addr: SocketAddr, client_id: &str) -> Client {
@@ -28,7 +28,7 @@ pub async fn connect(addr: SocketAddr, client_id: &str) -> Client {
 /// Starts a broker without a name server that has the `NORMAL` topic `T` with one queue, and connects the client `c1`.
 pub async fn broker_with_topic() -> (TestBroker, Client) {
     let broker = TestBroker::start().await;
-    create_topic(&mut broker.connect().await, "T", 1, "NORMAL").await;
+    create_topic(&broker.connect().await, "T", 1, "NORMAL").await;
     let client = connect(broker.running().addr(), "c1").await;
     (broker, client)
 }
@@ -48,7 +48,7 @@ pub fn topic_request(name: &str, queues: i32, message_type: &str) -> Command {
 }
 
 /// Creates a topic with a `message.type`.
-pub async fn create_topic(admin: &mut Peer, name: &str, queues: i32, message_type: &str) {
+pub async fn create_topic(admin: &TestClient, name: &str, queues: i32, message_type: &str) {
     let response = admin.call(topic_request(name, queues, message_type)).await;
     assert_eq!(response.code, 0, "{:?}", response.remark);
 }

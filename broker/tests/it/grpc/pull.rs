@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 use ::grpc::proto::pull_message_response::Content;
 use ::grpc::proto::{self, Code, QueryOffsetPolicy};
 use grpc_client::Client;
+use test_support::until;
 
 use super::send::message_with;
 use super::{broker_with_topic, code, connect, message, resource, send, topic_request};
 use crate::common::TestBroker;
-use crate::common::client::until;
 use crate::users::{ADMIN, create_user, protected, signed};
 
 fn queue(id: i32) -> Option<proto::MessageQueue> {
@@ -116,11 +116,11 @@ async fn offsets_survive_a_restart() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_needs_sub_on_topic_and_group() {
     let broker = TestBroker::with(protected).await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(signed(ADMIN, topic_request("T", 1, "NORMAL"))).await.code, 0);
-    create_user(&mut peer, "topic", &[("Topic:T", "Sub")]).await;
-    create_user(&mut peer, "group", &[("Group:G", "Sub")]).await;
-    create_user(&mut peer, "both", &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
+    create_user(&peer, "topic", &[("Topic:T", "Sub")]).await;
+    create_user(&peer, "group", &[("Group:G", "Sub")]).await;
+    create_user(&peer, "both", &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
     let client = connect(broker.running().addr(), "c1").await;
     send(&client.with_credentials(ADMIN.0, ADMIN.1), message("T", "a")).await;
     for (user, expected) in [("topic", Code::Unauthorized), ("group", Code::Unauthorized), ("both", Code::Ok)] {

@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use ::grpc::proto::{self, Code, MessageType, Permission, TransactionResolution};
 use config::BrokerSetup;
 use grpc_client::Client;
+use test_cluster::requests;
+use test_support::eventually;
 
 use super::send::{bodies, ordered};
 use super::transactions::{end, end_request, transactional};
@@ -14,8 +16,7 @@ use super::{
     try_send,
 };
 use crate::clean::SmallDisk;
-use crate::common::client::eventually;
-use crate::common::{Peer, TestBroker, name_server, set, setup};
+use crate::common::{TestBroker, TestClient, name_server, set, setup};
 
 /// An address that a client has dialled, and that is mapped to the broker's. Nothing connects to it.
 fn mapped() -> SocketAddr {
@@ -67,7 +68,7 @@ async fn one_broker_returns_the_endpoint_that_the_client_dialled() {
     assert_eq!(brokers(&route(named("mq.example".into(), 1)).await.message_queues), ["bk1 mq.example:443"]);
     // The other address may be that of another broker.
     assert_eq!(brokers(&route(named("mq.example".into(), 2)).await.message_queues), own);
-    create_topic(&mut broker.connect().await, "T", 64, "NORMAL").await;
+    create_topic(&broker.connect().await, "T", 64, "NORMAL").await;
     assert_eq!(code(&route(named("h".repeat(1 << 20), 1)).await.status), Code::IllegalAccessPoint);
     broker.stop().await;
 }
@@ -76,9 +77,9 @@ async fn one_broker_returns_the_endpoint_that_the_client_dialled() {
 async fn permissions_and_assignments() {
     use Permission::{None as Neither, Read, ReadWrite, Write};
     let broker = TestBroker::with(|setup| setup.broker.enable_mixed_message_type = true).await;
-    let (mut peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
-    create_topic(&mut peer, "T", 4, "NORMAL").await;
-    peer.create_group("Fifo", r#","consumeMessageOrderly":true"#).await;
+    let (peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
+    create_topic(&peer, "T", 4, "NORMAL").await;
+    peer.ok(requests::create_group("Fifo", r#","consumeMessageOrderly":true"#)).await;
     for (perm, read, write, expected, assigned) in [
         (6, 3, 1, &[ReadWrite, Read, Read][..], &[0, 1, 2][..]),
         (6, 1, 2, &[ReadWrite, Write], &[0]),
@@ -113,7 +114,7 @@ async fn two_brokers(namesrv: &namesrv::Running, adjust: impl FnOnce(&mut Broker
     });
     let pair = [first.await, TestBroker::with(|setup| join(setup, "bk2")).await];
     for broker in &pair {
-        create_topic(&mut broker.connect().await, "M", 4, "MIXED").await;
+        create_topic(&broker.connect().await, "M", 4, "MIXED").await;
     }
     let client = connect(pair[0].running().addr(), "c1").await;
     let expected = [format!("bk1 {}", pair[0].running().addr()), format!("bk2 {}", pair[1].running().addr())];
@@ -122,7 +123,7 @@ async fn two_brokers(namesrv: &namesrv::Running, adjust: impl FnOnce(&mut Broker
 }
 
 async fn count(broker: &TestBroker) -> i64 {
-    let (mut peer, mut count) = (broker.connect().await, 0);
+    let (peer, mut count) = (broker.connect().await, 0);
     for queue_id in 0..4 {
         count += peer.max_offset("M", queue_id).await;
     }
@@ -139,19 +140,19 @@ async fn only_ordered_messages_and_those_of_other_brokers_topics_are_forwarded()
     }
     assert_eq!((count(&first).await, count(&second).await), (8, 0));
     // Guava maps the group to the seventh of eight queues.
-    let mut peer = second.connect().await;
+    let peer = second.connect().await;
     for body in ["a", "b"] {
         send(&client, ordered("M", "g1", body)).await;
     }
-    assert_eq!(bodies(&mut peer, "M", 2).await, ["a", "b"]);
+    assert_eq!(bodies(&peer, "M", 2).await, ["a", "b"]);
 
-    create_topic(&mut peer, "TX", 1, "TRANSACTION").await;
+    create_topic(&peer, "TX", 1, "TRANSACTION").await;
     let expected = [format!("bk2 {}", second.running().addr())];
     eventually(async || brokers(&query_route(&client, mapped(), "TX").await.message_queues) == expected).await;
     assert_eq!(code(&try_send(&client, message("TX", "x")).await.status), Code::MessagePropertyConflictWithType);
     let sent = send(&client, transactional("TX", "forwarded")).await;
     assert_eq!(end(&client, end_request("TX", &sent, TransactionResolution::Commit)).await, Code::Ok);
-    assert_eq!(bodies(&mut peer, "TX", 0).await, ["forwarded"]);
+    assert_eq!(bodies(&peer, "TX", 0).await, ["forwarded"]);
     tokio::join!(first.stop(), second.stop());
     namesrv.stop().await;
 }
@@ -196,7 +197,7 @@ async fn behind_a_load_balancer_all_brokers_have_the_dialled_endpoint() {
     let dir = tempfile::tempdir().unwrap();
     let namesrv = name_server(dir.path()).await;
     let other = TestBroker::with(|setup| setup.broker.namesrv_addr = Some(namesrv.addr().to_string())).await;
-    create_topic(&mut other.connect().await, "T", 1, "NORMAL").await;
+    create_topic(&other.connect().await, "T", 1, "NORMAL").await;
     let setup = setup(&dir.path().join("store"), |setup| {
         setup.broker.namesrv_addr = Some(namesrv.addr().to_string());
         setup.broker.broker_name = "bk2".into();
@@ -204,7 +205,7 @@ async fn behind_a_load_balancer_all_brokers_have_the_dialled_endpoint() {
     let mut proxy = super::tools::proxy();
     proxy.proxy.use_endpoint_port_from_request = true;
     let running = broker::start_with_proxy(setup, Some(proxy)).await.unwrap();
-    create_topic(&mut Peer::connect(running.addr()).await, "T", 1, "NORMAL").await;
+    create_topic(&TestClient::connect(running.addr()).await, "T", 1, "NORMAL").await;
     let client = connect(running.addr(), "c1").await;
     let expected = ["bk1", "bk2"].map(|name| format!("{name} {}", mapped()));
     eventually(async || brokers(&query_route(&client, mapped(), "T").await.message_queues) == expected).await;

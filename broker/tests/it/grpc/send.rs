@@ -8,7 +8,7 @@ use grpc_client::Client;
 use remoting::{Command, RequestCode};
 
 use super::{broker_with_topic, code, connect, create_topic, message, resource, send, try_send};
-use crate::common::{Peer, Stored, TestBroker, pull, records, set};
+use crate::common::{Stored, TestBroker, TestClient, pull, records, set};
 
 /// A message with changed system properties.
 pub fn message_with(topic: &str, body: &str, adjust: impl FnOnce(&mut SystemProperties)) -> proto::Message {
@@ -26,12 +26,12 @@ fn scheduled(topic: &str, body: &str, time: SystemTime) -> proto::Message {
     message_with(topic, body, |system| system.delivery_timestamp = Some(time.into()))
 }
 
-async fn stored(peer: &mut Peer, topic: &str, queue_id: i32) -> Vec<Stored> {
+async fn stored(peer: &TestClient, topic: &str, queue_id: i32) -> Vec<Stored> {
     records(&peer.call(pull("Reader", topic, queue_id, 0, "*")).await.body)
 }
 
 /// The bodies in a queue.
-pub async fn bodies(peer: &mut Peer, topic: &str, queue_id: i32) -> Vec<String> {
+pub async fn bodies(peer: &TestClient, topic: &str, queue_id: i32) -> Vec<String> {
     stored(peer, topic, queue_id).await.into_iter().map(|record| record.body).collect()
 }
 
@@ -42,7 +42,7 @@ async fn send_all(client: &Client, messages: Vec<proto::Message>) -> proto::Send
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_messages_are_rejected_and_nothing_is_stored() {
     let (broker, client) = broker_with_topic().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     assert_eq!(peer.call(set(super::topic_request("ReadOnly", 1, "NORMAL"), "perm", 4)).await.code, 0);
     let with = |adjust: fn(&mut SystemProperties)| vec![message_with("T", "x", adjust)];
     let properties = |pairs: &[(&str, &str)]| {
@@ -119,7 +119,7 @@ async fn a_message_is_stored_with_javas_properties() {
     message.user_properties.insert("n".into(), "\u{4e2d}".into());
     let entry = send(&client, message).await;
     assert_eq!((&*entry.message_id, &*entry.transaction_id, entry.offset), ("id-body", "id-body", 0));
-    let record = stored(&mut broker.connect().await, "T", 0).await.remove(0);
+    let record = stored(&broker.connect().await, "T", 0).await.remove(0);
     let mut properties: BTreeMap<_, _> = record.properties.iter().map(|(name, value)| (&**name, &**value)).collect();
     properties.retain(|name, _| !["CLUSTER", "MSG_REGION", "TRACE_ON"].contains(name));
     let expected = [
@@ -140,9 +140,9 @@ async fn a_message_is_stored_with_javas_properties() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queues_are_chosen_round_robin_by_group_and_by_priority() {
     let (broker, client) = broker_with_topic().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for kind in ["NORMAL", "FIFO", "PRIORITY"] {
-        create_topic(&mut peer, kind, 8, kind).await;
+        create_topic(&peer, kind, 8, kind).await;
     }
     for _ in 0..8 {
         assert_eq!(send(&client, message("NORMAL", "x")).await.offset, 0);
@@ -156,7 +156,7 @@ async fn queues_are_chosen_round_robin_by_group_and_by_priority() {
     for (topic, queue_id, expected) in
         [("FIFO", 0, "a"), ("FIFO", 6, "bd"), ("FIFO", 4, "c"), ("PRIORITY", 2, "low"), ("PRIORITY", 7, "high")]
     {
-        assert_eq!(bodies(&mut peer, topic, queue_id).await.concat(), expected);
+        assert_eq!(bodies(&peer, topic, queue_id).await.concat(), expected);
     }
     broker.stop().await;
 }
@@ -168,8 +168,8 @@ async fn a_batch_has_one_result_per_message() {
         setup.store.timer_max_delay_sec = 60;
     })
     .await;
-    let (mut peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
-    create_topic(&mut peer, "M", 8, "NORMAL").await;
+    let (peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
+    create_topic(&peer, "M", 8, "NORMAL").await;
     let results = async |messages| {
         let response = send_all(&client, messages).await;
         let entries =
@@ -179,7 +179,7 @@ async fn a_batch_has_one_result_per_message() {
     let normal = results(vec![message("M", "a"), message("M", "b")]).await;
     assert_eq!(normal, (Code::Ok, "Ok id-a 0, Ok id-b 1".into()));
 
-    create_topic(&mut peer, "F", 8, "MIXED").await;
+    create_topic(&peer, "F", 8, "MIXED").await;
     let one_group = results(vec![ordered("F", "g1", "a"), ordered("F", "g1", "b")]).await;
     assert_eq!(one_group, (Code::Ok, "Ok id-a 0, Ok id-b 1".into()));
     let compressed = message_with("F", "d", |system| {
@@ -193,7 +193,7 @@ async fn a_batch_has_one_result_per_message() {
     let too_late = scheduled("F", "f", SystemTime::now() + Duration::from_secs(3600));
     let partial = results(vec![ordered("F", "g1", "e"), too_late, ordered("F", "g1", "g")]).await;
     assert_eq!(partial, (Code::MultipleResults, "Ok id-e 3, BadRequest id-f 0, BadRequest id-g 0".into()));
-    let records = stored(&mut peer, "F", 6).await;
+    let records = stored(&peer, "F", 6).await;
     assert_eq!(records.iter().map(|record| &*record.body).collect::<String>(), "abce");
     assert_eq!((records[1].property("UNIQ_KEY"), records[1].property("__SHARDINGKEY")), (Some("id-b"), Some("g1")));
     broker.stop().await;
@@ -202,14 +202,14 @@ async fn a_batch_has_one_result_per_message() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_has_its_new_type_at_once() {
     let (broker, client) = broker_with_topic().await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     send(&client, message("T", "old")).await;
     assert_eq!(peer.call(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await.code, 0);
     assert_eq!(code(&try_send(&client, message("T", "x")).await.status), Code::TopicNotFound);
-    create_topic(&mut peer, "T", 1, "FIFO").await;
+    create_topic(&peer, "T", 1, "FIFO").await;
     assert_eq!(code(&try_send(&client, message("T", "x")).await.status), Code::MessagePropertyConflictWithType);
     assert_eq!(send(&client, ordered("T", "g", "new")).await.offset, 0);
-    assert_eq!(bodies(&mut peer, "T", 0).await, ["new"]);
+    assert_eq!(bodies(&peer, "T", 0).await, ["new"]);
     broker.stop().await;
 }
 
@@ -220,9 +220,9 @@ async fn a_recalled_message_is_not_delivered() {
         setup.store.timer_precision_ms = 100;
     })
     .await;
-    let (mut peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
+    let (peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
     for (topic, kind) in [("D", "DELAY"), ("Other", "DELAY"), ("T", "NORMAL")] {
-        create_topic(&mut peer, topic, 1, kind).await;
+        create_topic(&peer, topic, 1, kind).await;
     }
     let recall = async |topic: &str, handle: &str| {
         let request = proto::RecallMessageRequest { topic: resource(topic), recall_handle: handle.to_owned() };
@@ -238,7 +238,7 @@ async fn a_recalled_message_is_not_delivered() {
     assert_eq!(recall("D", "bm9uc2Vuc2U=").await.0, Code::InternalServerError);
     peer.wait_for_offset("D", 0, 1).await;
     assert!(SystemTime::now() >= due);
-    assert_eq!(bodies(&mut peer, "D", 0).await, ["kept"]);
+    assert_eq!(bodies(&peer, "D", 0).await, ["kept"]);
     assert_eq!(recall("D", &kept).await.0, Code::BadRequest);
     broker.stop().await;
 }
@@ -247,11 +247,11 @@ async fn a_recalled_message_is_not_delivered() {
 async fn a_lite_topic_has_one_queue_of_its_parent_also_in_a_batch() {
     let broker =
         TestBroker::with(|setup| (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true)).await;
-    let (mut peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
-    create_topic(&mut peer, "L", 8, "LITE").await;
+    let (peer, client) = (broker.connect().await, connect(broker.running().addr(), "c1").await);
+    create_topic(&peer, "L", 8, "LITE").await;
     let lite = |body| message_with("L", body, |system| system.lite_topic = Some("g1".into()));
     assert_eq!(code(&send_all(&client, vec![lite("a"), lite("b")]).await.status), Code::Ok);
-    assert_eq!(bodies(&mut peer, "L", 6).await, ["a", "b"]);
+    assert_eq!(bodies(&peer, "L", 6).await, ["a", "b"]);
     assert_eq!(peer.max_offset("%LMQ%$L$g1", 0).await, 2);
     broker.stop().await;
 }

@@ -6,13 +6,12 @@ use ::grpc::proto::telemetry_command::Command as Telemetry;
 use ::grpc::proto::{self, ClientType, Code};
 use config::{MetricsExporterType, ProxySetup};
 use remoting::{Command, RequestCode, ResponseCode};
-use test_support::http_get;
+use test_support::{eventually, http_get};
 
 use super::{
     code, connect, consumer_settings, create_topic, message, producer_settings, register, send, topic_request, try_send,
 };
-use crate::common::client::{self, json};
-use crate::common::{Peer, name_server, reserve_port, setup};
+use crate::common::{TestClient, json, name_server, reserve_port, setup};
 use crate::users::{ADMIN, protected, signed};
 
 /// The embedded proxy on free ports.
@@ -25,7 +24,7 @@ pub(super) fn proxy() -> ProxySetup {
 #[tokio::test(flavor = "multi_thread")]
 async fn mqadmin_sees_grpc_clients_and_a_rebalance_does_not() {
     let (broker, client) = super::broker_with_topic().await;
-    let mut admin = broker.connect().await;
+    let admin = broker.connect().await;
     let producer = client.with_id("p1");
     let _producing = register(&producer, producer_settings("T")).await;
     let mut consuming = register(&client, consumer_settings(ClientType::PushConsumer, "G", "T")).await;
@@ -44,15 +43,15 @@ async fn mqadmin_sees_grpc_clients_and_a_rebalance_does_not() {
     assert!(String::from_utf8_lossy(&progress.body).contains(r#""brokerOffset":1"#), "{progress:?}");
 
     let status = of_group(RequestCode::GET_CONSUMER_RUNNING_INFO).field("clientId", "c1").field("jstackEnable", true);
-    let status = admin.send(status).await;
+    let status = admin.write(status).await;
     let asked = consuming.message::<proto::TelemetryCommand>().await.unwrap().unwrap().command;
     let Some(Telemetry::PrintThreadStackTraceCommand(asked)) = asked else { panic!("{asked:?}") };
     let trace = proto::ThreadStackTrace { nonce: asked.nonce, thread_stack_trace: Some("main()".to_owned()) };
     let ok = Some(proto::Status { code: Code::Ok.into(), message: String::new() });
     consuming.send(&proto::TelemetryCommand { status: ok, command: Some(Telemetry::ThreadStackTrace(trace)) });
-    assert_eq!(json(&admin.answer(status).await)["jstack"], "main()");
+    assert_eq!(json(&admin.response(status).await)["jstack"], "main()");
 
-    let remoting = client::Peer::of(broker.running());
+    let remoting = TestClient::new(broker.running().addr());
     assert!(remoting.members("G").await.is_err());
     remoting.heartbeat("old", "G", &["T"]).await;
     assert_eq!(remoting.members("G").await.unwrap(), ["old"]);
@@ -70,7 +69,7 @@ async fn metrics_count_grpc_clients_and_calls() {
         setup.broker.metrics_prom_exporter_port = port.into();
     });
     let running = broker::start_with_proxy(setup, Some(proxy())).await.unwrap();
-    create_topic(&mut Peer::connect(running.addr()).await, "T", 1, "NORMAL").await;
+    create_topic(&TestClient::connect(running.addr()).await, "T", 1, "NORMAL").await;
     let client = connect(running.addr(), "c1").await;
     let _producing = register(&client.with_id("p1"), producer_settings("T")).await;
     let _consuming = register(&client, consumer_settings(ClientType::PushConsumer, "G", "T")).await;
@@ -88,7 +87,7 @@ async fn metrics_count_grpc_clients_and_calls() {
         let (start, end) = (format!("{name}{{"), format!("}} {value}"));
         let matches =
             |line: &str| line.starts_with(&start) && line.ends_with(&end) && labels.iter().all(|it| line.contains(it));
-        client::eventually(async || http_get(port, "/metrics").await.1.lines().any(matches)).await;
+        eventually(async || http_get(port, "/metrics").await.1.lines().any(matches)).await;
     }
     running.stop().await;
 }
@@ -105,7 +104,7 @@ async fn the_proxy_ports_serve_both_protocols_with_the_brokers_access_control() 
     proxy.proxy.max_message_size = 100;
     let running = broker::start_with_proxy(setup, Some(proxy)).await.unwrap();
     let ports = running.proxy_addresses().unwrap();
-    let call = async |addr: SocketAddr, command| Peer::connect(addr).await.call(command).await;
+    let call = async |addr: SocketAddr, command| TestClient::connect(addr).await.call(command).await;
     assert_eq!(call(ports.remoting, signed(ADMIN, topic_request("T", 1, "NORMAL"))).await.code, 0);
 
     let query = || Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", "T");

@@ -38,7 +38,7 @@ pub async fn end(client: &Client, request: proto::EndTransactionRequest) -> Code
 
 async fn start(adjust: impl FnOnce(&mut BrokerSetup)) -> (TestBroker, Client) {
     let broker = TestBroker::with(adjust).await;
-    create_topic(&mut broker.connect().await, "TX", 1, "TRANSACTION").await;
+    create_topic(&broker.connect().await, "TX", 1, "TRANSACTION").await;
     let client = connect(broker.running().addr(), "c1").await;
     (broker, client)
 }
@@ -83,7 +83,7 @@ async fn an_id_ends_its_transaction_once_also_after_a_restart() {
     }
     broker.restart(|_| {}, |_| {}).await;
     assert_eq!(end(&connect(broker.running().addr(), "c2").await, late).await, Code::Ok);
-    assert_eq!(bodies(&mut broker.connect().await, "TX", 0).await, ["committed", "late"]);
+    assert_eq!(bodies(&broker.connect().await, "TX", 0).await, ["committed", "late"]);
     broker.stop().await;
 }
 
@@ -102,7 +102,7 @@ async fn checks_recover_orphans_also_after_a_crash() {
     let client = connect(broker.running().addr(), "c2").await;
     let mut telemetry = register(&client, producer_settings("TX")).await;
     commit_when_checked(&client, &mut telemetry, "second").await;
-    assert_eq!(bodies(&mut broker.connect().await, "TX", 0).await, ["first", "second"]);
+    assert_eq!(bodies(&broker.connect().await, "TX", 0).await, ["first", "second"]);
     broker.stop().await;
 }
 
@@ -113,11 +113,11 @@ async fn a_permission_on_one_topic_does_not_reach_another() {
         setup.broker.enable_mixed_message_type = true;
     })
     .await;
-    let mut peer = broker.connect().await;
+    let peer = broker.connect().await;
     for topic in ["Mine", "Other"] {
         assert_eq!(peer.call(signed(ADMIN, topic_request(topic, 1, "MIXED"))).await.code, 0);
     }
-    create_user(&mut peer, "alice", &[("Topic:Mine", "Pub")]).await;
+    create_user(&peer, "alice", &[("Topic:Mine", "Pub")]).await;
     let client = connect(broker.running().addr(), "c1").await;
     let alice = client.with_credentials("alice", "alice-secret");
     let admin = client.with_credentials(ADMIN.0, ADMIN.1).with_id("c2");

@@ -6,7 +6,7 @@ use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
 
 use super::RemotingClient;
-use crate::common::{self, client};
+use crate::common::{self, json};
 use crate::operation::{Change, GROUPS, Group, TOPICS, Topic};
 use crate::violation::Checked;
 
@@ -63,7 +63,7 @@ impl RemotingClient {
             ("group", RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, "subscriptionGroupTable"),
             ("modes", RequestCode::GET_ALL_MESSAGE_REQUEST_MODE, "messageRequestModeMap"),
         ] {
-            let body = client::json(&self.read(Command::request(code)).await?);
+            let body = json(&self.read(Command::request(code)).await?);
             let table = body[field].as_object().unwrap_or_else(|| panic!("no {field} in {body}"));
             let known = table.iter().filter(|(key, _)| names.iter().any(|name| key.contains(name)));
             entries.extend(known.map(|(key, value)| (format!("{kind} {key}"), value.clone())));

@@ -8,7 +8,7 @@ use store::record::MessageId;
 use test_support::LIMIT;
 
 use super::{RemotingClient, send_request};
-use crate::common::{Peer, number, set};
+use crate::common::{TestClient, number, set};
 use crate::driver::decode;
 use crate::model::Message;
 use crate::operation::{Delay, Millis, Outcome, Topic};
@@ -28,11 +28,11 @@ pub struct Half {
 }
 
 /// A connection that receives transaction checks.
-pub struct Producer(Peer);
+pub struct Producer(TestClient);
 
 impl Producer {
     pub async fn join(addr: SocketAddr) -> Producer {
-        let mut peer = Peer::connect(addr).await;
+        let peer = TestClient::connect(addr).await;
         // The broker may not have noticed yet that the last connection is closed; this one replaces it.
         let body = json!({"clientID": "producer", "producerDataSet": [{"groupName": PRODUCER_GROUP}]});
         assert_eq!(peer.call(Command::request(RequestCode::HEART_BEAT).body(body.to_string())).await.code, 0);

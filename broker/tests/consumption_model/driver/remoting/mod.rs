@@ -16,7 +16,7 @@ use serde_json::json;
 pub use self::admin::SPARE;
 pub use self::deferred::{Half, Producer};
 use super::{Delivery, Handle, Name, client_name, decode, expression_of, locate};
-use crate::common::{self, Peer, number};
+use crate::common::{self, TestClient, number};
 use crate::model::{ClientId, Message, QueueId};
 use crate::operation::{Consumer, Departure, Filter, Group, Millis, PopArgs, RENEWAL_LIMIT, Settings, Start, Topic};
 use crate::violation::{Checked, Invariant};
@@ -35,14 +35,14 @@ pub enum Commit {
 pub struct RemotingClient {
     broker: Name,
     settings: Settings,
-    peer: Peer,
+    peer: TestClient,
     /// Receives the writes instead of `peer`.
-    replica: Option<Peer>,
+    replica: Option<TestClient>,
     /// The connection for long polling.
-    poller: Peer,
+    poller: TestClient,
     addr: SocketAddr,
     /// The connections that carry heartbeats.
-    members: BTreeMap<(Group, ClientId), Peer>,
+    members: BTreeMap<(Group, ClientId), TestClient>,
 }
 
 impl Handle {
@@ -56,18 +56,18 @@ impl Handle {
 
 impl RemotingClient {
     pub async fn connect(addr: SocketAddr, broker: Name, settings: Settings) -> RemotingClient {
-        let (peer, poller) = (Peer::connect(addr).await, Peer::connect(addr).await);
+        let (peer, poller) = (TestClient::connect(addr).await, TestClient::connect(addr).await);
         RemotingClient { broker, settings, peer, replica: None, poller, addr, members: BTreeMap::new() }
     }
 
     pub async fn write_to_replica(&mut self, addr: Option<SocketAddr>) {
         self.replica = match addr {
-            Some(addr) => Some(Peer::connect(addr).await),
+            Some(addr) => Some(TestClient::connect(addr).await),
             None => None,
         };
     }
 
-    fn writer(&mut self) -> &mut Peer {
+    fn writer(&mut self) -> &TestClient {
         self.replica.as_mut().unwrap_or(&mut self.peer)
     }
 
@@ -85,9 +85,9 @@ impl RemotingClient {
     }
 
     pub async fn heartbeat(&mut self, group: Group, client: ClientId) -> Checked {
-        let mut peer = match self.members.remove(&(group, client)) {
+        let peer = match self.members.remove(&(group, client)) {
             Some(peer) => peer,
-            None => Peer::connect(self.addr).await,
+            None => TestClient::connect(self.addr).await,
         };
         let body = json!({"clientID": client_name(group, client), "consumerDataSet": [{
             "groupName": format!("{group:?}"), "consumeType": "CONSUME_POP", "messageModel": "CLUSTERING",
@@ -98,7 +98,7 @@ impl RemotingClient {
     }
 
     pub async fn leave(&mut self, group: Group, client: ClientId, departure: Departure) -> Checked {
-        let mut peer = self.members.remove(&(group, client)).unwrap();
+        let peer = self.members.remove(&(group, client)).unwrap();
         if departure == Departure::Unregister {
             let request =
                 Command::request(RequestCode::UNREGISTER_CLIENT).field("clientID", client_name(group, client));
@@ -135,7 +135,7 @@ impl RemotingClient {
     }
 
     pub async fn start_waiting_pop(&mut self, args: PopArgs, owner: Option<ClientId>) {
-        self.poller.send(self.pop_request(args, owner, LONG_POLL)).await;
+        self.poller.write(self.pop_request(args, owner, LONG_POLL)).await;
     }
 
     /// `None`: it still waits.

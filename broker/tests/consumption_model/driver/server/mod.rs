@@ -15,7 +15,7 @@ use test_support::LIMIT;
 use super::control_plane::ControlPlane;
 use super::node::Node;
 use super::{Metrics, Name, client_name, decode, locate};
-use crate::common::{self, Peer};
+use crate::common::{self, TestClient};
 use crate::model::{ClientId, Message, QueueId};
 use crate::operation::{
     Consumer, Group, Millis, PopArgs, Protocol, RENEWAL_LIMIT, RENEWED_INVISIBLE_TIME, Settings, Start, Stop, Topology,
@@ -230,10 +230,10 @@ impl Server {
     }
 
     pub async fn roll_log(&self) {
-        let mut peer = Peer::connect(self.addr()).await;
+        let peer = TestClient::connect(self.addr()).await;
         let before = self.last_log_file();
         while self.last_log_file() == before {
-            peer.put("Filler", 0, "", &"x".repeat(LOG_FILE_SIZE as usize / 4)).await;
+            peer.send("Filler", 0, "", &"x".repeat(LOG_FILE_SIZE as usize / 4)).await;
         }
     }
 

@@ -8,8 +8,7 @@ use remoting::{Command, RequestCode};
 use test_support::{LIMIT, eventually};
 
 use super::{Server, poll};
-use crate::common::Peer;
-use crate::common::client::json;
+use crate::common::{TestClient, json};
 use crate::driver::control_plane::ControlPlane;
 use crate::driver::node::Node;
 use crate::operation::{Disk, Stop};
@@ -77,7 +76,7 @@ impl Server {
     pub async fn await_applied_groups(&self) {
         let groups = async |addr| {
             let request = Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG);
-            json(&Peer::connect(addr).await.call(request).await)["subscriptionGroupTable"].take()
+            json(&TestClient::connect(addr).await.call(request).await)["subscriptionGroupTable"].take()
         };
         for addr in self.nodes.iter().filter_map(Node::addr) {
             eventually(async || groups(addr).await == groups(self.addr()).await).await;

@@ -1,8 +1,10 @@
 //! Dead letters, and the permissions that receipt handles cannot extend.
 
 use store::record::{NewRecord, Version};
+use test_cluster::requests;
 
 use super::*;
+use crate::common::set;
 use crate::grpc::{ack, topic_request};
 use crate::users::{ADMIN, create_user, protected, signed};
 
@@ -13,11 +15,11 @@ fn dead_letters() -> proto::ReceiveMessageRequest {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_without_attempts_left_becomes_a_dead_letter() {
     let scenario = async |settings: &str| {
-        let mut it = Fixture::start().await;
+        let it = Fixture::start().await;
         for group in ["G", "Reader"] {
-            it.admin.create_group(group, settings).await;
+            it.admin.ok(requests::create_group(group, settings)).await;
         }
-        it.admin.put("T", 0, "UNIQ_KEY=u", "poison").await;
+        it.admin.send("T", 0, "UNIQ_KEY=u", "poison").await;
         change(&it.client, &take_one(&it.client, &simple()).await, millis(100)).await.unwrap();
         eventually(async || {
             assert_eq!(receive(&it.client, &polling(millis(100), simple())).await.0, Code::MessageNotFound);
@@ -26,7 +28,7 @@ async fn a_message_without_attempts_left_becomes_a_dead_letter() {
         .await;
         let dead = take_one(&it.client, &dead_letters()).await;
         assert_eq!((&dead.topic, &fields(&dead).message_id[..]), (&resource("%DLQ%G"), "u"));
-        it.admin.put("T", 0, "", "next").await;
+        it.admin.send("T", 0, "", "next").await;
         assert_eq!(attempt(&take_one(&it.client, &simple()).await), ("next", 1));
         it.stop().await;
     };
@@ -35,18 +37,18 @@ async fn a_message_without_attempts_left_becomes_a_dead_letter() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forward_acknowledges_only_after_the_copy_is_stored() {
-    let mut it = Fixture::start().await;
-    it.admin.create_group("G", r#","consumeMessageOrderly":true,"retryQueueNums":0"#).await;
-    it.admin.put("T", 0, "", "poison").await;
+    let it = Fixture::start().await;
+    it.admin.ok(requests::create_group("G", r#","consumeMessageOrderly":true,"retryQueueNums":0"#)).await;
+    it.admin.send("T", 0, "", "poison").await;
     let poison = take_one(&it.client, &push()).await;
-    it.admin.put("T", 0, "", "next").await;
+    it.admin.send("T", 0, "", "next").await;
     assert_eq!(forward(&it.client, &poison).await, Code::Forbidden);
-    it.admin.create_group("G", r#","consumeMessageOrderly":true"#).await;
-    it.admin.create_topic("%RETRY%G", 1, 4).await;
+    it.admin.ok(requests::create_group("G", r#","consumeMessageOrderly":true"#)).await;
+    it.admin.ok(set(requests::create_topic("%RETRY%G", 1), "perm", 4)).await;
     assert_eq!(forward(&it.client, &poison).await, Code::Forbidden);
     assert_eq!(probe(&it.client, &push()).await, Code::MessageNotFound);
 
-    it.admin.create_topic("%RETRY%G", 1, 6).await;
+    it.admin.create_topic("%RETRY%G", 1).await;
     assert_eq!(forward(&it.client, &poison).await, Code::Ok);
     assert_eq!(take_one(&it.client, &dead_letters()).await.body, "poison");
     assert_eq!(take_one(&it.client, &push()).await.body, "next");
@@ -84,10 +86,10 @@ fn record_start(log_offset: i64) -> Vec<u8> {
 async fn a_forged_handle_copies_no_message_of_another_topic() {
     /// Where the body of the first record begins.
     const BODY_OFFSET: i64 = 88;
-    let mut it = Fixture::start().await;
-    create_topic(&mut it.admin, "Secret", 1, "NORMAL").await;
+    let it = Fixture::start().await;
+    create_topic(&it.admin, "Secret", 1, "NORMAL").await;
     assert_eq!(it.admin.call(common::message("T", 0, "", "").body(record_start(BODY_OFFSET))).await.code, 0);
-    let secret = it.admin.put("Secret", 0, "", &"secret".repeat(100)).await;
+    let secret = it.admin.send("Secret", 0, "", &"secret".repeat(100)).await;
     let secret = i64::from_str_radix(&secret.get("msgId").unwrap()[16..], 16).unwrap();
     assert!(it.running.parts().store.record_at(BODY_OFFSET as u64).is_some());
     let own = take_one(&it.client, &simple()).await;
@@ -103,12 +105,12 @@ async fn a_forged_handle_copies_no_message_of_another_topic() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn group_and_topic_permissions_suffice_and_are_required() {
-    let mut it = Fixture::with(|setup, _| protected(setup)).await;
+    let it = Fixture::with(|setup, _| protected(setup)).await;
     for topic in ["T", "Secret"] {
         assert_eq!(it.admin.call(signed(ADMIN, topic_request(topic, 1, "NORMAL"))).await.code, 0);
         assert_eq!(it.admin.call(signed(ADMIN, common::message(topic, 0, "", "x"))).await.code, 0);
     }
-    create_user(&mut it.admin, "alice", &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
+    create_user(&it.admin, "alice", &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
     let alice = it.client.with_credentials("alice", "alice-secret");
     let message = take_one(&alice, &push()).await;
 

@@ -2,6 +2,7 @@
 
 use ::grpc::proto::LiteSubscriptionAction::{self as Action, CompleteAdd, PartialAdd, PartialRemove};
 use ::grpc::proto::telemetry_command::Command as Telemetry;
+use test_cluster::requests;
 
 use super::sessions::next_command;
 use super::*;
@@ -13,8 +14,8 @@ async fn start(attributes: &str) -> Fixture {
         (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true);
         proxy.max_lite_renew_num_per_channel = 1;
     };
-    let mut it = Fixture::with(adjust).await.and_topic("LITE").await;
-    it.admin.create_group("G", &format!(r#","attributes":{{"+lite.bind.topic":"T"{attributes}}}"#)).await;
+    let it = Fixture::with(adjust).await.and_topic("LITE").await;
+    it.admin.ok(requests::create_group("G", &format!(r#","attributes":{{"+lite.bind.topic":"T"{attributes}}}"#))).await;
     it
 }
 
@@ -29,7 +30,7 @@ async fn sync(client: &Client, request: proto::SyncLiteSubscriptionRequest) -> C
 }
 
 async fn put(it: &mut Fixture, lite_topic: &str, body: &str) {
-    it.admin.put("T", 0, &format!("__LITE_TOPIC={lite_topic}"), body).await;
+    it.admin.send("T", 0, &format!("__LITE_TOPIC={lite_topic}"), body).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,14 +16,14 @@ use tempfile::TempDir;
 use test_support::eventually;
 
 use super::{code, connect, create_topic, receive, receive_request, resource};
-use crate::common::{self, Peer};
+use crate::common::{self, TestClient};
 
 type Adjust = fn(&mut BrokerSetup, &mut ProxyConfig);
 
 /// A broker, a remoting connection to it, and the client `c1`.
 struct Fixture {
     running: Running,
-    admin: Peer,
+    admin: TestClient,
     client: Client,
     adjust: Adjust,
     dir: TempDir,
@@ -39,8 +39,8 @@ impl Fixture {
         Fixture::open(tempfile::tempdir().unwrap(), adjust).await
     }
 
-    async fn and_topic(mut self, message_type: &str) -> Fixture {
-        create_topic(&mut self.admin, "T", 1, message_type).await;
+    async fn and_topic(self, message_type: &str) -> Fixture {
+        create_topic(&self.admin, "T", 1, message_type).await;
         self
     }
 
@@ -54,7 +54,7 @@ impl Fixture {
             adjust(setup, &mut proxy.proxy);
         });
         let running = start_with_proxy(setup, Some(proxy)).await.unwrap();
-        let (admin, client) = (Peer::connect(running.addr()).await, connect(running.addr(), "c1").await);
+        let (admin, client) = (TestClient::connect(running.addr()).await, connect(running.addr(), "c1").await);
         Fixture { running, admin, client, adjust, dir }
     }
 

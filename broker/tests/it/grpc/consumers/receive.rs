@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use ::grpc::proto::receive_message_response::Content;
 use remoting::{Command, RequestCode};
+use test_cluster::requests;
 use tokio::net::TcpStream;
 
 use super::*;
@@ -26,8 +27,8 @@ async fn responses(client: &Client, request: &proto::ReceiveMessageRequest) -> V
 #[tokio::test(flavor = "multi_thread")]
 async fn a_simple_consumer_gets_the_responses_of_java() {
     const ID: &str = "0167419B9DA04C56730B3525C200000001";
-    let mut it = Fixture::start().await;
-    it.admin.put("T", 0, &format!("n=1;TAGS=TagB;KEYS=normal-1;UNIQ_KEY={ID};__BORNHOST=broker-a"), "normal 1").await;
+    let it = Fixture::start().await;
+    it.admin.send("T", 0, &format!("n=1;TAGS=TagB;KEYS=normal-1;UNIQ_KEY={ID};__BORNHOST=broker-a"), "normal 1").await;
     let contents = responses(&it.client, &simple()).await;
     let [Content::Status(ok), Content::Message(message)] = &contents[..] else { panic!("{contents:?}") };
     assert_eq!(Some(ok.clone()), status(Code::Ok, "OK"));
@@ -84,8 +85,8 @@ async fn a_simple_consumer_gets_the_responses_of_java() {
 async fn bad_requests_get_their_codes_and_take_nothing() {
     let defaults: Adjust =
         |_, proxy| *proxy = ProxyConfig { grpc_server_port: 0, remoting_listen_port: 0, ..Default::default() };
-    let mut it = Fixture::with(defaults).await.and_topic("NORMAL").await;
-    it.admin.put("T", 0, "", "x").await;
+    let it = Fixture::with(defaults).await.and_topic("NORMAL").await;
+    it.admin.send("T", 0, "", "x").await;
     fn filter(kind: proto::FilterType, expression: &str) -> Option<proto::FilterExpression> {
         Some(proto::FilterExpression { r#type: kind.into(), expression: expression.to_owned() })
     }
@@ -129,10 +130,10 @@ async fn bad_requests_get_their_codes_and_take_nothing() {
 async fn tags_match_exactly_and_compressed_bodies_arrive_plain() {
     /// Fifty times `compress`, from zlib.
     const ZLIB: &[u8] = b"\x78\x5e\x4b\xce\xcf\x2d\x28\x4a\x2d\x2e\x4e\x1e\xa5\x07\x05\x0d\x00\xfe\xe9\xab\x19";
-    let mut it = Fixture::start().await;
-    it.admin.create_group("G", r#","consumeMessageOrderly":true"#).await;
+    let it = Fixture::start().await;
+    it.admin.ok(requests::create_group("G", r#","consumeMessageOrderly":true"#)).await;
     // Both tags have the same hash. The queue continues only if the first message is acknowledged.
-    it.admin.put("T", 0, "TAGS=BB", "other").await;
+    it.admin.send("T", 0, "TAGS=BB", "other").await;
     let compressed = set(common::message("T", 0, "TAGS=Aa", ""), "sysFlag", 0x301).body(ZLIB);
     assert_eq!(it.admin.call(compressed).await.code, 0);
     let mut request = proto::ReceiveMessageRequest { batch_size: 1, ..simple() };
@@ -146,11 +147,10 @@ async fn tags_match_exactly_and_compressed_bodies_arrive_plain() {
 }
 
 async fn cancel_after_the_status(group_settings: &str, request: proto::ReceiveMessageRequest) {
-    let mut it =
-        Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 3_600_000).await.and_topic("NORMAL").await;
-    it.admin.create_group("G", group_settings).await;
+    let it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 3_600_000).await.and_topic("NORMAL").await;
+    it.admin.ok(requests::create_group("G", group_settings)).await;
     for digit in ["1", "2", "3"] {
-        it.admin.put("T", 0, "", &digit.repeat(60_000)).await;
+        it.admin.send("T", 0, "", &digit.repeat(60_000)).await;
     }
     let stream = TcpStream::connect(it.running.addr()).await.unwrap();
     let slow = Client::over_with_window(stream, 1024).await.unwrap().with_id("c1");
@@ -181,10 +181,10 @@ async fn a_cancelled_receive_loses_nothing_and_counts_no_attempt() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fifo_group_gets_one_batch_at_a_time_also_across_a_restart() {
-    let mut it = Fixture::start().await;
-    it.admin.create_group("G", r#","consumeMessageOrderly":true"#).await;
+    let it = Fixture::start().await;
+    it.admin.ok(requests::create_group("G", r#","consumeMessageOrderly":true"#)).await;
     for body in ["a", "b"] {
-        it.admin.put("T", 0, "__SHARDINGKEY=g0", body).await;
+        it.admin.send("T", 0, "__SHARDINGKEY=g0", body).await;
     }
     let request = |id: &str| proto::ReceiveMessageRequest { batch_size: 1, attempt_id: Some(id.to_owned()), ..push() };
     let first = take_one(&it.client, &request("1")).await;
@@ -204,11 +204,11 @@ async fn a_fifo_group_gets_one_batch_at_a_time_also_across_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewed_handle_outlives_its_invisible_time_and_a_restart() {
-    let mut it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 1000).await.and_topic("NORMAL").await;
-    it.admin.put("T", 0, "", "renewed").await;
+    let it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 1000).await.and_topic("NORMAL").await;
+    it.admin.send("T", 0, "", "renewed").await;
     let renewed = take_one(&it.client, &push()).await;
     // This one shows when the invisible time of the first is over.
-    it.admin.put("T", 0, "", "manual").await;
+    it.admin.send("T", 0, "", "manual").await;
     take_one(
         &it.client,
         &proto::ReceiveMessageRequest { invisible_duration: millis(1100).try_into().ok(), ..simple() },
@@ -227,9 +227,9 @@ async fn a_renewed_handle_outlives_its_invisible_time_and_a_restart() {
 /// A new connection says nothing about the responses on the old one.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receive_is_not_renewed_if_its_connection_ends_with_the_response() {
-    let mut it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 500).await.and_topic("NORMAL").await;
-    it.admin.create_group("Fifo", r#","consumeMessageOrderly":true"#).await;
-    it.admin.put("T", 0, "", "lost").await;
+    let it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 500).await.and_topic("NORMAL").await;
+    it.admin.ok(requests::create_group("Fifo", r#","consumeMessageOrderly":true"#)).await;
+    it.admin.send("T", 0, "", "lost").await;
     let requests = [push(), proto::ReceiveMessageRequest { group: resource("Fifo"), ..push() }];
     for request in &requests {
         take_one(&it.client, request).await;
@@ -245,8 +245,8 @@ async fn a_receive_is_not_renewed_if_its_connection_ends_with_the_response() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_consumer_continues_after_its_topic_and_group_are_recreated() {
-    let mut it = Fixture::start().await;
-    it.admin.put("T", 0, "", "old").await;
+    let it = Fixture::start().await;
+    it.admin.send("T", 0, "", "old").await;
     let old = take_one(&it.client, &push()).await;
     let deletion = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T");
     assert_eq!(it.admin.call(deletion).await.code, 0);
@@ -254,8 +254,8 @@ async fn a_consumer_continues_after_its_topic_and_group_are_recreated() {
     // Push consumers repeat an acknowledgement after any other error.
     assert_eq!(ack(&it.client, "G", &old).await, Code::InvalidReceiptHandle);
 
-    let mut it = it.and_topic("NORMAL").await;
-    it.admin.put("T", 0, "", "new").await;
+    let it = it.and_topic("NORMAL").await;
+    it.admin.send("T", 0, "", "new").await;
     let new = take_one(&it.client, &push()).await;
     assert_eq!(attempt(&new), ("new", 1));
     // The deletion of a topic includes the messages that consumers still hold.
@@ -263,7 +263,7 @@ async fn a_consumer_continues_after_its_topic_and_group_are_recreated() {
 
     let deletion = Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", "G");
     assert_eq!(it.admin.call(deletion.field("cleanOffset", true)).await.code, 0);
-    it.admin.create_group("G", r#","consumeMessageOrderly":true"#).await;
+    it.admin.ok(requests::create_group("G", r#","consumeMessageOrderly":true"#)).await;
     let again = take_one(&it.client, &push()).await;
     assert_eq!((attempt(&again), fields(&again).receipt_handle().split(' ').nth(3)), (("new", 1), Some("999")));
     assert_eq!((heartbeat(&it.client).await, it.members()), (Code::Ok, vec!["c1".to_owned()]));

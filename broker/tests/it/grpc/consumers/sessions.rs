@@ -7,10 +7,11 @@ use ::grpc::proto::settings::PubSub;
 use ::grpc::proto::telemetry_command::Command as Telemetry;
 use grpc_client::{Call, status};
 use remoting::{Command, RequestCode, ResponseCode};
+use test_cluster::requests;
 use test_support::until;
 
 use super::*;
-use crate::common::client::json;
+use crate::common::json;
 use crate::grpc::{consumer_settings, producer_settings, register, telemetry, topic_request};
 use crate::users::{ADMIN, create_user, protected, signed};
 
@@ -38,7 +39,7 @@ fn exponential(max_attempts: i32, initial: u64, max: u64, multiplier: f32) -> Op
 /// The expected defaults are from a recording of Java's proxy with the Java SDK.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_settings_are_those_of_java() {
-    let mut it = Fixture::start().await;
+    let it = Fixture::start().await;
     let mut expected = proto::Settings { metric: Some(Default::default()), ..producer_settings("T") };
     expected.backoff_policy = exponential(3, 10, 1000, 2.0);
     let Some(PubSub::Publishing(publishing)) = &mut expected.pub_sub else { panic!() };
@@ -57,7 +58,7 @@ async fn the_settings_are_those_of_java() {
     assert_eq!(server_settings(&it.client, push_settings()).await, expected);
 
     let group = r#","consumeMessageOrderly":true,"retryMaxTimes":2,"groupRetryPolicy":{"type":"EXPONENTIAL"}"#;
-    it.admin.create_group("G", group).await;
+    it.admin.ok(requests::create_group("G", group)).await;
     let changed = server_settings(&it.client, push_settings()).await;
     assert_eq!(changed.backoff_policy, exponential(3, 5000, 7_200_000, 2.0));
     assert!(matches!(changed.pub_sub, Some(PubSub::Subscription(subscription)) if subscription.fifo()));
@@ -81,11 +82,10 @@ async fn the_settings_are_those_of_java() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_ends_with_its_termination_and_not_with_its_stream() {
-    let mut it =
-        Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 3_600_000).await.and_topic("NORMAL").await;
+    let it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 3_600_000).await.and_topic("NORMAL").await;
     assert_eq!(terminate(&it.client).await, Code::UnrecognizedClientType);
     let mut call = register(&it.client, push_settings()).await;
-    it.admin.put("T", 0, "", "held").await;
+    it.admin.send("T", 0, "", "held").await;
     take_one(&it.client, &push()).await;
     call.sender.finish();
     assert_eq!(call.message::<TelemetryCommand>().await.unwrap(), None);
@@ -118,10 +118,10 @@ async fn a_session_without_heartbeats_expires_and_can_be_opened_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_user_cannot_use_a_session() {
-    let mut it = Fixture::with(|setup, _| protected(setup)).await;
+    let it = Fixture::with(|setup, _| protected(setup)).await;
     assert_eq!(it.admin.call(signed(ADMIN, topic_request("T", 1, "NORMAL"))).await.code, 0);
     for user in ["alice", "bob"] {
-        create_user(&mut it.admin, user, &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
+        create_user(&it.admin, user, &[("Topic:T", "Sub"), ("Group:G", "Sub")]).await;
     }
     let [alice, bob] = ["alice", "bob"].map(|user| it.client.with_credentials(user, &format!("{user}-secret")));
     let _call = register(&alice, push_settings()).await;
@@ -139,8 +139,8 @@ async fn another_user_cannot_use_a_session() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_requests_reach_a_client_also_after_a_restart_without_settings() {
-    let mut it = Fixture::start().await;
-    let sent = it.admin.put("T", 0, "", "verify").await;
+    let it = Fixture::start().await;
+    let sent = it.admin.send("T", 0, "", "verify").await;
     let request = |code| Command::request(code).field("consumerGroup", "G").field("clientId", "c1");
     let running_info = || request(RequestCode::GET_CONSUMER_RUNNING_INFO);
     let respond = |call: &mut Call, code: Code, command| {
@@ -152,15 +152,15 @@ async fn admin_requests_reach_a_client_also_after_a_restart_without_settings() {
     assert_eq!(info["properties"]["PROP_CONSUME_TYPE"], "CONSUME_PASSIVELY");
     assert_eq!(info["subscriptionSet"][0]["topic"], "T");
 
-    let opaque = it.admin.send(running_info().field("jstackEnable", true)).await;
+    let opaque = it.admin.write(running_info().field("jstackEnable", true)).await;
     let Telemetry::PrintThreadStackTraceCommand(command) = next_command(&mut call).await else { panic!() };
     for (nonce, trace) in [("unknown".to_owned(), "wrong"), (command.nonce, "main")] {
         let trace = proto::ThreadStackTrace { nonce, thread_stack_trace: Some(trace.to_owned()) };
         respond(&mut call, Code::Ok, Telemetry::ThreadStackTrace(trace));
     }
-    assert_eq!(json(&it.admin.answer(opaque).await)["jstack"], "main");
+    assert_eq!(json(&it.admin.response(opaque).await)["jstack"], "main");
 
-    let mut it = it.restart().await;
+    let it = it.restart().await;
     assert_eq!(heartbeat(&it.client).await, Code::Ok);
     let consume = request(RequestCode::CONSUME_MESSAGE_DIRECTLY).field("msgId", sent.get("msgId").unwrap());
     let response = it.admin.call(consume.clone()).await;
@@ -169,16 +169,16 @@ async fn admin_requests_reach_a_client_also_after_a_restart_without_settings() {
     let mut call = it.client.open("Telemetry").await.unwrap();
     let command = loop {
         // Nothing tells when the server has attached the stream.
-        let opaque = it.admin.send(consume.clone()).await;
+        let opaque = it.admin.write(consume.clone()).await;
         tokio::select! {
             command = next_command(&mut call) => break (opaque, command),
-            _ = it.admin.answer(opaque) => {}
+            _ = it.admin.response(opaque) => {}
         }
     };
     let (opaque, Telemetry::VerifyMessageCommand(command)) = command else { panic!() };
     assert_eq!(command.message.unwrap().body, "verify");
     let result = Telemetry::VerifyMessageResult(proto::VerifyMessageResult { nonce: command.nonce });
     respond(&mut call, Code::FailedToConsumeMessage, result);
-    assert_eq!(json(&it.admin.answer(opaque).await)["consumeResult"], "CR_LATER");
+    assert_eq!(json(&it.admin.response(opaque).await)["consumeResult"], "CR_LATER");
     it.stop().await;
 }

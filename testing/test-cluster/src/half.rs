@@ -3,7 +3,8 @@
 use remoting::Command;
 use store::record::MessageId;
 
-use crate::common::{end_transaction, number, set};
+use crate::requests::{end_transaction, set};
+use crate::responses::number;
 
 /// The position of a half message.
 #[derive(Clone, Copy, Debug)]
@@ -13,16 +14,18 @@ pub struct Half {
 }
 
 impl Half {
+    /// Reads the response to its send.
     pub fn of_response(response: &Command) -> Half {
         let id = MessageId::parse(response.get("msgId").unwrap()).unwrap();
         Half { queue_offset: number(response, "queueOffset"), log_offset: id.phys_offset as i64 }
     }
 
+    /// Reads the broker's transaction check.
     pub fn of_check(check: &Command) -> Half {
         Half { queue_offset: number(check, "tranStateTableOffset"), log_offset: number(check, "commitLogOffset") }
     }
 
-    /// `outcome` is a transaction type of `sys_flag`.
+    /// Builds the commit or rollback. `outcome` is a transaction type of `sys_flag`.
     pub fn end(self, outcome: i32) -> Command {
         set(end_transaction(self.queue_offset, self.log_offset, outcome), "fromTransactionCheck", true)
     }

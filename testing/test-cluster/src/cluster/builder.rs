@@ -1,0 +1,219 @@
+//! The layout and the settings of a cluster.
+
+use std::time::Duration;
+
+use super::server::{Program, Server};
+use super::{ADMIN, CLUSTER_NAME, Cluster, INNER, broker_name};
+
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Small files, short periods, and settings with which a busy machine or a nearly full disk changes no response.
+const BROKER_KEYS: &str = "\
+brokerIP1=127.0.0.1
+brokerIP2=127.0.0.1
+syncBrokerMetadataPeriod=500
+shutdownWaitTimeSeconds=0
+slaveTimeout=10000
+timerPrecisionMs=100
+timerRollWindowSlot=6000
+reviveInterval=50
+mappedFileSizeCommitLog=1048576
+mappedFileSizeConsumeQueue=6000
+mappedFileSizeTimerLog=1048576
+maxHashSlotNum=1000
+maxIndexNum=4000
+osPageCacheBusyTimeOutMills=30000
+syncFlushTimeout=30000
+cleanFileForciblyEnable=false";
+
+const AUTHENTICATION_KEYS: &str = "\
+authenticationEnabled=true
+authorizationEnabled=true
+authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider
+authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider
+authorizationProvider=org.apache.rocketmq.auth.authorization.provider.DefaultAuthorizationProvider
+authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
+
+/// Describes a cluster. The default is a name server and one broker.
+#[must_use]
+pub struct Builder {
+    masters: usize,
+    replicas: usize,
+    controllers: usize,
+    proxies: usize,
+    broker_keys: Vec<(String, String)>,
+    controller_keys: Vec<(String, String)>,
+    admin: Option<(&'static str, &'static str)>,
+    users: Vec<User>,
+}
+
+struct User {
+    credentials: (&'static str, &'static str),
+    permissions: Vec<(&'static str, &'static str)>,
+}
+
+impl Cluster {
+    /// Describes a cluster, beginning with a name server and one broker.
+    pub fn builder() -> Builder {
+        Builder {
+            masters: 1,
+            replicas: 1,
+            controllers: 0,
+            proxies: 0,
+            broker_keys: Vec::new(),
+            controller_keys: Vec::new(),
+            admin: None,
+            users: Vec::new(),
+        }
+    }
+
+    /// Describes one replica group of three brokers, with a controller.
+    pub fn replica_group() -> Builder {
+        Cluster::builder().replicas(3).controllers(1)
+    }
+}
+
+impl Builder {
+    /// Sets the number of replica groups, each with a master. Their broker names are `bk1`, `bk2` and so on.
+    pub fn masters(self, masters: usize) -> Builder {
+        Builder { masters, ..self }
+    }
+
+    /// Sets the number of brokers in each replica group, including the master. A send waits for two of them.
+    pub fn replicas(self, replicas: usize) -> Builder {
+        Builder { replicas, ..self }
+    }
+
+    /// Sets the number of controllers. With any, brokers run in controller mode with `allAckInSyncStateSet=true`;
+    /// without, the first broker of each group is its master.
+    pub fn controllers(self, controllers: usize) -> Builder {
+        Builder { controllers, ..self }
+    }
+
+    /// Sets the number of `mqproxy` processes with default settings. [`Cluster::start_proxy`] adds others.
+    pub fn proxies(self, proxies: usize) -> Builder {
+        Builder { proxies, ..self }
+    }
+
+    /// Sets a key of all brokers.
+    pub fn key(mut self, key: &str, value: impl ToString) -> Builder {
+        self.broker_keys.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Sets a key of all controllers.
+    pub fn controller_key(mut self, key: &str, value: impl ToString) -> Builder {
+        self.controller_keys.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Enables authentication and authorization in brokers and proxies. The cluster's clients then sign as [`ADMIN`].
+    pub fn authentication(self) -> Builder {
+        Builder { admin: Some(ADMIN), ..self }
+    }
+
+    /// Enables [`Builder::authentication`], and creates a user with only these permissions on all brokers, as in
+    /// `user(("app", "secret"), &[("Topic:T", "Pub,Sub"), ("Group:G", "Sub")])`.
+    pub fn user(
+        mut self,
+        credentials: (&'static str, &'static str),
+        permissions: &[(&'static str, &'static str)],
+    ) -> Builder {
+        self.users.push(User { credentials, permissions: permissions.to_vec() });
+        self.authentication()
+    }
+
+    /// Starts all servers, and waits until each group has a master and all its brokers are in sync. With controllers,
+    /// any broker of a group may be its master.
+    pub async fn start(mut self) -> Cluster {
+        let users = std::mem::take(&mut self.users);
+        let mut cluster = self.without_starting_brokers().await;
+        cluster.start_brokers().await;
+        for group in cluster.groups() {
+            let master = cluster.client(cluster.master_of(group).await);
+            for user in &users {
+                master.create_user(user.credentials, &user.permissions).await;
+            }
+        }
+        cluster
+    }
+
+    /// Starts all servers but the brokers.
+    pub async fn without_starting_brokers(self) -> Cluster {
+        assert!(self.users.is_empty(), "users are created in running brokers");
+        let dir = tempfile::tempdir().unwrap();
+        let new = |program, name: String| Server::new(program, dir.path().join(name));
+        let name_server = new(Program::NameServer, "namesrv".to_owned());
+        let mut controllers: Vec<_> =
+            (0..self.controllers).map(|number| new(Program::Controller, format!("controller-{number}"))).collect();
+        self.configure_controllers(&mut controllers);
+        let broker = |number| {
+            let mut broker = new(Program::Broker, format!("broker-{number}"));
+            self.configure_broker(&mut broker, number, &name_server, &controllers);
+            broker
+        };
+        let mut cluster = Cluster {
+            brokers: (0..self.masters * self.replicas).map(broker).collect(),
+            replicas: self.replicas,
+            name_server,
+            controllers,
+            proxies: Vec::new(),
+            admin: self.admin,
+            dir,
+        };
+        cluster.name_server.start().await;
+        if self.controllers > 0 {
+            cluster.start_controllers().await;
+        }
+        for _ in 0..self.proxies {
+            let proxy = cluster.start_proxy(serde_json::json!({})).await;
+            cluster.proxies.push(proxy);
+        }
+        cluster
+    }
+
+    fn configure_controllers(&self, controllers: &mut [Server]) {
+        let peers = controllers.iter().enumerate().map(|(number, server)| format!("n{number}-{}", server.addr()));
+        let peers = peers.collect::<Vec<_>>().join(";");
+        for (number, controller) in controllers.iter_mut().enumerate() {
+            controller.set_key("controllerDLegerGroup", "ctl");
+            controller.set_key("controllerDLegerPeers", &peers);
+            controller.set_key("controllerDLegerSelfId", format!("n{number}"));
+            self.controller_keys.iter().for_each(|(key, value)| controller.set_key(key, value));
+        }
+    }
+
+    fn configure_broker(&self, broker: &mut Server, number: usize, name_server: &Server, controllers: &[Server]) {
+        set_keys(broker, BROKER_KEYS);
+        broker.set_key("brokerClusterName", CLUSTER_NAME);
+        broker.set_key("brokerName", broker_name(number / self.replicas));
+        broker.set_key("namesrvAddr", name_server.addr());
+        broker.set_key("brokerHeartbeatInterval", HEARTBEAT_INTERVAL.as_millis());
+        broker.set_key("minInSyncReplicas", self.replicas.min(2));
+        if !controllers.is_empty() {
+            let addrs: Vec<_> = controllers.iter().map(|controller| controller.addr().to_string()).collect();
+            broker.set_key("controllerAddr", addrs.join(";"));
+            set_keys(broker, "enableControllerMode=true\nallAckInSyncStateSet=true");
+        } else if self.replicas > 1 {
+            let id = number % self.replicas;
+            broker.set_key("brokerId", id);
+            broker.set_key("brokerRole", if id == 0 { "SYNC_MASTER" } else { "SLAVE" });
+            broker.set_key("totalReplicas", self.replicas);
+            broker.set_key("inSyncReplicas", 2);
+        }
+        if let Some((name, password)) = self.admin {
+            set_keys(broker, AUTHENTICATION_KEYS);
+            broker.set_key("initAuthenticationUser", serde_json::json!({"username": name, "password": password}));
+            broker.set_key("innerClientAuthenticationCredentials", inner_credentials());
+        }
+        self.broker_keys.iter().for_each(|(key, value)| broker.set_key(key, value));
+    }
+}
+
+pub(super) fn inner_credentials() -> String {
+    serde_json::json!({"accessKey": INNER.0, "secretKey": INNER.1}).to_string()
+}
+
+fn set_keys(server: &mut Server, lines: &str) {
+    lines.lines().map(|line| line.split_once('=').unwrap()).for_each(|(key, value)| server.set_key(key, value));
+}

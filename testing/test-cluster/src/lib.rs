@@ -1,0 +1,15 @@
+//! The remoting client and the cluster builder of the tests.
+//!
+//! A test states the cluster that it needs, and gets real processes on free ports. `tests/layouts.rs` has an example of
+//! each layout. The callers are tests, so an unexpected response or a timeout panics.
+#![warn(unreachable_pub)]
+
+mod client;
+mod cluster;
+mod half;
+pub mod requests;
+pub mod responses;
+
+pub use client::TestClient;
+pub use cluster::{ADMIN, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Proxy, Server};
+pub use half::Half;

@@ -1,0 +1,83 @@
+//! Each layout of the builder works, and `send` keeps its promise in it.
+#![allow(missing_docs)]
+
+use std::pin::pin;
+use std::time::Duration;
+
+use remoting::ResponseCode;
+use test_cluster::requests::{self, create_topic, message, pull};
+use test_cluster::{Cluster, Fault};
+
+const APP: (&str, &str) = ("app", "app-secret");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sent_message_is_readable_at_once() {
+    let cluster = Cluster::builder().start().await;
+    let client = cluster.client(0);
+    client.create_topic("T", 1).await;
+    for offset in 0..200 {
+        client.send("T", 0, "", "m").await;
+        client.ok(pull("G", "T", 0, offset, "*")).await;
+    }
+    cluster.stop().await;
+}
+
+/// Without all-ack the master acknowledges at once, but dispatches only what its in-sync replica has.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_send_waits_for_a_late_dispatch() {
+    let builder = Cluster::replica_group().replicas(2).key("allAckInSyncStateSet", false).key("minInSyncReplicas", 1);
+    let mut cluster = builder.start().await;
+    let master = cluster.master().await;
+    let client = cluster.client(master);
+    client.create_topic("T", 1).await;
+    cluster.broker(1 - master).freeze();
+    let mut send = pin!(client.send("T", 0, "", "m"));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut send).await.is_err());
+    cluster.broker(1 - master).resume();
+    send.await;
+    assert_eq!(client.max_offset("T", 0).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_has_what_its_master_acknowledged_and_a_client_reconnects() {
+    let mut cluster = Cluster::builder().replicas(2).key("slaveReadEnable", true).start().await;
+    cluster.create_topic(create_topic("T", 1), [0]).await;
+    let master = cluster.master_client().await;
+    master.send("T", 0, "", "before").await;
+    cluster.broker(0).kill();
+    cluster.client(1).wait_for_offset("T", 0, 1).await;
+    cluster.recover(0).await;
+    master.send("T", 0, "", "after").await;
+    assert_eq!(master.bodies("T", 0).await, ["before", "after"]);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_reaches_two_replica_groups_through_a_proxy_across_failovers() {
+    let builder = Cluster::builder().masters(2).replicas(2).controllers(3).proxies(1).key("minInSyncReplicas", 1);
+    let mut cluster = builder.user(APP, &[("Topic:T", "Pub,Sub"), ("Group:G", "Sub")]).start().await;
+    cluster.create_topic(create_topic("T", 1), cluster.groups()).await;
+    cluster.create_topic(create_topic("Other", 1), [0]).await;
+    let app = cluster.proxy(0).client().as_user(APP.0, APP.1);
+    assert_eq!(app.call(message("Other", 0, "", "denied")).await.code, ResponseCode::NO_PERMISSION.0);
+    for name in ["bk1", "bk2"] {
+        app.send_request(message("T", 0, "", name).field("bname", name)).await;
+    }
+
+    let leader = cluster.controller_leader().await;
+    cluster.controller(leader).kill();
+    assert_ne!(cluster.controller_leader().await, leader);
+    let unaffected = cluster.master_of(0).await;
+    let failover = cluster.fail_over_group(1, Fault::Kill).await;
+    assert_eq!((cluster.others(failover.old), cluster.master_of(0).await), (vec![failover.new], unaffected));
+    cluster.proxy(0).kill();
+    cluster.proxy(0).start().await;
+
+    for name in ["bk1", "bk2"] {
+        let popped = app.pop(requests::pop("G", "T", 0).field("bname", name)).await;
+        let [(message, handle)] = &popped[..] else { panic!("{popped:?}") };
+        assert_eq!(message.body, name);
+        app.ack("G", "T", handle).await;
+    }
+    cluster.stop().await;
+}
