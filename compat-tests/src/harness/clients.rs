@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use test_support::by_level;
+
 use super::driver::{Driver, Run};
 use super::process::Process;
 use super::scratch::Scratch;
@@ -18,6 +20,11 @@ pub enum ClientVersion {
 }
 
 impl ClientVersion {
+    /// Returns the newest client, and with `--full` also `older`.
+    pub fn newest_and(older: &[Self]) -> Vec<Self> {
+        [&[Self::V5_5_0][..], by_level(&[][..], older)].concat()
+    }
+
     fn number(self) -> &'static str {
         match self {
             Self::V4_9_8 => "4.9.8",

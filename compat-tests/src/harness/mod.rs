@@ -11,6 +11,7 @@
 //! | `COMPAT_KEEP=1` | keeps the temporary directories and prints their paths |
 //! | `COMPAT_SCREENSHOTS=DIR` | saves every page that the browser tests visit |
 //! | `COMPAT_TIMES=FILE` | appends the duration of each test to the file |
+//! | `COMPAT_JVMS=FILE` | appends the name of each started JVM to the file |
 
 pub mod admin;
 pub mod binaries;
@@ -22,6 +23,7 @@ mod duration;
 pub mod frame;
 pub mod go;
 pub mod java;
+mod jvms;
 pub mod load;
 pub mod maven;
 pub mod mqadmin;
@@ -39,6 +41,7 @@ pub use clients::{ClientVersion, Running, Scenarios, Verdict};
 pub use controllers::Controller;
 pub use frame::{Connection, Frame};
 pub use go::GoScenarios;
+pub use jvms::java_servers;
 pub use mqadmin::Mqadmin;
 pub use proxy::{Proxy, ProxyOptions};
 pub use scratch::Scratch;

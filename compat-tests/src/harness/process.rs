@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::java::{Java, NewArchive};
+use super::jvms;
 
 /// A running program. Dropping it kills the process; during a panic it also prints the log.
 pub struct Process {
@@ -29,6 +30,9 @@ impl Process {
     }
 
     fn spawn(name: &str, mut command: Command, output: Option<Stdio>, log: &Path) -> Self {
+        if command.get_program() == "java" {
+            jvms::count(name);
+        }
         let file = File::options().create(true).append(true).open(log).expect("a log file");
         let errors = file.try_clone().expect("a second handle of the log");
         let child = command

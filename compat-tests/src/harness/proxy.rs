@@ -10,7 +10,7 @@ use super::java::Java;
 use super::process::Process;
 use super::scratch::Scratch;
 use super::servers::{ADMIN, ServerKind};
-use super::{binaries, maven, ports, until};
+use super::{binaries, jvms, maven, ports, until};
 
 const STOP_LIMIT: Duration = Duration::from_secs(180);
 
@@ -108,6 +108,7 @@ impl Proxy {
                 Process::start("mqproxy", command, &log)
             }
             ServerKind::Java => {
+                jvms::assert_permitted();
                 let user_home = format!("-Duser.home={}", home.path().display());
                 let jvm = ["-Xmx512m", "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED", &user_home].map(str::to_owned);
                 let java = Java::short(&maven::proxy(), "org.apache.rocketmq.proxy.ProxyStartup", &jvm);

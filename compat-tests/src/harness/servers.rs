@@ -11,10 +11,11 @@ use super::java::Java;
 use super::process::Process;
 use super::proxy::ProxyOptions;
 use super::scratch::Scratch;
-use super::{binaries, maven, ports, until};
+use super::{binaries, jvms, maven, ports, until};
 
 /// Default time limit for a start.
 const START_LIMIT: Duration = Duration::from_secs(180);
+const UPDATE_AND_CREATE_TOPIC: i32 = 17;
 const GET_BROKER_CLUSTER_INFO: i32 = 106;
 const GET_BROKER_RUNTIME_INFO: i32 = 28;
 const GET_MAX_OFFSET: i32 = 30;
@@ -62,6 +63,7 @@ impl ServerKind {
                 Process::start(server, command, &log)
             }
             Self::Java => {
+                jvms::assert_permitted();
                 let main = match server {
                     "mqnamesrv" => "org.apache.rocketmq.namesrv.NamesrvStartup",
                     "mqcontroller" => "org.apache.rocketmq.controller.ControllerStartup",
@@ -379,6 +381,23 @@ impl Broker {
     /// Returns its store directory.
     pub fn store(&self) -> &Path {
         &self.store
+    }
+
+    /// Creates a topic. `attributes` is empty, or written as `+queue.type=BatchCQ`.
+    #[track_caller]
+    pub fn create_topic(&self, topic: &str, queues: usize, attributes: &str) {
+        let request = Frame::request(UPDATE_AND_CREATE_TOPIC)
+            .field("topic", topic)
+            .field("defaultTopic", "TBW102")
+            .field("readQueueNums", queues)
+            .field("writeQueueNums", queues)
+            .field("perm", 6)
+            .field("topicFilterType", "SINGLE_TAG")
+            .field("topicSysFlag", 0)
+            .field("order", false)
+            .field("attributes", attributes);
+        let response = Connection::open(&self.address()).call(&request);
+        assert_eq!(response.code, 0, "{:?}", response.remark);
     }
 
     /// Returns the next offsets of the first eight queues of a topic; 0 for a queue that is not there.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use compat_tests::harness::binaries::binary;
 use compat_tests::harness::controllers::Replicas;
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, until,
+    Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, java_servers, until,
 };
 
 use super::replication::{log_end, same_log};
@@ -180,7 +180,9 @@ fn ours_under_ours() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_under_javas_controller_which_ours_replaces() {
+    let _permits = java_servers(1);
     let mut group = Group::start(Controller::start(ServerKind::Java, &[]), [ServerKind::FerroMq; 2]);
     group.replace_master(0);
     group.elect(0);
@@ -199,22 +201,30 @@ fn ours_and_javas_under(controller: Controller) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_and_javas_under_ours() {
+    let _permits = java_servers(1);
     ours_and_javas_under(Controller::start(ServerKind::FerroMq, &[]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_and_javas_under_javas_controller() {
+    let _permits = java_servers(2);
     ours_and_javas_under(Controller::start(ServerKind::Java, &[]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_and_javas_under_javas_controller_with_jraft() {
+    let _permits = java_servers(2);
     ours_and_javas_under(Controller::start_jraft(&[]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_under_javas_controller_with_jraft_which_ours_replaces() {
+    let _permits = java_servers(1);
     let mut group = Group::start(Controller::start_jraft(&[]), [ServerKind::FerroMq; 2]);
     group.replace_master(0);
     group.take_over();

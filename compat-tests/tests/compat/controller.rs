@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, ports, until,
+    Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, java_servers, ports,
+    until,
 };
 
 const GROUP: &str = "broker-a";
@@ -53,7 +54,9 @@ fn wait_for_route(namesrv: &Namesrv, master: &Broker) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn javas_brokers_change_their_roles_as_our_controllers_say() {
+    let _permits = java_servers(2);
     let port = ports::broker_port();
     let (peers, mut controllers) = Controller::start_beside(ServerKind::FerroMq, &[port], 2, &[]);
     let all: Vec<String> = controllers.iter().map(Controller::address).collect();

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::binaries::binary;
 use compat_tests::harness::{
-    Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scenarios, Scratch, ServerKind, until,
+    Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scenarios, Scratch, ServerKind, java_servers, until,
 };
 use serde_json::Value;
 use store::timer::RECORD_LEN;
@@ -58,7 +58,9 @@ fn make_timers_recent(store: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn javas_broker_serves_a_converted_member() {
+    let _permits = java_servers(1);
     let (_scratch, store, manifest) = converted();
     make_timers_recent(&store);
     let mut namesrv = Namesrv::start();

@@ -11,6 +11,7 @@ use compat_tests::harness::{Scratch, binaries, maven, ports, sdk, until};
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
+#[ignore = "slow"]
 fn each_example_sends_and_receives() {
     let scratch = Scratch::new();
     let examples = scratch.join("examples");

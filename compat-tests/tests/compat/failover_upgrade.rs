@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use compat_tests::harness::ServerKind::{FerroMq, Java, Release};
-use compat_tests::harness::{Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, until};
+use compat_tests::harness::{
+    Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, java_servers, until,
+};
 use remoting::RequestCode;
 
 const BROKER_NAME: &str = "broker-a";
@@ -221,7 +223,9 @@ fn a_rolling_upgrade_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_store_with_state_records_moves_to_java_and_back() {
+    let _permits = java_servers(1);
     let mut group = ReplicaGroup::start(FerroMq, 1, 2);
     // This broker has state records as a replica and as a master. The other one misses all that follows.
     let (moved, other) = (1, 0);

@@ -3,6 +3,7 @@
 use compat_tests::harness::{BrokerOptions, GoScenarios, Scratch, Servers, until};
 
 #[test]
+#[ignore = "slow"]
 fn core_scenarios_with_the_go_client() {
     let servers = Servers::start(&BrokerOptions::new("broker-a"));
     let verdicts = GoScenarios::new(&servers).run("core");
@@ -11,6 +12,7 @@ fn core_scenarios_with_the_go_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn transactions_of_the_go_client() {
     let settings = [("transactionTimeOut", "1000"), ("transactionCheckInterval", "1000")];
     let servers = Servers::start(&BrokerOptions::new("broker-a").settings(&settings));
@@ -19,6 +21,7 @@ fn transactions_of_the_go_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sql_filters_of_the_go_client() {
     let servers = Servers::start(&BrokerOptions::new("broker-a").set("enablePropertyFilter", "true"));
     GoScenarios::new(&servers).run("filter-sql,filter-sql-pull");
@@ -26,6 +29,7 @@ fn sql_filters_of_the_go_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn message_trace_of_the_go_client() {
     let servers = Servers::start(&BrokerOptions::new("broker-a").set("traceTopicEnable", "true"));
     GoScenarios::new(&servers).run("trace");
@@ -34,6 +38,7 @@ fn message_trace_of_the_go_client() {
 
 /// Messages and a group's offsets survive a restart.
 #[test]
+#[ignore = "slow"]
 fn a_broker_restarted_between_go_produce_and_go_consume() {
     let mut servers = Servers::start(&BrokerOptions::new("broker-a"));
     let part = |servers: &Servers, prefix: &str| {
@@ -52,6 +57,7 @@ fn a_broker_restarted_between_go_produce_and_go_consume() {
 
 /// A producer and a consumer continue after a restart and a kill of the broker; no stored message is lost.
 #[test]
+#[ignore = "slow"]
 fn go_clients_outlive_a_restart_and_a_kill() {
     let mut servers = Servers::start(&BrokerOptions::new("broker-a"));
     let scratch = Scratch::new();

@@ -1,4 +1,4 @@
-//! Pop consumption over kills, and on a store that FerroMQ and Java use in turn.
+//! Pop consumption across kills, and by Java's push consumer.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -9,16 +9,15 @@ use compat_tests::harness::{
 use store::record::RecordView;
 
 const QUERY_CONSUMER_OFFSET: i32 = 14;
-const CREATE_TOPIC: i32 = 17;
 const POP_MESSAGE: i32 = 200_050;
 const ACK_MESSAGE: i32 = 200_051;
 const CHANGE_INVISIBLE_TIME: i32 = 200_053;
 const GROUP: &str = "G-pop";
-const TOPIC: &str = "Popped";
+pub(crate) const TOPIC: &str = "Popped";
 
 /// A message with what an acknowledgement names.
-struct Taken {
-    body: String,
+pub(crate) struct Taken {
+    pub(crate) body: String,
     topic: String,
     queue: String,
     offset: String,
@@ -28,27 +27,14 @@ struct Taken {
 }
 
 /// A pop consumer over one connection.
-struct Consumer(Connection);
+pub(crate) struct Consumer(Connection);
 
 impl Consumer {
-    fn new(broker: &Broker) -> Consumer {
+    pub(crate) fn new(broker: &Broker) -> Consumer {
         Consumer(Connection::open(&broker.address()))
     }
 
-    fn create_topic(&mut self, queues: usize) {
-        let request = Frame::request(CREATE_TOPIC)
-            .field("topic", TOPIC)
-            .field("defaultTopic", "TBW102")
-            .field("readQueueNums", queues)
-            .field("writeQueueNums", queues)
-            .field("perm", 6)
-            .field("topicFilterType", "SINGLE_TAG")
-            .field("topicSysFlag", 0)
-            .field("order", false);
-        assert_eq!(self.0.call(&request).code, 0);
-    }
-
-    fn send(&mut self, queue: usize, body: &str) {
+    pub(crate) fn send(&mut self, queue: usize, body: &str) {
         assert_eq!(self.0.call(&Frame::message(TOPIC, queue, body)).code, 0);
     }
 
@@ -61,7 +47,7 @@ impl Consumer {
         self.0.call(&request).fields.get("offset").map_or(0, |offset| offset.parse().expect("a number"))
     }
 
-    fn pop(&mut self, invisible_time: u32, wait: i64) -> Vec<Taken> {
+    pub(crate) fn pop(&mut self, invisible_time: u32, wait: i64) -> Vec<Taken> {
         let visible = Instant::now() + Duration::from_millis(invisible_time.into());
         let request = Frame::request(POP_MESSAGE)
             .field("consumerGroup", GROUP)
@@ -116,14 +102,23 @@ impl Consumer {
         answer
     }
 
+    /// Changes the invisible time, which gives the message a new receipt handle.
+    pub(crate) fn change_invisible_time(&mut self, taken: &mut Taken, millis: &str) {
+        let changed = self.about(CHANGE_INVISIBLE_TIME, taken, &[("invisibleTime", millis)]);
+        let mut words: Vec<&str> = taken.handle.split(' ').collect();
+        (words[0], words[1]) = (&taken.offset, &changed.fields["popTime"]);
+        (words[2], words[3]) = (&changed.fields["invisibleTime"], &changed.fields["reviveQid"]);
+        taken.handle = words.join(" ");
+    }
+
     /// Returns whether the acknowledgement was in time, so that the message must stay away.
-    fn ack(&mut self, taken: &Taken) -> bool {
+    pub(crate) fn ack(&mut self, taken: &Taken) -> bool {
         self.about(ACK_MESSAGE, taken, &[]);
         Instant::now() < taken.visible
     }
 
     /// Pops and acknowledges until all of `wanted` have come. None of `acked` may come.
-    fn drain(&mut self, wanted: &mut BTreeSet<String>, acked: &mut BTreeSet<String>) {
+    pub(crate) fn drain(&mut self, wanted: &mut BTreeSet<String>, acked: &mut BTreeSet<String>) {
         let limit = Instant::now() + Duration::from_secs(180);
         while !wanted.is_empty() {
             assert!(Instant::now() < limit, "these do not come: {wanted:?}");
@@ -146,7 +141,7 @@ fn killed_while_messages_are_popped() {
     let namesrv = Namesrv::start();
     let options = BrokerOptions::new("broker-a").kind(ServerKind::FerroMq).set("reviveInterval", "100");
     let mut broker = Broker::start(&options, &[&namesrv]);
-    Consumer::new(&broker).create_topic(3);
+    broker.create_topic(TOPIC, 3, "");
     let mut acked = BTreeSet::new();
     for round in 0..20 {
         let mut consumer = Consumer::new(&broker);
@@ -178,50 +173,6 @@ fn killed_while_messages_are_popped() {
         broker.start_again(&[&namesrv]);
         Consumer::new(&broker).drain(&mut open, &mut acked);
     }
-    assert!(!acked.is_empty(), "no acknowledgement was in time");
-}
-
-/// Messages are popped from one broker, and acknowledged at the other on the same store.
-#[test]
-fn a_store_changes_hands_while_messages_are_in_flight() {
-    let namesrv = Namesrv::start();
-    let mut broker = Broker::start(&BrokerOptions::new("broker-a").kind(ServerKind::Java), &[&namesrv]);
-    Consumer::new(&broker).create_topic(1);
-    let mut acked = BTreeSet::new();
-    let mut open = BTreeSet::new();
-    for (round, next) in [ServerKind::FerroMq, ServerKind::Java, ServerKind::FerroMq].into_iter().enumerate() {
-        let mut consumer = Consumer::new(&broker);
-        for number in 0..8 {
-            let body = format!("{round}-{number}");
-            consumer.send(0, &body);
-            open.insert(body);
-        }
-        let mut taken = Vec::new();
-        until("the new messages", || {
-            taken.extend(consumer.pop(45_000, 0));
-            taken.len() >= 8
-        });
-        for taken in &taken {
-            assert!(!acked.contains(&taken.body), "{} was acknowledged and comes again", taken.body);
-        }
-        let mut done = |consumer: &mut Consumer, taken: &Taken| {
-            open.remove(&taken.body);
-            if consumer.ack(taken) {
-                acked.insert(taken.body.clone());
-            }
-        };
-        taken[..2].iter().for_each(|taken| done(&mut consumer, taken));
-        let changed = consumer.about(CHANGE_INVISIBLE_TIME, &taken[2], &[("invisibleTime", "50000")]);
-        let mut words: Vec<&str> = taken[2].handle.split(' ').collect();
-        (words[0], words[1]) = (&taken[2].offset, &changed.fields["popTime"]);
-        (words[2], words[3]) = (&changed.fields["invisibleTime"], &changed.fields["reviveQid"]);
-        taken[2].handle = words.join(" ");
-        broker.stop();
-        broker.start_again_as(next, &[&namesrv]);
-        let mut consumer = Consumer::new(&broker);
-        taken[2..5].iter().for_each(|taken| done(&mut consumer, taken));
-    }
-    Consumer::new(&broker).drain(&mut open, &mut acked);
     assert!(!acked.is_empty(), "no acknowledgement was in time");
 }
 

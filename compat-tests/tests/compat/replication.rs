@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, Namesrv, ServerKind, until};
+use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, Namesrv, ServerKind, java_servers, until};
 use serde_json::Value;
 
 const GET_BROKER_HA_STATUS: i32 = 907;
@@ -439,24 +439,30 @@ fn ours_under_ours() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ours_under_java() {
+    let _permits = java_servers(1);
     killed_and_stopped(ServerKind::Java, ServerKind::FerroMq, 1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn java_under_ours() {
+    let _permits = java_servers(1);
     killed_and_stopped(ServerKind::FerroMq, ServerKind::Java, 1);
 }
 
 #[test]
 #[ignore = "by hand: what the broker's own tests show with a slave that only speaks the protocol"]
 fn a_master_with_fewer_messages_than_a_java_slave() {
+    let _permits = java_servers(1);
     fewer_messages(ServerKind::FerroMq, ServerKind::Java);
 }
 
 #[test]
 #[ignore = "by hand: what a slave does is shown by the broker's own tests"]
 fn a_java_master_with_fewer_messages() {
+    let _permits = java_servers(1);
     fewer_messages(ServerKind::Java, ServerKind::FerroMq);
 }
 
@@ -466,18 +472,24 @@ fn a_bad_network_between_ours() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_network_below_java() {
+    let _permits = java_servers(1);
     bad_network(ServerKind::Java, ServerKind::FerroMq);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_network_above_java() {
+    let _permits = java_servers(1);
     bad_network(ServerKind::FerroMq, ServerKind::Java);
 }
 
 /// A message is acknowledged only after both slaves have it; one of them is stopped for a while.
 #[test]
+#[ignore = "slow"]
 fn two_slaves_ours_and_javas() {
+    let _permits = java_servers(1);
     let mut group = Group::start(ServerKind::FerroMq, &[ServerKind::FerroMq, ServerKind::Java]);
     group.wait_for_slaves();
     let load = Load::start(&group.master.address());

@@ -4,6 +4,7 @@
 use compat_tests::harness::{
     Broker, BrokerOptions, ClientVersion, Namesrv, Running, Scenarios, Scratch, Servers, until,
 };
+use test_support::Level;
 
 /// Scenarios that cover every frequent request and take a few seconds in total.
 const SHORT: &str = "send-sync,send-batch,message-properties,push-cluster,order-consume,lite-assign,offset-restart,query-key,query-id,pull-status";
@@ -21,6 +22,7 @@ fn core_scenarios_with_the_5_5_0_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn core_scenarios_with_the_5_3_3_client() {
     let servers = servers();
     Scenarios::new(&servers.namesrv()).version(ClientVersion::V5_3_3).run("core");
@@ -28,6 +30,7 @@ fn core_scenarios_with_the_5_3_3_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn core_scenarios_with_the_4_9_8_client() {
     let servers = servers();
     Scenarios::new(&servers.namesrv()).version(ClientVersion::V4_9_8).run("core");
@@ -37,7 +40,7 @@ fn core_scenarios_with_the_4_9_8_client() {
 #[test]
 fn clients_with_binary_headers() {
     let servers = servers();
-    for version in [ClientVersion::V5_5_0, ClientVersion::V5_3_3, ClientVersion::V4_9_8] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V5_3_3, ClientVersion::V4_9_8]) {
         Scenarios::new(&servers.namesrv()).version(version).jvm("-Drocketmq.serialize.type=ROCKETMQ").run(SHORT);
     }
     servers.stop();
@@ -99,7 +102,9 @@ fn two_name_servers_and_the_loss_of_one() {
     load.more("messages with one name server");
     // A 4.9 client with both addresses finds the running name server. A 5.5 consumer fails to start if it first
     // tries the stopped one, against any server, so it only gets the running one.
-    Scenarios::new(&both).version(ClientVersion::V4_9_8).run(some);
+    if Level::current() == Level::Full {
+        Scenarios::new(&both).version(ClientVersion::V4_9_8).run(some);
+    }
     Scenarios::new(&second.address()).run(some);
     first.start_again();
     until("the registration with the name server that came back", || first.knows(&broker.address()));

@@ -22,6 +22,7 @@ fn queues_move_at_once_with_the_5_5_0_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn queues_move_at_once_with_the_4_9_8_client() {
     rebalance(|scenarios| scenarios.version(ClientVersion::V4_9_8));
 }
@@ -36,7 +37,7 @@ fn locks_of_a_killed_consumer_expire_after_a_minute() {
 #[test]
 fn where_new_groups_begin_when_the_first_messages_are_gone() {
     let options = BrokerOptions::new("broker-a").set("mappedFileSizeCommitLog", "1048576").set("fileReservedTime", "0");
-    for version in [ClientVersion::V5_5_0, ClientVersion::V4_9_8] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         // In an empty log the last file has room for all later messages of the scenario. A full one would be deleted.
         let servers = Servers::start(&options);
         let running = Scenarios::new(&servers.namesrv()).version(version).start("from-where-deleted");

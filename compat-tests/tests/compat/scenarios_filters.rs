@@ -1,8 +1,7 @@
 //! Tests SQL92 filters, offset resets and message traces with the Java clients.
 
 use compat_tests::harness::{BrokerOptions, ClientVersion, Scenarios, Servers};
-
-const VERSIONS: [ClientVersion; 2] = [ClientVersion::V5_5_0, ClientVersion::V4_9_8];
+use test_support::by_level;
 
 fn filters(options: &BrokerOptions, version: ClientVersion) {
     let servers = Servers::start(options);
@@ -13,7 +12,10 @@ fn filters(options: &BrokerOptions, version: ClientVersion) {
 
 #[test]
 fn filters_by_expression() {
-    filters(&BrokerOptions::new("broker-a").set("enablePropertyFilter", "true"), ClientVersion::V4_9_8);
+    filters(
+        &BrokerOptions::new("broker-a").set("enablePropertyFilter", "true"),
+        by_level(ClientVersion::V5_5_0, ClientVersion::V4_9_8),
+    );
 }
 
 /// With filter bit maps in the extension of the consume queues, and with filtered retries.
@@ -31,7 +33,7 @@ fn filters_by_expression_with_filter_bits() {
 #[test]
 fn filters_by_expression_are_off_by_default() {
     let servers = Servers::start(&BrokerOptions::new("broker-a"));
-    for version in VERSIONS {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         Scenarios::new(&servers.namesrv()).version(version).run("sql-off");
     }
     servers.stop();
@@ -41,7 +43,7 @@ fn filters_by_expression_are_off_by_default() {
 #[test]
 fn resets_by_the_clients() {
     let servers = Servers::start(&BrokerOptions::new("broker-a").set("useServerSideResetOffset", "false"));
-    for version in VERSIONS {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         Scenarios::new(&servers.namesrv()).version(version).run("reset-by-clients");
     }
     servers.stop();
@@ -50,7 +52,7 @@ fn resets_by_the_clients() {
 #[test]
 fn traces_of_messages() {
     let servers = Servers::start(&BrokerOptions::new("broker-a").set("traceTopicEnable", "true"));
-    for version in VERSIONS {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         Scenarios::new(&servers.namesrv()).version(version).run("trace");
     }
     servers.stop();

@@ -4,7 +4,8 @@
 use std::path::Path;
 
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, Connection, Frame, Namesrv, Output, Scenarios, Scratch, ServerKind, admin, until,
+    Admin, Broker, BrokerOptions, Connection, Frame, Namesrv, Output, Scenarios, Scratch, ServerKind, admin,
+    java_servers, until,
 };
 use compat_tests::mqadmin::{Mode, counted};
 
@@ -162,7 +163,9 @@ fn mqadmin_shows_master_and_slave() {
 
 /// A group of Java brokers is replaced by FerroMQ one replica at a time, without losing a message.
 #[test]
+#[ignore = "slow"]
 fn a_java_group_is_migrated() {
+    let _permits = java_servers(2);
     let scratch = Scratch::new();
     let part = |namesrv: &Namesrv| {
         Scenarios::new(&namesrv.address())
@@ -193,7 +196,9 @@ fn a_java_group_is_migrated() {
 
 /// Java's name server notifies the FerroMQ slave when its master stops and when it is back.
 #[test]
+#[ignore = "slow"]
 fn a_slave_stands_in_at_javas_name_server() {
+    let _permits = java_servers(1);
     let acting = |options: BrokerOptions| options.kind(ServerKind::FerroMq).set("enableSlaveActingMaster", "true");
     let mut namesrv = Namesrv::start_with(ServerKind::Java, "JSON", &[]);
     let mut master = Broker::start(&acting(options("0")), &[&namesrv]);
@@ -231,12 +236,16 @@ fn a_mixed_group_makes_contact(masters: ServerKind, slaves: ServerKind) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn our_slave_of_javas_master_makes_contact() {
+    let _permits = java_servers(1);
     a_mixed_group_makes_contact(ServerKind::Java, ServerKind::FerroMq);
 }
 
 #[test]
+#[ignore = "slow"]
 fn javas_slave_of_our_master_makes_contact() {
+    let _permits = java_servers(1);
     a_mixed_group_makes_contact(ServerKind::FerroMq, ServerKind::Java);
 }
 
@@ -254,7 +263,9 @@ fn runtime(broker: &Broker, key: &str) -> String {
 
 /// Java's slave copies the tables of the FerroMQ master and serves consumers.
 #[test]
+#[ignore = "slow"]
 fn javas_slave_under_our_master() {
+    let _permits = java_servers(1);
     let scratch = Scratch::new();
     let part = |namesrv: &Namesrv| {
         Scenarios::new(&namesrv.address())

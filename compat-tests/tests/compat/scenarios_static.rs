@@ -1,7 +1,9 @@
 //! Java's mqadmin creates static topics and moves them between two FerroMQ brokers, and between a FerroMQ and a
 //! Java broker. Producers and consumers must see one sequence of messages.
 
-use compat_tests::harness::{Admin, Broker, BrokerOptions, Namesrv, Scenarios, Scratch, ServerKind, until};
+use compat_tests::harness::{
+    Admin, Broker, BrokerOptions, Namesrv, Scenarios, Scratch, ServerKind, java_servers, until,
+};
 
 const TOPIC: &str = "Static";
 const QUEUES: usize = 4;
@@ -104,6 +106,8 @@ fn logical_queues_move_between_brokers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logical_queues_move_between_ours_and_javas() {
+    let _permits = java_servers(2);
     moved([ServerKind::FerroMq, ServerKind::Java], [ServerKind::Java, ServerKind::FerroMq]);
 }

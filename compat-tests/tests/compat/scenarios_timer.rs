@@ -1,5 +1,4 @@
-//! Tests messages with an arbitrary delivery time: across restarts, kills and changes between FerroMQ and Java,
-//! and in recorded stores.
+//! Tests messages with an arbitrary delivery time: across restarts and kills, and in recorded stores.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -32,10 +31,9 @@ impl Story {
             .option("file", self.scratch.join("acks").display())
     }
 
-    fn broker(&self, kind: ServerKind) -> Broker {
+    fn broker(&self) -> Broker {
         // Small files give the timer log several files.
         let options = BrokerOptions::new("broker-a")
-            .kind(kind)
             .set("mappedFileSizeTimerLog", "20800")
             .set("mappedFileSizeCommitLog", "1048576");
         Broker::start(&options, &[&self.namesrv])
@@ -43,12 +41,12 @@ impl Story {
 }
 
 /// Returns the number of messages in all queues of a topic.
-fn count(broker: &Broker, topic: &str) -> i64 {
+pub(crate) fn count(broker: &Broker, topic: &str) -> i64 {
     broker.ends(topic).iter().sum()
 }
 
 /// Returns a number of GET_BROKER_RUNTIME_INFO.
-fn runtime(broker: &Broker, key: &str) -> i64 {
+pub(crate) fn runtime(broker: &Broker, key: &str) -> i64 {
     let answer = Connection::open(&broker.address()).call(&Frame::request(GET_BROKER_RUNTIME_INFO));
     let info: Value = serde_json::from_slice(&answer.body).expect("a table");
     info["table"][key].as_str().expect("a value").parse().expect("a number")
@@ -57,7 +55,7 @@ fn runtime(broker: &Broker, key: &str) -> i64 {
 #[test]
 fn clients_of_all_versions() {
     let servers = Servers::start(&BrokerOptions::new("broker-a"));
-    for version in [ClientVersion::V5_5_0, ClientVersion::V5_3_3, ClientVersion::V4_9_8] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V5_3_3, ClientVersion::V4_9_8]) {
         Scenarios::new(&servers.namesrv()).version(version).run("timer-deliver,timer-refused,timer-delete");
     }
     servers.stop();
@@ -76,7 +74,7 @@ fn recalls() {
 #[test]
 fn timed_messages_survive_a_restart() {
     let mut story = Story::new();
-    let mut broker = story.broker(ServerKind::chosen());
+    let mut broker = story.broker();
     story.part().option("count", 600).option("after", 6000).option("spread", 4000).run("timer-produce");
     broker.stop();
     broker.start_again(&[&story.namesrv]);
@@ -90,7 +88,7 @@ fn timed_messages_survive_a_restart() {
 #[test]
 fn a_kill_loses_nothing_and_repeats_nothing() {
     let mut story = Story::new();
-    let mut broker = story.broker(ServerKind::chosen());
+    let mut broker = story.broker();
     story.part().option("count", 3000).option("after", 6000).option("spread", 6000).run("timer-produce");
     for part in [500, 1800] {
         until("some delivered messages", || count(&broker, TOPIC) >= part);
@@ -106,6 +104,7 @@ fn a_kill_loses_nothing_and_repeats_nothing() {
 /// Fifty thousand messages: the broker is killed while all wait, and again during the delivery. `rmq-bench`
 /// checks them.
 #[test]
+#[ignore = "slow"]
 fn a_kill_with_many_waiting_loses_none_and_none_is_early() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rmq-bench"));
     command.args(["timer-crash", "--pending", "50000", "--ahead", "12", "--spread", "10"]);
@@ -116,59 +115,6 @@ fn a_kill_with_many_waiting_loses_none_and_none_is_early() {
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     println!("{text}");
     assert!(output.status.success() && text.contains("\"lost\":0"), "{text}");
-}
-
-/// One broker schedules the messages, the other one delivers them, in both directions.
-fn hand_over(first: ServerKind, second: ServerKind) {
-    let mut story = Story::new();
-    let mut broker = story.broker(first);
-    let one = story.part().option("prefix", "one").option("count", 300);
-    one.option("after", 20_000).option("spread", 8000).run("timer-produce");
-    until("the messages to be taken", || runtime(&broker, "timerOffsetBehind") == 0);
-    assert!(runtime(&broker, "timerCongestNum") > 0, "nothing waits any more");
-    broker.stop();
-    broker.start_again_as(second, &[&story.namesrv]);
-    let two = story.part().option("prefix", "two").option("count", 300);
-    two.option("after", 20_000).option("spread", 8000).run("timer-produce");
-    until("some delivered messages", || count(&broker, TOPIC) >= 100);
-    broker.stop();
-    broker.start_again_as(first, &[&story.namesrv]);
-    story.part().option("exact", true).run("timer-verify");
-    broker.stop();
-    story.namesrv.stop();
-}
-
-#[test]
-fn timed_messages_of_ferromq_in_java_and_back() {
-    hand_over(ServerKind::chosen(), ServerKind::Java);
-}
-
-#[test]
-fn timed_messages_of_java_in_ferromq_and_back() {
-    hand_over(ServerKind::Java, ServerKind::chosen());
-}
-
-/// One broker is killed during the delivery, the other one continues.
-fn crash_over(first: ServerKind, second: ServerKind, exact: bool) {
-    let mut story = Story::new();
-    let mut broker = story.broker(first);
-    story.part().option("count", 2000).option("after", 8000).option("spread", 8000).run("timer-produce");
-    until("some delivered messages", || count(&broker, TOPIC) >= 400);
-    broker.kill();
-    broker.start_again_as(second, &[&story.namesrv]);
-    story.part().option("exact", exact).run("timer-verify");
-    broker.stop();
-    story.namesrv.stop();
-}
-
-#[test]
-fn a_kill_of_javas_is_recovered_here() {
-    crash_over(ServerKind::Java, ServerKind::chosen(), ServerKind::chosen() != ServerKind::Java);
-}
-
-#[test]
-fn a_kill_of_ours_is_recovered_by_java() {
-    crash_over(ServerKind::chosen(), ServerKind::Java, false);
 }
 
 fn now() -> i64 {

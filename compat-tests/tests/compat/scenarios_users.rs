@@ -4,7 +4,9 @@ use auth::{Directory, Password, User, UserType};
 use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{
     Admin, Broker, BrokerOptions, ClientVersion, GoScenarios, Namesrv, Output, Scenarios, Scratch, ServerKind, Servers,
+    java_servers,
 };
+use test_support::Level;
 
 fn protected() -> BrokerOptions {
     BrokerOptions::new("broker-a").protected()
@@ -39,12 +41,14 @@ fn signing_clients_work_and_others_do_not() {
     manage(&namesrv, &broker, &CREATE_APP);
     let some =
         "send-sync,send-batch,send-oneway,push-cluster,order-consume,lite-assign,offset-restart,query-key,query-id";
-    for version in [ClientVersion::V5_5_0, ClientVersion::V4_9_8] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         let signed = Scenarios::new(&namesrv).version(version).option("user", "app");
         signed.option("password", "app-secret").run(some);
     }
-    let of_go = GoScenarios::new(&servers).option("user", "app").option("password", "app-secret");
-    of_go.run("push-cluster");
+    if Level::current() == Level::Full {
+        let of_go = GoScenarios::new(&servers).option("user", "app").option("password", "app-secret");
+        of_go.run("push-cluster");
+    }
     let unsigned = Admin::new(&namesrv).run(&[&["listUser", "-b", &broker]]);
     assert!(unsigned[0].stderr.contains("CODE: 16"), "{unsigned:?}");
     servers.stop();
@@ -96,7 +100,9 @@ fn clients_need_only_pub_and_sub() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_move_from_java_to_ferromq_and_back() {
+    let _permits = java_servers(1);
     let mut namesrv = Namesrv::start();
     let mut broker = Broker::start(&protected().kind(ServerKind::Java), &[&namesrv]);
     let list = |broker: &Broker| {

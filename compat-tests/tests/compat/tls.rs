@@ -45,7 +45,7 @@ impl Servers {
 #[test]
 fn java_clients_without_certificates() {
     let servers = start("");
-    for version in [ClientVersion::V4_9_8, ClientVersion::V5_5_0] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         run(&servers, version, &["-Dtls.enable=true"]);
     }
     servers.stop();
@@ -72,7 +72,7 @@ fn java_clients_and_mqadmin_with_certificates() {
     let file = format!("tls.config.file={}", properties.display());
     let servers = start(&file);
     let (enable, file) = ("-Dtls.enable=true", format!("-D{file}"));
-    for version in [ClientVersion::V4_9_8, ClientVersion::V5_5_0] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         run(&servers, version, &[enable, &file]);
     }
     let listed = |admin: Admin| admin.run(&[&["clusterList"]]).remove(0).stdout.contains("DefaultCluster");

@@ -1,4 +1,4 @@
-//! The official gRPC SDKs against each front end. Every SDK runs against the broker's own port, and some against each
+//! The official gRPC SDKs against each front end. With `--full` every SDK runs against the broker's own port, and some against each
 //! other front end; `COMPAT_SDKS=all` runs the whole matrix.
 
 mod cluster;
@@ -9,23 +9,29 @@ use std::time::{Duration, Instant};
 
 use cluster::{Access, Cluster, FrontEnd, Topic};
 use compat_tests::harness::sdk::{Client, Kind, Outcome, Sdk};
-use compat_tests::harness::{Admin, ClientVersion, ProxyOptions, Scenarios, Scratch, ServerKind, until};
+use compat_tests::harness::{Admin, ClientVersion, ProxyOptions, Scenarios, Scratch, ServerKind, java_servers, until};
 use scenarios::{numbers, run_all, take};
+use test_support::by_level;
 
 const MQPROXY: FrontEnd = FrontEnd::Proxy(ServerKind::FerroMq);
 const JAVA_PROXY: FrontEnd = FrontEnd::Proxy(ServerKind::Java);
 
+/// Returns the newest version of each SDK; the default level has only Java's.
+fn current_sdks() -> Vec<Sdk> {
+    by_level(vec![Sdk::Java], vec![Sdk::Java, Sdk::Python, Sdk::Node])
+}
+
 #[test]
 fn on_the_brokers_own_port() {
     let cluster = Cluster::start(ServerKind::FerroMq, FrontEnd::Broker, Access::Open);
-    run_all(&cluster, &Sdk::ALL);
+    run_all(&cluster, by_level(&[Sdk::Java], &Sdk::ALL));
     cluster.stop();
 }
 
 #[test]
 fn with_enable_proxy_and_a_least_privilege_user() {
     let cluster = Cluster::start(ServerKind::FerroMq, FrontEnd::EnableProxy, Access::Protected);
-    run_all(&cluster, &[Sdk::Java, Sdk::Python, Sdk::Node]);
+    run_all(&cluster, &current_sdks());
     // SDKs hide many errors, such as a rejected heartbeat. The audit log has them all.
     let log = cluster.servers.broker.as_ref().expect("a broker").log();
     let rejected: Vec<&str> = log.lines().filter(|line| line.contains("no permission")).collect();
@@ -41,7 +47,9 @@ fn through_mqproxy_with_a_least_privilege_user() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn through_mqproxy_to_a_java_broker() {
+    let _permits = java_servers(2);
     let cluster = Cluster::start(ServerKind::Java, MQPROXY, Access::Open);
     run_all(&cluster, &[Sdk::Python]);
     cluster.stop();
@@ -49,7 +57,9 @@ fn through_mqproxy_to_a_java_broker() {
 
 /// The proxy acknowledges with BATCH_ACK_MESSAGE; the consumers of `pop.rs` use ACK_MESSAGE.
 #[test]
+#[ignore = "slow"]
 fn through_javas_proxy_and_after_its_removal() {
+    let _permits = java_servers(1);
     let options = ProxyOptions::new().set("enableBatchAck", true);
     let mut cluster = Cluster::start_with(ServerKind::chosen(), JAVA_PROXY, Access::Open, options);
     run_all(&cluster, &[Sdk::Java]);
@@ -98,7 +108,7 @@ fn push_consumers_survive_kill_9() {
     let options = ProxyOptions::new().set("defaultInvisibleTimeMills", INVISIBLE_TIME.as_secs() * 1000);
     let mut cluster = Cluster::start_with(ServerKind::FerroMq, FrontEnd::EnableProxy, Access::Open, options);
     let mut runs = Vec::new();
-    for sdk in [Sdk::Java, Sdk::Python, Sdk::Node] {
+    for sdk in current_sdks() {
         let topic = cluster.topic(sdk, "NORMAL");
         let [producer, consumer] = [Kind::Producer, Kind::Push].map(|kind| cluster.client(sdk, kind, &topic, &[]));
         producer.send("in progress", &[]);
@@ -145,6 +155,7 @@ fn push_consumers_survive_kill_9() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_appear_in_mqadmin() {
     for front_end in [FrontEnd::Broker, MQPROXY] {
         let cluster = Cluster::start(ServerKind::FerroMq, front_end, Access::Open);
@@ -177,7 +188,7 @@ fn clients_appear_in_mqadmin() {
 #[test]
 fn remoting_clients_through_mqproxy() {
     let cluster = Cluster::start(ServerKind::chosen(), FrontEnd::Proxy(ServerKind::chosen()), Access::Open);
-    for version in [ClientVersion::V4_9_8, ClientVersion::V5_5_0] {
+    for version in ClientVersion::newest_and(&[ClientVersion::V4_9_8]) {
         let (topic, scratch) = (cluster.topic(Sdk::Java, "NORMAL"), Scratch::new());
         let clients =
             Scenarios::new(&cluster.ports.remoting()).version(version).option("exact", true).option("count", 20);

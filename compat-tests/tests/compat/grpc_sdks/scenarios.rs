@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::sdk::{Client, Kind, Message, Outcome, Sdk};
 use compat_tests::harness::{ClientVersion, Scenarios, Scratch, ServerKind, until};
+use test_support::by_level;
 
 use super::cluster::{Access, Cluster, FrontEnd, Topic, USER};
 
@@ -231,11 +232,12 @@ fn large_body(run: &Run) {
     assert!(error.contains(&MAX_BODY.to_string()), "{error}");
 }
 
-/// A 4.x producer compresses bodies above 4 KiB with zlib.
+/// A remoting producer compresses bodies above 4 KiB with zlib. That of 4.x does not name the algorithm.
 fn compressed_body(run: &Run) {
     const SIZE: usize = 20_000;
     let (topic, scratch) = (run.cluster.topic(run.sdk, "NORMAL"), Scratch::new());
-    let mut producer = Scenarios::new(&run.cluster.servers.namesrv()).version(ClientVersion::V4_9_8);
+    let mut producer =
+        Scenarios::new(&run.cluster.servers.namesrv()).version(by_level(ClientVersion::V5_5_0, ClientVersion::V4_9_8));
     if run.cluster.access == Access::Protected {
         producer = producer.option("user", USER.0).option("password", USER.1);
     }

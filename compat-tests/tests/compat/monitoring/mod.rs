@@ -26,6 +26,7 @@ type Range = RangeInclusive<f64>;
 type Legends = Vec<(&'static str, Range)>;
 
 #[test]
+#[ignore = "slow"]
 fn promtool_accepts_the_files_and_every_alert_fires_on_its_condition() {
     for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "alerts.test.yml"]] {
         let output = program("promtool").args(arguments).current_dir(shipped("")).output();
@@ -45,6 +46,7 @@ fn promtool_accepts_the_files_and_every_alert_fires_on_its_condition() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_dashboard_and_the_alerts_show_a_known_load() {
     let started = Instant::now();
     let mut cluster = Cluster::start();

@@ -18,7 +18,7 @@ mod tools;
 use std::collections::BTreeSet;
 
 use compat_tests::harness::mqadmin::Finished;
-use compat_tests::harness::{Output, ServerKind};
+use compat_tests::harness::{Output, ServerKind, java_servers};
 use compat_tests::mqadmin::counted;
 use serde::de::IgnoredAny;
 
@@ -31,7 +31,9 @@ use tools::{Tool, Tools};
 const MAX_ATTEMPTS_PER_CASE: usize = 3;
 
 #[test]
+#[ignore = "slow"]
 fn every_command_behaves_like_javas() {
+    let _permits = java_servers(2);
     let table = Table::load();
     let only = std::env::var("MQADMIN_ONLY").ok();
     let is_selected = |case: &&Case| only.as_ref().is_none_or(|only| only.split(',').any(|name| name == case.name()));

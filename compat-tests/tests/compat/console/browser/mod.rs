@@ -22,6 +22,7 @@ const HOSTILE: &str = r#"=1+1</pre>"'><img/src=x/onerror=alert(1)><script>alert(
 
 /// One test, because a browser and its servers cost more CPU time than most of its steps.
 #[test]
+#[ignore = "slow"]
 fn an_operator_uses_every_page() {
     let mut cluster = Cluster::start();
     let console = Console::start(&cluster.namesrv.address(), "");
