@@ -32,6 +32,28 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
+/// Returns cargo with a target directory of its own, whose lock does not block the builds of the tests.
+pub(crate) fn linter() -> Command {
+    let mut command = cargo();
+    command.env("CARGO_TARGET_DIR", linter_target());
+    command
+}
+
+/// Returns the target directory of [`linter`].
+pub(crate) fn linter_target() -> PathBuf {
+    target().join("lint")
+}
+
+/// Returns the directory of the programs that the step `binaries` has built.
+pub(crate) fn binaries_dir() -> PathBuf {
+    target().join("debug")
+}
+
+/// Returns a command for one of these programs.
+pub(crate) fn built(name: &str) -> Command {
+    program(binaries_dir().join(name).as_os_str())
+}
+
 /// Returns a command that runs in the root of the workspace.
 pub(crate) fn program(name: &std::ffi::OsStr) -> Command {
     let mut command = Command::new(name);
@@ -80,6 +102,18 @@ mod tests {
         assert!(run(Command::new("sh").args(["-c", "exit 1"])).is_err());
         assert!(run(&mut Command::new("/no/such/program")).is_err());
         assert_eq!(output(Command::new("sh").args(["-c", "echo out; echo err >&2"])).unwrap(), "out\nerr\n");
+    }
+
+    /// Otherwise `cargo run --release` and `cargo build --release --workspace` each build the servers.
+    #[test]
+    fn ferromq_and_the_workspace_resolve_the_same_features() {
+        let tree = |selection: &str| {
+            let format = ["--edges=normal,build", "--prefix=none", "--format={p} [{f}]"];
+            output(cargo().args(["tree", "--quiet", "--locked", selection]).args(format)).unwrap().replace(" (*)", "")
+        };
+        let (ferromq, workspace) = (tree("--package=ferromq"), tree("--workspace"));
+        let different: Vec<_> = ferromq.lines().filter(|line| !workspace.lines().any(|other| other == *line)).collect();
+        assert!(different.is_empty(), "the workspace has other features than {different:#?}");
     }
 
     #[test]

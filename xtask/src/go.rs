@@ -1,8 +1,8 @@
-//! Builds the Go programs of the compatibility tests, and checks the version of Go.
+//! Vets the Go programs of the compatibility tests, and checks the version of Go.
 
 use std::process::Command;
 
-use crate::cargo::{output, program, root, run, target};
+use crate::cargo::{output, program, root, run};
 use crate::packages::Tools;
 
 /// Minor version of the oldest supported Go 1.
@@ -18,20 +18,14 @@ const TOOLS: Tools = Tools {
     brew: &[&["go"]],
 };
 
-/// Vets the programs and builds them into the target directory.
-pub(crate) fn build(_: &[String]) -> Result<(), String> {
+/// Vets the programs. The tests that run them build them.
+pub(crate) fn check(_: &[String]) -> Result<(), String> {
     TOOLS.provide()?;
-    let go = |subcommand: &str| {
-        let mut command = program("go".as_ref());
-        // Without cgo no C compiler is needed.
-        command.arg(subcommand).current_dir(root().join("testing/go-clients")).env("CGO_ENABLED", "0");
-        command
-    };
-    run(go("vet").arg("."))?;
-    run(go("vet").arg(".").current_dir(root().join("examples/go")))?;
-    // Path and flags are those of the compatibility tests, which then rebuild only after changes.
-    let binary = target().join("go-clients").join("scenarios");
-    run(go("build").args(["-buildvcs=false", "-trimpath", "-o"]).arg(binary).arg("."))
+    ["testing/go-clients", "examples/go"].into_iter().try_for_each(|dir| {
+        // Without cgo no C compiler is needed. With the flags of the tests' builds, these reuse the compiled packages.
+        let mut vet = program("go".as_ref());
+        run(vet.args(["vet", "-trimpath", "."]).current_dir(root().join(dir)).env("CGO_ENABLED", "0"))
+    })
 }
 
 fn missing() -> Vec<&'static str> {

@@ -3,12 +3,13 @@
 use std::process::Command;
 
 use crate::cargo::{output, program, root, run};
+use crate::level::Level;
 use crate::packages::Tools;
 
 /// The oldest supported JDK.
 const MIN_VERSION: u32 = 11;
 
-/// Profiles of `java-clients/pom.xml`, one for each version of the client.
+/// Profiles of `java-clients/pom.xml`, one for each version of the client. The default level needs only the first.
 const PROFILES: [&str; 3] = ["client-5.5.0", "client-5.3.3", "client-4.9.8"];
 
 pub(crate) const TOOLS: Tools = Tools {
@@ -25,10 +26,10 @@ pub(crate) const TOOLS: Tools = Tools {
     brew: &[&["openjdk", "maven"]],
 };
 
-/// Builds the programs with each version of the client, into `java-clients/target/`.
+/// Builds the programs with the level's versions of the client, into `java-clients/target/`.
 pub(crate) fn build(_: &[String]) -> Result<(), String> {
     TOOLS.provide()?;
-    for profile in PROFILES {
+    for profile in if Level::current() == Level::Full { &PROFILES[..] } else { &PROFILES[..1] } {
         run(program("mvn".as_ref())
             .env("MAVEN_OPTS", maven_options())
             .args(["--quiet", "--batch-mode", "--no-transfer-progress", "--file"])

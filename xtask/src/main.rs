@@ -1,13 +1,16 @@
 //! The project's tasks: `cargo xtask` lists them.
 
-mod background;
 mod bench;
 mod browser;
 mod cargo;
+mod child;
 mod conda;
+mod cpu_time;
 mod dist;
+mod docs;
 mod go;
 mod java;
+mod level;
 mod licences;
 mod namespaces;
 mod node;
@@ -17,19 +20,24 @@ mod programs;
 mod prometheus;
 mod python;
 mod shell;
+mod slow;
 mod steps;
 mod task;
 mod times;
 
 use std::process::ExitCode;
 
+use level::Level;
+
 const USAGE: &str = "\
 cargo xtask TASK
 
-  test [STEP...]   everything that must pass, or only these steps and what they need; writes nothing but build output
+  test [--full] [STEP...]
+                   what CI runs, or only these steps and what they need; --full adds the slow suites
+  record-api FILE  writes the public Rust API, as a release records it
   fix              formats the code and applies clippy's suggestions
   protos           generates grpc/src/proto/ from grpc/proto/messaging.proto
-  compat [ARG...]  builds the binaries and the clients' programs and runs the compatibility tests; ARG goes to cargo test
+  compat [ARG...]  runs the compatibility tests, also the slow ones; ARG goes to cargo test
   bench [ARG...]   measures FerroMQ beside the Java broker, Kafka or a git revision; --help shows its arguments
   fuzz [TARGET...] [--minutes N]
                    feeds damaged inputs to what reads bytes from outside; fuzz TARGET FILE repeats one input
@@ -53,7 +61,8 @@ fn main() -> ExitCode {
     let task = arguments.next();
     let rest: Vec<String> = arguments.collect();
     let done = match task.as_deref() {
-        Some("test") => steps::choose(&rest).map(|steps| task::run_all(&steps, &[])),
+        Some("test") => test(rest),
+        Some("record-api") => record_api(&rest),
         Some("compat") => compat(&rest),
         Some("crash") => Ok(task::program("rmq-crash", &rest)),
         Some("soak") => Ok(task::program("rmq-soak", &rest)),
@@ -65,7 +74,9 @@ fn main() -> ExitCode {
         Some("fix") => Ok(task::fix()),
         Some("bench") => bench::run(&rest),
         Some("protos") => Ok(task::protos()),
-        Some(background::TASK) => background::run_here(&rest),
+        Some(child::MEASURE_TASK) => child::measure(&rest),
+        Some(child::RUN_TASK) => child::run_here(&rest),
+        Some(slow::TASK) => slow::run(&rest),
         Some(programs::TASK) => programs::run_one(&rest),
         Some("help" | "-h" | "--help") | None => {
             print!("{USAGE}{}", steps::list());
@@ -83,7 +94,18 @@ fn main() -> ExitCode {
     }
 }
 
+fn test(arguments: Vec<String>) -> Result<bool, String> {
+    let (flags, names): (Vec<_>, Vec<_>) = arguments.into_iter().partition(|argument| argument == "--full");
+    let level = if flags.is_empty() { Level::Default } else { Level::Full };
+    steps::choose(&names, level).map(|steps| task::run_all(&steps, level, &[]))
+}
+
+fn record_api(arguments: &[String]) -> Result<bool, String> {
+    let [file] = arguments else { return Err("expected the name of a file".to_owned()) };
+    steps::binaries(&[]).and_then(|()| docs::check(&[])).and_then(|()| docs::record_api(file)).map(|()| true)
+}
+
 /// Builds the programs under test and runs the compatibility tests with arguments for cargo test.
 fn compat(arguments: &[String]) -> Result<bool, String> {
-    steps::choose(&["compat".to_owned()]).map(|steps| task::run_all(&steps, arguments))
+    steps::choose(&["compat"], Level::Full).map(|steps| task::run_all(&steps, Level::Full, arguments))
 }

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use crate::cargo::{run, target};
 use crate::steps::COMPAT;
-use crate::times;
+use crate::{child, cpu_time, slow, times};
 
 /// The task in which cargo starts this program for each test program.
 pub(crate) const TASK: &str = "run-test-program";
@@ -22,14 +22,13 @@ const OUTPUTS: &str = "XTASK_OUTPUTS";
 
 /// Runs the test programs of a step. `command` returns a `cargo test` whose programs are built.
 pub(crate) fn run_all(step: &str, command: impl Fn() -> Command + Sync) -> Result<(), String> {
-    let own = std::env::current_exe().map_err(|error| format!("the path of xtask: {error}"))?;
+    let runner = child::as_runner(TASK)?;
     let outputs = target().join(format!("{step}-outputs"));
     let _ = fs::remove_dir_all(&outputs);
     fs::create_dir_all(&outputs).map_err(|error| format!("{}: {error}", outputs.display()))?;
     let run = || {
         let mut command = command();
-        command.arg("--quiet").arg("--config");
-        command.arg(format!("target.'cfg(all())'.runner = ['{}', '{TASK}']", own.display()));
+        command.arg("--quiet").args(&runner);
         run(command.env(TIMES, times::file(step)).env(OUTPUTS, &outputs))
     };
     std::thread::scope(|scope| {
@@ -54,27 +53,23 @@ pub(crate) fn run_one(arguments: &[String]) -> Result<bool, String> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(true),
         created => created.map_err(failed)?,
     };
-    let start = Instant::now();
     // Cargo is quiet, the tests are not.
-    let status = Command::new(program)
-        .args(arguments.iter().filter(|argument| *argument != "--quiet"))
-        .stdout(output.try_clone().map_err(failed)?)
-        .stderr(output)
-        .status()
-        .map_err(failed)?;
+    let arguments: Vec<_> = arguments.iter().filter(|argument| *argument != "--quiet").cloned().collect();
+    let (mut command, start) = (slow::command(program, &arguments)?, Instant::now());
+    let measured = cpu_time::run(command.stdout(output.try_clone().map_err(failed)?).stderr(output)).map_err(failed)?;
     let title = format!("{} {}", std::env::var("CARGO_PKG_NAME").unwrap_or_default(), name(program));
-    times::add(&times, start.elapsed(), &title);
+    times::add(&times, start.elapsed(), &format!("{title}, {:.1} s of CPU", measured.cpu_time.as_secs_f64()));
     // The lock keeps the outputs of two programs apart.
     let lock = File::create(outputs.join("lock")).map_err(failed)?;
     lock.lock().map_err(failed)?;
     let mut shown = format!("\n{title}\n").into_bytes();
     shown.extend(fs::read(&path).map_err(failed)?);
-    if status.code().is_none() {
+    if let Err(status) = &measured.result {
         // Cargo reports only the exit code of this program.
         shown.extend(format!("{program}: {status}\n").into_bytes());
     }
     std::io::stdout().write_all(&shown).map_err(failed)?;
-    Ok(status.success())
+    Ok(measured.result.is_ok())
 }
 
 /// Returns the name in `target/debug/deps/NAME-HASH`.

@@ -1,10 +1,13 @@
 //! The steps of `cargo xtask test`.
 
-use std::path::PathBuf;
+use std::fs;
 use std::process::Command;
 
-use crate::cargo::{cargo, program, run, target};
-use crate::{browser, go, java, licences, namespaces, node, programs, prometheus, python, shell, times};
+use crate::cargo::{binaries_dir, built, cargo, linter, run, target};
+use crate::level::Level;
+use crate::{
+    browser, child, docs, go, java, licences, namespaces, node, programs, prometheus, python, shell, slow, times,
+};
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
 pub(crate) const COMPAT: &str = "compat";
@@ -14,93 +17,80 @@ pub(crate) struct Step {
     pub(crate) name: &'static str,
     /// Its description in the list of steps.
     pub(crate) about: &'static str,
-    /// Steps that must pass first.
+    /// The lowest level at which it runs without being named.
+    pub(crate) level: Level,
+    /// Steps that must pass first, if their level is included.
     pub(crate) needs: &'static [&'static str],
     /// Runs the step. Only the step `compat` uses the arguments of the command line.
     pub(crate) run: fn(&[String]) -> Result<(), String>,
 }
 
+const fn step(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<(), String>) -> Step {
+    Step { name, about, level: Level::Default, needs: &[], run }
+}
+
+impl Step {
+    const fn after(self, needs: &'static [&'static str]) -> Step {
+        Step { needs, ..self }
+    }
+
+    const fn full_only(self) -> Step {
+        Step { level: Level::Full, ..self }
+    }
+}
+
 /// All steps.
 pub(crate) const STEPS: &[Step] = &[
-    Step { name: "format", about: "the code is formatted with rustfmt", needs: &[], run: format },
-    Step { name: "licences", about: "every dependency's licence is in deny.toml", needs: &[], run: check_licences },
-    Step {
-        name: "shell",
-        about: "ShellCheck on all shell scripts; installs it if need be",
-        needs: &[],
-        run: shell::check,
-    },
-    Step { name: "clippy", about: "clippy reports no warnings", needs: &[], run: clippy },
-    Step { name: "docs", about: "rustdoc reports no warnings", needs: &[], run: docs },
-    Step { name: "unit", about: "unit, property and golden tests of all crates", needs: &[], run: unit },
-    Step { name: "binaries", about: "builds the programs that the next steps run", needs: &[], run: binaries },
-    Step {
-        name: "fuzz",
-        about: "half a minute of corrupt inputs, under a memory limit",
-        needs: &["binaries"],
-        run: |_| run(built("fuzz").args(["--minutes", "0.5"]).env("FUZZ_SEED", "1")),
-    },
-    Step {
-        name: "simulation",
-        about: "brokers and controller over a bad network, with thousands of seeds",
-        needs: &["binaries"],
-        run: |_| simulation(&[]),
-    },
-    Step {
-        name: "failover",
-        about: "kills, freezes and cuts off machines of a group; installs nftables, and skips without root",
-        needs: &["binaries"],
-        run: failover,
-    },
-    Step {
-        name: "java",
-        about: "builds the Java programs; installs JDK and Maven if need be",
-        needs: &[],
-        run: java::build,
-    },
-    Step { name: "go", about: "builds the Go programs; installs Go if need be", needs: &[], run: go::build },
-    Step {
-        name: "python",
-        about: "ruff and mypy on the Python programs; installs the SDK, and Python if need be",
-        needs: &[],
-        run: python::check,
-    },
-    Step {
-        name: "node",
-        about: "ESLint and tsc on the JavaScript programs; installs the SDK, and Node.js if need be",
-        needs: &[],
-        run: node::check,
-    },
-    Step { name: "browser", about: "installs Chromium and its driver if need be", needs: &[], run: browser::provide },
-    Step { name: "prometheus", about: "downloads Prometheus if need be", needs: &[], run: prometheus::provide },
-    Step {
-        name: "compat",
-        about: "official clients, examples, mqadmin and recorded sessions against the binaries",
-        needs: &["binaries", "java", "go", "python", "node", "browser", "prometheus"],
-        run: compat,
-    },
+    step("format", "the code is formatted with rustfmt", format),
+    step("licences", "every dependency's licence is in deny.toml", check_licences),
+    step("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check),
+    step("clippy", "clippy reports no warnings", clippy),
+    step("docs", "rustdoc reports no warnings", docs::check),
+    step("binaries", "builds the programs that the next steps run", binaries),
+    step("api", "the public Rust API is compatible with each release", docs::check_api).after(&["docs", "binaries"]),
+    step("unit", "unit, property, model and golden tests of all crates", unit).after(&["binaries"]),
+    step("fuzz", "the corpus under a memory limit; --full adds half a minute of mutations", fuzz).after(&["binaries"]),
+    step("simulation", "brokers and controller over a bad network", simulate).after(&["binaries"]),
+    step("failover", "kills, freezes and partitions a replica group; installs nftables, needs root", failover)
+        .after(&["binaries"])
+        .full_only(),
+    step("java", "builds the Java programs; installs JDK and Maven if need be", java::build),
+    step("go", "vets the Go programs; installs Go if need be", go::check),
+    step("python", "ruff and mypy on the Python programs; installs the SDK, and Python if need be", python::check),
+    step("node", "ESLint and tsc on the JavaScript programs; installs the SDK, and Node.js if need be", node::check),
+    step("browser", "installs Chromium and its driver if need be", browser::provide).full_only(),
+    step("prometheus", "downloads Prometheus if need be", prometheus::provide).full_only(),
+    step("compat", "official clients, examples, mqadmin and recorded sessions against the binaries", compat).after(&[
+        "binaries",
+        "java",
+        "go",
+        "python",
+        "node",
+        "browser",
+        "prometheus",
+    ]),
 ];
 
 /// The steps that need only CPU time, in the order in which they run beside the others: first those that `compat` needs.
 pub(crate) const BACKGROUND: &[&str] =
-    &["java", "go", "python", "node", "browser", "prometheus", "shell", "clippy", "docs", "simulation", "fuzz"];
+    &["java", "go", "python", "node", "browser", "prometheus", "shell", "clippy", "docs", "api", "simulation", "fuzz"];
 
-/// Returns the named steps and those that they need, in order; all steps for an empty list.
-pub(crate) fn choose(names: &[String]) -> Result<Vec<&'static Step>, String> {
-    for name in names {
-        if !STEPS.iter().any(|step| step.name == name) {
-            return Err(format!("no step is called {name}; the steps are\n{}", list()));
-        }
+/// Returns the named steps and those that they need, in order; all steps of the level for an empty list.
+pub(crate) fn choose(names: &[impl AsRef<str>], level: Level) -> Result<Vec<&'static Step>, String> {
+    let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
+    if let Some(name) = names.iter().find(|name| !STEPS.iter().any(|step| step.name == **name)) {
+        return Err(format!("no step is called {name}; the steps are\n{}", list()));
     }
-    let chosen = |step: &Step| names.is_empty() || names.iter().any(|name| name == step.name);
+    let named = |step: &Step| names.contains(&step.name);
     // Needs are one level deep, and a needed step comes first.
-    let needed = |step: &Step| STEPS.iter().filter(|other| chosen(other)).any(|other| other.needs.contains(&step.name));
-    Ok(STEPS.iter().filter(|step| chosen(step) || needed(step)).collect())
+    let needed = |step: &Step| STEPS.iter().any(|other| named(other) && other.needs.contains(&step.name));
+    Ok(STEPS.iter().filter(|step| named(step) || (step.level <= level && (names.is_empty() || needed(step)))).collect())
 }
 
 /// Returns a line with name and description for each step.
 pub(crate) fn list() -> String {
-    STEPS.iter().map(|step| format!("  {:<10} {}\n", step.name, step.about)).collect()
+    let mark = |step: &Step| if step.level == Level::Full { "(--full) " } else { "" };
+    STEPS.iter().map(|step| format!("  {:<10} {}{}\n", step.name, mark(step), step.about)).collect()
 }
 
 fn format(_: &[String]) -> Result<(), String> {
@@ -111,21 +101,8 @@ fn check_licences(_: &[String]) -> Result<(), String> {
     licences::check()
 }
 
-/// Returns cargo with a target directory of its own, whose lock does not block the builds of the tests.
-fn linter() -> Command {
-    let mut command = cargo();
-    command.env("CARGO_TARGET_DIR", target().join("lint"));
-    command
-}
-
 fn clippy(_: &[String]) -> Result<(), String> {
     run(linter().args(["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]))
-}
-
-fn docs(_: &[String]) -> Result<(), String> {
-    // With examples among the targets cargo chooses the features of the step `clippy`, and reuses its dependencies.
-    let targets = ["--lib", "--bin", "ferromq", "--examples"];
-    run(linter().args(["doc", "--locked", "--no-deps", "--workspace"]).args(targets).env("RUSTDOCFLAGS", "-D warnings"))
 }
 
 /// Returns a command of cargo for all packages. The steps with tests use the same packages and so the same features,
@@ -136,20 +113,22 @@ fn cargo_for_all(subcommand: &str) -> Command {
     command
 }
 
-/// Builds all programs like those of the step `unit`, which leaves little to do. They detect integer overflows.
+/// Builds all programs with the profile and the features of the step `unit`. They detect integer overflows.
 pub(crate) fn binaries(_: &[String]) -> Result<(), String> {
     // With a test among the targets, cargo chooses the same features.
     run(cargo_for_all("build").args(["--bins", "--test", COMPAT]))
 }
 
-/// Returns the directory of the programs that the step `binaries` has built.
-fn directory() -> PathBuf {
-    target().join("debug")
+fn fuzz(_: &[String]) -> Result<(), String> {
+    let minutes = if Level::current() == Level::Full { "0.5" } else { "0" };
+    run(built("fuzz").args(["--minutes", minutes]).env("FUZZ_SEED", "1"))
 }
 
-/// Returns a command for one of these programs.
-fn built(name: &str) -> Command {
-    program(directory().join(name).as_os_str())
+fn simulate(_: &[String]) -> Result<(), String> {
+    match Level::current() {
+        Level::Default => run(built("simulation").args(["--seeds", "300"])),
+        Level::Full => simulation(&[]),
+    }
 }
 
 /// Runs the simulations.
@@ -163,7 +142,7 @@ fn failover(_: &[String]) -> Result<(), String> {
         println!("{why}");
     }
     let arguments = ["failover", "--rounds", "13", "--longest", "1000", "--seed", "1"];
-    run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", directory()))
+    run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", binaries_dir()))
 }
 
 fn unit(_: &[String]) -> Result<(), String> {
@@ -177,22 +156,28 @@ fn unit(_: &[String]) -> Result<(), String> {
     let threads = threads(|processors| processors + 1);
     let programs = programs::run_all("unit", || {
         let mut command = tests();
-        command.arg("--no-fail-fast").env("RUST_TEST_THREADS", &threads);
+        command.arg("--no-fail-fast").env("RUST_TEST_THREADS", &threads).env("FERROMQ_BIN_DIR", binaries_dir());
         command
     });
     run(cargo_for_all("test").arg("--doc")).and(programs)
 }
 
 fn compat(arguments: &[String]) -> Result<(), String> {
-    // The file may exist from an earlier run.
+    // The files may exist from an earlier run.
     times::remove("compat");
-    run(cargo_for_all("test")
+    let jvms = target().join("compat-jvms");
+    let _ = fs::remove_file(&jvms);
+    let result = run(cargo_for_all("test")
+        .args(child::as_runner(slow::TASK)?)
         .args(["--test", COMPAT])
         .args(arguments)
         // The tests wait most of the time, for clients and for stops of Java brokers.
         .env("RUST_TEST_THREADS", threads(|processors| processors * 5 / 2))
         .env("COMPAT_TIMES", times::file("compat"))
-        .env("FERROMQ_BIN_DIR", directory()))
+        .env("COMPAT_JVMS", &jvms)
+        .env("FERROMQ_BIN_DIR", binaries_dir()));
+    println!("The tests started {} JVMs.", fs::read_to_string(jvms).unwrap_or_default().lines().count());
+    result
 }
 
 /// Returns the number of parallel tests: `usual` of the number of processors, or `RUST_TEST_THREADS`.
@@ -205,21 +190,28 @@ fn threads(usual: fn(usize) -> usize) -> String {
 mod tests {
     use super::*;
 
-    fn names(chosen: &[&str]) -> Vec<&'static str> {
-        let chosen: Vec<String> = chosen.iter().map(ToString::to_string).collect();
-        choose(&chosen).unwrap().iter().map(|step| step.name).collect()
+    fn names(chosen: &[&str], level: Level) -> Vec<&'static str> {
+        choose(chosen, level).unwrap().iter().map(|step| step.name).collect()
     }
 
     #[test]
     fn a_step_selects_its_needs_first() {
-        assert_eq!(names(&["compat"]), ["binaries", "java", "go", "python", "node", "browser", "prometheus", "compat"]);
-        assert_eq!(names(&["unit", "format"]), ["format", "unit"]);
-        assert_eq!(names(&[]).len(), STEPS.len());
+        let all = ["binaries", "java", "go", "python", "node", "browser", "prometheus", "compat"];
+        assert_eq!(names(&["compat"], Level::Full), all);
+        assert_eq!(names(&["unit", "format"], Level::Default), ["format", "binaries", "unit"]);
+        assert_eq!(names(&[], Level::Full).len(), STEPS.len());
+    }
+
+    #[test]
+    fn the_default_level_has_a_slow_step_only_if_it_is_named() {
+        assert_eq!(names(&["compat"], Level::Default), ["binaries", "java", "go", "python", "node", "compat"]);
+        assert_eq!(names(&["failover"], Level::Default), ["binaries", "failover"]);
+        assert!(!names(&[], Level::Default).contains(&"failover"));
     }
 
     #[test]
     fn an_unknown_step_is_refused_with_the_list() {
-        let error = choose(&["lint".to_owned()]).err().unwrap();
+        let error = choose(&["lint"], Level::Default).err().unwrap();
         assert!(error.contains("lint") && error.contains("clippy"), "{error}");
     }
 

@@ -4,37 +4,54 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::cargo::{self, cargo, run, target};
+use crate::child::{self, Priority, Usage};
+use crate::level::Level;
 use crate::steps::{self, BACKGROUND, Step};
-use crate::{background, times};
+use crate::times;
 
 /// The result of a step.
 enum End {
-    Passed(Duration),
-    Failed(Duration, String),
+    Ran(Usage),
+    /// A step that it needs did not pass.
     Skipped(&'static str),
 }
 
 impl End {
-    fn time(&self) -> Option<Duration> {
+    fn usage(&self) -> Option<&Usage> {
         match self {
-            Self::Passed(time) | Self::Failed(time, _) => Some(*time),
+            Self::Ran(usage) => Some(usage),
             Self::Skipped(_) => None,
         }
+    }
+
+    fn has_passed(&self) -> bool {
+        self.usage().is_some_and(|usage| usage.result.is_ok())
     }
 }
 
 /// Runs all steps, even after a failure, and prints a table and the slowest parts at the end. Returns true if all
-/// passed. Together with others, the steps of [`BACKGROUND`] run beside them.
-pub(crate) fn run_all(steps: &[&Step], arguments: &[String]) -> bool {
+/// passed.
+pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String]) -> bool {
     let start = Instant::now();
+    let ends = schedule(steps, |step, priority| {
+        println!("\n=== {}: {}", step.name, step.about);
+        child::run_step(step.name, level, priority, arguments)
+    });
+    print!("\n{}", table(&ends, start.elapsed()));
+    let times: Vec<_> = ends.iter().filter_map(|(name, end)| Some((*name, end.usage()?.wall_time))).collect();
+    print!("\nThe slowest parts:\n{}", times::slowest(&times, 10));
+    ends.iter().all(|(_, end)| end.has_passed())
+}
+
+/// Runs each step after those that it needs. Together with others, the steps of [`BACKGROUND`] run beside them.
+fn schedule(steps: &[&Step], run: impl Fn(&Step, Priority) -> Usage + Sync) -> Vec<(&'static str, End)> {
     let ends: Vec<OnceLock<End>> = steps.iter().map(|_| OnceLock::new()).collect();
     let position = |name: &&str| steps.iter().position(|step| step.name == *name);
-    let run_step = |index: usize, action: &dyn Fn() -> Result<(), String>| {
-        let step = steps[index];
-        let has_failed = |need: &&&str| position(need).is_some_and(|need| !matches!(ends[need].wait(), End::Passed(_)));
-        ends[index].get_or_init(|| match step.needs.iter().find(has_failed) {
+    let run_step = |index: usize, priority| {
+        let has_failed = |need: &&&str| position(need).is_some_and(|need| !ends[need].wait().has_passed());
+        ends[index].get_or_init(|| match steps[index].needs.iter().find(has_failed) {
             Some(need) => End::Skipped(need),
-            None => timed(step, action),
+            None => End::Ran(run(steps[index], priority)),
         });
     };
     let mut beside: Vec<usize> = BACKGROUND.iter().filter_map(position).collect();
@@ -42,42 +59,30 @@ pub(crate) fn run_all(steps: &[&Step], arguments: &[String]) -> bool {
         beside.clear();
     }
     std::thread::scope(|scope| {
-        scope.spawn(|| beside.iter().for_each(|&index| run_step(index, &|| background::run(steps[index].name))));
+        scope.spawn(|| beside.iter().for_each(|&index| run_step(index, Priority::Background)));
         for index in (0..steps.len()).filter(|index| !beside.contains(index)) {
-            run_step(index, &|| (steps[index].run)(arguments));
+            run_step(index, Priority::Foreground);
         }
     });
-    let ends: Vec<_> = steps.iter().zip(ends).filter_map(|(step, end)| Some((step.name, end.into_inner()?))).collect();
-    print!("\n{}", table(&ends, start.elapsed()));
-    let times: Vec<(&str, Duration)> = ends.iter().filter_map(|(name, end)| Some((*name, end.time()?))).collect();
-    print!("\nThe slowest parts:\n{}", times::slowest(&times, 10));
-    ends.iter().all(|(_, end)| matches!(end, End::Passed(_)))
+    steps.iter().zip(ends).filter_map(|(step, end)| Some((step.name, end.into_inner()?))).collect()
 }
 
-fn timed(step: &Step, action: &dyn Fn() -> Result<(), String>) -> End {
-    println!("\n=== {}: {}", step.name, step.about);
-    let start = Instant::now();
-    match action() {
-        Ok(()) => End::Passed(start.elapsed()),
-        Err(message) => {
-            println!("{message}");
-            End::Failed(start.elapsed(), message)
-        }
-    }
-}
-
-fn table(ends: &[(&'static str, End)], total: Duration) -> String {
-    let mut out = String::new();
+fn table(ends: &[(&'static str, End)], wall_time: Duration) -> String {
+    let row = |name: &str, wall: &str, cpu: &str, verdict: &str| {
+        format!("{}\n", format!("{name:<10} {wall:>9} {cpu:>9}  {verdict}").trim_end())
+    };
+    let mut out = row("step", "wall", "CPU", "");
     for (name, end) in ends {
-        let (time, verdict) = match end {
-            End::Passed(time) => (seconds(*time), "passed".to_owned()),
-            End::Failed(time, why) => (seconds(*time), format!("FAILED  {}", why.lines().next().unwrap_or_default())),
-            End::Skipped(need) => (String::new(), format!("skipped, {need} did not pass")),
+        out += &match end {
+            End::Ran(Usage { result, wall_time, cpu_time }) => {
+                let verdict = result.as_ref().map_or_else(|why| format!("FAILED  {why}"), |()| "passed".to_owned());
+                row(name, &seconds(*wall_time), &seconds(*cpu_time), &verdict)
+            }
+            End::Skipped(need) => row(name, "", "", &format!("skipped, {need} did not pass")),
         };
-        out.push_str(&format!("{name:<10} {time:>9}  {verdict}\n"));
     }
-    out.push_str(&format!("{:<10} {:>9}\n", "total", seconds(total)));
-    out
+    let cpu_time = ends.iter().filter_map(|(_, end)| Some(end.usage()?.cpu_time)).sum();
+    out + &row("total", &seconds(wall_time), &seconds(cpu_time), "")
 }
 
 fn seconds(time: Duration) -> String {
@@ -125,44 +130,33 @@ fn report(command: &mut std::process::Command) -> bool {
 mod tests {
     use super::*;
 
-    const GOOD: Step = Step { name: "good", about: "", needs: &[], run: |_| Ok(()) };
-    const BAD: Step = Step { name: "bad", about: "", needs: &[], run: |_| Err("it broke\nin detail".into()) };
-    const NEEDY: Step = Step { name: "needy", about: "", needs: &["bad"], run: |_| Ok(()) };
+    const GOOD: Step = Step { name: "good", about: "", level: Level::Default, needs: &[], run: |_| Ok(()) };
+    const BAD: Step = Step { name: "bad", run: |_| Err("it broke".into()), ..GOOD };
+    const NEEDY: Step = Step { name: "needy", needs: &["bad"], ..GOOD };
+
+    fn run_here(steps: &[&Step]) -> Vec<(&'static str, End)> {
+        let (wall_time, cpu_time) = (Duration::from_millis(1250), Duration::from_secs(2));
+        schedule(steps, |step, _| Usage { result: (step.run)(&[]), wall_time, cpu_time })
+    }
 
     #[test]
-    fn one_failure_fails_the_run() {
-        assert!(run_all(&[&GOOD], &[]));
-        assert!(!run_all(&[&GOOD, &BAD, &GOOD], &[]));
-        assert!(!run_all(&[&BAD, &NEEDY], &[]));
+    fn a_failure_skips_only_the_steps_that_need_it() {
+        let passed = |steps| run_here(steps).iter().map(|(_, end)| end.has_passed()).collect::<Vec<_>>();
+        assert_eq!(passed(&[&GOOD, &BAD, &GOOD]), [true, false, true]);
+        assert_eq!(passed(&[&BAD, &NEEDY]), [false, false]);
     }
 
     #[test]
     fn the_table_lists_passed_failed_and_skipped_steps() {
-        let ends = [
-            ("good", End::Passed(Duration::from_millis(1250))),
-            ("bad", End::Failed(Duration::from_secs(60), "it broke\nin detail".into())),
-            ("needy", End::Skipped("bad")),
-        ];
         assert_eq!(
-            table(&ends, Duration::from_secs(62)),
+            table(&run_here(&[&GOOD, &BAD, &NEEDY]), Duration::from_secs(62)),
             "\
-good           1.2 s  passed
-bad           60.0 s  FAILED  it broke
-needy                 skipped, bad did not pass
-total         62.0 s
+step            wall       CPU
+good           1.2 s     2.0 s  passed
+bad            1.2 s     2.0 s  FAILED  it broke
+needy                           skipped, bad did not pass
+total         62.0 s     4.0 s
 "
         );
-    }
-
-    #[test]
-    fn a_step_gets_the_arguments() {
-        let step = Step {
-            name: "picky",
-            about: "",
-            needs: &[],
-            run: |arguments| if arguments == ["x"] { Ok(()) } else { Err("no x".into()) },
-        };
-        assert!(run_all(&[&step], &["x".to_owned()]));
-        assert!(!run_all(&[&step], &[]));
     }
 }

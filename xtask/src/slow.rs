@@ -1,0 +1,56 @@
+//! Adds the tests with `#[ignore = "slow"]` to a test program at the full level. Other ignored tests stay out.
+
+use std::process::Command;
+
+use crate::cargo::output;
+use crate::level::Level;
+
+/// The task in which cargo starts this program for a test program whose output goes to the terminal.
+pub(crate) const TASK: &str = "run-with-slow-tests";
+
+/// Runs a test program with its arguments, and returns whether it succeeded.
+pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
+    let (program, arguments) = arguments.split_first().ok_or("a test program is missing")?;
+    let status = command(program, arguments)?.status().map_err(|error| format!("{program}: {error}"))?;
+    Ok(status.success())
+}
+
+/// Returns the command that runs a test program at the current level.
+pub(crate) fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
+    let mut command = Command::new(program);
+    command.args(arguments);
+    if Level::current() == Level::Default || arguments.iter().any(|argument| argument.ends_with("-ignored")) {
+        return Ok(command);
+    }
+    let list = output(Command::new(program).args(["--list", "--ignored"]))?;
+    let ignored: Vec<_> = list.lines().filter_map(|line| line.strip_suffix(": test")).collect();
+    if !ignored.is_empty() {
+        // This runs nothing, but prints the reasons.
+        let report = output(Command::new(program).args(["--color=never", "--exact"]).args(&ignored))?;
+        command.arg("--include-ignored").args(not_slow(&ignored, &report)?.iter().flat_map(|name| ["--skip", name]));
+    }
+    Ok(command)
+}
+
+/// Returns the ignored tests with another reason.
+fn not_slow<'a>(ignored: &[&'a str], report: &str) -> Result<Vec<&'a str>, String> {
+    let is_slow = |name: &&str| report.lines().any(|line| line == format!("test {name} ... ignored, slow"));
+    let (slow, others): (Vec<&str>, Vec<&str>) = ignored.iter().copied().partition(is_slow);
+    // `--skip` matches parts of names.
+    match slow.iter().find(|slow| others.iter().any(|other| slow.contains(other))) {
+        Some(name) => Err(format!("rename the slow test {name}: it contains the name of an ignored test")),
+        None => Ok(others),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_reason_slow_selects_a_test() {
+        let report = "test a::b ... ignored, slow\ntest c ... ignored, slow and manual\ntest d ... ignored\n";
+        assert_eq!(not_slow(&["a::b", "c", "d"], report), Ok(vec!["c", "d"]));
+        assert!(not_slow(&["a::b", "b"], report).is_err());
+    }
+}
