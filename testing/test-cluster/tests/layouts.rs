@@ -7,6 +7,7 @@ use std::time::Duration;
 use remoting::ResponseCode;
 use test_cluster::requests::{self, create_topic, message, pull};
 use test_cluster::{Cluster, Fault};
+use test_support::http_get;
 
 const APP: (&str, &str) = ("app", "app-secret");
 
@@ -80,4 +81,38 @@ async fn a_user_reaches_two_replica_groups_through_a_proxy_across_failovers() {
         app.ack("G", "T", handle).await;
     }
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreated_topic_is_empty_and_every_server_reports_its_version() {
+    let builder = Cluster::builder().masters(2).key("metricsExporterType", "PROM");
+    let mut cluster = builder.proxies(1).proxy_key("metricsExporterType", "PROM").start().await;
+    cluster.create_topic(create_topic("T", 1), cluster.groups()).await;
+    cluster.client(1).send("T", 0, "", "old").await;
+    cluster.delete_topic("T").await;
+    cluster.create_topic(create_topic("T", 1), cluster.groups()).await;
+    assert_eq!(cluster.client(1).bodies("T", 0).await, [""; 0]);
+
+    let version = concat!("version=\"", env!("CARGO_PKG_VERSION"), "\"} 1");
+    for port in [cluster.metrics_port(0), cluster.proxy(0).metrics_port()] {
+        cluster.wait("the metrics port", async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()).await;
+        let (_, page) = http_get(port, "/metrics").await;
+        let line = page.lines().find(|line| line.starts_with("ferromq_build_info{")).unwrap();
+        assert!(line.contains("cluster=\"C1\"") && line.ends_with(version), "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_example_of_the_contributing_guide_works() {
+    let builder = Cluster::builder().masters(2).replicas(3).controllers(1).proxies(1);
+    let mut cluster = builder.user(("app", "secret"), &[("Topic:T", "Pub")]).start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+    let app = cluster.proxy(0).client().as_user("app", "secret");
+    app.send("T", 0, "", "body").await;
+    let failover = cluster.fail_over_group(0, Fault::Kill).await;
+    assert_eq!(cluster.client(failover.new).bodies("T", 0).await, ["body"]);
+
+    let guide = include_str!("../../../CONTRIBUTING.md");
+    let (example, _) = guide.split_once("```rust\n").unwrap().1.split_once("```").unwrap();
+    assert!(example.lines().all(|line| include_str!("layouts.rs").contains(line)), "the guide has another example");
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::{Map, Value, json};
+
 use super::server::{Program, Server};
 use super::{ADMIN, CLUSTER_NAME, Cluster, INNER, broker_name};
 
@@ -43,6 +45,7 @@ pub struct Builder {
     proxies: usize,
     broker_keys: Vec<(String, String)>,
     controller_keys: Vec<(String, String)>,
+    proxy_keys: Map<String, Value>,
     admin: Option<(&'static str, &'static str)>,
     users: Vec<User>,
 }
@@ -62,6 +65,7 @@ impl Cluster {
             proxies: 0,
             broker_keys: Vec::new(),
             controller_keys: Vec::new(),
+            proxy_keys: Map::new(),
             admin: None,
             users: Vec::new(),
         }
@@ -90,7 +94,7 @@ impl Builder {
         Builder { controllers, ..self }
     }
 
-    /// Sets the number of `mqproxy` processes with default settings. [`Cluster::start_proxy`] adds others.
+    /// Sets the number of `mqproxy` processes. [`Cluster::start_proxy`] adds one with its own settings.
     pub fn proxies(self, proxies: usize) -> Builder {
         Builder { proxies, ..self }
     }
@@ -104,6 +108,12 @@ impl Builder {
     /// Sets a key of all controllers.
     pub fn controller_key(mut self, key: &str, value: impl ToString) -> Builder {
         self.controller_keys.push((key.to_owned(), value.to_string()));
+        self
+    }
+
+    /// Sets a key in `rmq-proxy.json` of the proxies of [`Builder::proxies`].
+    pub fn proxy_key(mut self, key: &str, value: impl Into<Value>) -> Builder {
+        self.proxy_keys.insert(key.to_owned(), value.into());
         self
     }
 
@@ -166,7 +176,7 @@ impl Builder {
             cluster.start_controllers().await;
         }
         for _ in 0..self.proxies {
-            let proxy = cluster.start_proxy(serde_json::json!({})).await;
+            let proxy = cluster.start_proxy(self.proxy_keys.clone().into()).await;
             cluster.proxies.push(proxy);
         }
         cluster
@@ -203,7 +213,7 @@ impl Builder {
         }
         if let Some((name, password)) = self.admin {
             set_keys(broker, AUTHENTICATION_KEYS);
-            broker.set_key("initAuthenticationUser", serde_json::json!({"username": name, "password": password}));
+            broker.set_key("initAuthenticationUser", json!({"username": name, "password": password}));
             broker.set_key("innerClientAuthenticationCredentials", inner_credentials());
         }
         self.broker_keys.iter().for_each(|(key, value)| broker.set_key(key, value));
@@ -211,7 +221,7 @@ impl Builder {
 }
 
 pub(super) fn inner_credentials() -> String {
-    serde_json::json!({"accessKey": INNER.0, "secretKey": INNER.1}).to_string()
+    json!({"accessKey": INNER.0, "secretKey": INNER.1}).to_string()
 }
 
 fn set_keys(server: &mut Server, lines: &str) {

@@ -22,6 +22,7 @@ pub use self::replication::{Failover, Fault};
 pub use self::server::Server;
 use crate::TestClient;
 pub use crate::requests::BROKER_NAME;
+use crate::requests::{delete_topic, request};
 
 /// The `brokerClusterName` of all brokers.
 pub const CLUSTER_NAME: &str = "C1";
@@ -125,6 +126,14 @@ impl Cluster {
                 async || name_server.route(topic).await?.queue_datas.into_iter().find(|it| it.broker_name == name);
             self.wait("the topic's route", queues).await;
         }
+    }
+
+    /// Deletes a topic on all masters and on the name server, as `mqadmin deleteTopic` does.
+    pub async fn delete_topic(&self, topic: &str) {
+        for group in self.groups() {
+            self.client(self.master_of(group).await).ok(delete_topic(topic)).await;
+        }
+        self.name_server_client().ok(request(RequestCode::DELETE_TOPIC_IN_NAMESRV, &[("topic", topic)])).await;
     }
 
     fn group_of(&self, broker: usize) -> usize {

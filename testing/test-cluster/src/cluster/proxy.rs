@@ -29,8 +29,9 @@ impl Cluster {
         let name = format!("proxy-{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
         let mut server = Server::new(Program::Proxy, self.dir.path().join(name));
         let defaults = json!({
-            "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "namesrvAddr": self.name_server.addr(),
-            "remotingAccessAddr": "127.0.0.1", "grpcClientConsumerMinLongPollingTimeoutMillis": 100,
+            "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "proxyClusterName": CLUSTER_NAME,
+            "namesrvAddr": self.name_server.addr(), "remotingAccessAddr": "127.0.0.1",
+            "grpcClientConsumerMinLongPollingTimeoutMillis": 100,
         });
         let authentication = json!({
             "authenticationEnabled": true, "authorizationEnabled": true, "enableAclRpcHookForClusterMode": true,
