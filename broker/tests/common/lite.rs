@@ -3,6 +3,7 @@
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
+use test_cluster::requests;
 
 use super::{TestClient, message, number, records, set};
 
@@ -29,14 +30,7 @@ pub fn queue(lite_topic: &str) -> String {
 }
 
 pub fn create_parent(expiration_minutes: i32) -> Command {
-    Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", PARENT)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", 1)
-        .field("writeQueueNums", 1)
-        .field("perm", 6)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("order", false)
+    requests::create_topic(PARENT, 1)
         .field("attributes", format!("+message.type=LITE,+lite.topic.expiration={expiration_minutes}"))
 }
 

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use remoting::client::{Client, ClientOptions};
 use remoting::tls::{ClientSettings, Settings, Tls};
 use remoting::{Command, RequestCode, ResponseCode};
+use test_cluster::requests;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -31,14 +32,7 @@ async fn v_01_enforcing_executes_no_plain_request() {
     let (plain, encrypted) = (Client::new(None), Client::with(ClientOptions { tls, ..ClientOptions::default() }));
     let ports = [broker.addr().port(), broker.addr().port() - 2];
     for port in ports.map(|port| format!("127.0.0.1:{port}")) {
-        let create = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-            .field("topic", "TLSPLAIN")
-            .field("defaultTopic", "TBW102")
-            .field("readQueueNums", "1")
-            .field("writeQueueNums", "1")
-            .field("perm", "6")
-            .field("topicFilterType", "SINGLE_TAG")
-            .field("order", "false");
+        let create = requests::create_topic("TLSPLAIN", 1);
         plain.call(&port, create, LIMIT).await.expect_err("the connection is closed");
         let ask = Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", "TLSPLAIN");
         let answer = encrypted.call(&port, ask, LIMIT).await.unwrap();

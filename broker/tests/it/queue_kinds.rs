@@ -6,21 +6,11 @@ use crate::common::{TestBroker, TestClient, batch, message, number, pull, record
 use config::BrokerSetup;
 use remoting::{Command, RequestCode};
 use store::record::{RecordView, sys_flag};
+use test_cluster::requests;
 use test_support::until;
 
-const RW: i32 = 6;
-
 async fn create_batch_topic(peer: &TestClient, name: &str) {
-    let command = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", name)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", 2)
-        .field("writeQueueNums", 2)
-        .field("perm", RW)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
-        .field("attributes", "+queue.type=BatchCQ");
+    let command = requests::create_topic(name, 2).field("attributes", "+queue.type=BatchCQ");
     let answer = peer.call(command).await;
     assert_eq!(answer.code, 0, "{:?}", answer.remark);
 }

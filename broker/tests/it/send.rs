@@ -8,9 +8,8 @@ use config::FlushDiskType;
 use remoting::header::SendMessageV2;
 use remoting::{Command, RequestCode, ResponseCode, SerializeType, Text};
 use store::record::RecordView;
+use test_cluster::requests;
 use test_support::until;
-
-const RW: i32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn m_01_topic_name() {
@@ -311,15 +310,7 @@ async fn a_broker_without_permission() {
     let broker = TestBroker::start().await;
     let peer = broker.connect().await;
     peer.create_topic("TP", 1).await;
-    let ordered = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", "TO")
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", 1)
-        .field("writeQueueNums", 1)
-        .field("perm", RW)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", true);
+    let ordered = set(requests::create_topic("TO", 1), "order", true);
     assert_eq!(peer.call(ordered).await.code, 0);
     peer.create_group("GP").await;
     peer.send("TP", 0, "", "m").await;

@@ -10,22 +10,14 @@ use crate::common::{LIMIT, Stored, TestBroker, TestClient, batch, message, numbe
 use config::BrokerSetup;
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::RecordView;
+use test_cluster::requests;
 use test_support::eventually;
 
 const HOUR: i64 = 3_600_000;
 
 /// Sends an UPDATE_AND_CREATE_TOPIC with attributes and one queue.
 async fn set_topic(peer: &TestClient, name: &str, attributes: &str) -> Command {
-    let command = Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", name)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", 1)
-        .field("writeQueueNums", 1)
-        .field("perm", 6)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
-        .field("attributes", attributes);
+    let command = requests::create_topic(name, 1).field("attributes", attributes);
     peer.call(command).await
 }
 

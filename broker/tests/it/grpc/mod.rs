@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use ::grpc::proto::{self, Code};
 use grpc_client::{Call, Client};
-use remoting::{Command, RequestCode};
+use remoting::Command;
+use test_cluster::requests;
 
 use crate::common::{LIMIT, TestBroker, TestClient};
 
@@ -35,16 +36,7 @@ pub async fn broker_with_topic() -> (TestBroker, Client) {
 
 /// The request that creates a topic with a `message.type`.
 pub fn topic_request(name: &str, queues: i32, message_type: &str) -> Command {
-    Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", name)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", queues)
-        .field("writeQueueNums", queues)
-        .field("perm", 6)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
-        .field("attributes", format!("+message.type={message_type}"))
+    requests::create_topic(name, queues).field("attributes", format!("+message.type={message_type}"))
 }
 
 /// Creates a topic with a `message.type`.

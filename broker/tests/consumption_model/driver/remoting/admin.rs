@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
+use test_cluster::requests::{create_topic, delete_topic};
 
 use super::RemotingClient;
 use crate::common::{self, json};
@@ -12,11 +13,10 @@ use crate::violation::Checked;
 
 /// The name of a topic and of a group that no consumer uses.
 pub const SPARE: &str = "Spare";
-const READ_WRITE: i32 = 6;
 
 impl RemotingClient {
     pub async fn put_topic(&mut self, topic: Topic, queues: i32) -> Checked {
-        self.write(put_topic(&format!("{topic:?}"), queues)).await.map(drop)
+        self.write(create_topic(&format!("{topic:?}"), queues)).await.map(drop)
     }
 
     pub async fn delete_topic(&mut self, topic: Topic) -> Checked {
@@ -33,7 +33,7 @@ impl RemotingClient {
 
     pub async fn change(&mut self, change: Change) -> Checked {
         let request = match change {
-            Change::PutTopic(queues) => put_topic(SPARE, queues).field("attributes", "+message.type=FIFO"),
+            Change::PutTopic(queues) => create_topic(SPARE, queues).field("attributes", "+message.type=FIFO"),
             Change::SendToTopic => common::message(SPARE, 0, "", "spare"),
             Change::DeleteTopic => delete_topic(SPARE),
             Change::PutGroup(retries) => put_group(SPARE, false, retries),
@@ -71,22 +71,6 @@ impl RemotingClient {
         entries.insert(format!("end of {SPARE}"), self.peer.max_offset(SPARE, 0).await.into());
         Ok(entries)
     }
-}
-
-fn put_topic(topic: &str, queues: i32) -> Command {
-    Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", topic)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", queues)
-        .field("writeQueueNums", queues)
-        .field("perm", READ_WRITE)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
-}
-
-fn delete_topic(topic: &str) -> Command {
-    Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", topic)
 }
 
 fn put_group(group: &str, is_ordered: bool, retries: usize) -> Command {
