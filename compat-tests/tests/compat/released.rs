@@ -26,7 +26,7 @@ fn flags(command: &str) -> BTreeMap<String, Flag> {
     let help = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{command} --help: {}", String::from_utf8_lossy(&output.stderr));
     // An unknown subcommand may be taken for an argument, which gives the help of the program.
-    let usage = help.split_once("USAGE:").map(|(_, usage)| usage.trim_start());
+    let usage = help.split_once("USAGE:").or_else(|| help.split_once("usage:")).map(|(_, usage)| usage.trim_start());
     assert!(usage.is_some_and(|usage| usage.starts_with(command)), "this is not the help of {command}:\n{help}");
     let mut flags = BTreeMap::new();
     for line in help.lines().map(str::trim_start).filter(|line| line.starts_with('-')) {
