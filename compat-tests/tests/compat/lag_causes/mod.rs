@@ -10,6 +10,7 @@ use admin::snapshot::Scope;
 use admin::{Admin, Settings};
 use compat_tests::harness::Mqadmin;
 use serde_json::Value;
+use test_support::Level;
 
 pub(crate) use self::fixture::{CASES, Fixture, HEALTHY};
 
@@ -19,7 +20,9 @@ fn every_cause_is_diagnosed() {
     check_doctor(&Mqadmin::new(&fixture.namesrv()));
     check_live_views(&Mqadmin::new(&fixture.namesrv()));
     check_owners(&fixture.namesrv());
-    crate::console::browser::check_diagnoses(&fixture.namesrv(), CASES);
+    if Level::current() == Level::Full {
+        crate::console::browser::check_diagnoses(&fixture.namesrv(), CASES);
+    }
 }
 
 fn check_doctor(mqadmin: &Mqadmin) {
