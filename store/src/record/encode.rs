@@ -120,7 +120,7 @@ fn is_v6(host: SocketAddr) -> bool {
 }
 
 /// The value has ten digits, the lowest first.
-fn crc_property(crc: u32) -> [u8; CRC_PROPERTY_LEN] {
+pub(super) fn crc_property(crc: u32) -> [u8; CRC_PROPERTY_LEN] {
     let mut property = [0; CRC_PROPERTY_LEN];
     let mut to = Cursor { out: &mut property, at: 0 };
     to.put_slice(name::CRC32.as_bytes());

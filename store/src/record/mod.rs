@@ -6,6 +6,7 @@ mod encode;
 mod layout;
 mod message_id;
 pub mod properties;
+mod verify;
 mod view;
 
 pub use crc::{crc32, java_hash};
@@ -15,4 +16,5 @@ pub use layout::{
 };
 pub use message_id::MessageId;
 pub use properties::Properties;
+pub(crate) use verify::{Checksums, FileBytes};
 pub use view::{Entry, RecordError, RecordView};

@@ -1,0 +1,262 @@
+//! Verifies the entries of a commit log file, and finds the next entry after corrupt bytes.
+//!
+//! Every entry can be verified alone: it has a magic number, lengths that add up, its own offset and a CRC of its body.
+//! The other fields and the properties are covered only by the CRC property (`enabledAppendPropCRC`).
+
+use std::ops::Range;
+
+use memchr::memmem;
+
+use super::crc::crc32;
+use super::encode::crc_property;
+use super::layout::{
+    BLANK_MAGIC, BLANK_MIN, BORN_HOST, CRC_PROPERTY_LEN, MAGIC_V1, MIN_RECORD, PHYS_OFFSET, SYS_FLAG, Version,
+    host_len, sys_flag,
+};
+use super::view::{Entry, RecordError, RecordView};
+
+/// The position of the magic number in an entry.
+const MAGIC_AT: usize = 4;
+/// The positions of the digits in the CRC property.
+const CRC_DIGITS: Range<usize> = 9..19;
+/// The most bytes after a body: topic and properties with their lengths.
+const MAX_TRAILER_BYTES: usize = 2 * (2 + i16::MAX as usize);
+
+/// The checksums that are verified, besides lengths and offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Checksums {
+    None,
+    Body,
+    /// The CRC property of a record that ends with one, else the body's CRC. Only for logs that are written with the
+    /// property: in others a client may have sent it.
+    Record,
+}
+
+impl Checksums {
+    /// Verifies them for a record.
+    #[inline]
+    pub(crate) fn verify(self, record: &RecordView<'_>) -> Result<(), RecordError> {
+        let fits = match self {
+            Checksums::None => true,
+            Checksums::Body => record.body_crc_fits(),
+            Checksums::Record => match split_crc_property(record) {
+                Some((covered, property)) => *property == crc_property(crc32(covered)),
+                None => record.body_crc_fits(),
+            },
+        };
+        if fits { Ok(()) } else { Err(RecordError::Crc) }
+    }
+}
+
+/// Splits a record before its CRC property. One byte of the property's name may be corrupt.
+fn split_crc_property<'a>(record: &RecordView<'a>) -> Option<(&'a [u8], &'a [u8; CRC_PROPERTY_LEN])> {
+    let property = record.property_bytes().last_chunk::<CRC_PROPERTY_LEN>()?;
+    let pattern = crc_property(0);
+    let wrong = (0..CRC_PROPERTY_LEN).filter(|at| !CRC_DIGITS.contains(at) && property[*at] != pattern[*at]).count();
+    (wrong <= 1).then(|| (&record.bytes()[..record.size() - CRC_PROPERTY_LEN], property))
+}
+
+/// Consecutive bytes of one commit log file. All positions are offsets of the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FileBytes<'a> {
+    pub(crate) bytes: &'a [u8],
+    /// The offset of the first byte.
+    pub(crate) start: u64,
+    /// The offset after the file, which may be after that of the last byte.
+    pub(crate) file_end: u64,
+}
+
+impl<'a> FileBytes<'a> {
+    /// The offset after the last byte.
+    pub(crate) fn end(&self) -> u64 {
+        self.start + self.bytes.len() as u64
+    }
+
+    /// The verified entry at an offset.
+    #[inline]
+    pub(crate) fn entry(&self, offset: u64, checksums: Checksums) -> Result<Entry<'a>, RecordError> {
+        let rest = self.rest(offset);
+        let room = self.file_end.saturating_sub(offset);
+        if room < BLANK_MIN as u64 {
+            return Ok(Entry::Blank(room as u32));
+        }
+        if let (Some(total), Some(BLANK_MAGIC)) = (u32_at(rest, 0), u32_at(rest, MAGIC_AT)) {
+            return if u64::from(total) == room { Ok(Entry::Blank(total)) } else { Err(RecordError::Size { total }) };
+        }
+        let record = RecordView::parse(rest)?;
+        if record.phys_offset() as u64 != offset {
+            return Err(RecordError::Misplaced(record.phys_offset()));
+        }
+        // Zeros that begin in topic or properties leave lengths and body intact. No entry begins with zeros.
+        let ends_with_zero = record.property_bytes().last().or(record.topic_bytes().last()) == Some(&0);
+        if ends_with_zero && rest[record.size()..].starts_with(&[0; BLANK_MIN]) && !record.property_crc_fits() {
+            return Err(RecordError::Unwritten);
+        }
+        checksums.verify(&record).map(|()| Entry::Record(record))
+    }
+
+    /// The offset of the first entry after the corrupt one at `offset` that passes verification.
+    pub(crate) fn next_intact(&self, mut offset: u64, checksums: Checksums) -> Option<u64> {
+        loop {
+            offset = self.next_entry(offset)?;
+            if self.entry(offset, checksums).is_ok() {
+                return Some(offset);
+            }
+        }
+    }
+
+    /// The offset of the last record that begins before `offset`, found by its header.
+    pub(crate) fn record_before(&self, offset: u64) -> Option<u64> {
+        let len = usize::try_from(offset.checked_sub(self.start)?).ok()?;
+        let before = &self.bytes[..(len + BLANK_MIN).min(self.bytes.len())];
+        memmem::rfind_iter(before, &MAGIC_V1.to_be_bytes()[..3])
+            .filter_map(|at| Some(self.start + at.checked_sub(MAGIC_AT)? as u64))
+            .find(|at| *at < offset && self.entry(*at, Checksums::None).is_ok())
+    }
+
+    /// The next offset with an entry whose lengths and offset are right.
+    ///
+    /// A producer can send a body that looks like records. So what is left of the header decides first, and a body
+    /// whose extent is known is not searched.
+    fn next_entry(&self, offset: u64) -> Option<u64> {
+        let rest = self.rest(offset);
+        let is_entry = |at: &u64| *at < self.end() && self.entry(*at, Checksums::None).is_ok();
+        let declared = u32_at(rest, 0).map(|size| size as usize).filter(|size| *size >= MIN_RECORD);
+        let lengths = declared.into_iter().chain(length_of_parts(rest));
+        if let Some(next) = lengths.map(|len| offset + len as u64).filter(is_entry).min() {
+            return Some(next);
+        }
+        let has_header = rest.get(PHYS_OFFSET..PHYS_OFFSET + 8) == Some(&offset.to_be_bytes());
+        let skipped = match (declared, body_end(rest)) {
+            (Some(size), Some(body)) if has_header && (body..=body + MAX_TRAILER_BYTES).contains(&size) => size,
+            (Some(size), Some(body)) if has_header => size.min(body),
+            _ => 1,
+        };
+        let from = offset + skipped as u64;
+        let find = |magic: &[u8]| {
+            let found = memmem::find_iter(self.rest(from + MAGIC_AT as u64), magic);
+            found.map(|at| from + at as u64).find(is_entry)
+        };
+        // The magic numbers of both versions begin alike.
+        find(&MAGIC_V1.to_be_bytes()[..3]).or_else(|| find(&BLANK_MAGIC.to_be_bytes()))
+    }
+
+    #[inline]
+    fn rest(&self, offset: u64) -> &'a [u8] {
+        let at = offset.checked_sub(self.start).and_then(|at| usize::try_from(at).ok());
+        at.and_then(|at| self.bytes.get(at..)).unwrap_or_default()
+    }
+}
+
+/// The position after the body of the record that `bytes` begin with.
+fn body_end(bytes: &[u8]) -> Option<usize> {
+    let flags = u32_at(bytes, SYS_FLAG)?.cast_signed();
+    let hosts = host_len(flags & sys_flag::BORN_HOST_V6 != 0) + host_len(flags & sys_flag::STORE_HOST_V6 != 0);
+    // Store timestamp, reconsume times and prepared transaction offset.
+    let length_at = BORN_HOST + hosts + 8 + 4 + 8;
+    Some(length_at + 4 + u32_at(bytes, length_at)? as usize)
+}
+
+/// The size of the record that `bytes` begin with, as the lengths of body, topic and properties give it.
+fn length_of_parts(bytes: &[u8]) -> Option<usize> {
+    let after = |at: usize, width: usize| {
+        let len = bytes.get(at..at + width)?.iter().fold(0, |len, byte| len << 8 | usize::from(*byte));
+        Some(at + width + len)
+    };
+    after(after(body_end(bytes)?, Version::of_magic(u32_at(bytes, MAGIC_AT)?)?.topic_len_bytes())?, 2)
+}
+
+#[inline]
+fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
+    bytes.get(at..)?.first_chunk().map(|chunk| u32::from_be_bytes(*chunk))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::{NewRecord, write_blank};
+
+    const START: u64 = 1 << 20;
+
+    fn record(offset: u64, body: &[u8]) -> Vec<u8> {
+        let host = "127.0.0.1:1".parse().unwrap();
+        let record = NewRecord {
+            version: Version::V1,
+            body_crc: crc32(body),
+            queue_id: 1,
+            flag: 0,
+            queue_offset: 7,
+            phys_offset: offset as i64,
+            sys_flag: 0,
+            born_timestamp: 1,
+            born_host: host,
+            store_timestamp: 2,
+            store_host: host,
+            reconsume_times: 0,
+            prepared_transaction_offset: 0,
+            body,
+            topic: "orders",
+            properties: b"TAGS\x01a\x02",
+            crc_property: true,
+        };
+        let mut bytes = vec![0; record.encoded_len()];
+        record.encode(&mut bytes);
+        bytes
+    }
+
+    /// Four records of 512 bytes, each with a forged record in its body, and a blank record.
+    fn file() -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for offset in (START..).step_by(512).take(4) {
+            let mut body = record(offset + 88, b"forged");
+            body.resize(512 - record(0, b"").len(), b'x');
+            bytes.extend(record(offset, &body));
+        }
+        bytes.resize(2100, 0);
+        write_blank(bytes[2048..].first_chunk_mut().unwrap(), 52);
+        bytes
+    }
+
+    fn over(bytes: &[u8]) -> FileBytes<'_> {
+        FileBytes { bytes, start: START, file_end: START + 2100 }
+    }
+
+    #[test]
+    fn any_changed_byte_costs_exactly_its_record() {
+        let intact = file();
+        for at in 0..2048 {
+            for mask in [0x01, 0x02, 0x04, 0x80, 0xff] {
+                let mut bytes = intact.clone();
+                bytes[at] ^= mask;
+                let (file, offset) = (over(&bytes), START + at as u64 / 512 * 512);
+                assert!(file.entry(offset, Checksums::Record).is_err(), "{at} {mask}");
+                assert_eq!(file.next_intact(offset, Checksums::Record), Some(offset + 512), "{at} {mask}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_body_of_a_half_written_record_is_not_searched() {
+        let mut bytes = file();
+        bytes[512 + 300..].fill(0);
+        assert!(over(&bytes).entry(START + 512 + 88, Checksums::Record).is_ok());
+        assert_eq!(over(&bytes).next_intact(START + 512, Checksums::Record), None);
+    }
+
+    #[test]
+    fn zeros_that_begin_in_the_properties_are_found_without_a_checksum() {
+        let mut bytes = file();
+        bytes[500..1024].fill(0);
+        assert_eq!(over(&bytes).entry(START, Checksums::None).err(), Some(RecordError::Unwritten));
+        assert_eq!(over(&bytes).next_intact(START, Checksums::Body), Some(START + 1024));
+    }
+
+    #[test]
+    fn a_blank_record_must_reach_the_end_of_the_file() {
+        let mut bytes = file();
+        assert!(matches!(over(&bytes).entry(START + 2048, Checksums::Body), Ok(Entry::Blank(52))));
+        bytes[2051] = 20;
+        assert!(over(&bytes).entry(START + 2048, Checksums::Body).is_err());
+        assert_eq!(over(&bytes).next_intact(START + 2048, Checksums::Body), None);
+    }
+}
