@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::Write;
 
+use super::corrupt::CorruptRanges;
 use super::deleted::{History, Metadata};
+use super::scan::{self, Corrupt, Walked};
 use super::{CtlError, StoreDir, log};
 use crate::index::{Index, KeyKind};
 use crate::lmq;
@@ -25,26 +27,27 @@ pub struct Findings {
     pub without_queue: usize,
 }
 
-/// Physical offset and size of the units that no record has matched yet, by queue and queue offset.
-type Units = HashMap<(String, i32), HashMap<i64, (i64, i32)>>;
+/// Physical offset, size and number of messages of the units that no record has matched yet, by queue and queue offset.
+type Units = HashMap<(String, i32), HashMap<i64, (i64, i32, i16)>>;
 
 /// By topic and queue id.
 type Histories = BTreeMap<String, BTreeMap<i32, History>>;
 
 /// Compares every record with its unit, every unit with its record, every key with the index, and every index entry
-/// with a record. Prints the differences.
+/// with a record. Prints the differences, and each corrupt range of the log once.
 ///
 /// # Errors
 /// A file that cannot be read, or the output.
 pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError> {
     let mut found = Findings::default();
     let files = store.log_files()?;
-    let mut units = Units::new();
+    let (mut units, mut known) = (Units::new(), 0);
     for queue in store.queues()? {
         let mut by_offset = HashMap::new();
         queue.walk(|entry| {
             if !entry.unit.is_filler() {
-                by_offset.insert(entry.offset, (entry.unit.phys, entry.unit.size));
+                by_offset.insert(entry.offset, (entry.unit.phys, entry.unit.size, entry.count));
+                known = entry.unit.phys.unsigned_abs().max(known);
             }
             Ok(())
         })?;
@@ -59,7 +62,8 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
     let mut histories = Histories::new();
     let mut start = files.first().map_or(0, |file| file.base) as i64;
     let mut indexed = HashSet::new();
-    let (end, stop) = log::walk(&files, |offset, record| {
+    let checksums = store.checksums.map_or_else(|| scan::observed_checksums(&files), Ok)?;
+    let Walked { mut corrupt, end, stop } = scan::walk(&files, checksums, known, |offset, record| {
         found.records += 1;
         let mut complain = |what: String| {
             found.errors += 1;
@@ -71,12 +75,6 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
                 record.queue_offset()
             )
         };
-        if record.phys_offset() as u64 != offset {
-            complain(format!("says that it stands at {}", record.phys_offset()))?;
-        }
-        if !record.body_crc_fits() {
-            complain("the crc of the body does not fit".to_owned())?;
-        }
         let here = (offset as i64, record.size() as i32);
         let own = in_queue(record).then(|| (record.topic(), record.queue_id(), record.queue_offset(), true));
         let light = light_queues(record).map(|(name, place)| (name, lmq::QUEUE_ID, place, false));
@@ -85,7 +83,7 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
             let has_files = queue.is_some();
             let history = histories.entry(topic.to_owned()).or_default().entry(id).or_default();
             history.has_files = has_files;
-            if let Some(queue) = queue.filter(|queue| queue.get(&place) == Some(&here)) {
+            if let Some(queue) = queue.filter(|queue| queue.get(&place).is_some_and(|unit| (unit.0, unit.1) == here)) {
                 queue.remove(&place);
                 history.first_entry.get_or_insert((offset, place));
                 found.units += 1;
@@ -102,11 +100,16 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         Ok(())
     })?;
     report_unmatched(&Metadata::read(store.root()), &histories, &mut units, &mut found, out)?;
+    let has_unit = |phys: u64| units.values().flat_map(HashMap::values).any(|unit| unit.0 == phys as i64);
     match stop {
+        Some(error) if matches!(error, RecordError::Crc | RecordError::Misplaced(_)) || has_unit(end) => {
+            corrupt.push(Corrupt { range: end..u64::MAX, error });
+        }
         // Zeros: nothing was written there yet.
         None | Some(RecordError::Magic(0)) => {}
         Some(error) => writeln!(out, "the log ends at {end}: {error}")?,
     }
+    let mut corrupt = CorruptRanges::new(corrupt);
     if files.is_empty() {
         start = end as i64;
     }
@@ -120,17 +123,20 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
     for pair in files.windows(2).filter(|pair| pair[0].base + pair[0].len != pair[1].base) {
         writeln!(out, "log files are missing between {} and {}", pair[0].path.display(), pair[1].path.display())?;
     }
-    for ((topic, id), queue) in units {
+    for (name @ (topic, id), queue) in &units {
         // Units of expired records, and of records in missing files, are no errors.
-        for (offset, (phys, size)) in queue.into_iter().filter(|(_, (phys, _))| in_files(*phys)) {
-            found.errors += 1;
-            writeln!(out, "unit {topic} {id} {offset}: no such record at {phys} with {size} bytes")?;
+        for (offset, (phys, size, count)) in queue.iter().filter(|(_, (phys, ..))| in_files(*phys)) {
+            if !corrupt.claim(*phys, name, *offset, *count) {
+                found.errors += 1;
+                writeln!(out, "unit {topic} {id} {offset}: no such record at {phys} with {size} bytes")?;
+            }
         }
     }
-    for (hash, phys) in reachable.difference(&indexed).filter(|(_, phys)| in_files(*phys)) {
+    for (hash, phys) in reachable.difference(&indexed).filter(|(_, phys)| in_files(*phys) && !corrupt.contains(*phys)) {
         found.errors += 1;
         writeln!(out, "index entry with hash {hash}: no record with such a key at {phys}")?;
     }
+    found.errors += corrupt.report(&files, out)?;
     writeln!(
         out,
         "records={} units={} indexEntries={} recordsWithoutQueue={} errors={}",
@@ -159,7 +165,7 @@ fn report_unmatched(
                 let what = match queue.as_mut().map(|queue| queue.remove(&place)) {
                     None => "its queue has no files".to_owned(),
                     Some(None) => "has no unit in its queue".to_owned(),
-                    Some(Some((phys, size))) => format!("its unit points to {phys} with {size} bytes"),
+                    Some(Some((phys, size, _))) => format!("its unit points to {phys} with {size} bytes"),
                 };
                 found.errors += 1;
                 writeln!(out, "record at {offset} ({topic} {id} {place}): {what}")?;

@@ -42,6 +42,15 @@ impl LogFile {
         Ok(files)
     }
 
+    /// The log offset after its last byte.
+    pub(super) fn end(&self) -> u64 {
+        self.base.saturating_add(self.len)
+    }
+
+    pub(super) fn file(&self) -> &File {
+        &self.file
+    }
+
     /// Reads the record at an offset of the log into `buffer`. `None` outside of the log.
     pub(super) fn read_at<'b>(&self, offset: u64, buffer: &'b mut Vec<u8>) -> Result<Option<&'b [u8]>, CtlError> {
         let Some(at) = offset.checked_sub(self.base).filter(|at| at + 8 <= self.len) else { return Ok(None) };

@@ -7,6 +7,7 @@
 mod backup;
 mod check;
 pub mod cli;
+mod corrupt;
 mod deleted;
 mod diff;
 mod dledger;
@@ -17,6 +18,8 @@ mod java_tables;
 mod log;
 mod migration;
 mod queues;
+mod ranges;
+mod scan;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,17 +38,20 @@ pub use migration::check_migration;
 use crate::error::StoreError;
 use crate::index::Geometry;
 use crate::queue::TableOptions;
+use crate::record::Checksums;
 use index::IndexDump;
 use log::LogFile;
 use queues::QueueDump;
 
 /// The keys of the configuration that count.
-const KEYS: [&str; 5] = [
+const KEYS: [&str; 7] = [
     "maxHashSlotNum",
     "maxIndexNum",
     "storePathCommitLog",
     "readOnlyCommitLogStorePaths",
     "mappedFileSizeConsumeQueue",
+    "enabledAppendPropCRC",
+    "forceVerifyPropCRC",
 ];
 
 /// Why the tool cannot go on.
@@ -91,6 +97,8 @@ pub struct StoreDir {
     log_dirs: Vec<PathBuf>,
     geometry: Geometry,
     queues: TableOptions,
+    /// `None` without a configuration file.
+    checksums: Option<Checksums>,
 }
 
 impl StoreDir {
@@ -102,9 +110,10 @@ impl StoreDir {
     /// No store is there, or the configuration file cannot be read.
     pub fn open(root: &Path, conf: Option<&Path>) -> Result<StoreDir, CtlError> {
         let mut config = MessageStoreConfig::default();
-        if let Some(path) = conf_file(root, conf) {
+        let conf = conf_file(root, conf);
+        if let Some(path) = &conf {
             let bad = |what: String| CtlError::Bad { path: path.clone(), what };
-            let (properties, _) = config::load::read(&path, &mut [])?;
+            let (properties, _) = config::load::read(path, &mut [])?;
             for key in KEYS {
                 if let Some(value) = properties.get(key) {
                     config.set(key, value).map_err(|error| bad(error.to_string()))?;
@@ -117,7 +126,8 @@ impl StoreDir {
         }
         let geometry = Geometry::new(config.max_hash_slot_num, config.max_index_num);
         let queues = TableOptions::new(root, &config);
-        Ok(StoreDir { root: root.to_owned(), log_dirs, geometry, queues })
+        let checksums = conf.map(|_| scan::configured_checksums(&config));
+        Ok(StoreDir { root: root.to_owned(), log_dirs, geometry, queues, checksums })
     }
 
     /// The directory.

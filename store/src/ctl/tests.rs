@@ -166,6 +166,40 @@ fn a_key_that_is_not_in_the_index_is_found() {
 }
 
 #[test]
+fn a_corrupt_range_is_reported_once_with_its_messages() {
+    let (dir, store) = store(10);
+    let path = dir.path().join("commitlog").join("0".repeat(20));
+    let sound = fs::read(&path).unwrap();
+    let size = u32::from_be_bytes(*sound.first_chunk().unwrap()) as usize;
+    let mut bytes = sound.clone();
+    bytes[size + 3] ^= 1;
+    bytes[4 * size..7 * size].fill(0);
+    bytes[9 * size + 4] ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    let (found, said) = checked(&store);
+    assert_eq!((found.errors, found.records, found.units), (3, 5, 5), "{said}");
+    let lines: Vec<_> = said.lines().map(|line| line.split(": ").next().unwrap()).collect();
+    let expected = [
+        &format!("the commit log is corrupt from {size} to {}", 2 * size),
+        "  affects topic T queue 1 offset 0",
+        &format!("the commit log is corrupt from {} to {}", 4 * size, 7 * size),
+        "  affects topic T queue 0 offsets 2 to 3",
+        "  affects topic T queue 1 offset 2",
+        &format!("the commit log is corrupt from {} to its end", 9 * size),
+        "  affects topic T queue 1 offset 4",
+    ];
+    assert_eq!(lines[..lines.len() - 1], expected);
+
+    // Java leaves older records behind the end of a log that it has truncated.
+    bytes = sound.clone();
+    bytes.copy_within(..size, 11 * size);
+    bytes[11 * size + 28..][..8].copy_from_slice(&(11 * size as u64).to_be_bytes());
+    bytes[11 * size + 56..][..8].fill(0);
+    fs::write(&path, &bytes).unwrap();
+    assert_eq!(checked(&store).0, Findings { errors: 0, records: 10, units: 10, entries: 20, without_queue: 0 });
+}
+
+#[test]
 fn differences() {
     let (dir, a) = store(10);
     // No record of the second store has the time of one of the first.
