@@ -95,6 +95,9 @@ enum Command {
         /// An empty directory for the commit log; repeat it for several disks [default: commitlog in the store]
         #[structopt(long = "commit-log-dir", value_name = "dir", number_of_values = 1, parse(from_os_str))]
         log_dirs: Vec<PathBuf>,
+        /// Restores what is intact of a corrupt backup, and lists the rest; exit code 1 if anything is lost
+        #[structopt(long)]
+        salvage: bool,
     },
     /// Converts a stopped Java broker's topics, groups and offsets from RocksDB (storeType=defaultRocksDB or
     /// configManagerVersion=v2) to JSON files, which Java also reads. Newer JSON files are kept
@@ -164,9 +167,10 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
             let run = VerifyBackup { dir, number: *number, trial_restore: trial_restore.as_deref(), conf };
             ctl::verify_backup(&run, &mut progress(), out).map(|errors| errors == 0)
         }
-        Command::Restore { dir, store, number, log_dirs } => {
+        Command::Restore { dir, store, number, log_dirs, salvage } => {
             let run = Restore { dir, number: *number, store, log_dirs, conf };
-            ctl::restore(&run, &mut progress(), out).map(|errors| errors == 0)
+            let restore = if *salvage { super::backup::salvage } else { ctl::restore };
+            restore(&run, &mut progress(), out).map(|errors| errors == 0)
         }
         Command::ImportRocksdb { dir } => ctl::import_rocksdb(&open(dir)?, out).map(|()| true),
         Command::FromDledger { from, to: None, .. } => {

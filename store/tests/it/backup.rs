@@ -20,7 +20,7 @@ use crate::compaction_support::{COMPACTED, all_of, try_send};
 use crate::faults_support::{message, messages};
 use crate::golden_support::Golden;
 
-const LOG_FILE: u64 = 65_536;
+pub const LOG_FILE: u64 = 65_536;
 const KEYS: &str = "mappedFileSizeCommitLog=65536
 mappedFileSizeConsumeQueue=200
 mapperFileSizeBatchConsumeQueue=460
@@ -36,24 +36,24 @@ deleteWhen=
 ";
 
 /// A directory with `broker.conf`, `store` and `backups`.
-struct Site(tempfile::TempDir);
+pub struct Site(tempfile::TempDir);
 
 impl Site {
-    fn new() -> Site {
+    pub fn new() -> Site {
         let site = Site(tempfile::tempdir().unwrap());
         site.configure("");
         site
     }
 
-    fn configure(&self, more: &str) {
+    pub fn configure(&self, more: &str) {
         fs::write(self.path("broker.conf"), format!("{KEYS}{more}")).unwrap();
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn config(&self, name: &str) -> MessageStoreConfig {
+    pub fn config(&self, name: &str) -> MessageStoreConfig {
         let mut config = MessageStoreConfig::default();
         config::load::read(&self.path("broker.conf"), &mut [&mut config]).unwrap();
         MessageStoreConfig { store_path_root_dir: self.path(name).display().to_string(), ..config }
@@ -64,7 +64,7 @@ impl Site {
         Store::open(StoreOptions { config, store_host, arrived: None, filter_bits: None })
     }
 
-    fn open(&self, name: &str) -> Arc<Store> {
+    pub fn open(&self, name: &str) -> Arc<Store> {
         self.try_open(name).unwrap()
     }
 
@@ -76,21 +76,21 @@ impl Site {
         Ok(String::from_utf8(out).unwrap())
     }
 
-    fn backup(&self) -> String {
+    pub fn backup(&self) -> String {
         self.try_backup(|| {}).unwrap()
     }
 
-    fn backup_error(&self) -> String {
+    pub fn backup_error(&self) -> String {
         self.try_backup(|| {}).unwrap_err().to_string()
     }
 
-    fn try_restore(&self, name: &str, number: Option<u32>) -> Result<usize, CtlError> {
+    pub fn try_restore(&self, name: &str, number: Option<u32>) -> Result<usize, CtlError> {
         let run = Restore { dir: &self.path("backups"), number, store: &self.path(name), log_dirs: &[], conf: None };
         ctl::restore(&run, &mut |_, _| {}, &mut Vec::new())
     }
 
     /// Restores a backup, checks the store, and opens it.
-    fn restore(&self, name: &str, number: Option<u32>) -> Arc<Store> {
+    pub fn restore(&self, name: &str, number: Option<u32>) -> Arc<Store> {
         assert_eq!(self.try_restore(name, number).unwrap(), 0);
         let mut out = Vec::new();
         let found = ctl::check(&StoreDir::open(&self.path(name), None).unwrap(), &mut out).unwrap();
@@ -98,7 +98,7 @@ impl Site {
         self.open(name)
     }
 
-    fn verify(&self) -> usize {
+    pub fn verify(&self) -> usize {
         let (dir, scratch) = (self.path("backups"), self.path("scratch"));
         let run = VerifyBackup { dir: &dir, number: None, trial_restore: Some(&scratch), conf: None };
         let errors = ctl::verify_backup(&run, &mut |_, _| {}, &mut Vec::new()).unwrap();
@@ -107,7 +107,7 @@ impl Site {
     }
 
     /// Runs the program in a shell, after `setup`.
-    fn store_ctl(&self, setup: &str, arguments: &str) -> Output {
+    pub fn store_ctl(&self, setup: &str, arguments: &str) -> Output {
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("{setup}\nexec \"$0\" {arguments}")).arg(env!("CARGO_BIN_EXE_store-ctl"));
         command.current_dir(self.0.path()).output().unwrap()
@@ -118,14 +118,14 @@ impl Site {
     }
 }
 
-fn files(dir: &Path) -> Vec<PathBuf> {
+pub fn files(dir: &Path) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }
 
 /// Sends messages of which a log file holds twenty.
-fn send(store: &Store, topic: &str, count: usize, fill: u8) {
+pub fn send(store: &Store, topic: &str, count: usize, fill: u8) {
     for _ in 0..count {
         store.append(&store.queue_or_create(topic, 0), &message(b"", &[fill; 3100])).unwrap();
     }
@@ -133,7 +133,7 @@ fn send(store: &Store, topic: &str, count: usize, fill: u8) {
 }
 
 /// Lets retention delete all log files but the last.
-fn expire(store: &Store) {
+pub fn expire(store: &Store) {
     store.sync_all().unwrap();
     wait_for("retention", || {
         let segments = store.log().segments().snapshot();
@@ -145,7 +145,7 @@ fn expire(store: &Store) {
     });
 }
 
-fn figure(report: &str, name: &str) -> u64 {
+pub fn figure(report: &str, name: &str) -> u64 {
     let value = report.split_whitespace().find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     value.unwrap_or_else(|| panic!("no {name} in {report}")).parse().unwrap()
 }
@@ -375,10 +375,6 @@ fn what_cannot_be_backed_up_is_rejected() {
     store.close();
     site.configure("mappedFileSizeConsumeQueue=400");
     assert!(site.backup_error().contains("mappedFileSizeConsumeQueue"));
-    site.configure("");
-    let log = File::options().write(true).open(site.path("store/commitlog/00000000000000065536")).unwrap();
-    log.write_all_at(b"rot", 50_000).unwrap();
-    assert!(site.backup_error().contains("corrupt"));
     assert_eq!(site.verify(), 0);
 }
 

@@ -10,6 +10,7 @@ mod golden_support;
 mod load_support;
 
 mod backup;
+mod backup_corrupt;
 mod clean;
 mod closed_by_java;
 mod compaction;

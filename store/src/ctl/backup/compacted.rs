@@ -10,6 +10,7 @@ use config::MessageStoreConfig;
 
 use super::invalid;
 use super::manifest::{EarlierFiles, StoredFile};
+use super::metadata::{self, Table};
 use super::queues::queue_of;
 use super::records::{Next, RecordFile};
 use super::repository::Repository;
@@ -19,7 +20,7 @@ use crate::compacted::layout::{self, STAGING, Sizes};
 use crate::compacted::replace::PLAN;
 use crate::ctl::CtlError;
 use crate::lock::StoreLock;
-use crate::record::BLANK_MIN;
+use crate::record::{BLANK_MIN, Checksums};
 
 /// How long a compaction may take to replace the files of a queue.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -32,22 +33,24 @@ pub(super) fn store(
     repository: &mut Repository,
 ) -> Result<Vec<StoredFile>, CtlError> {
     let mut stored = Vec::new();
+    // First, because older positions only make the next compaction read more. So do missing ones.
+    if let Some(file) = SourceFile::open(&root.join(layout::ROOT).join("position-checkpoint"))?
+        && let Table::Text(text) = metadata::load(&file.path)?
+    {
+        stored.push(metadata::store_text(&file, file.name(root)?, &text, repository)?);
+    }
     let mut store = |file: &SourceFile, end: u64| {
         let name = file.name(root)?;
         stored.push(file.stored_as(name, file.store(end, earlier.chunks(name), repository)?));
         Ok::<(), CtlError>(())
     };
-    // First, because older positions only make the next compaction read more.
-    if let Some(positions) = SourceFile::open(&root.join(layout::ROOT).join("position-checkpoint"))? {
-        store(&positions, positions.len())?;
-    }
     let [logs, _] = layout::of_kinds(root);
     for topic_dir in list_dirs(&logs)? {
         for dir in list_dirs(&topic_dir)?.into_iter().filter(|dir| queue_of(dir).is_some()) {
             for (base, file) in open_queue(root, dir)? {
                 check_len(&file.path, file.len(), "compactionMappedFileSize", Sizes::of(config).log as u64)?;
-                let records = RecordFile { base, file };
-                match records.scan(base, drop)? {
+                let records = RecordFile { base, file, checksums: Checksums::Body };
+                match records.scan_intact()? {
                     (end, Next::Blank) => store(&records.file, end - base + BLANK_MIN as u64)?,
                     (end, _) if end > base => store(&records.file, end - base)?,
                     _ => {}

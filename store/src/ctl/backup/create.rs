@@ -1,6 +1,6 @@
 //! `store-ctl backup`: adds a backup to a directory, in the steps that [`super`] lists.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::Write;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use config::MessageStoreConfig;
 
+use super::expiry::{self, Coverage};
 use super::log::{Lineage, SourceLog};
 use super::manifest::{CONF, EarlierFiles, Manifest, StoredFile, StoredLog, len_of};
 use super::point::RecoveryPoint;
@@ -17,7 +18,7 @@ use super::{Progress, compacted, invalid, queues, settings};
 use crate::abort::AbortFile;
 use crate::checkpoint::Checkpoint;
 use crate::clock::now_millis;
-use crate::ctl::{CtlError, conf_file, log_dirs};
+use crate::ctl::{CtlError, conf_file, log_dirs, ranges, scan};
 use crate::deletions::Deletions;
 use crate::json_file::{JsonFile, Loaded};
 
@@ -37,7 +38,7 @@ pub struct Backup<'a> {
     pub dir: &'a Path,
     /// The broker's configuration file, as for [`crate::ctl::StoreDir::open`].
     pub conf: Option<&'a Path>,
-    /// The number of backups that stay, including the new one.
+    /// The number of backups that stay, including the new one. Those with messages that it lacks stay too.
     pub keep: NonZeroUsize,
     /// Whether the whole commit log is read, and not only what the previous backup lacks.
     pub full: bool,
@@ -47,20 +48,23 @@ pub struct Backup<'a> {
 /// the total.
 ///
 /// # Errors
-/// The directory is in use or has backups of another store, the store is corrupt or does not fit the configuration, or
-/// a file cannot be read or written. The earlier backups stay as they are.
+/// The directory is in use or has backups of another store, the store is incomplete, has unusable metadata or does not
+/// fit the configuration, or a file cannot be read or written. The earlier backups stay as they are.
 pub fn backup(run: &Backup<'_>, progress: &mut dyn FnMut(u64, u64), out: &mut dyn Write) -> Result<(), CtlError> {
     let source = Source::open(run.store, run.conf)?;
     source.check_outside(run.dir)?;
     let mut repository = Repository::create(run.dir)?;
-    let mut previous = None;
+    repository.remove_unused_holds()?;
+    let (mut previous, mut coverage) = (None, BTreeMap::new());
     // All are read, because the chunks of one that is corrupt must not be removed as unused.
     for number in repository.numbers()? {
-        previous = Some((number, repository.manifest(number)?));
+        let manifest = repository.manifest(number)?;
+        coverage.insert(number, Coverage::of(&manifest.commit_log));
+        previous = Some((number, manifest));
     }
     let number = previous.as_ref().map_or(Some(1), |(number, _)| number.checked_add(1));
     let number = number.ok_or_else(|| invalid(run.dir, "the backup numbers are used up: name an empty directory"))?;
-    let previous = previous.map(|(_, manifest)| manifest);
+    let (previous_number, previous) = previous.unzip();
     if let Some(previous) = &previous {
         retry(|| source.is_origin_of(previous, &repository), out)?.then_some(()).ok_or_else(|| {
             let what = "this directory has backups of another store, or the broker has lost its data since. Restore \
@@ -70,20 +74,34 @@ pub fn backup(run: &Backup<'_>, progress: &mut dyn FnMut(u64, u64), out: &mut dy
     }
     source.wait_for_commit();
     let earlier = previous.as_ref().filter(|_| !run.full);
-    let copied = retry(|| source.copy(earlier, &mut repository, progress), out).and_then(|copied| {
+    let copied = retry(|| source.copy(previous.as_ref(), earlier, &mut repository, progress), out).and_then(|copied| {
+        // First, because no later run would see the truncation.
+        previous_number.filter(|_| copied.truncated).map_or(Ok(()), |previous| repository.hold(previous))?;
         repository.commit(number, &copied.manifest)?;
-        repository.expire(run.keep).map(|()| copied)
+        let held = expiry::expire(&repository, &coverage, &copied.manifest.commit_log.corrupt, run.keep)?;
+        Ok((copied, held))
     });
     // Also after an error, which may be a full disk.
     let kept = repository.remove_unused_chunks();
-    let (Copied { manifest, common_end }, kept) = (copied?, kept?);
-    if earlier.is_some_and(|earlier| common_end < earlier.commit_log.range().end) {
+    let ((Copied { manifest, common_end, truncated, replaced }, held), kept) = (copied?, kept?);
+    if truncated {
+        let place = if earlier.is_some() { format!(" after offset {common_end}") } else { String::new() };
         writeln!(
             out,
-            "warning: the commit log differs from the previous backup after offset {common_end}, as after a failover \
-             or a restore"
+            "warning: the commit log differs from the previous backup{place}, as after a failover or a restore"
         )?;
     }
+    for range in &manifest.commit_log.corrupt {
+        writeln!(
+            out,
+            "warning: the commit log is corrupt from {} to {}, and was copied as it is",
+            range.start, range.end
+        )?;
+    }
+    for name in replaced {
+        writeln!(out, "warning: {name} is corrupt; the backup has the copy that a broker would load")?;
+    }
+    held.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     match (&source.conf, run.conf) {
         (None, _) => {
             writeln!(out, "warning: found no broker.conf, and assumed the default settings and paths; see --conf")?;
@@ -131,6 +149,10 @@ struct Copied {
     manifest: Manifest,
     /// The log before this offset was not read.
     common_end: u64,
+    /// Whether the log was truncated since the previous backup.
+    truncated: bool,
+    /// The corrupt metadata files for which another copy was stored.
+    replaced: Vec<String>,
 }
 
 impl<'a> Source<'a> {
@@ -174,8 +196,10 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// `earlier` is the `previous` backup if its chunks are reused.
     fn copy(
         &self,
+        previous: Option<&Manifest>,
         earlier: Option<&Manifest>,
         repository: &mut Repository,
         progress: &mut dyn FnMut(u64, u64),
@@ -194,11 +218,12 @@ impl<'a> Source<'a> {
         let topics: HashSet<&str> = queues.iter().map(|queue| &*queue.topic).chain(compacted_topics).collect();
         deletions.retain(|topic, _| topics.contains(&**topic));
 
+        queues.iter().for_each(|queue| log.expect_record(queue.log_offset));
         let point = RecoveryPoint::find(root, &mut log)?;
         if queues.iter().any(|queue| queue.log_offset >= log.range().end.max(1)) {
             return Err(log.incomplete(log.range().end));
         }
-        let (time, graceful_shutdown) = (now_millis(), point.graceful_shutdown);
+        let (time, graceful_shutdown, replaced) = (now_millis(), point.graceful_shutdown, point.replaced());
 
         match self.conf.as_deref().map(SourceFile::open).transpose()?.flatten() {
             Some(conf) => {
@@ -209,14 +234,19 @@ impl<'a> Source<'a> {
             None => settings::check_defaults(root, &log, &queues)?,
         }
         files.extend(point.store(&earlier_files, repository)?);
+        let changed = previous.map_or(Ok(None), |previous| log.changed_end(&previous.commit_log))?;
         let common_end = log.common_end(earlier_log, repository)?;
         let mut progress = Progress::new(progress, log.range().end - common_end);
         let commit_log = log.store((earlier_log, common_end), repository, &mut progress)?;
         progress.finish();
+        // Corrupt bytes explain a difference too, unless the log has become shorter.
+        let truncated = changed.is_some_and(|changed| {
+            changed.end > commit_log.range().end || ranges::overlap(&commit_log.corrupt, &changed) == 0
+        });
         let broker_name = self.broker_name()?;
         let manifest =
             Manifest { time, broker_name, graceful_shutdown, commit_log, files, queues, deletions, dispatched };
-        Ok(Copied { manifest, common_end })
+        Ok(Copied { manifest, common_end, truncated, replaced })
     }
 
     /// Returns the log up to its current end, and the offset before which its records are in the queues' files.
@@ -231,7 +261,7 @@ impl<'a> Source<'a> {
             return Err(invalid(self.root, what));
         }
         let dispatched = checkpoint.map_or(0, |checkpoint| checkpoint.logics_phys_offset.get().unsigned_abs());
-        let mut log = SourceLog::open(&self.log_dirs, dispatched)?;
+        let mut log = SourceLog::open(&self.log_dirs, scan::configured_checksums(&self.config), dispatched)?;
         log.advance(crc_from)?;
         Ok((log, dispatched))
     }

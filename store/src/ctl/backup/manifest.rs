@@ -50,6 +50,9 @@ pub(super) struct StoredLog {
     pub(super) file_len: u64,
     /// The chunks of each file. A chunk has whole records, and all files but the last end in a blank record's head.
     pub(super) files: Vec<Vec<Chunk>>,
+    /// The ranges that had no intact record in the store, in order. Their bytes are in chunks of their own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) corrupt: Vec<Range<u64>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -135,11 +138,12 @@ impl Manifest {
     }
 
     fn validate(&self) -> Result<(), String> {
-        let StoredLog { start, file_len, files } = &self.commit_log;
+        let StoredLog { start, file_len, files, corrupt } = &self.commit_log;
         let is_aligned = (1..=i32::MAX as u64).contains(file_len) && start.is_multiple_of(*file_len);
         let fits = |chunks: &Vec<Chunk>| (1..=*file_len).contains(&len_of(chunks));
         let has_valid_files = files.is_empty() || is_aligned && files.iter().all(fits);
-        if *start > MAX_OFFSET || !has_valid_files {
+        let is_sorted = corrupt.iter().flat_map(|range| [range.start, range.end]).is_sorted();
+        if *start > MAX_OFFSET || !has_valid_files || !is_sorted {
             return Err("the manifest has an invalid commit log".to_owned());
         }
         if let Some(chunk) = self.chunks().find(|chunk| chunk.len as usize > MAX_CHUNK_LEN) {
@@ -165,6 +169,16 @@ impl StoredLog {
     pub(super) fn file(&self, base: u64) -> &[Chunk] {
         let at = base.checked_sub(self.start).and_then(|distance| distance.checked_div(self.file_len));
         at.and_then(|at| self.files.get(usize::try_from(at).ok()?)).map_or(&[], Vec::as_slice)
+    }
+
+    /// The chunk with an offset, and the offsets of all its bytes.
+    pub(super) fn chunk_at(&self, offset: u64) -> Option<(Chunk, Range<u64>)> {
+        let mut end = offset - offset.checked_rem(self.file_len)?;
+        self.file(offset).iter().find_map(|chunk| {
+            let start = end;
+            end += u64::from(chunk.len);
+            (offset < end).then_some((*chunk, start..end))
+        })
     }
 
     pub(super) fn range(&self) -> Range<u64> {

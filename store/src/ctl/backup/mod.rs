@@ -14,17 +14,21 @@
 //!
 //! Consume queues, index and timer wheel are not copied: [`rebuild`] derives them from the logs during a restore.
 //! [`repository`] has the layout of the backup directory, and what a crash of the tool leaves there.
+//! [`expiry`] decides which backups stay.
 
 mod compacted;
 mod create;
+mod expiry;
 mod log;
 mod manifest;
+mod metadata;
 mod point;
 mod queues;
 mod rebuild;
 mod records;
 mod repository;
 mod restore;
+mod salvage;
 mod settings;
 mod source_file;
 mod verify;
@@ -34,6 +38,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 pub use self::create::{Backup, backup};
+pub(super) use self::restore::salvage;
 pub use self::restore::{Restore, restore};
 pub use self::verify::{VerifyBackup, list_backups, verify_backup};
 use super::CtlError;

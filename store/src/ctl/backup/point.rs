@@ -4,12 +4,14 @@
 //! changed, the store had exactly these files when the log had this end. That takes about a millisecond, so it soon
 //! succeeds even while the broker keeps saving files.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use super::invalid;
 use super::log::SourceLog;
 use super::manifest::{EarlierFiles, StoredFile};
+use super::metadata::{self, Table};
 use super::repository::Repository;
 use super::source_file::{SourceFile, metadata_of};
 use crate::abort::AbortFile;
@@ -30,6 +32,8 @@ pub(super) struct RecoveryPoint {
     metadata: Vec<MetadataFile>,
     /// Whether the store had no `abort`.
     pub(super) graceful_shutdown: bool,
+    /// The texts that a broker would load in the place of corrupt files, by their paths in the store.
+    replacements: BTreeMap<String, String>,
 }
 
 struct MetadataFile {
@@ -57,10 +61,16 @@ impl RecoveryPoint {
                 && metadata.iter().all(MetadataFile::is_unchanged)
                 && abort.read()? == stop
             {
-                return Ok(RecoveryPoint { root: root.to_owned(), metadata, graceful_shutdown: stop.is_none() });
+                let (graceful_shutdown, replacements) = (stop.is_none(), load_tables(root, &metadata)?);
+                return Ok(RecoveryPoint { root: root.to_owned(), metadata, graceful_shutdown, replacements });
             }
         }
         Err(invalid(&root.join("config"), format!("the files have changed without a pause for {SEARCH_TIMEOUT:?}")))
+    }
+
+    /// The paths of the corrupt files for which another copy is stored.
+    pub(super) fn replaced(&self) -> Vec<String> {
+        self.replacements.keys().cloned().collect()
     }
 
     /// Stores the metadata, and the timer log as it is now. Recovery removes its records of later messages.
@@ -72,6 +82,10 @@ impl RecoveryPoint {
         let (mut stored, mut checkpointed) = (Vec::new(), 0);
         for MetadataFile { file, content } in &self.metadata {
             let name = file.name(&self.root)?;
+            if let Some(text) = self.replacements.get(name) {
+                stored.push(metadata::store_text(file, name, text, repository)?);
+                continue;
+            }
             if let ("config/timercheck", Some(content)) = (name, content) {
                 checkpointed = Marks::decode(content).map_or(0, |marks| u64::try_from(marks.log_end).unwrap_or(0));
             }
@@ -97,6 +111,31 @@ impl MetadataFile {
     fn is_unchanged(&self) -> bool {
         small_content(&self.file).is_ok_and(|content| content == self.content) && self.file.is_unchanged()
     }
+}
+
+/// Loads the tables as startup does, and returns the texts that are not those of their files.
+fn load_tables(root: &Path, opened: &[MetadataFile]) -> Result<BTreeMap<String, String>, CtlError> {
+    let by_name = opened.iter().map(|opened| Ok((opened.file.name(root)?, &opened.file)));
+    let by_name = by_name.collect::<Result<BTreeMap<_, _>, CtlError>>()?;
+    let mut replacements = BTreeMap::new();
+    for name in metadata::tables(by_name.keys().copied()) {
+        let (path, file) = (root.join(name), by_name.get(name));
+        let table = metadata::load(&path)?;
+        // What the broker has saved since is later than the recovery point.
+        if file.map_or_else(|| path.exists(), |file| !file.is_unchanged()) {
+            continue;
+        }
+        match (table, file) {
+            (Table::Unusable, _) => {
+                return Err(invalid(&path, format!("{}: repair or remove them", metadata::UNUSABLE)));
+            }
+            (Table::Text(text), Some(file)) if !metadata::is_source_of(file, &text)? => {
+                replacements.insert(name.to_owned(), text);
+            }
+            _ => {}
+        }
+    }
+    Ok(replacements)
 }
 
 /// The end of the records in a file of the timer log, which has some up to `known`. Those after the checkpoint count
@@ -135,7 +174,8 @@ fn metadata_paths(root: &Path) -> Result<Vec<PathBuf>, CtlError> {
 
 fn collect_files(path: PathBuf, depth: usize, paths: &mut Vec<PathBuf>) -> Result<(), CtlError> {
     // Unfinished saves, and the lock of a RocksDB database.
-    if path.extension().is_some_and(|extension| extension == "tmp") || path.ends_with("LOCK") {
+    let is_transient = path.extension().is_some_and(|extension| extension == "tmp") || path.ends_with("LOCK");
+    if is_transient || metadata::is_sidecar(&path) {
         return Ok(());
     }
     match metadata_of(&path)? {

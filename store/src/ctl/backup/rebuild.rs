@@ -14,12 +14,12 @@ use config::{BrokerRole, FlushDiskType, Live, MessageStoreConfig};
 
 use super::manifest::{CONF, Manifest, QueueEnd};
 use super::restore::Restore;
-use super::{Progress, compacted, invalid, settings};
+use super::{Progress, compacted, invalid, salvage, settings};
 use crate::abort::AbortFile;
 use crate::checkpoint::Checkpoint;
 use crate::compacted::layout;
 use crate::ctl::deleted::Metadata;
-use crate::ctl::{CtlError, read_error};
+use crate::ctl::{CtlError, ranges, read_error, scan};
 use crate::deletions::Deletions;
 use crate::lmq::is_lmq;
 use crate::record::RecordView;
@@ -34,10 +34,17 @@ const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 pub(super) struct Rebuilt {
     /// The number of consume queues that were compared with those of the original store.
     pub(super) queues: usize,
-    /// A line for each that differs.
+    /// A line for each that differs, and for what was lost.
     pub(super) differences: Vec<String>,
     /// What the operator must change in the configuration.
     pub(super) advice: Vec<String>,
+}
+
+/// Whether the restored files may have corrupt bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Intact,
+    Corrupt,
 }
 
 /// `root` has the files of the backup.
@@ -45,6 +52,7 @@ pub(super) fn rebuild(
     manifest: &Manifest,
     root: &Path,
     run: &Restore<'_>,
+    condition: Condition,
     progress: &mut Progress<'_>,
 ) -> Result<Rebuilt, CtlError> {
     let own_conf = Some(root.join(CONF)).filter(|path| path.exists());
@@ -66,17 +74,39 @@ pub(super) fn rebuild(
         |end: &&QueueEnd| is_current(&end.topic) && end.log_offset < log.end && (has_lmqs || !is_lmq(&end.topic));
     let ends: Vec<&QueueEnd> = manifest.queues.iter().filter(is_expected).collect();
 
+    let mut lost = match condition {
+        Condition::Intact => Vec::new(),
+        Condition::Corrupt => {
+            salvage::lost_ranges(&config.commit_log_dirs(), scan::configured_checksums(&config), log.end)?
+        }
+    };
+    if !lost.is_empty() {
+        // After a crash, recovery takes corrupt bytes for the end of the log unless a checkpoint covers them.
+        recover(MessageStoreConfig { enable_compaction: false, ..config.clone() }, log.start, progress)?.close();
+    }
     abort.create(log.end)?;
     let store = recover(config.clone(), log.start, progress)?;
     let found = store.log_range();
-    if found != log && !(found.is_empty() && log.is_empty()) {
+    if !lost.is_empty() && found.end < log.end {
+        lost.retain(|range| range.start < found.end);
+        ranges::push(&mut lost, found.end..log.end);
+    } else if found != log && !(found.is_empty() && log.is_empty()) {
         return Err(invalid(run.store, format!("the commit log should have the offsets {log:?}, but has {found:?}")));
     }
     drop_deleted_topics(&store, manifest, root)?;
-    let mut differences = Vec::new();
+    let mut differences: Vec<_> =
+        lost.iter().map(|range| format!("lost: the commit log from {} to {}", range.start, range.end)).collect();
     for end in &ends {
-        if end.log_offset < log.start || end.entry().unit.is_filler() {
+        if end.entry().unit.is_filler() {
             restore_expired(&store, end)?;
+            reserve_offsets(&store, end, found.end)?;
+        } else if end.log_offset < log.start {
+            restore_expired(&store, end)?;
+        } else if ranges::position(&lost, end.log_offset).is_some() {
+            if !reserve_offsets(&store, end, found.end)? {
+                let QueueEnd { topic, id, offset, .. } = end;
+                differences.push(format!("queue {topic} {id} has lost its end, and reuses offsets up to {offset}"));
+            }
         } else if !has_entry(&store, end) {
             let QueueEnd { topic, id, offset, log_offset, .. } = end;
             differences.push(format!("queue {topic} {id} lacks its offset {offset}, the record at {log_offset}"));
@@ -92,9 +122,12 @@ pub(super) fn rebuild(
     if abort.read()?.is_some() {
         return Err(invalid(run.store, "the store could not be flushed: is the disk full?"));
     }
+    if !lost.is_empty() {
+        differences.extend(salvage::lost_messages(root, log.start, &lost)?);
+    }
     if !manifest.graceful_shutdown {
         // The broker then replays the pops and deliveries that its saved files lack.
-        abort.create(log.end)?;
+        abort.create(found.end)?;
     }
     Ok(Rebuilt { queues: ends.len(), differences, advice })
 }
@@ -192,6 +225,24 @@ fn restore_expired(store: &Store, end: &QueueEnd) -> Result<(), CtlError> {
         queue.flush()?;
     }
     Ok(())
+}
+
+/// Extends a queue whose last messages are lost to the end that it had, and returns whether that was possible.
+fn reserve_offsets(store: &Store, end: &QueueEnd, log_end: u64) -> Result<bool, CtlError> {
+    let (queue, entry) = (store.queue_or_create(&end.topic, end.id), end.entry());
+    if queue.max_offset() >= entry.next_offset() {
+        return Ok(true);
+    }
+    // Recovery would remove an entry that points behind the log.
+    let has_place = !entry.unit.is_filler() && entry.unit.end().unsigned_abs() <= log_end;
+    if end.batch.is_none() {
+        queue.begin_empty(if has_place { entry.offset } else { entry.next_offset() })?;
+    }
+    if has_place {
+        queue.append(&entry, end.batch.is_some(), None)?;
+    }
+    queue.flush()?;
+    Ok(queue.max_offset() >= entry.next_offset())
 }
 
 /// Whether a rebuilt queue has the entry, or has restarted at offset 0 since.

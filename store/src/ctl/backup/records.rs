@@ -6,7 +6,7 @@ use super::invalid;
 use super::manifest::MAX_CHUNK_LEN;
 use super::source_file::SourceFile;
 use crate::ctl::CtlError;
-use crate::record::{BLANK_MAGIC, BLANK_MIN, Entry, RecordError};
+use crate::record::{BLANK_MAGIC, BLANK_MIN, Checksums, Entry, FileBytes, RecordError};
 
 /// The bytes that a search for the end reads at a time.
 const SCAN_LEN: usize = 256 << 10;
@@ -16,6 +16,7 @@ pub(super) struct RecordFile {
     /// The log offset of its first byte.
     pub(super) base: u64,
     pub(super) file: SourceFile,
+    pub(super) checksums: Checksums,
 }
 
 /// What follows the records that were read.
@@ -49,12 +50,9 @@ impl RecordFile {
         let mut at = 0;
         let next = loop {
             let (offset, head) = (range.start + at as u64, head_of(&buffer[at..]));
-            let error = match (Entry::read(&buffer[at..]), head) {
+            let bytes = FileBytes { bytes: buffer, start: range.start, file_end: self.end() };
+            let error = match (bytes.entry(offset, self.checksums), head) {
                 (Ok(Entry::Blank(_)), _) | (_, Some((_, BLANK_MAGIC))) => break Next::Blank,
-                (Ok(Entry::Record(record)), _) if record.phys_offset() as u64 != offset => {
-                    RecordError::Misplaced(record.phys_offset())
-                }
-                (Ok(Entry::Record(record)), _) if !record.body_crc_fits() => RecordError::Crc,
                 (Ok(Entry::Record(record)), _) => {
                     each(offset..offset + record.size() as u64);
                     at += record.size();
@@ -82,32 +80,44 @@ impl RecordFile {
         Ok(Some(buffer).filter(|record| !record.is_empty()))
     }
 
-    /// Reads from a record to the end of the file's records. Returns that offset, and what is there.
-    ///
-    /// # Errors
-    /// An invalid record that another one follows: it is corrupt, not an append in progress.
+    /// Reads from an offset as long as there are records. Returns the offset after them, and what is there.
     pub(super) fn scan(&self, from: u64, mut each: impl FnMut(Range<u64>)) -> Result<(u64, Next), CtlError> {
         let (mut at, mut buffer) = (from, Vec::new());
         loop {
             let next = self.read(at..self.end(), SCAN_LEN, &mut buffer, &mut each)?;
             at += buffer.len() as u64;
-            match next {
-                Next::Unread => {}
-                Next::Invalid(error) if self.is_followed(at)? => {
-                    // Its append may have finished since it was read.
-                    self.record_at(at)?.ok_or_else(|| self.corrupt(at, error))?;
-                }
-                Next::Blank | Next::Invalid(_) => return Ok((at, next)),
+            if next != Next::Unread {
+                return Ok((at, next));
             }
         }
     }
 
-    pub(super) fn corrupt(&self, offset: u64, error: RecordError) -> CtlError {
-        invalid(&self.file.path, format!("the log is corrupt or was truncated at offset {offset}: {error}"))
+    /// As [`RecordFile::scan`], for the whole file.
+    ///
+    /// # Errors
+    /// An invalid record that another one follows: it is corrupt, not an append in progress.
+    pub(super) fn scan_intact(&self) -> Result<(u64, Next), CtlError> {
+        let mut found = self.scan(self.base, drop)?;
+        while let (at, Next::Invalid(error)) = found
+            && self.is_followed(at)?
+        {
+            // Its append may have finished since it was read.
+            found = self.scan(at, drop)?;
+            if matches!(found, (end, Next::Invalid(_)) if end == at) {
+                let what = format!("the log is corrupt or was truncated at offset {at}: {error}");
+                return Err(invalid(&self.file.path, what));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The offset of the first intact entry after a corrupt one; the end of the file without one.
+    pub(super) fn skip_corrupt(&self, offset: u64) -> Result<u64, CtlError> {
+        Ok(self.file.next_intact(self.base, offset..self.end(), self.checksums)?.unwrap_or(self.end()))
     }
 
     /// Whether the size field at an offset leads to a valid record.
-    fn is_followed(&self, offset: u64) -> Result<bool, CtlError> {
+    pub(super) fn is_followed(&self, offset: u64) -> Result<bool, CtlError> {
         let mut head = Vec::new();
         self.file.read(offset - self.base, (self.end() - offset).min(BLANK_MIN as u64) as usize, &mut head)?;
         match head_of(&head) {

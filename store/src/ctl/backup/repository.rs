@@ -3,6 +3,7 @@
 //! ```text
 //! backup.lock                  locked exclusively by a backup, and shared by readers
 //! backup-NUMBER.json           the manifest of each backup
+//! backup-NUMBER.hold           empty; this backup does not expire
 //! chunks/CRC32-LENGTH-VARIANT  parts of files, shared by the backups; never changed
 //! ```
 //!
@@ -13,7 +14,6 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
-use std::num::NonZeroUsize;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -26,6 +26,7 @@ use crate::dirs::sync_dir;
 
 const LOCK: &str = "backup.lock";
 const CHUNKS: &str = "chunks";
+const HOLD: &str = "hold";
 /// Backups have messages and passwords.
 const FILE_MODE: u32 = 0o600;
 /// Enough for a log of 10 TB and a million queues.
@@ -123,9 +124,31 @@ impl Repository {
             .map_err(|source| read_error(&path, source))
     }
 
-    /// Removes all but the newest backups.
-    pub(super) fn expire(&self, keep: NonZeroUsize) -> Result<(), CtlError> {
-        for number in self.numbers()?.into_iter().rev().skip(keep.get()) {
+    /// Keeps a backup from expiring.
+    pub(super) fn hold(&self, number: u32) -> Result<(), CtlError> {
+        let path = self.manifest_path(number).with_extension(HOLD);
+        let created = File::options().write(true).create(true).truncate(false).mode(FILE_MODE).open(&path);
+        created.and_then(|_| sync_dir(&self.dir)).map_err(|source| read_error(&path, source))
+    }
+
+    pub(super) fn is_held(&self, number: u32) -> Result<bool, CtlError> {
+        let path = self.manifest_path(number).with_extension(HOLD);
+        path.try_exists().map_err(|source| read_error(&path, source))
+    }
+
+    /// Removes the holds of backups that were dropped, because their numbers may be used again.
+    pub(super) fn remove_unused_holds(&self) -> Result<(), CtlError> {
+        for path in list(&self.dir)?.iter().filter(|path| path.extension().is_some_and(|ending| ending == HOLD)) {
+            if path.with_extension("json").try_exists().is_ok_and(|exists| !exists) {
+                fs::remove_file(path).map_err(|source| read_error(path, source))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the manifests of some backups.
+    pub(super) fn remove<'a>(&self, numbers: impl IntoIterator<Item = &'a u32>) -> Result<(), CtlError> {
+        for &number in numbers {
             let path = self.manifest_path(number);
             fs::remove_file(&path).map_err(|source| read_error(&path, source))?;
         }
@@ -181,7 +204,7 @@ impl Repository {
         fs::metadata(self.chunk_path(chunk)).is_ok_and(|found| found.len() == u64::from(chunk.len))
     }
 
-    /// Reads a chunk into `buffer`, and checks it.
+    /// Reads a chunk into `buffer`, and checks it. After an error `buffer` has the bytes that could be read.
     pub(super) fn read(&self, chunk: Chunk, buffer: &mut Vec<u8>) -> Result<(), CtlError> {
         let path = self.chunk_path(chunk);
         read_up_to(&path, u64::from(chunk.len) + 1, buffer).map_err(|source| read_error(&path, source))?;
@@ -196,11 +219,11 @@ impl Repository {
         self.written
     }
 
-    fn manifest_path(&self, number: u32) -> PathBuf {
+    pub(super) fn manifest_path(&self, number: u32) -> PathBuf {
         self.dir.join(format!("backup-{number:06}.json"))
     }
 
-    fn chunk_path(&self, Chunk { crc32, len, variant }: Chunk) -> PathBuf {
+    pub(super) fn chunk_path(&self, Chunk { crc32, len, variant }: Chunk) -> PathBuf {
         self.dir.join(CHUNKS).join(format!("{crc32:08x}-{len}-{variant}"))
     }
 }
@@ -212,11 +235,11 @@ fn chunk_named(path: &Path) -> Option<Chunk> {
 }
 
 fn read_up_to(path: &Path, limit: u64, buffer: &mut Vec<u8>) -> io::Result<()> {
+    buffer.clear();
     // Opening a pipe would block.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    buffer.clear();
     File::open(path)?.take(limit).read_to_end(buffer).map(drop)
 }
 

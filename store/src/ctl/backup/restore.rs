@@ -9,10 +9,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::manifest::{Chunk, Manifest, len_of};
-use super::rebuild::{self, Rebuilt};
+use super::manifest::{CONF, Chunk, Manifest, len_of};
+use super::rebuild::{self, Condition, Rebuilt};
 use super::repository::Repository;
-use super::{Progress, create_private_dir, invalid, is_empty};
+use super::{Progress, create_private_dir, invalid, is_empty, metadata};
 use crate::check::UNFINISHED_RESTORE;
 use crate::ctl::{CtlError, list, read_error};
 use crate::dirs::sync_dir;
@@ -33,14 +33,44 @@ pub struct Restore<'a> {
     pub conf: Option<&'a Path>,
 }
 
-/// Restores a backup, and reports that to `out`. Returns the number of consume queues that differ from those of the
-/// original store. `progress` gets the number of bytes that were written and then dispatched, and the total.
+/// What a restore does with a chunk that is corrupt or missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnCorrupt {
+    Fail,
+    /// Writes the bytes that are left, and zeros for the others.
+    Salvage,
+}
+
+/// The chunks that were salvaged.
+#[derive(Default)]
+struct Salvaged<'a> {
+    /// A line for each.
+    errors: Vec<String>,
+    /// The paths of their files, except those of the commit log.
+    files: Vec<&'a str>,
+}
+
+/// Restores a backup, and reports that to `out`. Returns the number of differences from the original store: consume
+/// queues that differ, and what was lost. `progress` gets the number of bytes that were written and then dispatched,
+/// and the total.
 ///
 /// # Errors
 /// A directory is not empty, the backup is corrupt, or a file cannot be read or written. No broker starts on what is
 /// left.
 pub fn restore(run: &Restore<'_>, progress: &mut dyn FnMut(u64, u64), out: &mut dyn Write) -> Result<usize, CtlError> {
-    let rebuilt = restore_files(run, progress, out)?;
+    advise(&restore_files(run, OnCorrupt::Fail, progress, out)?, out)
+}
+
+/// As [`restore`], but restores what is intact of a corrupt backup.
+pub(crate) fn salvage(
+    run: &Restore<'_>,
+    progress: &mut dyn FnMut(u64, u64),
+    out: &mut dyn Write,
+) -> Result<usize, CtlError> {
+    advise(&restore_files(run, OnCorrupt::Salvage, progress, out)?, out)
+}
+
+fn advise(rebuilt: &Rebuilt, out: &mut dyn Write) -> Result<usize, CtlError> {
     rebuilt.advice.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     Ok(rebuilt.differences.len())
 }
@@ -48,6 +78,7 @@ pub fn restore(run: &Restore<'_>, progress: &mut dyn FnMut(u64, u64), out: &mut 
 /// As [`restore`], but leaves the advice to the caller.
 pub(super) fn restore_files(
     run: &Restore<'_>,
+    on_corrupt: OnCorrupt,
     progress: &mut dyn FnMut(u64, u64),
     out: &mut dyn Write,
 ) -> Result<Rebuilt, CtlError> {
@@ -58,8 +89,19 @@ pub(super) fn restore_files(
     let log_dirs = if run.log_dirs.is_empty() { vec![staging.join("commitlog")] } else { run.log_dirs.to_vec() };
     let log = manifest.commit_log.range();
     let mut progress = Progress::new(progress, len_of(manifest.chunks()) + (log.end - log.start));
-    write_files(&manifest, &repository, &staging, &log_dirs, &mut progress)?;
-    let rebuilt = rebuild::rebuild(&manifest, &staging, run, &mut progress)?;
+    let Salvaged { errors: mut lines, files } =
+        write_files(&manifest, &repository, &staging, &log_dirs, on_corrupt, &mut progress)?;
+    if files.contains(&CONF) && run.conf.is_none() {
+        let what = "the backup's broker.conf is corrupt: empty this directory, and name the configuration with --conf";
+        return Err(invalid(run.store, what));
+    }
+    let is_intact = lines.is_empty() && manifest.commit_log.corrupt.is_empty();
+    if on_corrupt == OnCorrupt::Salvage {
+        lines.extend(super::salvage::set_aside(&staging, &manifest, &files)?);
+    }
+    let condition = if is_intact { Condition::Intact } else { Condition::Corrupt };
+    let mut rebuilt = rebuild::rebuild(&manifest, &staging, run, condition, &mut progress)?;
+    rebuilt.differences.splice(..0, lines);
     finish(run.store, &staging).map_err(|source| read_error(run.store, source))?;
     progress.finish();
     rebuilt.differences.iter().try_for_each(|line| writeln!(out, "{line}"))?;
@@ -95,31 +137,43 @@ fn begin(run: &Restore<'_>) -> Result<PathBuf, CtlError> {
     Ok(staging)
 }
 
-fn write_files(
-    manifest: &Manifest,
+fn write_files<'a>(
+    manifest: &'a Manifest,
     repository: &Repository,
     root: &Path,
     log_dirs: &[PathBuf],
+    on_corrupt: OnCorrupt,
     progress: &mut Progress<'_>,
-) -> Result<(), CtlError> {
-    let (mut dirs, mut buffer) = (BTreeSet::new(), Vec::new());
-    let mut write = |path: &Path, mode: u32, len: u64, chunks: &[Chunk]| -> Result<File, CtlError> {
+) -> Result<Salvaged<'a>, CtlError> {
+    let (mut dirs, mut buffer, mut salvaged) = (BTreeSet::new(), Vec::new(), Salvaged::default());
+    let mut write = |path: &Path, mode: u32, len: u64, chunks: &[Chunk], errors: &mut Vec<String>| {
         let error = |source| read_error(path, source);
         if let Some(dir) = path.parent().filter(|dir| dirs.insert(dir.to_path_buf())) {
             crate::dirs::create_dir(dir).map_err(error)?;
         }
         let mut file = File::options().write(true).create_new(true).mode(mode).open(path).map_err(error)?;
+        let mut at = 0;
         for &chunk in chunks {
-            repository.read(chunk, &mut buffer)?;
+            let bytes = at..at + u64::from(chunk.len);
+            at = bytes.end;
+            if let Err(corrupt) = repository.read(chunk, &mut buffer) {
+                let (corrupt, name) = (on_corrupt.apply(corrupt)?, path.strip_prefix(root).unwrap_or(path).display());
+                errors.push(format!("{corrupt}; it has bytes {} to {} of {name}", bytes.start, bytes.end));
+                buffer.resize(chunk.len as usize, 0);
+            }
             file.write_all(&buffer).map_err(error)?;
             progress.add(u64::from(chunk.len));
         }
         file.set_len(len).map_err(error)?;
-        Ok(file)
+        Ok::<File, CtlError>(file)
     };
-    for stored in &manifest.files {
-        let path = root.join(&stored.path);
-        let file = write(&path, (stored.mode & 0o666) | 0o600, stored.len, &stored.chunks)?;
+    // Earlier releases back up sidecars.
+    for stored in manifest.files.iter().filter(|stored| !metadata::is_sidecar(stored.path.as_ref())) {
+        let (path, before) = (root.join(&stored.path), salvaged.errors.len());
+        let file = write(&path, (stored.mode & 0o666) | 0o600, stored.len, &stored.chunks, &mut salvaged.errors)?;
+        if salvaged.errors.len() > before {
+            salvaged.files.push(&stored.path);
+        }
         file.set_modified(stored.modified)
             .and_then(|()| file.sync_all())
             .map_err(|source| read_error(&path, source))?;
@@ -127,10 +181,30 @@ fn write_files(
     // They keep the current time, so that retention does not delete the messages of an old backup at once.
     for ((base, chunks), dir) in manifest.commit_log.by_base().zip(log_dirs.iter().cycle()) {
         let path = dir.join(file_name(base));
-        let file = write(&path, 0o666, manifest.commit_log.file_len, chunks)?;
+        let file = write(&path, 0o666, manifest.commit_log.file_len, chunks, &mut salvaged.errors)?;
         file.sync_all().map_err(|source| read_error(&path, source))?;
     }
-    dirs.iter().try_for_each(|dir| sync_dir(dir).map_err(|source| read_error(dir, source)))
+    dirs.iter().try_for_each(|dir| sync_dir(dir).map_err(|source| read_error(dir, source)))?;
+    Ok(salvaged)
+}
+
+impl OnCorrupt {
+    /// Returns the error of a chunk as `Ok` if the restore goes on.
+    fn apply(self, error: CtlError) -> Result<CtlError, CtlError> {
+        const ADVICE: &str = "To restore the rest, empty the new store's directories and add --salvage";
+        match (self, error) {
+            // The chunk may be intact.
+            (_, CtlError::Read { path, source }) if source.kind() == io::ErrorKind::PermissionDenied => {
+                Err(CtlError::Read { path, source })
+            }
+            (OnCorrupt::Salvage, error) => Ok(error),
+            (OnCorrupt::Fail, CtlError::Read { path, source }) => {
+                Err(CtlError::Read { path, source: io::Error::new(source.kind(), format!("{source}. {ADVICE}")) })
+            }
+            (OnCorrupt::Fail, CtlError::Bad { path, what }) => Err(invalid(&path, format!("{what}. {ADVICE}"))),
+            (OnCorrupt::Fail, error) => Err(error),
+        }
+    }
 }
 
 /// Moves the finished store into place.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -9,7 +10,8 @@ use std::time::SystemTime;
 use super::invalid;
 use super::manifest::{CHUNK_LEN, Chunk, StoredFile};
 use super::repository::Repository;
-use crate::ctl::{CtlError, list, read_error};
+use crate::ctl::{CtlError, list, read_error, scan};
+use crate::record::Checksums;
 use crate::segment::offset_of;
 
 pub(super) struct SourceFile {
@@ -59,10 +61,24 @@ impl SourceFile {
     /// Reads `len` bytes at a position into `buffer`.
     pub(super) fn read(&self, at: u64, len: usize, buffer: &mut Vec<u8>) -> Result<(), CtlError> {
         buffer.resize(len, 0);
-        self.file.read_exact_at(buffer, at).map_err(|source| match source.kind() {
+        self.file.read_exact_at(buffer, at).map_err(|source| self.error(source))
+    }
+
+    /// As [`scan::next_intact`], in a log file that begins at `base`.
+    pub(super) fn next_intact(
+        &self,
+        base: u64,
+        search: Range<u64>,
+        checksums: Checksums,
+    ) -> Result<Option<u64>, CtlError> {
+        scan::next_intact(&self.file, base..base + self.len(), search, checksums).map_err(|source| self.error(source))
+    }
+
+    fn error(&self, source: io::Error) -> CtlError {
+        match source.kind() {
             io::ErrorKind::UnexpectedEof => invalid(&self.path, "the file was truncated during the backup"),
             _ => read_error(&self.path, source),
-        })
+        }
     }
 
     /// Stores the bytes before `end`. The chunks begin where those of the `previous` backup of the file do, as long as
@@ -85,10 +101,16 @@ impl SourceFile {
             chunks.push(chunk);
             at += u64::from(chunk.len);
         }
-        while at < end {
-            self.read(at, (end - at).min(CHUNK_LEN as u64) as usize, &mut buffer)?;
+        chunks.extend(self.store_range(at..end, repository)?);
+        Ok(chunks)
+    }
+
+    /// Stores the bytes at some positions.
+    pub(super) fn store_range(&self, range: Range<u64>, repository: &mut Repository) -> Result<Vec<Chunk>, CtlError> {
+        let (mut chunks, mut buffer) = (Vec::new(), Vec::new());
+        for at in range.clone().step_by(CHUNK_LEN) {
+            self.read(at, (range.end - at).min(CHUNK_LEN as u64) as usize, &mut buffer)?;
             chunks.push(repository.add(&buffer)?);
-            at += buffer.len() as u64;
         }
         Ok(chunks)
     }

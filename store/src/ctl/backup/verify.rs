@@ -9,8 +9,8 @@ use chrono::{DateTime, SecondsFormat};
 
 use super::manifest::{Manifest, len_of};
 use super::repository::Repository;
-use super::restore::{Restore, restore_files};
-use super::{Progress, create_private_dir};
+use super::restore::{OnCorrupt, Restore, restore_files};
+use super::{Progress, create_private_dir, metadata};
 use crate::ctl::{CtlError, read_error};
 
 /// The arguments of [`verify_backup`].
@@ -36,7 +36,11 @@ pub fn list_backups(dir: &Path, out: &mut dyn Write) -> Result<(), CtlError> {
         match repository.manifest(number) {
             Ok(manifest) => {
                 let (time, log, bytes) = (time_of(&manifest), manifest.commit_log.range(), len_of(manifest.chunks()));
-                writeln!(out, "backup={number} time={time} logStart={} logEnd={} bytes={bytes}", log.start, log.end)?;
+                write!(out, "backup={number} time={time} logStart={} logEnd={} bytes={bytes}", log.start, log.end)?;
+                if !manifest.commit_log.corrupt.is_empty() {
+                    write!(out, " corruptRanges={}", manifest.commit_log.corrupt.len())?;
+                }
+                writeln!(out, "{}", if repository.is_held(number)? { " held=truncation" } else { "" })?;
             }
             Err(error) => writeln!(out, "backup={number} unusable: {error}")?,
         }
@@ -44,8 +48,8 @@ pub fn list_backups(dir: &Path, out: &mut dyn Write) -> Result<(), CtlError> {
     Ok(())
 }
 
-/// Checks the chunks of a backup, and restores it on trial if asked to. Prints the errors, and returns their number.
-/// `progress` gets the number of bytes that are done and the total, for each of the two steps.
+/// Checks the chunks and the metadata of a backup, and restores it on trial if asked to. Prints the errors, and returns
+/// their number. `progress` gets the number of bytes that are done and the total, for each of the two steps.
 ///
 /// # Errors
 /// No such backup, a corrupt manifest, or a trial restore that fails.
@@ -66,14 +70,21 @@ pub fn verify_backup(
         }
         checked.add(u64::from(chunk.len));
     }
+    let unusable = if errors == 0 { metadata::unusable(&manifest.files, &repository)? } else { Vec::new() };
+    unusable.iter().try_for_each(|name| writeln!(out, "{name}: {}", metadata::UNUSABLE))?;
+    let is_restorable = errors + unusable.len() == 0;
+    for range in &manifest.commit_log.corrupt {
+        writeln!(out, "the commit log was corrupt from {} to {} when it was backed up", range.start, range.end)?;
+    }
+    errors += unusable.len() + manifest.commit_log.corrupt.len();
     writeln!(out, "verified={number} chunks={} bytes={bytes} errors={errors}", manifest.chunks().count())?;
-    let Some(dir) = run.trial_restore.filter(|_| errors == 0) else { return Ok(errors) };
+    let Some(dir) = run.trial_restore.filter(|_| is_restorable) else { return Ok(errors) };
     create_private_dir(dir)?;
     // Only a directory that was created here is removed.
     let store = dir.join(format!("trial-restore-{}", std::process::id()));
     fs::DirBuilder::new().mode(0o700).create(&store).map_err(|source| read_error(&store, source))?;
     let trial = Restore { dir: run.dir, number: Some(number), store: &store, log_dirs: &[], conf: run.conf };
-    let restored = restore_files(&trial, progress, out).map(|rebuilt| rebuilt.differences.len());
+    let restored = restore_files(&trial, OnCorrupt::Fail, progress, out).map(|rebuilt| rebuilt.differences.len());
     let removed = fs::remove_dir_all(&store).map_err(|source| read_error(&store, source));
     restored.and_then(|errors| removed.map(|()| errors))
 }
