@@ -97,17 +97,18 @@ impl<'a> Reader<'a> {
         if kind == 0 && length == 0 && rest.iter().all(|&byte| byte == 0) {
             return Ok(None);
         }
+        let expected = u32::from_le_bytes([c0, c1, c2, c3]);
         let Some(content) = content.get(..length) else {
-            if is_last_block {
+            if is_last_block && !starts_with_record(kind, content, expected) {
                 self.torn = true;
                 return Ok(None);
             }
             return Err(Fault::damaged(self.at, "a record is longer than its block"));
         };
         let sum = masked_crc(crc32c::crc32c_append(crc32c::crc32c(&[kind]), content));
-        if sum != u32::from_le_bytes([c0, c1, c2, c3]) {
+        if sum != expected {
             // The disk may have the length of a file before its last bytes.
-            if HEADER + length == rest.len() && !self.is_synced {
+            if HEADER + length == rest.len() && !self.is_synced && !starts_with_record(kind, content, expected) {
                 self.torn = true;
                 return Ok(None);
             }
@@ -116,6 +117,15 @@ impl<'a> Reader<'a> {
         self.at += HEADER + length;
         Ok(Some((kind, content)))
     }
+}
+
+/// Whether a prefix of `content` has the checksum. Then the record is not torn: its length is corrupt.
+fn starts_with_record(kind: u8, content: &[u8], checksum: u32) -> bool {
+    let mut crc = crc32c::crc32c(&[kind]);
+    content.iter().any(|&byte| {
+        crc = crc32c::crc32c_append(crc, &[byte]);
+        masked_crc(crc) == checksum
+    })
 }
 
 /// Appends the frame of a record to `out`. `at` is the position of `out`'s end in the file.
