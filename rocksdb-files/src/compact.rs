@@ -3,6 +3,7 @@
 //! All records go into a new log, and a new manifest names this log alone. Until `CURRENT` names that manifest, the old
 //! files count; the new log then only repeats them. Afterwards they are deleted.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 
@@ -14,6 +15,7 @@ use crate::error::{Error, Fault};
 use crate::load::{load, numbered, records};
 use crate::log::put_record;
 use crate::manifest::Manifest;
+use crate::synced::{Synced, manifest_name};
 
 /// Files up to this length are never compacted.
 const SMALL: u64 = 1 << 20;
@@ -53,16 +55,21 @@ impl Database {
         self.log = None;
         let before = self.last_sequence;
         let mut log = self.new_log()?;
-        let number = self.next_file - 1;
-        let manifest = format!("MANIFEST-{:06}", self.next_file);
+        let (number, manifest_number) = (log.number, self.next_file);
+        let manifest = manifest_name(manifest_number);
         self.next_file += 1;
         if let Err(error) = self.write_all(&mut log, &records) {
             let _ = fs::remove_file(&log.path);
             return Err(error);
         }
+        // The new log is protected before it becomes the only one.
+        self.record_synced(&log);
+        let content = Manifest::file(self.next_file, number, before);
         // After an error `CURRENT` may have changed all the same. The new log has every record, so it stays.
-        write_new(&self.directory, &manifest, &Manifest::file(self.next_file, number, before))?;
+        write_new(&self.directory, &manifest, &content)?;
         set_current(&self.directory, &manifest)?;
+        self.synced = Synced { manifest_number, manifest_length: content.len() as u64, logs: BTreeMap::new() };
+        self.record_synced(&log);
         self.bytes = log.length as u64;
         self.compact_at = threshold(self.limit, log.length);
         self.log = Some(log);

@@ -11,6 +11,7 @@ use crate::load::{self, Loaded, load, numbered};
 use crate::lock::Lock;
 use crate::log::put_record;
 use crate::manifest::Manifest;
+use crate::synced::{Synced, log_name};
 use crate::{batch, compact};
 
 /// The keys and values of a column family, in the order of the keys.
@@ -40,11 +41,13 @@ pub struct Database {
     pub(crate) next_file: u64,
     pub(crate) last_sequence: u64,
     pub(crate) log: Option<Log>,
+    pub(crate) synced: Synced,
     _lock: Lock,
 }
 
 #[derive(Debug)]
 pub(crate) struct Log {
+    pub(crate) number: u64,
     pub(crate) path: PathBuf,
     pub(crate) file: File,
     pub(crate) length: usize,
@@ -63,10 +66,14 @@ impl Database {
         let current = directory.join("CURRENT");
         // A creation that was interrupted may have left a manifest.
         if !current.exists() && numbered(directory)?.iter().all(|file| file.kind.is_empty()) {
+            Synced::remove(directory)?;
             write_new(directory, "MANIFEST-000001", &Manifest::file(2, 0, 0))?;
             set_current(directory, "MANIFEST-000001")?;
         }
-        let Loaded { families, next_file, last_sequence, bytes } = load(directory, limit, None)?;
+        let Loaded { families, next_file, last_sequence, bytes, recorded, found } = load(directory, limit, None)?;
+        if found != recorded {
+            found.sync_and_record(directory);
+        }
         let families: Vec<_> = families.into_iter().map(|(name, newest)| (name, load::records(newest))).collect();
         let live = families.iter().flat_map(|(_, records)| records).map(|(key, value)| key.len() + value.len()).sum();
         let database = Database {
@@ -77,6 +84,7 @@ impl Database {
             next_file,
             last_sequence,
             log: None,
+            synced: found,
             _lock: lock,
         };
         Ok((database, families.into_iter().collect()))
@@ -125,16 +133,26 @@ impl Database {
         }
         log.length += framed.len();
         self.bytes += framed.len() as u64;
+        self.record_synced(&log);
         self.log = Some(log);
         Ok(())
     }
 
+    /// Records the length of a log that has been fsynced.
+    pub(crate) fn record_synced(&mut self, log: &Log) {
+        if log.length > 0 {
+            self.synced.logs.insert(log.number, log.length as u64);
+        }
+        self.synced.record(&self.directory);
+    }
+
     pub(crate) fn new_log(&mut self) -> Result<Log, Error> {
-        let path = self.directory.join(format!("{:06}.log", self.next_file));
+        let number = self.next_file;
+        let path = self.directory.join(log_name(number));
         self.next_file += 1;
         let file = private_file().create_new(true).open(&path).map_err(io_error(&path))?;
         sync(&self.directory)?;
-        Ok(Log { path, file, length: 0 })
+        Ok(Log { number, path, file, length: 0 })
     }
 }
 

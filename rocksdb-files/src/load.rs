@@ -13,6 +13,7 @@ use crate::database::{Records, io_error};
 use crate::error::{Error, Fault};
 use crate::log::Reader;
 use crate::manifest::Manifest;
+use crate::synced::{Synced, check_end, log_name, manifest_name};
 use crate::{batch, table};
 
 /// Sequence number and value of the newest record of each key.
@@ -28,6 +29,10 @@ pub(crate) struct Loaded {
     pub(crate) last_sequence: u64,
     /// The length of all tables and logs together.
     pub(crate) bytes: u64,
+    /// The content of `SYNCED`.
+    pub(crate) recorded: Synced,
+    /// Where the records of the files end.
+    pub(crate) found: Synced,
 }
 
 /// The records without the deleted ones.
@@ -39,14 +44,9 @@ pub(crate) fn records(newest: Newest) -> Records {
 pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<Loaded, Error> {
     let mut loader =
         Loader { limit, left: limit, bytes: 0, families: HashMap::new(), deleted_ranges: Vec::new(), last_sequence: 0 };
-    let current = directory.join("CURRENT");
-    let name = loader.file(&current)?;
-    let name = std::str::from_utf8(&name).ok().and_then(|name| name.strip_suffix('\n'));
-    let name = name.filter(|name| name.strip_prefix("MANIFEST-").is_some_and(is_number));
-    let name = name.ok_or_else(|| Fault::damaged(0, "it does not name a manifest").in_file(&current))?;
-    let manifest_path = directory.join(name);
-    let manifest = loader.file(&manifest_path)?;
-    let mut manifest = Manifest::read(&manifest).map_err(|fault| fault.in_file(&manifest_path))?;
+    let recorded = Synced::read(directory);
+    let (manifest_number, mut manifest) = loader.manifest(directory, &recorded)?;
+    let mut found = Synced { manifest_number, manifest_length: manifest.end as u64, logs: BTreeMap::new() };
     manifest.families.retain(|_, family| only.is_none_or(|name| family.name == name));
 
     loader.last_sequence = manifest.last_sequence;
@@ -61,7 +61,16 @@ pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<L
     let first_log = manifest.families.values().map(|family| family.first_log).min().unwrap_or(0);
     for file in files.iter().filter(|file| file.kind == "log" && file.number >= first_log) {
         let counts = |id| manifest.families.get(&id).is_some_and(|family| file.number >= family.first_log);
-        loader.log(&file.path, counts)?;
+        let end = loader.log(&file.path, recorded.logs.get(&file.number).copied().unwrap_or(0), counts)?;
+        if end > 0 {
+            found.logs.insert(file.number, end as u64);
+        }
+    }
+    // Java and compactions write a new manifest before they delete a log.
+    if manifest_number == recorded.manifest_number
+        && let Some((&lost, _)) = recorded.logs.range(first_log..).find(|(log, _)| !found.logs.contains_key(log))
+    {
+        return Err(Fault::damaged(0, "the file is missing").in_file(&directory.join(log_name(lost))));
     }
     loader.delete_ranges();
     let highest = files.last().map_or(1, |file| file.number);
@@ -71,6 +80,8 @@ pub(crate) fn load(directory: &Path, limit: u64, only: Option<&str>) -> Result<L
         next_file: manifest.next_file.max(highest + 1),
         last_sequence: loader.last_sequence,
         bytes: loader.bytes,
+        recorded,
+        found,
     })
 }
 
@@ -102,6 +113,25 @@ impl Loader {
         fs::read(path).map_err(io_error(path))
     }
 
+    /// The manifest that `CURRENT` names, and its number.
+    fn manifest(&mut self, directory: &Path, recorded: &Synced) -> Result<(u64, Manifest), Error> {
+        let current = directory.join("CURRENT");
+        let name = self.file(&current)?;
+        let name = std::str::from_utf8(&name).ok().and_then(|name| name.strip_suffix('\n')).unwrap_or_default();
+        let number = name.strip_prefix("MANIFEST-").filter(|number| is_number(number));
+        let number = number.and_then(|number| number.parse::<u64>().ok());
+        let number = number.ok_or_else(|| Fault::damaged(0, "it does not name a manifest").in_file(&current))?;
+        if number < recorded.manifest_number && directory.join(manifest_name(recorded.manifest_number)).exists() {
+            return Err(Fault::damaged(0, "it names an outdated manifest").in_file(&current));
+        }
+        let path = directory.join(name);
+        let manifest = Manifest::read(&self.file(&path)?).map_err(|fault| fault.in_file(&path))?;
+        if number == recorded.manifest_number {
+            check_end(manifest.end, recorded.manifest_length).map_err(|fault| fault.in_file(&path))?;
+        }
+        Ok((number, manifest))
+    }
+
     fn table(&mut self, family: u32, path: &Path) -> Result<(), Error> {
         let file = self.file(path)?;
         let read = table::read(&file, |key, sequence, operation| self.record(family, key, sequence, operation));
@@ -116,8 +146,9 @@ impl Loader {
         self.bytes += file.len() as u64;
     }
 
-    /// Reads a log. Changes of families for which `counts` is false are in their tables already.
-    fn log(&mut self, path: &Path, counts: impl Fn(u32) -> bool) -> Result<(), Error> {
+    /// Reads a log of which `synced` bytes were fsynced, and returns the end of its records. Changes of families for
+    /// which `counts` is false are in their tables already.
+    fn log(&mut self, path: &Path, synced: u64, counts: impl Fn(u32) -> bool) -> Result<usize, Error> {
         let file = self.file(path)?;
         let mut log = Reader::new(&file);
         let mut read = || {
@@ -135,11 +166,12 @@ impl Loader {
             }
         };
         read().map_err(|fault: Fault| fault.in_file(path))?;
+        check_end(log.at(), synced).map_err(|fault| fault.in_file(path))?;
         if log.torn() {
             warn!(file = %path.display(), offset = log.at(), "the last change was not written completely; ignored");
         }
         self.done(&file);
-        Ok(())
+        Ok(log.at())
     }
 
     fn record(&mut self, family: u32, key: &[u8], sequence: u64, operation: Operation<'_>) -> Result<(), Fault> {

@@ -33,6 +33,8 @@ pub(crate) struct Manifest {
     pub(crate) families: BTreeMap<u32, Family>,
     pub(crate) next_file: u64,
     pub(crate) last_sequence: u64,
+    /// The position after the last whole edit.
+    pub(crate) end: usize,
 }
 
 /// A column family.
@@ -59,7 +61,8 @@ impl Manifest {
     /// Reads a whole file. A part of an edit at its end is ignored, as RocksDB does.
     pub(crate) fn read(file: &[u8]) -> Result<Manifest, Fault> {
         let default = Family { name: "default".into(), ..Family::default() };
-        let mut manifest = Manifest { families: BTreeMap::from([(0, default)]), next_file: 0, last_sequence: 0 };
+        let mut manifest =
+            Manifest { families: BTreeMap::from([(0, default)]), next_file: 0, last_sequence: 0, end: 0 };
         let mut log = Reader::synced(file);
         loop {
             let start = log.at();
@@ -67,6 +70,7 @@ impl Manifest {
             let edit = manifest.edit(&record).map_err(|fault| fault.within(start))?;
             manifest.apply(edit);
         }
+        manifest.end = log.at();
         // A new log must count for every family.
         let first_logs = manifest.families.values().map(|family| family.first_log);
         manifest.next_file = first_logs.fold(manifest.next_file, u64::max);
