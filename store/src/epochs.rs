@@ -14,16 +14,11 @@
 //! log may end before the start of the last epoch then; see [`Epochs::cut`].
 
 use std::fmt::Write;
-use std::fs;
-use std::io;
 use std::path::PathBuf;
 
 use config::MessageStoreConfig;
-use config::replace::beside;
 
-use crate::dirs::sync_parent;
 use crate::error::{StoreError, io_error};
-use crate::failpoint::{self, Event};
 use crate::json_file::{JsonFile, Parsed};
 use crate::record::crc32;
 
@@ -136,11 +131,11 @@ impl EpochFile {
         EpochFile(JsonFile::with_check(path, |text| parse(text).map(drop)))
     }
 
-    /// Reads the epochs; none when there is no file, or when it is damaged and has no backup. A slave without epochs
-    /// still compares the end of its log with the master's.
+    /// Reads the epochs; none when there is no file, or when it is damaged and has no copy or backup. A slave without
+    /// epochs still compares the end of its log with the master's.
     ///
     /// # Errors
-    /// The disk, or a damaged backup.
+    /// The disk, or a damaged copy or backup.
     pub fn read(&self) -> Result<Epochs, StoreError> {
         Ok(match self.0.load_with(parse)? {
             Parsed::Text { value, .. } => value,
@@ -154,20 +149,18 @@ impl EpochFile {
     /// The disk.
     pub fn write(&self, epochs: &Epochs) -> Result<(), StoreError> {
         if epochs.0.is_empty() {
-            return self.remove().map_err(|source| io_error(self.0.path(), source));
+            // Java takes the backup when the file has no epochs, so both have to go.
+            return self.0.remove().map_err(|source| io_error(self.0.path(), source));
         }
         self.0.save(&text_of(epochs))
     }
 
-    /// Java takes the backup when the file has no epochs, so both have to go.
-    fn remove(&self) -> io::Result<()> {
-        for path in [beside(self.0.path(), ".bak"), self.0.path().to_owned()] {
-            match fs::remove_file(&path) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                removed => removed.map(|()| failpoint::tell(Event::Removed(&path)))?,
-            }
+    /// Restores a corrupt file from its copy, or writes a missing copy. Only for the process that has locked the store.
+    #[cfg_attr(not(test), expect(dead_code))]
+    pub(crate) fn repair(&self) {
+        if self.read().is_ok() {
+            self.0.repair();
         }
-        sync_parent(self.0.path())
     }
 }
 
@@ -205,6 +198,9 @@ fn parse(text: &str) -> Result<Epochs, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use config::replace::beside;
     use proptest::prelude::*;
 
     use super::*;
@@ -324,13 +320,35 @@ mod tests {
         assert_eq!(file.read().unwrap(), second);
         let path = dir.path().join("epochFileCheckpoint");
         fs::write(&path, "2\n77\n1-0\n").unwrap();
+        fs::remove_file(beside(&path, ".copy")).unwrap();
         assert_eq!(file.read().unwrap(), first);
         fs::remove_file(beside(&path, ".bak")).unwrap();
         assert_eq!(file.read().unwrap(), Epochs::default());
         file.write(&first).unwrap();
         file.write(&Epochs::default()).unwrap();
         assert_eq!(file.read().unwrap(), Epochs::default());
-        assert!(!path.exists() && !beside(&path, ".bak").exists());
+        assert!(["", ".bak", ".copy"].iter().all(|suffix| !beside(&path, suffix).exists()));
+    }
+
+    #[test]
+    fn a_flipped_byte_does_not_lose_the_last_epoch() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("epochs");
+        let config = MessageStoreConfig {
+            store_path_epoch_file: Some(path.to_str().unwrap().into()),
+            ..MessageStoreConfig::default()
+        };
+        let (file, last) = (EpochFile::of(&config), epochs(&[(1, 0), (2, 10)]));
+        file.write(&epochs(&[(1, 0)])).unwrap();
+        file.write(&last).unwrap();
+        for at in 0..text_of(&last).len() {
+            let mut bytes = text_of(&last).into_bytes();
+            bytes[at] ^= 1;
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(file.read().unwrap(), last, "{at}");
+        }
+        file.repair();
+        assert_eq!(fs::read_to_string(&path).unwrap(), text_of(&last));
     }
 
     /// A log whose records are unique numbers, one a byte.

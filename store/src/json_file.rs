@@ -1,27 +1,39 @@
-//! The files under `config/`: one JSON text each, with the previous text beside it as `NAME.bak`.
+//! The files under `config/`: one JSON text each, with the previous text beside it as `NAME.bak`, and a checksum and a
+//! copy of the current text as `NAME.copy`.
 //!
-//! A save writes `NAME.tmp` and syncs it, renames `NAME` to `NAME.bak`, or to `NAME.damaged` when it is damaged,
-//! renames `NAME.tmp` to `NAME` and syncs the directory ([`config::replace`](mod@config::replace)). So one of the two
-//! names always has a complete text, and a damaged `NAME` never replaces the backup. A load reads `NAME`, or `NAME.bak`
-//! when `NAME` is damaged. Java reads and writes the same two names.
+//! A save writes `NAME.tmp` and syncs it, renames `NAME` to `NAME.bak`, or keeps it as `NAME.damaged` when it is
+//! corrupt, renames `NAME.tmp` to `NAME` and syncs the directory ([`config::replace`](mod@config::replace)). So one of
+//! the two names always has a complete text, and a corrupt `NAME` never replaces the backup. Java reads and writes the
+//! same two names. The copy is written last.
+//!
+//! `NAME` is corrupt if it cannot be parsed, or if it has the modification time of the last save and other bytes. With
+//! another time it was written by Java or by hand, and counts. For a corrupt `NAME` a load takes the copy, and fails if
+//! that is corrupt too. It takes `NAME.bak` if there is no copy, or if another program has saved the file since.
 //!
 //! The texts are fastjson's dialect (unquoted integer keys, object keys), so "whole" is judged by structure alone:
 //! one object or array, brackets and strings closed, nothing but blanks after it. A load decodes the file with
-//! [`decode_json`], so callers see no byte order mark and no comments.
+//! [`config::text::decode_json`], so callers see no byte order mark and no comments.
 
-use std::borrow::Cow;
-use std::fs::{self, File};
-use std::io::{self, Write};
+mod copy;
+#[cfg(test)]
+mod corruption_tests;
+mod findings;
+mod load;
+mod save;
+
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 
-use config::replace::{Step, beside, replace_with};
-use config::text::{Decoded, decode_json, line_at};
+use config::replace::beside;
+use config::text::line_at;
 use parking_lot::Mutex;
-use tracing::warn;
+use rustix::io::Errno;
 
-use crate::dirs::create_dir;
-use crate::error::{StoreError, io_error};
-use crate::failpoint::{self, Event, Point};
+use self::copy::{CopyFile, Mtime};
+#[cfg_attr(not(test), expect(unused_imports))]
+pub(crate) use self::findings::corrupt_files;
 
 /// One configuration file and its backup. All methods may be called from any thread; saves follow one another.
 #[derive(Debug)]
@@ -29,7 +41,19 @@ pub struct JsonFile {
     path: PathBuf,
     /// Checks that a text is complete; the error describes the problem.
     whole: fn(&str) -> Result<(), String>,
-    save: Mutex<()>,
+    copy: Option<CopyFile>,
+    /// Whether the last attempt to write the copy has failed.
+    copy_failed: AtomicBool,
+    /// What the last load has found, until a save or a repair. Held during all three.
+    verdict: Mutex<Option<Verdict>>,
+}
+
+/// What a load has found in `NAME`, with the CRC-32 of the bytes that it has judged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Accepted(u32),
+    /// `None` for a file that is missing or unreadable.
+    Rejected(Option<u32>),
 }
 
 /// The file that a text was read from.
@@ -37,7 +61,7 @@ pub struct JsonFile {
 pub enum Source {
     /// In the file itself.
     Main,
-    /// In the backup, because the file is missing or damaged.
+    /// In the copy or the backup, because the file is missing or damaged.
     Backup,
 }
 
@@ -66,7 +90,13 @@ impl JsonFile {
     /// A file of another format, which is replaced and backed up in the same way. `whole` tells whether a text is
     /// complete.
     pub(crate) fn with_check(path: impl Into<PathBuf>, whole: fn(&str) -> Result<(), String>) -> JsonFile {
-        JsonFile { path: path.into(), whole, save: Mutex::new(()) }
+        let path = path.into();
+        JsonFile { copy: Some(CopyFile::of(&path)), path, whole, copy_failed: false.into(), verdict: Mutex::new(None) }
+    }
+
+    /// The same file without `NAME.copy`, for one that exists only for a moment.
+    pub(crate) fn without_copy(self) -> JsonFile {
+        JsonFile { copy: None, ..self }
     }
 
     /// The path of the file (the backup's has `.bak` behind it).
@@ -74,113 +104,13 @@ impl JsonFile {
         &self.path
     }
 
-    /// Reads the file, or its backup when the file is missing, damaged or refused by `accept`.
-    ///
-    /// `accept` parses the text in the format of this file. The result for the first accepted text is returned. Its
-    /// error describes the problem for the log.
-    ///
-    /// # Errors
-    /// The disk, or a damaged backup: starting without data would lose what an operator can still repair.
-    pub fn load_with<T>(&self, accept: impl Fn(&str) -> Result<T, String>) -> Result<Parsed<T>, StoreError> {
-        let main =
-            read(&self.path).map_err(|source| io_error(&self.path, source))?.map(|bytes| self.check(bytes, &accept));
-        let refused = match main {
-            Some(Ok((text, value))) => return Ok(Parsed::Text { text, value, source: Source::Main }),
-            Some(Err(refused)) => Some(refused),
-            None => None,
-        };
-        let backup_path = beside(&self.path, ".bak");
-        let backup = read(&backup_path).map_err(|source| io_error(&backup_path, source))?;
-        // An empty backup counts as missing.
-        let backup = backup.filter(|bytes| !blank(bytes)).map(|bytes| self.check(bytes, &accept));
-        match (backup, refused) {
-            (Some(Ok((text, value))), refused) => {
-                let why = refused.unwrap_or_else(|| "missing".to_owned());
-                warn!(file = %self.path.display(), why, "file not usable, taking its backup");
-                Ok(Parsed::Text { text, value, source: Source::Backup })
-            }
-            (Some(Err(what)), _) => Err(StoreError::Corrupt { path: backup_path, offset: 0, what }),
-            (None, Some(why)) => {
-                warn!(file = %self.path.display(), why, "file not usable and no backup: starting without its content");
-                Ok(Parsed::Damaged)
-            }
-            (None, None) => Ok(Parsed::Missing),
-        }
+    fn fails_checksum(&self, bytes: &[u8], mtime: Mtime) -> bool {
+        self.copy.as_ref().and_then(CopyFile::header).is_some_and(|header| header.proves_corrupt(bytes, mtime))
     }
 
-    /// Reads the text without looking at more than its structure.
-    ///
-    /// # Errors
-    /// As [`JsonFile::load_with`].
-    pub fn load(&self) -> Result<Loaded, StoreError> {
-        Ok(match self.load_with(|_| Ok(()))? {
-            Parsed::Text { text, source, .. } => Loaded::Text { text, source },
-            Parsed::Missing => Loaded::Missing,
-            Parsed::Damaged => Loaded::Damaged,
-        })
-    }
-
-    /// Replaces the text; the previous one becomes the backup when it was whole. On disk when it returns.
-    ///
-    /// # Errors
-    /// The disk; the file or its backup still has the previous text.
-    pub fn save(&self, text: &str) -> Result<(), StoreError> {
-        let _one_at_a_time = self.save.lock();
-        if let Some(directory) = self.path.parent() {
-            create_dir(directory).map_err(|source| io_error(directory, source))?;
-        }
-        failpoint::hit(Point::JsonWrite)
-            .and_then(|()| replace_with(&self.path, |file| write_halves(file, text), |step| self.replaced(step, text)))
-            .map_err(|source| io_error(&self.path, source))
-    }
-
-    /// Runs between the steps of a replacement: writes the backup, and hits the points at which tests stop it.
-    fn replaced(&self, step: Step<'_>, text: &str) -> io::Result<()> {
-        match step {
-            Step::Created(path) => failpoint::tell(Event::Created(path)),
-            Step::Written(file) => {
-                failpoint::hit(Point::JsonSync)?;
-                failpoint::tell(Event::Syncing(file, 0, text.len() as u64));
-            }
-            Step::Synced(file) => {
-                failpoint::tell(Event::Synced(file));
-                self.keep_backup()?;
-                failpoint::hit(Point::JsonReplace)?;
-            }
-            Step::Renamed(from, to) => {
-                failpoint::tell(Event::Renamed(from, to));
-                failpoint::hit(Point::JsonDir)?;
-            }
-            Step::SyncedDir(dir) => failpoint::tell(Event::SyncedDir(dir)),
-        }
-        Ok(())
-    }
-
-    fn check<T>(&self, bytes: Vec<u8>, accept: &impl Fn(&str) -> Result<T, String>) -> Result<(String, T), String> {
-        let Decoded { text, latin1_lines } = decode_json(&bytes).map_err(|error| error.to_string())?;
-        (self.whole)(&text)?;
-        if let Some(line) = latin1_lines.first() {
-            warn!(file = %self.path.display(), line, "the encoding of a line is not UTF-8: reading it as ISO 8859-1");
-        }
-        // A large table is not copied.
-        let text = match text {
-            Cow::Owned(text) => text,
-            Cow::Borrowed(_) => String::from_utf8(bytes).map_err(|error| error.to_string())?,
-        };
-        let value = accept(&text)?;
-        Ok((text, value))
-    }
-
-    fn keep_backup(&self) -> io::Result<()> {
-        let Some(bytes) = read(&self.path)?.filter(|bytes| !blank(bytes)) else { return Ok(()) };
-        // An operator may still repair a damaged text.
-        let is_whole = decode_json(&bytes).is_ok_and(|decoded| (self.whole)(&decoded.text).is_ok());
-        let suffix = if is_whole { ".bak" } else { ".damaged" };
-        failpoint::hit(Point::JsonBackup)?;
-        let backup = beside(&self.path, suffix);
-        fs::rename(&self.path, &backup)?;
-        failpoint::tell(Event::Renamed(&self.path, &backup));
-        Ok(())
+    /// 0 without a readable backup.
+    fn backup_crc(&self) -> u32 {
+        read(&beside(&self.path, ".bak")).ok().flatten().map_or(0, |bytes| crc32fast::hash(&bytes))
     }
 }
 
@@ -203,18 +133,23 @@ pub enum Parsed<T> {
 }
 
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(source),
-    }
+    Ok(read_with_time(path)?.map(|(bytes, _)| bytes))
 }
 
-fn write_halves(file: &mut File, text: &str) -> io::Result<()> {
-    let (first, second) = text.as_bytes().split_at(text.len() / 2);
-    file.write_all(first)?;
-    failpoint::hit(Point::JsonHalf)?;
-    file.write_all(second)
+fn read_with_time(path: &Path) -> io::Result<Option<(Vec<u8>, Mtime)>> {
+    let mut file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    // After the bytes, so that a concurrent edit is not taken for corruption.
+    Ok(Some((bytes, Mtime::of(&file.metadata()?))))
+}
+
+/// Whether the disk cannot read a file, or the file system has found a checksum mismatch.
+fn is_media_error(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
 fn blank(bytes: &[u8]) -> bool {
@@ -266,7 +201,10 @@ fn whole_json(text: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+    use crate::error::StoreError;
 
     fn with(main: Option<&str>, backup: Option<&str>) -> (tempfile::TempDir, JsonFile) {
         let directory = tempfile::tempdir().unwrap();

@@ -57,7 +57,7 @@ impl Plan {
         }
         let text = serde_json::to_string(self).unwrap_or_default();
         point(Point::CompactPlan, &staging.log)?;
-        JsonFile::new(staging.log.join(PLAN)).save(&text)?;
+        JsonFile::new(staging.log.join(PLAN)).without_copy().save(&text)?;
         failpoint::pass(Point::CompactPlanned);
         Ok(())
     }
@@ -103,7 +103,7 @@ impl Plan {
 /// The disk.
 pub(crate) fn recover(dirs: &Dirs) -> Result<Found, StoreError> {
     let mut found = Found::default();
-    let plan = JsonFile::new(dirs.staging().log.join(PLAN));
+    let plan = JsonFile::new(dirs.staging().log.join(PLAN)).without_copy();
     let parse = |text: &str| serde_json::from_str::<Plan>(text).map_err(|error| error.to_string());
     if let Parsed::Text { value: plan, .. } = plan.load_with(parse)? {
         tracing::info!(dir = %dirs.log.display(), "an interrupted compaction has been completed");
