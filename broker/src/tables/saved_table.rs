@@ -14,7 +14,7 @@ use program::off_worker;
 use remoting::body::fastjson;
 use serde::de::DeserializeOwned;
 use store::StoreError;
-use store::json_file::{JsonFile, Parsed};
+use store::json_file::{JsonFile, Parsed, Source};
 
 /// Bytes per second that the periodic saves of one table may write. A save writes the whole table, so at a fixed
 /// interval the cost of growing a table would be quadratic.
@@ -30,7 +30,7 @@ pub struct SavedTable {
     wanted: AtomicU64,
     /// The last save that succeeded.
     saved: AtomicU64,
-    /// Whether the last save failed.
+    /// Whether the last save failed, or the file is corrupt.
     failed: AtomicBool,
     /// Held during a save.
     saving: Mutex<()>,
@@ -61,14 +61,14 @@ impl SavedTable {
         self.file.path()
     }
 
-    /// Reads the file, or its backup if the file is missing, empty or damaged. `None` at a first start, or for
-    /// a damaged file without a backup, which a warning names.
+    /// Reads the file, or its copy or backup if the file is missing, empty or damaged. `None` at a first start, or
+    /// for a damaged file without a backup, which a warning names.
     ///
     /// # Errors
     /// The file cannot be read, or the backup exists but is damaged. An empty table would overwrite data that
     /// can still be repaired.
     pub fn load<T: DeserializeOwned>(&self) -> Result<Option<T>, StoreError> {
-        Ok(match self.file.load_with(parse)? {
+        Ok(match self.read()? {
             Parsed::Text { value, .. } => Some(value),
             Parsed::Missing | Parsed::Damaged => None,
         })
@@ -81,7 +81,7 @@ impl SavedTable {
     /// Also a damaged file without a usable backup. The operator can repair it, or delete it to start with an
     /// empty table.
     pub fn load_or_refuse<T: DeserializeOwned>(&self) -> Result<Option<T>, StoreError> {
-        match self.file.load_with(parse)? {
+        match self.read()? {
             Parsed::Text { value, .. } => Ok(Some(value)),
             // A backup without content may come from a file with content.
             Parsed::Missing if !config::replace::beside(self.path(), ".bak").exists() => Ok(None),
@@ -91,6 +91,16 @@ impl SavedTable {
                 what: "neither the file nor its backup holds a whole table".to_owned(),
             }),
         }
+    }
+
+    /// A corrupt file counts as a failed save, so that the retry replaces it.
+    fn read<T: DeserializeOwned>(&self) -> Result<Parsed<T>, StoreError> {
+        let parsed = self.file.load_with(parse)?;
+        if matches!(parsed, Parsed::Text { source: Source::Backup, .. }) {
+            self.changed();
+            self.failed.store(true, Ordering::Relaxed);
+        }
+        Ok(parsed)
     }
 
     /// Notes that the table was changed. Call it after the change, or under the lock that protects the change.
@@ -157,6 +167,8 @@ impl SavedTable {
         off_worker(|| {
             let _one_at_a_time = self.saving.lock();
             if !self.is_behind() && self.path().exists() {
+                // A file of Java's or an edited one gets its checksum without waiting for a change.
+                self.file.repair();
                 return Ok(());
             }
             let save = self.next.load(Ordering::SeqCst);
@@ -225,10 +237,11 @@ mod tests {
             save(&file, text);
         }
         assert_eq!(fs::read_to_string(dir.path().join("x.json.bak")).unwrap(), "[1]");
-        for damage in ["", "[2] junk}", "\0\0\0"] {
+        for (damage, last) in [("", 2), ("[2] junk}", 3), ("\0\0\0", 3)] {
             fs::write(&path, damage).unwrap();
             let file = SavedTable::new(&path);
-            assert_eq!(file.load::<Vec<i32>>().unwrap(), Some(vec![1]), "after {damage:?}");
+            assert_eq!(file.load::<Vec<i32>>().unwrap(), Some(vec![last]), "after {damage:?}");
+            assert!(file.is_behind() && file.needs_retry());
             save(&file, "[3]");
             assert_eq!(fs::read_to_string(&path).unwrap(), "[3]");
             assert_eq!(fs::read_to_string(dir.path().join("x.json.bak")).unwrap(), "[1]");
