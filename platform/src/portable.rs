@@ -55,6 +55,9 @@ pub fn next_hole(file: &File, _at: u64) -> io::Result<u64> {
     Ok(file.metadata()?.len())
 }
 
+/// The pages stay.
+pub fn evict(_: &File, _: Range<u64>) {}
+
 /// On macOS `msync` leaves the data in the drive's cache. `File::sync_data` flushes that with `F_FULLFSYNC`.
 ///
 /// # Errors

@@ -3,7 +3,7 @@
 //! Threads: `commit` copies the buffers of the store pool to the log, `flush` syncs the log, `reput` dispatches
 //! records that the appending threads left, `prepare` creates the next log file, `flush-queues` syncs queues and
 //! index and writes the checkpoint, `clean` deletes expired files and unmaps idle queue files, `compact` compacts
-//! the logs of compaction topics. All of them sleep while they have no work.
+//! the logs of compaction topics, `scrub` verifies the log and the queues. All of them sleep while they have no work.
 
 mod cleaning;
 mod closing;
@@ -11,6 +11,7 @@ mod derived;
 mod dispatching;
 mod topics;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -67,6 +68,8 @@ enum FailureNote {
     Written,
 }
 
+type RetentionHold = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+
 /// The parts of an open store. [`crate::Store`] and the threads share them.
 pub(crate) struct Core {
     pub(crate) options: StoreOptions,
@@ -84,8 +87,12 @@ pub(crate) struct Core {
     compaction: Option<Arc<Compaction>>,
     /// The log is readable up to here at most, see [`crate::Store::set_confirm_offset`].
     pub(crate) read_limit: AtomicU64,
-    /// See [`crate::Store::limit_retention`].
-    pub(crate) retention_limit: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    /// See [`crate::Store::hold_retention`].
+    pub(crate) retention_holds: Mutex<BTreeMap<&'static str, RetentionHold>>,
+    /// See [`crate::Store::scrubbed_bytes`].
+    pub(crate) scrubbed: AtomicU64,
+    /// Held while a checkpoint is made.
+    checkpointing: Mutex<()>,
     /// Called when the log may have grown, see [`crate::Store::on_growth`].
     pub(crate) on_growth: OnceLock<Box<dyn Fn() + Send + Sync>>,
     retention: Retention,
@@ -146,7 +153,9 @@ impl Core {
             syncer: Mutex::new(Some(syncer)),
             compaction: None,
             read_limit: AtomicU64::new(u64::MAX),
-            retention_limit: OnceLock::new(),
+            retention_holds: Mutex::default(),
+            scrubbed: AtomicU64::new(0),
+            checkpointing: Mutex::default(),
             on_growth: OnceLock::new(),
             retention: Retention::default(),
             checkpoint_pending: false,
@@ -200,13 +209,14 @@ impl Core {
     /// The system cannot start a thread; [`Core::close`] ends those that were started.
     pub(crate) fn start(core: &Arc<Core>) -> Result<(), StoreError> {
         type Body = fn(&Core);
-        let others: [(&'static str, Body); 6] = [
+        let others: [(&'static str, Body); 7] = [
             ("commit", Core::run_commit),
             ("reput", Core::run_reput),
             ("prepare", |core| core.log.prepare()),
             ("flush-queues", Core::run_queue_flush),
             ("clean", Core::run_clean),
             ("compact", Core::run_compaction),
+            ("scrub", Core::run_scrub),
         ];
         core.note_files();
         let mut threads = core.threads.lock();
@@ -282,12 +292,21 @@ impl Core {
         self.log.run_commits(times, || self.stopped(), || _ = self.dispatch());
     }
 
+    /// Moves the records in the store pool to the log, where they can be read and flushed.
+    #[inline]
+    pub(crate) fn commit_pool(&self) {
+        if self.log.commit() {
+            self.grown();
+            self.reput.wake();
+        }
+    }
+
     /// Whether messages are readable only after they are flushed.
     pub(crate) fn is_sync_flush(&self) -> bool {
         self.sync_flush
     }
 
-    fn root(&self) -> std::path::PathBuf {
+    pub(crate) fn root(&self) -> std::path::PathBuf {
         self.options.config.load().root_dir()
     }
 
@@ -323,6 +342,7 @@ impl Core {
         let files = || (self.queues.fingerprint(), self.index_fingerprint());
         loop {
             let (queues, index) = files();
+            self.checkpoint.set_checkpointed_ends(self.queues.checkpointed_ends());
             if let Err(error) = self.checkpoint.write_fingerprints(queues, index) {
                 tracing::warn!(%error, "the checkpoint could not be written: the next start may read the whole log");
                 return;
@@ -354,7 +374,7 @@ impl Core {
         self.compaction.iter().for_each(|compaction| compaction.compact_all());
     }
 
-    fn stopped(&self) -> bool {
+    pub(crate) fn stopped(&self) -> bool {
         self.stopped.load(Ordering::SeqCst)
     }
 

@@ -20,6 +20,11 @@
 //! The fingerprints detect files that are missing or older than the others. Without them a queue would assign offsets a
 //! second time.
 //!
+//! The 32 bytes before those have a hash of the first six integers and of these three, which is ignored like the others:
+//!
+//! - the recovery point: the end of a record up to which the log is fsynced. Recovery never truncates before it;
+//! - the offset of a record, and a fingerprint of where the consume queues ended after it.
+//!
 //! Crash: the first integers are in one sector and are written with one call. A missing, short or invalid file counts
 //! as zeros, so that recovery begins with the first log file.
 
@@ -37,6 +42,15 @@ use crate::failpoint::{self, Event, Point};
 const FILE_LEN: u64 = 4096;
 const FIELDS: usize = 6;
 const OURS_AT: u64 = FILE_LEN - 40;
+const RECOVERY_AT: u64 = OURS_AT - 32;
+
+/// Where the consume queues ended at a checkpoint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct QueueEnds {
+    /// The log offset of the last record that counts.
+    pub(crate) last_record: i64,
+    pub(crate) fingerprint: u64,
+}
 
 /// The checkpoint in memory. [`Checkpoint::flush`] writes the file.
 #[derive(Debug)]
@@ -59,6 +73,11 @@ pub struct Checkpoint {
     index_ends: AtomicU64,
     queue_files: AtomicU64,
     index_files: AtomicU64,
+    /// The end of a record up to which the log is fsynced; 0 when unknown.
+    pub(crate) recovery_point: CheckpointField,
+    /// The recovery point of the last flush.
+    flushed_recovery_point: CheckpointField,
+    checkpointed_ends: Mutex<Option<QueueEnds>>,
     /// The hash of the integers in the file. The lock is held while the file is written.
     hash: Mutex<u64>,
 }
@@ -114,11 +133,19 @@ impl Checkpoint {
         if len >= bytes.len() as u64 {
             file.read_exact_at(&mut bytes, 0).map_err(error)?;
         }
-        let mut ours = [0; 40];
+        let mut ours = [0; (FILE_LEN - RECOVERY_AT) as usize];
         if len == FILE_LEN {
-            file.read_exact_at(&mut ours, OURS_AT).map_err(error)?;
+            file.read_exact_at(&mut ours, RECOVERY_AT).map_err(error)?;
         }
         let ours: Vec<u64> = ours.as_chunks::<8>().0.iter().map(|chunk| u64::from_be_bytes(*chunk)).collect();
+        let (recovery, ours) = ours.split_at(4);
+        let (recovery_point, checkpointed_ends) = match *recovery {
+            [known, point, last_record, fingerprint] if known == recovery_hash(hash(&bytes), &recovery[1..]) => {
+                let ends = i64::try_from(last_record).ok().map(|last_record| QueueEnds { last_record, fingerprint });
+                (point.cast_signed(), ends)
+            }
+            _ => (0, None),
+        };
         let [queue_ends, index_ends, index_files, queue_files] = match ours[..] {
             [known, ref fingerprints @ ..] if known == hash(&bytes) => fingerprints.try_into().unwrap_or_default(),
             _ => [0; 4],
@@ -138,6 +165,9 @@ impl Checkpoint {
             index_ends: AtomicU64::new(index_ends),
             queue_files: AtomicU64::new(queue_files),
             index_files: AtomicU64::new(index_files),
+            recovery_point: CheckpointField(AtomicI64::new(recovery_point)),
+            flushed_recovery_point: CheckpointField(AtomicI64::new(recovery_point)),
+            checkpointed_ends: Mutex::new(checkpointed_ends),
             hash: Mutex::new(hash(&bytes)),
         })
     }
@@ -168,6 +198,29 @@ impl Checkpoint {
         self.index_ends.store(index_ends, Ordering::Release);
     }
 
+    /// Where the consume queues ended at the last checkpoint; `None` when unknown.
+    pub(crate) fn checkpointed_ends(&self) -> Option<QueueEnds> {
+        *self.checkpointed_ends.lock()
+    }
+
+    /// Sets them for the next write.
+    pub(crate) fn set_checkpointed_ends(&self, ends: QueueEnds) {
+        *self.checkpointed_ends.lock() = Some(ends);
+    }
+
+    /// Whether the recovery point has changed since the last flush.
+    pub(crate) fn has_new_recovery_point(&self) -> bool {
+        self.recovery_point.get() != self.flushed_recovery_point.get()
+    }
+
+    /// Writes the recovery point and the checkpointed ends. `known` is the hash of the integers in the file.
+    fn write_recovery(&self, known: u64) -> io::Result<()> {
+        let ends = self.checkpointed_ends().unwrap_or(QueueEnds { last_record: -1, fingerprint: 0 });
+        let words = [self.recovery_point.get().cast_unsigned(), ends.last_record.cast_unsigned(), ends.fingerprint];
+        let bytes = [recovery_hash(known, &words), words[0], words[1], words[2]].map(u64::to_be_bytes);
+        self.file.write_all_at(bytes.as_flattened(), RECOVERY_AT)
+    }
+
     /// The fingerprint of the names of the index files; 0 when unknown.
     pub fn index_files(&self) -> u64 {
         self.index_files.load(Ordering::Acquire)
@@ -182,8 +235,9 @@ impl Checkpoint {
         self.queue_files.store(queue_files, Ordering::Release);
         self.index_files.store(index_files, Ordering::Release);
         let bytes = [*hash, self.queue_ends(), self.index_ends(), index_files, queue_files].map(u64::to_be_bytes);
-        let written =
-            failpoint::hit(Point::CheckpointFiles).and_then(|()| self.file.write_all_at(bytes.as_flattened(), OURS_AT));
+        let written = failpoint::hit(Point::CheckpointFiles)
+            .and_then(|()| self.file.write_all_at(bytes.as_flattened(), OURS_AT))
+            .and_then(|()| self.write_recovery(*hash));
         written.map_err(|source| io_error(&self.path, source))
     }
 
@@ -209,11 +263,13 @@ impl Checkpoint {
             *chunk = field.get().to_be_bytes();
         }
         *known = hash(&bytes);
+        self.flushed_recovery_point.set(self.recovery_point.get());
         let ours = [*known, self.queue_ends(), self.index_ends()].map(u64::to_be_bytes);
         let written = failpoint::hit(Point::CheckpointWrite)
             .and_then(|()| self.file.write_all_at(&bytes, 0))
             .and_then(|()| failpoint::hit(Point::CheckpointHash))
-            .and_then(|()| self.file.write_all_at(ours.as_flattened(), OURS_AT));
+            .and_then(|()| self.file.write_all_at(ours.as_flattened(), OURS_AT))
+            .and_then(|()| self.write_recovery(*known));
         // A thread that has created a queue file needs the lock, and must not wait for the device.
         drop(known);
         let written = written.and_then(|()| failpoint::hit(Point::CheckpointSync)).and_then(|()| sync_file(&self.file));
@@ -226,6 +282,10 @@ fn sync_file(file: &File) -> io::Result<()> {
     file.sync_data()?;
     failpoint::tell(Event::Synced(file));
     Ok(())
+}
+
+fn recovery_hash(integers: u64, words: &[u64]) -> u64 {
+    hash(&[integers].iter().chain(words).flat_map(|word| word.to_be_bytes()).collect::<Vec<_>>())
 }
 
 /// The hash of the integers in the file; never 0.
@@ -253,7 +313,7 @@ mod tests {
         for i in 0..6 {
             assert_eq!(bytes[8 * i..8 * i + 8], (i as u64 + 1).to_be_bytes());
         }
-        assert!(bytes[48..4056].iter().all(|&byte| byte == 0));
+        assert!(bytes[48..RECOVERY_AT as usize].iter().all(|&byte| byte == 0));
         let again = Checkpoint::open(&path).unwrap();
         assert_eq!(again.fields().map(CheckpointField::get), [1, 2, 3, 4, 5, 6]);
         again.write_fingerprints(77, 78).unwrap();

@@ -45,6 +45,8 @@ pub(crate) struct Round<'a> {
     pub(crate) dispatched: u64,
     /// Sleeps; false when the store closes.
     pub(crate) sleep: &'a dyn Fn(Duration) -> bool,
+    /// Flushes what was derived from the log before an offset: a compacted log has the only copy afterwards.
+    pub(crate) checkpoint: &'a dyn Fn(u64) -> Result<(), StoreError>,
 }
 
 impl Default for Cleaner {
@@ -97,7 +99,7 @@ impl Cleaner {
         let pace = Pace::new(config.clean_resource_interval, round.sleep);
         if demand.delete || asked || disk::is_hour_to_delete(&config.delete_when, hour) {
             let at_once = demand.at_once && config.clean_file_forcibly_enable;
-            let gone = delete_old(config, round.log, round.dispatched, at_once, &pace)?;
+            let gone = delete_old(round, at_once, &pace)?;
             if gone > 0 {
                 let start = round.log.range().start;
                 tracing::info!(files = gone, at_once, asked, ?used, start, "expired commitlog files were deleted");
@@ -203,20 +205,25 @@ fn millis(value: i32) -> Duration {
 /// at least `fileReservedTime` hours ago. Returns the number of deleted files.
 ///
 /// The file with the last dispatched record stays, because a replica cannot join a log without records.
-fn delete_old(
-    config: &MessageStoreConfig,
-    log: &CommitLog,
-    dispatched: u64,
-    at_once: bool,
-    pace: &Pace<'_>,
-) -> Result<usize, StoreError> {
+fn delete_old(round: &Round<'_>, at_once: bool, pace: &Pace<'_>) -> Result<usize, StoreError> {
+    let Round { config, log, dispatched, .. } = *round;
     let hours = u64::try_from(config.file_reserved_time).unwrap_or(0);
     let age = Duration::from_secs(hours * 3600);
     let most = usize::try_from(config.delete_file_batch_max).unwrap_or(0).max(1);
     let mut gone = 0;
     // One at a time: the pause must not keep the appender from a new file.
     let is_old = |segment: &Segment| segment.end() < dispatched && (at_once || is_older(segment.path(), age));
-    while log.segments().delete_one(is_old)? {
+    while let Some(end) = log.segments().first().filter(|first| is_old(first)).map(|first| first.end()) {
+        match (round.checkpoint)(end) {
+            // The flush may need the space.
+            Err(error) if at_once || error.is_no_space() => {
+                tracing::warn!(%error, "deleting a file without a checkpoint")
+            }
+            flushed => flushed?,
+        }
+        if !log.segments().delete_one(is_old)? {
+            break;
+        }
         gone += 1;
         if gone >= most || !pace.pause(config.delete_commit_log_files_interval) {
             break;
@@ -260,8 +267,12 @@ mod tests {
             true
         };
         let mut dispatched = 4 * 4096 - 1;
-        let delete =
-            |dispatched, at_once| delete_old(&config, &log, dispatched, at_once, &Pace::new(10_000, &sleep)).unwrap();
+        let queues = QueueTable::empty(&crate::queue::TableOptions::new(dir.path(), &config));
+        let (config, checkpoint) = (&config, &|_| Ok(()));
+        let round = Round { config, log: &log, queues: &queues, index: None, dispatched, sleep: &sleep, checkpoint };
+        let delete = |dispatched, at_once| {
+            delete_old(&Round { dispatched, ..round }, at_once, &Pace::new(10_000, &sleep)).unwrap()
+        };
         assert_eq!(delete(dispatched, false), 0);
         let old = SystemTime::now() - Duration::from_secs(73 * 3600);
         let set_old = |base| {

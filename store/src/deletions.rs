@@ -172,11 +172,14 @@ impl Deletions {
     /// Loads the table and checks it against the recovered log, whose last record was stored at `last_timestamp`.
     pub(crate) fn open(root: &Path, log: &CommitLog, last_timestamp: i64) -> Result<Deletions, StoreError> {
         let (file, mut table) = Deletions::read(root)?;
+        file.repair();
         // A log that is unchanged at one deletion is unchanged at all earlier ones.
         let range = log.range();
         let is_valid = |entry: &&Entry| {
             entry.log_offset <= range.start
                 || entry.checksum.is_some() && entry.checksum == checksum(log, entry.log_offset)
+                || entry.log_offset <= range.end
+                    && log.is_corrupt_in(entry.log_offset.saturating_sub(CHECKSUM_BYTES)..entry.log_offset)
         };
         let sorted: BTreeSet<_> = table.entries().copied().collect();
         let valid_until = sorted.iter().rev().find(is_valid).map_or(0, |entry| entry.log_offset);

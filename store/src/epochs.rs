@@ -156,7 +156,6 @@ impl EpochFile {
     }
 
     /// Restores a corrupt file from its copy, or writes a missing copy. Only for the process that has locked the store.
-    #[cfg_attr(not(test), expect(dead_code))]
     pub(crate) fn repair(&self) {
         if self.read().is_ok() {
             self.0.repair();

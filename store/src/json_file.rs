@@ -32,7 +32,6 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use self::copy::{CopyFile, Mtime};
-#[cfg_attr(not(test), expect(unused_imports))]
 pub(crate) use self::findings::corrupt_files;
 
 /// One configuration file and its backup. All methods may be called from any thread; saves follow one another.

@@ -18,6 +18,7 @@ use crate::compaction::Compaction;
 use crate::deletions::Deletions;
 use crate::dirs::create_dir;
 use crate::dispatch::{DelayLevels, Dispatcher};
+use crate::epochs::EpochFile;
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
 use crate::flush::Syncer;
@@ -52,6 +53,7 @@ impl Core {
         let log = Arc::new(load_log(&config, &root, copied)?);
         let checkpoint = Arc::new(Checkpoint::open(&root.join("checkpoint"))?);
         let (queues, index) = load_derived(&config, &root, stop, &checkpoint)?;
+        EpochFile::of(&config).repair();
         point(Point::OpenLoaded)?;
 
         let files = (queues.fingerprint(), index.as_ref().map_or(0, |index| index.fingerprint()));
@@ -59,6 +61,10 @@ impl Core {
             // Counts again without the files that the load deleted.
             index.recount();
         }
+        let has_checkpointed_entries = match checkpoint.checkpointed_ends().filter(|_| !stop.is_clean()) {
+            Some(known) => Some(queues.compute_checkpointed_ends(known.last_record)? == known),
+            None => None,
+        };
         let light = config.enable_lmq && config.enable_multi_dispatch;
         let read_limit = if hides_rest && copied { confirmed(&queues, &checkpoint) } else { u64::MAX };
         let recovery = Recovery {
@@ -68,6 +74,7 @@ impl Core {
             log: &log,
             queues: &queues,
             files,
+            has_checkpointed_entries,
             index: index.as_ref(),
             checkpoint: &checkpoint,
             checks: Checks {
@@ -84,6 +91,7 @@ impl Core {
         let (end, index_cut) = recovery.truncate(from).inspect_err(note_failure)?;
         point(Point::OpenCut)?;
         let deletions = Arc::new(Deletions::open(&root, &log, end.last_timestamp)?);
+        recovery.apply_deletions(&deletions)?;
         let flushed = recovery.flushed_until(from);
         let mut syncer = Syncer::new(Arc::clone(&log), flushed, Arc::clone(&checkpoint), Arc::clone(&options.config));
         syncer.rewrite();
@@ -95,6 +103,7 @@ impl Core {
         )
         .with_filter_bits(options.filter_bits.clone())
         .with_deletions(Arc::clone(&deletions))
+        .with_log(Arc::clone(&log))
         .with_index_switch(&options.config)
         .with_light_queues(light);
         dispatcher.set_copied_log(copied);
@@ -103,11 +112,18 @@ impl Core {
             let flush_now = recovery.dispatch(&dispatcher, &mut syncer, index_cut, from)?;
             point(Point::OpenDispatched)?;
             let changed = !stop.is_clean() || dispatcher.last() != (0, 0);
+            match flush_now {
+                _ if !changed => {}
+                true => recovery.write_checkpoint(&dispatcher, &mut syncer)?,
+                false => recovery.flush_log(&mut syncer)?,
+            }
+            if stop.is_clean() {
+                checkpoint.recovery_point.raise(end.offset.cast_signed());
+            }
+            // The checkpoint of an empty log has the offset of the next record.
+            let last_record = checkpoint.logics_phys_offset.get().min(end.offset.cast_signed() - 1);
+            checkpoint.set_checkpointed_ends(queues.compute_checkpointed_ends(last_record)?);
             if changed {
-                match flush_now {
-                    true => recovery.write_checkpoint(&dispatcher, &mut syncer)?,
-                    false => recovery.flush_log(&mut syncer)?,
-                }
                 checkpoint
                     .write_fingerprints(queues.fingerprint(), index.as_ref().map_or(0, |index| index.fingerprint()))?;
             }

@@ -5,9 +5,13 @@ use std::ops::ControlFlow;
 use crate::commitlog::CommitLog;
 use crate::index::{Index, KeyKind, Keys};
 use crate::queue::{Bound, Queue};
+use crate::read::Source;
 use crate::record::RecordView;
 use crate::types::{QueryResult, RecordSlice};
 use crate::unit::Unit;
+
+/// The number of entries that a search by time skips to find a readable record.
+const MAX_UNREADABLE_ENTRIES: usize = 4096;
 
 /// A query by key or tag.
 #[derive(Clone, Copy, Debug)]
@@ -23,15 +27,15 @@ pub(crate) struct KeyQuery<'a> {
 }
 
 /// Returns the records with the key, in log order. The index has only hashes, so the keys of the records are
-/// compared. Records that were deleted from the log are left out.
-pub(crate) fn by_key(index: &Index, log: &CommitLog, query: &KeyQuery<'_>) -> QueryResult {
+/// compared. Expired and corrupt records are left out.
+pub(crate) fn by_key(index: &Index, source: Source<'_>, query: &KeyQuery<'_>) -> QueryResult {
     let hash = Index::hash(query.topic, query.key, query.kind);
     let mut found: Vec<(i64, RecordSlice)> = Vec::new();
     if query.max > 0 {
         index.visit(hash, query.begin, query.end, |phys| {
             // A crash can leave a record in the index twice, one entry behind the other.
             if found.iter().all(|(other, _)| *other != phys)
-                && let Some(record) = u64::try_from(phys).ok().and_then(|phys| log.record_at(phys))
+                && let Some(record) = u64::try_from(phys).ok().and_then(|phys| source.record(phys).ok())
                 && has_key(&record, query)
             {
                 found.push((phys, record));
@@ -71,7 +75,24 @@ fn has_key(record: &[u8], query: &KeyQuery<'_>) -> bool {
 /// The queue offset for a store time, see [`crate::Store::offset_by_time`].
 pub(crate) fn offset_by_time(queue: &Queue, log: &CommitLog, timestamp: i64, upper: bool) -> i64 {
     let bound = if upper { Bound::Upper } else { Bound::Lower };
-    queue.offset_by_time(timestamp, bound, |unit| unit_time(log, unit))
+    queue.offset_by_time(timestamp, bound, |entry| time_from(queue, log, entry.offset))
+}
+
+/// Store time (ms) of the first readable message from a queue offset on, for searches: a corrupt record is not an old
+/// one. -1 if the message has expired, and the highest time if there is none.
+pub(crate) fn time_from(queue: &Queue, log: &CommitLog, offset: i64) -> i64 {
+    let (start, mut at) = (log.range().start.cast_signed(), offset);
+    let mut previous = queue.entry(offset - 1);
+    for _ in 0..MAX_UNREADABLE_ENTRIES {
+        let Some(entry) = queue.entry(at) else { return if at < queue.min_stored_offset() { -1 } else { i64::MAX } };
+        let is_ordered = entry.is_written() && previous.is_none_or(|before| entry.unit.follows(before.unit));
+        match unit_time(log, &entry.unit) {
+            -1 if is_ordered && !entry.unit.is_filler() && entry.unit.phys < start => return -1,
+            -1 => (at, previous) = (entry.next_offset(), Some(entry)),
+            time => return time,
+        }
+    }
+    i64::MAX
 }
 
 /// Store time (ms) of the message at a queue offset, or -1.
@@ -80,7 +101,7 @@ pub(crate) fn store_time(queue: &Queue, log: &CommitLog, offset: i64) -> i64 {
 }
 
 fn unit_time(log: &CommitLog, unit: &Unit) -> i64 {
-    if unit.is_filler() {
+    if unit.is_filler() || !unit.is_written() {
         return -1;
     }
     let record = u64::try_from(unit.phys).ok().and_then(|phys| log.record_at(phys));

@@ -3,15 +3,25 @@
 //! Statuses, next offsets and limits are those of Java's `getMessage`, because clients act on them. A read takes no
 //! lock of the append path, and allocates only when the reused result must grow.
 
+mod verify;
+
 use crate::commitlog::CommitLog;
 use crate::limits::ReadLimits;
-use crate::queue::{Queue, is_address};
-use crate::record::RecordView;
+use crate::queue::{Queue, QueueTable, is_address};
+use crate::reader::{Missing, ReadError};
+use crate::record::{Checksums, RecordView};
 use crate::segment::prefetch;
 use crate::types::{ReadFilter, ReadRequest, ReadResult, ReadStatus, RecordSlice};
 
 /// Bytes of the log that a filter by properties looks through at a time.
 const SEARCHED: usize = 1 << 20;
+
+/// The parts of a store that a read needs.
+#[derive(Clone, Copy)]
+pub(crate) struct Source<'a> {
+    pub(crate) log: &'a CommitLog,
+    pub(crate) queues: &'a QueueTable,
+}
 
 /// Whether a read from an offset on has to wait for the disk. If so, the system begins to read what later reads need.
 pub(crate) fn waits_for_disk(queue: &Queue, log: &CommitLog, offset: i64, filter: &dyn ReadFilter) -> bool {
@@ -30,16 +40,15 @@ pub(crate) fn waits_for_disk(queue: &Queue, log: &CommitLog, offset: i64, filter
     is_on_disk
 }
 
-/// See [`crate::Store::read`].
-pub(crate) fn read(
+/// Selects the records of a read without touching them, unless the filter does. [`Source::verify`] must follow.
+pub(crate) fn select(
     queue: &Queue,
-    log: &CommitLog,
+    source: Source<'_>,
     limits: &ReadLimits,
     request: &ReadRequest,
     filter: &dyn ReadFilter,
     result: &mut ReadResult,
-) {
-    let log_end = i64::try_from(log.wrote().get()).unwrap_or(i64::MAX);
+) -> Result<(), Missing> {
     result.begin(queue.reported_min_offset(), queue.max_offset());
     let offset = request.offset;
     let corrected = |to: i64| if limits.correct { to } else { offset };
@@ -52,31 +61,34 @@ pub(crate) fn read(
     } else if offset > result.max_offset {
         (ReadStatus::OffsetOverflowBadly, corrected(result.max_offset))
     } else {
-        let next = read_within(queue, log, log_end, limits, request, filter, result);
+        let next = select_within(queue, source, limits, request, filter, result).inspect_err(|_| {
+            result.next_offset = offset;
+        })?;
         (result.status, next)
     };
+    Ok(())
 }
 
 /// Reads from an offset that the queue has. Returns the offset for the next read.
-fn read_within(
+fn select_within(
     queue: &Queue,
-    log: &CommitLog,
-    log_end: i64,
+    source: Source<'_>,
     limits: &ReadLimits,
     request: &ReadRequest,
     filter: &dyn ReadFilter,
     result: &mut ReadResult,
-) -> i64 {
+) -> Result<i64, Missing> {
+    let log = source.log;
+    let log_end = i64::try_from(log.wrote().get()).unwrap_or(i64::MAX);
     let unit_len = queue.unit_len() as i64;
     let filter_bytes = limits.filter_bytes.max(i64::from(request.max_messages) * unit_len);
-    let file_len = log.segments().segment_len() as i64;
     let mut next = request.offset;
     let mut last_phys = 0;
     let mut files = 0;
     // A record of a batch queue contains several messages.
     let mut messages = 0;
-    let mut refused: Option<RecordSlice> = None;
-    while result.bytes == 0 && next < result.max_offset && files < limits.files {
+    let mut rejected: Option<RecordSlice> = None;
+    'files: while result.bytes == 0 && next < result.max_offset && files < limits.files {
         files += 1;
         let Some(mut entries) = queue.entries(next) else {
             result.skip(ReadStatus::OffsetFoundNull);
@@ -85,8 +97,6 @@ fn read_within(
             }
             break;
         };
-        // Records before this offset are in a log file that was deleted.
-        let mut log_from = i64::MIN;
         while let Some(entry) = entries.next() {
             if next >= result.max_offset {
                 break;
@@ -98,50 +108,46 @@ fn read_within(
                 break;
             }
             last_phys = phys;
-            next = entry.next_offset();
-            if phys < log_from {
-                continue;
-            }
             // Without its extension unit an entry has no tags code: the filter uses the record instead.
             let lost = is_address(entry.unit.tags_code);
+            let has_message = entry.is_written() && !entry.unit.is_filler();
             let wanted = match entries.ext() {
-                None => lost || filter.by_tags_code(entry.unit.tags_code),
+                None => lost || !has_message || filter.by_tags_code(entry.unit.tags_code),
                 Some(ext) => filter.by_ext(ext.tags_code, &ext.bits, ext.store_timestamp),
             };
             if !wanted {
+                next = entry.next_offset();
                 result.skip(ReadStatus::NoMatchedMessage);
                 continue;
             }
-            // A record that the filter refuses is often close to the one refused before: its bytes are read from
-            // the same slice.
-            if !lost && refused.as_ref().and_then(|near| look(near, phys, size)).is_some_and(|it| !filter.by_record(it))
-            {
-                result.skip(ReadStatus::NoMatchedMessage);
-                continue;
-            }
-            let Some(record) = slice(log, result.records.last(), phys, size) else {
-                result.skip(ReadStatus::MessageWasRemoving);
-                log_from = phys.saturating_add(file_len - phys.rem_euclid(file_len));
-                continue;
+            let accepts = |record: &RecordSlice| (!lost || without_ext(filter, record)) && filter.by_record(record);
+            // A filter does not read the body, so only the checksum that covers the properties matters.
+            let checksums = if log.checksums() == Checksums::Record { Checksums::Record } else { Checksums::None };
+            let found = match slice(log, rejected.as_ref().or(result.records.last()), phys, size) {
+                Some(record) if accepts(&record) => Ok((record, true)),
+                Some(record) if verify::fits(queue, entry.offset, &record, checksums) => Ok((record, false)),
+                _ => source.record_of(queue, &entry).map(|record| (record.clone(), accepts(&record))),
             };
-            if is_lost(&record) {
-                result.skip(ReadStatus::MessageWasRemoving);
-                continue;
+            match found {
+                Ok((record, true)) => {
+                    // The records of a queue are scattered over the log, so their copy would mostly wait for memory.
+                    prefetch(&record);
+                    messages += i64::from(entry.count);
+                    result.add(entry.offset, record);
+                }
+                Ok((record, false)) => {
+                    result.skip(ReadStatus::NoMatchedMessage);
+                    rejected = Some(record);
+                }
+                Err(ReadError::Unavailable(missing)) if next == request.offset => return Err(missing),
+                Err(ReadError::Unavailable(_)) => break 'files,
+                Err(_) => result.skip(ReadStatus::MessageWasRemoving),
             }
-            if lost && !without_ext(filter, &record) || !filter.by_record(&record) {
-                result.skip(ReadStatus::NoMatchedMessage);
-                refused = Some(record);
-                continue;
-            }
-            // The records of a queue are scattered over the log, so their copy would mostly wait for memory.
-            prefetch(&record);
-            messages += i64::from(entry.count);
-            result.add(entry.offset, record);
-            log_from = i64::MIN;
+            next = entry.next_offset().max(next);
         }
     }
     result.suggest_slave = !limits.is_in_memory(last_phys, log_end);
-    next
+    Ok(next)
 }
 
 /// Whether a part of the record is lost because its file is damaged. Only pages that were read before are known to
@@ -163,10 +169,6 @@ pub fn copy_record(record: &RecordSlice, out: &mut Vec<u8>) {
 #[cold]
 fn without_ext(filter: &dyn ReadFilter, record: &[u8]) -> bool {
     RecordView::parse(record).map_or(true, |record| filter.without_ext(&record))
-}
-
-fn look(near: &RecordSlice, phys: i64, size: i32) -> Option<&[u8]> {
-    near.look(u64::try_from(phys).ok()?, usize::try_from(size).ok().filter(|size| *size > 0)?)
 }
 
 /// The bytes of a record, usually from the file of the record `before`.
@@ -238,7 +240,9 @@ mod tests {
             bytes: 7,
             suggest_slave: true,
         };
-        read(queue, &rig.log, limits, &request, filter, &mut result);
+        let source = Source { log: &rig.log, queues: &rig.queues };
+        select(queue, source, limits, &request, filter, &mut result).unwrap();
+        source.verify(queue, request.offset, &mut result).unwrap();
         assert_eq!(result.bytes, result.records.iter().map(|record| record.len()).sum::<usize>());
         let offset_of = |record: &RecordSlice| RecordView::parse(record).unwrap().queue_offset();
         assert_eq!(result.offsets, result.records.iter().map(offset_of).collect::<Vec<_>>());

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use crate::background::Core;
 pub use crate::commitlog::CopyError;
+use crate::commitlog::Located;
+use crate::record::first_malformed;
 use crate::segment::SegmentSlice;
 use crate::store::Store;
 
@@ -75,23 +77,28 @@ impl Sink {
         written.iter().rposition(|byte| *byte != 0).map_or(end, |last| segment.base() + last as u64 + 1)
     }
 
-    /// Whether the log has exactly these bytes at an offset.
+    /// Whether the log has these bytes at an offset. Corrupt ranges and the unused ends of files match any bytes.
     pub fn matches(&self, offset: u64, bytes: &[u8]) -> bool {
         let (mut at, mut bytes) = (offset, bytes);
         while !bytes.is_empty() {
             let Some(rest) = self.core.log.rest_of_file(at) else { return false };
-            let (now, later) = bytes.split_at(bytes.len().min(rest.len()));
-            if rest[..now.len()] != *now {
-                return false;
+            let mut len = bytes.len().min(rest.len());
+            if rest[..len] != bytes[..len] {
+                let same = rest.iter().zip(bytes).take_while(|(own, other)| own == other).count();
+                match self.core.log.locate(at + same as u64) {
+                    Located::Corrupt(Range { end, .. }) | Located::Padding(end) => len = len.min((end - at) as usize),
+                    Located::Other => return false,
+                }
             }
-            at += now.len() as u64;
-            bytes = later;
+            at += len as u64;
+            bytes = &bytes[len..];
         }
         true
     }
 
     /// Appends whole records at the end of the log, which is `offset`; an empty log begins there, at the start of a
-    /// file. They are readable after [`Sink::dispatch`]. May wait a moment for the device.
+    /// file. They are readable after [`Sink::dispatch`]. Corrupt ones are reported for a repair. May wait a moment for
+    /// the device.
     ///
     /// # Errors
     /// See [`CopyError`].
@@ -104,7 +111,25 @@ impl Sink {
             let dispatcher = &self.core.dispatcher;
             dispatcher.paused(|| dispatcher.reset(offset.max(dispatcher.position())));
         }
+        self.core.log.verify(offset..offset + records.len() as u64);
         Ok(())
+    }
+
+    /// The position of the first record in received bytes whose parts contradict its size, so that the start of the
+    /// next one is unknown. The last record may be incomplete.
+    pub fn first_malformed(records: &[u8]) -> Option<usize> {
+        first_malformed(records)
+    }
+
+    /// Appends zeros in place of a range that is corrupt on the master, and reports it for a repair. The range must
+    /// start at the end of the log and lie in one file.
+    ///
+    /// # Errors
+    /// See [`CopyError`].
+    pub fn append_corrupt(&mut self, range: Range<u64>) -> Result<(), CopyError> {
+        let end = range.end.min(range.start - range.start % self.file_len() + self.file_len());
+        // Zeros that are never written to take no memory.
+        self.append(range.start, &vec![0; end.saturating_sub(range.start) as usize])
     }
 
     /// Makes the appended records readable. With SYNC_FLUSH this requests a flush, and they become readable after

@@ -105,7 +105,7 @@ fn is_old(queue: &Queue, log: &CommitLog, offset: i64, end: i64, cutoff: i64) ->
         for entry in entries {
             // Fillers have no store timestamp.
             if !entry.unit.is_filler() {
-                return query::store_time(queue, log, entry.offset.max(at)) < cutoff;
+                return query::time_from(queue, log, entry.offset.max(at)) < cutoff;
             }
             at = entry.next_offset();
         }

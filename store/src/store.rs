@@ -5,6 +5,7 @@ mod append;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::background::Core;
 pub use crate::background::Health;
@@ -15,11 +16,9 @@ pub use crate::disk::{Gauge, Partition};
 pub use crate::dispatch::{Arrival, FilterBits};
 use crate::error::StoreError;
 use crate::index::KeyKind;
-use crate::limits::ReadLimits;
 pub use crate::options::StoreOptions;
 use crate::query::{self, KeyQuery};
 pub use crate::queue::Queue;
-use crate::read;
 pub use crate::read::copy_record;
 pub use crate::record::batch::Inner;
 pub use crate::types::*;
@@ -167,9 +166,36 @@ impl Store {
         self.core.is_sync_flush()
     }
 
+    /// The end of everything appended so far. With the store pool it can be after [`Store::wrote`].
+    pub fn appended(&self) -> u64 {
+        self.core.log.appended()
+    }
+
+    /// Moves the records in the store pool to the log, and returns its end.
+    pub fn commit_appended(&self) -> u64 {
+        self.core.commit_pool();
+        self.wrote().get()
+    }
+
     /// Requests a sync of everything appended so far (group commit). [`Store::flushed`] reports its end.
     pub fn request_flush(&self) {
+        self.core.commit_pool();
         self.core.flusher.request();
+    }
+
+    /// The durability barrier: returns when everything appended before the call is on disk. Whatever records progress
+    /// must be collected before it and saved after it.
+    ///
+    /// # Errors
+    /// The timeout, or a failed fsync.
+    pub fn sync_log(&self, timeout: Duration) -> Result<(), StoreError> {
+        let end = self.appended();
+        self.request_flush();
+        if self.flushed().wait(end, timeout) {
+            return Ok(());
+        }
+        let source = std::io::Error::new(std::io::ErrorKind::TimedOut, "the commit log is not flushed");
+        Err(StoreError::Io { path: self.core.log.segments().dir().to_owned(), source })
     }
 
     /// Flushes log, consume queues and full index files, and updates the checkpoint.
@@ -200,20 +226,6 @@ impl Store {
         config.commit_log_dirs().iter().chain([&config.root_dir()]).try_for_each(|dir| disk::try_write(dir))
     }
 
-    /// Reads messages of a queue. Never blocks on a lock of the append path.
-    pub fn read(&self, queue: &Queue, request: &ReadRequest, filter: &dyn ReadFilter, result: &mut ReadResult) {
-        let limits = ReadLimits::of(&self.core.options.config.load(), self.core.dispatcher.has_copied_log());
-        if let Some(compacted) = queue.compacted_log() {
-            return compacted.read(&limits, request, result);
-        }
-        let mut select = || read::read(queue, &self.core.log, &limits, request, filter, result);
-        // The other tasks of the thread must not wait for the disk.
-        match read::waits_for_disk(queue, &self.core.log, request.offset, filter) {
-            true => self.core.log.block(&mut select),
-            false => select(),
-        }
-    }
-
     /// Whether a thread that reads the records may have to wait for the disk.
     #[inline]
     pub fn is_on_disk(&self, records: &[RecordSlice]) -> bool {
@@ -224,11 +236,6 @@ impl Store {
     /// wait for them, but may wait for the device's queue.
     pub fn read_ahead(&self, records: &[RecordSlice]) {
         self.core.log.read_ahead(records);
-    }
-
-    /// The record at a physical offset, when a whole valid one starts there.
-    pub fn record_at(&self, phys_offset: u64) -> Option<RecordSlice> {
-        self.core.log.record_at(phys_offset)
     }
 
     /// The log itself: for replication, tools and tests.
@@ -258,11 +265,6 @@ impl Store {
         query::offset_by_time(queue, &self.core.log, timestamp, upper)
     }
 
-    /// Store timestamp (ms) of the message at a queue offset, or -1.
-    pub fn store_time(&self, queue: &Queue, offset: i64) -> i64 {
-        query::store_time(queue, &self.core.log, offset)
-    }
-
     /// The newest records of a topic with the index key `key`, stored within `time` (ms), in log order; at most
     /// `max` and `maxMsgsNumBatch`.
     pub fn query(&self, topic: &str, key: &str, max: usize, time: Range<i64>) -> QueryResult {
@@ -279,7 +281,7 @@ impl Store {
         let end = time.end.saturating_sub(1);
         let limit = usize::try_from(self.core.options.config.load().max_msgs_num_batch).unwrap_or(0);
         let max = max.min(limit);
-        query::by_key(index, &self.core.log, &KeyQuery { topic, key, kind, max, begin: time.start, end })
+        query::by_key(index, self.core.source(), &KeyQuery { topic, key, kind, max, begin: time.start, end })
     }
 
     /// Sets the function that tells whether a topic has batch queues (`queue.type=BatchCQ`). It is called when a
@@ -353,9 +355,20 @@ impl Store {
     }
 
     /// Sets a function that returns an offset of the commit log from which retention must keep the files for now. Only
-    /// the first call has an effect.
+    /// the first call has an effect; see [`Store::hold_retention`].
     pub fn limit_retention(&self, limit: impl Fn() -> Option<u64> + Send + Sync + 'static) {
-        let _ = self.core.retention_limit.set(Box::new(limit));
+        self.hold_retention("limit", limit);
+    }
+
+    /// Adds a function that returns an offset of the commit log from which retention must keep the files for now. The
+    /// lowest offset of all holds counts. Only the first call with a name has an effect.
+    pub fn hold_retention(&self, name: &'static str, hold: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+        self.core.retention_holds.lock().entry(name).or_insert_with(|| Arc::new(hold));
+    }
+
+    /// The name and the offset of the lowest retention hold.
+    pub fn retention_hold(&self) -> Option<(&'static str, u64)> {
+        self.core.retention_hold()
     }
 
     /// Deletes the light queues that still end at their given offset, and records that in [`Store::deletions`].

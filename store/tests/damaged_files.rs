@@ -134,7 +134,7 @@ fn a_log_file_that_is_read() {
     let first_lost = known.iter().find(|message| lost(message.phys, message.end())).unwrap();
     let request = ReadRequest { offset: first_lost.offset, max_messages: 1, max_bytes: 1 };
     store.read(&queue, &request, &store::All, &mut result);
-    assert_eq!(result.status, ReadStatus::Found);
+    assert!(result.status == ReadStatus::MessageWasRemoving && result.next_offset > first_lost.offset);
     let expected: Vec<_> = known.iter().filter(|message| !lost(message.phys, message.end())).cloned().collect();
     assert_eq!(messages_of(&store, &queue), expected);
     // Appends use another file.

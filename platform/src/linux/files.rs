@@ -52,6 +52,13 @@ pub fn next_hole(file: &File, at: u64) -> io::Result<u64> {
     Ok(seek(file, SeekFrom::Hole(at))?)
 }
 
+/// Removes the clean, unmapped pages of a range from the page cache. A hint.
+pub fn evict(file: &File, range: Range<u64>) {
+    if let Some(len) = std::num::NonZeroU64::new(range.end.saturating_sub(range.start)) {
+        let _ = rustix::fs::fadvise(file, range.start, Some(len), rustix::fs::Advice::DontNeed);
+    }
+}
+
 /// Makes a range of a file's mapping durable.
 ///
 /// # Errors

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::Core;
 use crate::clean::Round;
 use crate::clock::now_millis;
+use crate::error::StoreError;
 use crate::segment::newly_damaged;
 
 impl Core {
@@ -14,13 +15,24 @@ impl Core {
         self.clean.wake();
     }
 
+    /// See [`crate::Store::retention_hold`].
+    pub(crate) fn retention_hold(&self) -> Option<(&'static str, u64)> {
+        let holds = self.retention_holds.lock().clone();
+        holds.into_iter().filter_map(|(name, hold)| Some((name, hold()?))).min_by_key(|(_, offset)| *offset)
+    }
+
+    /// Makes the checkpoint cover the records before `end`.
+    fn checkpoint_after(&self, end: u64) -> Result<(), StoreError> {
+        if self.checkpoint.logics_phys_offset.get().cast_unsigned() >= end { Ok(()) } else { self.flush_derived() }
+    }
+
     pub(super) fn run_clean(&self) {
         while !self.stopped() {
             let interval = u64::try_from(self.options.config.load().clean_resource_interval).unwrap_or(0).max(1000);
             let sleep = |time: Duration| self.pause_cleaning(time);
             // Read first: the limit considers all records that are dispatched by then.
             let dispatched = self.dispatcher.position();
-            let limit = self.retention_limit.get().and_then(|limit| limit());
+            let limit = self.retention_hold().map(|(_, offset)| offset);
             let round = Round {
                 config: &self.options.config.load_full(),
                 log: &self.log,
@@ -28,6 +40,7 @@ impl Core {
                 index: self.index.as_deref(),
                 dispatched: limit.map_or(dispatched, |limit| dispatched.min(limit + 1)),
                 sleep: &sleep,
+                checkpoint: &|end| self.checkpoint_after(end),
             };
             if let Err(error) = self.cleaner.round(&round) {
                 tracing::error!(%error, "expired files could not be deleted");

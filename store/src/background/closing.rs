@@ -20,7 +20,7 @@ impl Core {
         drop(self.changing.write());
         let prepared = self.log.stop_preparing();
         self.log.wake_committer();
-        for wakeup in [&self.reput, &self.queue_flush, &self.clean] {
+        for wakeup in [&self.reput, &self.queue_flush, &self.clean, &self.log.corruption.wakeup] {
             wakeup.wake();
         }
         if let Some(compaction) = &self.compaction {

@@ -46,7 +46,11 @@ impl Core {
             }
             let least =
                 usize::try_from(config.flush_consume_queue_least_pages).unwrap_or(0) * config::PAGE_BYTES as usize;
-            let done = if all { self.flush_derived() } else { self.flush_some(least) };
+            let done = if all {
+                self.flush_derived()
+            } else {
+                self.flush_some(least).and_then(|()| self.save_recovery_point())
+            };
             match done {
                 Ok(()) if all => (safe, thorough, checkpoint_pending) = (position, Instant::now(), false),
                 Ok(()) => {}
@@ -72,6 +76,10 @@ impl Core {
         self.note_indexed(done?)
     }
 
+    fn save_recovery_point(&self) -> Result<(), StoreError> {
+        if self.checkpoint.has_new_recovery_point() { self.checkpoint.flush() } else { Ok(()) }
+    }
+
     fn flush_compacted(&self, least: usize) -> Result<(), StoreError> {
         self.compaction.as_ref().map_or(Ok(()), |compaction| compaction.flush(least))
     }
@@ -87,6 +95,7 @@ impl Core {
 
     /// See [`crate::Store::sync_all`].
     pub(crate) fn sync_all(&self) -> Result<(), StoreError> {
+        self.commit_pool();
         if !self.flusher.sync() {
             return Err(self.flush_failed());
         }
@@ -100,12 +109,15 @@ impl Core {
 
     /// Flushes queues and index, and the checkpoint behind them.
     pub(super) fn flush_derived(&self) -> Result<(), StoreError> {
+        let _checkpointing = self.checkpointing.lock();
         let (timestamp, phys) = self.dispatcher.last();
         self.flush_some(0)?;
         // The checkpoint must not be ahead of the flushed log.
         if timestamp > 0 && self.flusher.sync() && !self.derived_failed.load(Ordering::Relaxed) {
             self.checkpoint.logics_msg_timestamp.raise(timestamp);
             self.checkpoint.logics_phys_offset.raise(phys);
+            self.queues.advance_checkpointed_ends(phys)?;
+            self.checkpoint.set_checkpointed_ends(self.queues.checkpointed_ends());
         }
         self.checkpoint.flush()
     }

@@ -15,7 +15,7 @@ use crate::types::TopicPolicy;
 
 impl Core {
     /// Keeps the store open for a change of queues. `None` when it is closed: its files may belong to another store.
-    fn begin_change(&self) -> Option<RwLockReadGuard<'_, ()>> {
+    pub(crate) fn begin_change(&self) -> Option<RwLockReadGuard<'_, ()>> {
         let change = self.changing.read();
         (!self.stopped()).then_some(change)
     }
@@ -51,6 +51,11 @@ impl Core {
         self.dispatcher.paused(|| self.deletions.record(targets, deletion, &self.log));
         self.dispatch();
         targets.topics.iter().for_each(|topic| self.remove_queues(topic));
+        if !targets.topics.is_empty()
+            && let Err(error) = self.queues.sync_topic_dirs()
+        {
+            tracing::warn!(%error, "cannot fsync the deletion of consume queues");
+        }
     }
 
     /// See [`crate::Store::apply_deletion`].

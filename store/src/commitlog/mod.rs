@@ -2,7 +2,7 @@
 //!
 //! Layout: consecutive records (see [`crate::record`]); a file ends in a blank record, because no record spans two
 //! files. Zeros follow the last record. Invariant: `[range().start, wrote())` never changes, except that whole
-//! files are deleted from the front. Threads: one lock serializes appends; readers never wait. Crash: see
+//! files are deleted from the front and corrupt ranges are repaired. Threads: one lock serializes appends; readers never wait. Crash: see
 //! [`crate::recovery`].
 
 mod append;
@@ -13,6 +13,7 @@ mod pool;
 mod prepare;
 mod read;
 mod read_ahead;
+mod scan;
 
 use std::io;
 use std::ops::Range;
@@ -28,9 +29,13 @@ pub use copy::CopyError;
 pub use numbered::Numbers;
 pub use pool::CommitTimes;
 pub use read::Walk;
+pub use scan::Scanned;
+pub(crate) use scan::{Located, bytes_of};
 
 use self::dirs::NewFiles;
+use crate::corruption::Corruption;
 use crate::error::StoreError;
+use crate::record::Checksums;
 use crate::segment::{Segment, SegmentSeq, SegmentSlice, SegmentWriter};
 use crate::wakeup::Wakeup;
 use crate::watermark::Watermark;
@@ -57,6 +62,8 @@ pub struct CommitLog {
     closed: AtomicBool,
     disk_full: AtomicBool,
     refusal: Mutex<Option<&'static str>>,
+    checksums: Checksums,
+    pub(crate) corruption: Corruption,
     /// Runs long waits.
     block: OnceLock<fn(&mut dyn FnMut())>,
 }
@@ -98,6 +105,9 @@ impl CommitLog {
         dirs::check_mounted(&all, &files, 0)?;
         let mut log = CommitLog::over(segments, NewFiles::over(dirs::writable(config, &[])));
         log.next.flush_type = Some(config.flush_disk_type);
+        if config.enabled_append_prop_crc || config.force_verify_prop_crc {
+            log.checksums = Checksums::Record;
+        }
         Ok(log)
     }
 
@@ -141,6 +151,8 @@ impl CommitLog {
             closed: AtomicBool::new(false),
             disk_full: AtomicBool::new(false),
             refusal: Mutex::new(None),
+            checksums: Checksums::Body,
+            corruption: Corruption::default(),
             block: OnceLock::new(),
         }
     }

@@ -73,6 +73,12 @@ impl CommitLog {
         self.pool.as_ref().map_or(0, |pool| pool.appended.load(Ordering::Acquire).saturating_sub(self.wrote.get()))
     }
 
+    /// The end of the appended records, with those in the pool.
+    #[inline]
+    pub(crate) fn appended(&self) -> u64 {
+        self.wrote.get().max(self.pool.as_ref().map_or(0, |pool| pool.appended.load(Ordering::Acquire)))
+    }
+
     /// In place of [`CommitLog::published`].
     #[cold]
     pub(super) fn pooled(&self, pool: &Pool, appended: &Appended) {

@@ -17,8 +17,19 @@ impl CommitLog {
     /// Whether a thread that reads the records may have to wait for the disk.
     pub(crate) fn is_on_disk(&self, records: &[RecordSlice]) -> bool {
         let Some(first) = records.first() else { return false };
-        let new_from = self.wrote.get().saturating_sub(NEW).max(self.opened_at.load(Ordering::Relaxed));
-        first.offset() < new_from && !pieces(records).all(|piece| piece.is_present())
+        first.offset() < self.written_within(NEW) && !pieces(records).all(|piece| piece.is_present())
+    }
+
+    /// The offset from which on reads of a queue skip the checksums, because the records have not come from the disk.
+    #[inline]
+    pub(crate) fn recent_from(&self) -> u64 {
+        self.written_within(NEW.min(self.segments.segment_len() as u64 / 4))
+    }
+
+    /// The start of the last bytes of the log, as far as they were written since the start.
+    #[inline]
+    fn written_within(&self, bytes: u64) -> u64 {
+        self.wrote.get().saturating_sub(bytes).max(self.opened_at.load(Ordering::Relaxed))
     }
 
     /// Makes the system read the records from the disk, all at the same time. It also reads the bytes behind them,

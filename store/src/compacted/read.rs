@@ -3,15 +3,15 @@
 //! As in Java, filters have no effect, a read below the first message begins with the first message, and a read
 //! ends at the end of a file.
 
+use std::io;
+
 use super::log::{CompactionLog, end_of};
 use crate::limits::ReadLimits;
-use crate::record::RecordView;
-use crate::segment::SegmentSlice;
+use crate::record::PHYS_OFFSET;
 use crate::types::{ReadRequest, ReadResult, ReadStatus};
-use crate::unit::Entry;
 
 impl CompactionLog {
-    /// See [`crate::Store::read`].
+    /// Selects the records of [`crate::Store::read_queue`]. The caller verifies them.
     pub(crate) fn read(&self, limits: &ReadLimits, request: &ReadRequest, result: &mut ReadResult) {
         let parts = self.parts();
         let log_end = parts.last().map_or(0, |part| part.log_end() as i64);
@@ -40,7 +40,7 @@ impl CompactionLog {
                     }
                     last_phys = unit.unit.phys;
                     next = unit.next_offset();
-                    match part.slice(&unit).filter(|record| is_of(record, &unit)) {
+                    match part.slice(&unit) {
                         Some(record) => result.add(unit.offset, record),
                         None => result.skip(ReadStatus::MessageWasRemoving),
                     }
@@ -50,17 +50,26 @@ impl CompactionLog {
             (result.status, next)
         };
     }
-}
 
-/// Whether the record belongs to the unit. A failing device may have damaged it.
-fn is_of(record: &SegmentSlice, unit: &Entry) -> bool {
-    RecordView::parse(record).is_ok_and(|view| view.queue_offset() == unit.offset && view.size() == record.len())
+    /// Replaces the corrupt copy of the message at a queue offset with its record in the commit log.
+    pub(crate) fn restore(&self, offset: i64, original: &[u8]) -> io::Result<()> {
+        let parts = self.parts();
+        let found = parts
+            .iter()
+            .find_map(|part| part.slice(&part.unit(part.lower_bound(offset)).filter(|unit| unit.offset == offset)?));
+        let copy = found.filter(|copy| copy.len() == original.len()).ok_or(io::ErrorKind::NotFound)?;
+        let mut bytes = original.to_vec();
+        bytes[PHYS_OFFSET..PHYS_OFFSET + 8].copy_from_slice(&copy.offset().to_be_bytes());
+        copy.segment().overwrite((copy.offset() - copy.segment().base()) as usize, &bytes)
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::tests::{Scratch, record};
     use super::*;
+    use crate::record::RecordView;
+    use crate::segment::SegmentSlice;
 
     const LIMITS: ReadLimits = ReadLimits {
         filter_bytes: 16_000,
@@ -115,27 +124,5 @@ mod tests {
         let log = scratch.log("T", 1);
         log.put(&RecordView::parse(&record("T", "k", 0, b"body")).unwrap(), 0).unwrap();
         assert_eq!(read(&log, &LIMITS, 9), (ReadStatus::OffsetOverflowBadly, vec![], 0));
-    }
-
-    #[test]
-    fn what_is_no_record_is_not_served() {
-        let scratch = Scratch::new();
-        let log = scratch.log("T", 0);
-        for offset in 0..3 {
-            log.put(&RecordView::parse(&record("T", "k", offset, b"body")).unwrap(), 0).unwrap();
-        }
-        log.flush(0).unwrap();
-        let (dirs, size) = (log.dirs.clone(), log.parts()[0].unit(0).unwrap().unit.size as usize);
-        drop(log);
-        let path = dirs.log.join(crate::segment::file_name(0));
-        let mut bytes = std::fs::read(&path).unwrap();
-        bytes[size..2 * size].fill(0);
-        std::fs::write(&path, &bytes).unwrap();
-        let log = scratch.log("T", 0);
-        assert_eq!(read(&log, &LIMITS, 0), (ReadStatus::Found, vec![0, 2], 3));
-        let one = ReadRequest { offset: 1, max_messages: 1, max_bytes: 1 };
-        let mut result = ReadResult::default();
-        log.read(&LIMITS, &one, &mut result);
-        assert_eq!((result.status, result.records.len(), result.next_offset), (ReadStatus::Found, 1, 3));
     }
 }

@@ -111,6 +111,7 @@ mod tests {
         assert_eq!((again.get("T", 0), again.get("T", 12)), (-1, 4));
         std::fs::write(dir.path().join("compaction/position-checkpoint"), "{]").unwrap();
         std::fs::remove_file(dir.path().join("compaction/position-checkpoint.bak")).unwrap();
+        std::fs::remove_file(dir.path().join("compaction/position-checkpoint.copy")).unwrap();
         assert_eq!(Positions::load(dir.path()).get("T", 12), -1);
     }
 }

@@ -3,13 +3,14 @@
 //! The consume queues do not wait for the index. After a write error the index gets no new records, because it
 //! needs them in log order. Once writing works again, the missing records are read from the log.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::commitlog::CommitLog;
 use crate::index::{Hashes, IndexWriter};
-use crate::record::RecordView;
+use crate::record::{Checksums, RecordView};
 
 /// Between tries.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -71,23 +72,18 @@ impl IndexFeed {
         }
         behind.failed = None;
         let stop = behind.from.saturating_add(BUDGET).min(end);
-        let mut walk = log.walk(behind.from);
-        while walk.position() < stop {
-            let Some((phys, record)) = walk.next_record().filter(|(phys, _)| *phys < end) else {
-                if walk.error().is_none() {
-                    break;
-                }
-                // Passed over by the dispatch as well.
-                walk.skip_file();
-                continue;
+        let scanned = log.scan(behind.from..stop, Checksums::None, |phys, record| {
+            let Err(error) = writer.put(record, phys as i64, &Hashes::of_record(record)) else {
+                return ControlFlow::Continue(());
             };
-            if let Err(error) = writer.put(&record, phys as i64, &Hashes::of_record(&record)) {
-                tracing::debug!(phys, %error, "the index still could not be written");
-                *behind = Behind { from: phys, failed: Some(Instant::now()) };
-                return false;
-            }
+            tracing::debug!(phys, %error, "the index still could not be written");
+            behind.failed = Some(Instant::now());
+            ControlFlow::Break(())
+        });
+        behind.from = scanned.end;
+        if behind.failed.is_some() {
+            return false;
         }
-        behind.from = walk.position();
         if stop < end {
             return true;
         }

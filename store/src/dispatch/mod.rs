@@ -8,6 +8,7 @@
 //! dispatcher keeps nothing on disk; recovery dispatches the records again that queues or index may lack.
 
 mod delay;
+mod entry;
 mod index_feed;
 mod light;
 mod rebuild;
@@ -21,18 +22,19 @@ use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
 
 pub use delay::DelayLevels;
+pub(crate) use entry::{entry_in, tags_code_of};
 
+use self::entry::{offset_after_gap, queue_entry, tags_code_with};
 use self::index_feed::IndexFeed;
 use self::skipped::Skipped;
 use crate::commitlog::CommitLog;
 use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::failpoint::{self, Point};
-use crate::index::{Hashes, Index, IndexWriter, Keys, tags_code};
+use crate::index::{Hashes, Index, IndexWriter, Keys};
 use crate::queue::{ExtUnit, Put, Queue, QueueTable};
-use crate::record::{Entry, MIN_RECORD, RecordError, RecordView, sys_flag};
+use crate::record::{Checksums, Entry, RecordError, RecordView, sys_flag};
 use crate::topic_dir;
-use crate::unit::{Entry as QueueEntry, Unit};
 
 /// Topic of delayed messages; its tags codes are delivery times.
 pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
@@ -97,6 +99,8 @@ struct State {
     levels: DelayLevels,
     filter_bits: Option<FilterBits>,
     deletions: Option<Arc<Deletions>>,
+    /// To check records that have come from a disk.
+    log: Option<Arc<CommitLog>>,
     /// Records have entries in the light queues that they name.
     light: bool,
     recreated: RecreatedTopics,
@@ -127,6 +131,7 @@ impl Dispatcher {
                 levels,
                 filter_bits: None,
                 deletions: None,
+                log: None,
                 light: false,
                 recreated: Arc::clone(&recreated),
                 recent: Default::default(),
@@ -164,6 +169,12 @@ impl Dispatcher {
     /// Sets the deletions: records of deleted topics get no queue entries.
     pub(crate) fn with_deletions(mut self, deletions: Arc<Deletions>) -> Dispatcher {
         self.state.get_mut().deletions = Some(deletions);
+        self
+    }
+
+    /// Sets the log, so that a corrupt header does not spoil the entries of other records.
+    pub(crate) fn with_log(mut self, log: Arc<CommitLog>) -> Dispatcher {
+        self.state.get_mut().log = Some(log);
         self
     }
 
@@ -215,6 +226,12 @@ impl Dispatcher {
         let written = self.state.lock().record(phys, record, true)?;
         self.note(written, phys, record);
         Ok(())
+    }
+
+    /// Dispatches a record that was corrupt when the dispatch passed it. The caller must call
+    /// [`drain`](Dispatcher::drain) afterwards.
+    pub(crate) fn record_again(&self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
+        self.state.lock().record(phys, record, true).map(drop)
     }
 
     /// Adds one record to the index only, in recovery: the queues have it already, or their topic was deleted.
@@ -316,21 +333,7 @@ impl Dispatcher {
                     Err(RecordError::Truncated) if until < bytes.len() => return Ok(()),
                     // No room for a blank record's head at the end of a file.
                     Err(RecordError::Truncated) if until == segment.len() && rest.len() < 8 => segment.end(),
-                    // Its length is plausible, its parts are not.
-                    Err(RecordError::Size { total })
-                        if total as usize >= MIN_RECORD && total as usize <= rest.len() =>
-                    {
-                        tracing::error!(
-                            at,
-                            total,
-                            "a record is damaged: the lengths of its parts do not match its total length; it is skipped"
-                        );
-                        at + u64::from(total)
-                    }
-                    Err(error) => {
-                        tracing::error!(at, %error, "the commitlog has no valid record at this offset: the rest of the file is skipped");
-                        segment.base() + until as u64
-                    }
+                    Err(_) => log.report(&segment, at).end,
                 };
                 self.position.store(at, Ordering::Release);
             }
@@ -364,6 +367,14 @@ impl State {
 
     fn feed(&mut self, phys: u64, record: &RecordView<'_>, follows: bool) -> Result<bool, StoreError> {
         failpoint::hit(Point::DispatchRecord).map_err(|source| StoreError::Io { path: Default::default(), source })?;
+        // With an intact body the corrupt byte may be in the topic, the queue id or the queue offset.
+        if let Some(log) = self.log.as_ref().filter(|log| follows && log.checksums() == Checksums::Record)
+            && Checksums::Record.verify(record).is_err()
+            && record.body_crc_fits()
+        {
+            log.inspect(phys);
+            return Ok(false);
+        }
         let keys = Keys::of(record);
         let in_queue = is_in_queue(record);
         let tags_code = self.tags_code(record, &keys);
@@ -391,7 +402,14 @@ impl State {
         match queue_entry(batch, phys, record, &keys, tags_code) {
             _ if !in_queue => {}
             None => self.skipped.add(phys, &"its offset in the queue, or its number of messages, is none"),
-            Some(entry) => {
+            Some(mut entry) => {
+                if follows
+                    && !batch
+                    && entry.offset > queue.max_offset()
+                    && let Some(log) = &self.log
+                {
+                    entry.offset = offset_after_gap(log, &queue, &entry);
+                }
                 if queue.append(&entry, batch, ext.as_ref())? == Put::Written {
                     self.queues.note_dirty(&queue);
                     if self.arrived.is_some() && queue.mark_report_due() {
@@ -433,14 +451,7 @@ impl State {
 
     /// The hash of the tag; for a delayed message when it is due.
     fn tags_code(&self, record: &RecordView<'_>, keys: &Keys<'_>) -> i64 {
-        if let Some(level) = keys.delay
-            && record.topic_bytes() == SCHEDULE_TOPIC.as_bytes()
-            && let Some(level) = number(level).and_then(|level| i32::try_from(level).ok())
-            && let Some(due) = self.levels.due(level, record.store_timestamp())
-        {
-            return due;
-        }
-        keys.tags.map_or(0, tags_code)
+        tags_code_with(record, keys, &self.levels)
     }
 }
 
@@ -449,23 +460,6 @@ impl State {
 pub(crate) fn is_in_queue(record: &RecordView<'_>) -> bool {
     let transaction = record.sys_flag() & sys_flag::TRANSACTION;
     transaction == 0 || transaction == sys_flag::TRANSACTION_COMMIT
-}
-
-/// The queue entry of a record, also for batch topics; `None` when the record has no valid queue offset.
-fn queue_entry(batch: bool, phys: u64, record: &RecordView<'_>, keys: &Keys<'_>, tags_code: i64) -> Option<QueueEntry> {
-    let unit = Unit { phys: phys as i64, size: record.size() as i32, tags_code };
-    let mut entry = QueueEntry { unit, offset: record.queue_offset(), count: 1, store_timestamp: 0 };
-    if batch {
-        entry.store_timestamp = record.store_timestamp();
-        // Without the flag the record is a single message at its own offset, whatever its properties contain.
-        if record.sys_flag() & sys_flag::INNER_BATCH != 0
-            && let (Some(base), Some(num)) = (keys.inner_base, keys.inner_num)
-        {
-            entry.offset = number(base).unwrap_or(-1);
-            entry.count = number(num).and_then(|num| i16::try_from(num).ok()).unwrap_or(-1);
-        }
-    }
-    ((0..=MAX_OFFSET).contains(&entry.offset) && entry.count >= 1).then_some(entry)
 }
 
 /// Reports the queues that have new messages and waiting pulls. The caller must not hold the dispatcher's lock.

@@ -12,7 +12,8 @@
 
 use std::sync::Arc;
 
-use super::{Dispatcher, State, queue_entry};
+use super::entry::queue_entry;
+use super::{Dispatcher, State};
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::index::Keys;

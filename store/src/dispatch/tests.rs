@@ -7,9 +7,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::commitlog::{AppendLimits, NextOffset, Numbers};
+use crate::index::tags_code;
 use crate::index::{Geometry, KeyKind};
 use crate::query::{self, KeyQuery};
 use crate::queue::TableOptions;
+use crate::read::Source;
 use crate::record::properties::{self, name};
 use crate::types::NewMessage;
 
@@ -107,9 +109,13 @@ impl Rig {
         (queue.min_offset()..queue.max_offset()).map(|offset| queue.entry(offset).unwrap().unit.phys).collect()
     }
 
+    fn source(&self) -> Source<'_> {
+        Source { log: &self.log, queues: &self.queues }
+    }
+
     fn find(&self, topic: &str, key: &str) -> usize {
         let query = KeyQuery { topic, key, kind: KeyKind::Key, max: 64, begin: 0, end: i64::MAX };
-        query::by_key(&self.index, &self.log, &query).records.len()
+        query::by_key(&self.index, self.source(), &query).records.len()
     }
 }
 
@@ -131,7 +137,7 @@ fn what_goes_where() {
         assert_eq!(rig.find("T", key), records, "{key}");
     }
     let tag = KeyQuery { topic: "T", key: "TagA", kind: KeyKind::Tag, max: 9, begin: 0, end: i64::MAX };
-    assert_eq!(query::by_key(&rig.index, &rig.log, &tag).records.len(), 1);
+    assert_eq!(query::by_key(&rig.index, rig.source(), &tag).records.len(), 1);
 }
 
 #[test]
@@ -179,7 +185,7 @@ fn i_03_the_newest_up_to_a_limit() {
     rig.drain();
     for max in [0, 1, 32, 64] {
         let query = KeyQuery { topic: "T", key: "dup", kind: KeyKind::Key, max, begin: 0, end: i64::MAX };
-        let found = query::by_key(&rig.index, &rig.log, &query);
+        let found = query::by_key(&rig.index, rig.source(), &query);
         let offsets: Vec<u64> = found.records.iter().map(|record| record.offset()).collect();
         assert_eq!(offsets, all[70 - max..]);
         let last = if max == 0 { 0 } else { all[69] as i64 };
@@ -285,7 +291,7 @@ fn a_damaged_place_is_passed_over_once() {
     drop(before);
     let path = dir.path().join("commitlog").join("0".repeat(20));
     let mut bytes = fs::read(&path).unwrap();
-    for (magic, readable) in [(0xdaa3_20a7u32, 2), (0x1234_5678, 1)] {
+    for magic in [0xdaa3_20a7u32, 0x1234_5678] {
         // Parts that do not add up, with a plausible length; then no record at all.
         bytes[second as usize + 4..second as usize + 8].copy_from_slice(&magic.to_be_bytes());
         bytes[second as usize + 84..second as usize + 88].copy_from_slice(&[0, 0, 0, 3]);
@@ -297,7 +303,7 @@ fn a_damaged_place_is_passed_over_once() {
         // The third record says offset 2: what is missing before it is filled.
         let queue = rig.queues.get("T", 0).unwrap();
         let messages = (0..queue.max_offset()).filter(|&i| !queue.entry(i).unwrap().unit.is_filler()).count();
-        assert_eq!(messages, readable);
+        assert_eq!(messages, 2);
     }
 }
 

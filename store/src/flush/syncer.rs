@@ -121,6 +121,9 @@ impl Syncer {
             self.stamped = (end, timestamp);
         }
         let result = self.sync_to(to(end));
+        if result.is_ok() && self.flusher.flushed.get() >= end {
+            self.checkpoint.recovery_point.raise(end.cast_signed());
+        }
         self.accept(result)
     }
 
@@ -160,6 +163,7 @@ impl Syncer {
             failpoint::pass(Point::FlushDone);
             if now >= self.stamped.0 {
                 self.checkpoint.physic_msg_timestamp.raise(self.stamped.1);
+                self.checkpoint.recovery_point.raise(self.stamped.0.cast_signed());
             }
             self.flusher.flushed.advance(now);
         }

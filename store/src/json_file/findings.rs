@@ -31,7 +31,6 @@ pub(super) fn report(path: &Path, why: &str) {
 }
 
 /// The files under `root` that were replaced by their copies, each once, with the time of the finding in milliseconds.
-#[cfg_attr(not(test), expect(dead_code))]
 pub(crate) fn corrupt_files(root: &Path) -> Vec<(PathBuf, i64)> {
     FINDINGS.lock().iter().filter(|(path, _)| path.starts_with(root)).cloned().collect()
 }

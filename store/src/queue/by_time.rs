@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Queue;
-use crate::unit::{Entry, Unit};
+use crate::unit::Entry;
 
 /// Which end of a run of messages with the searched time is meant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,17 +15,17 @@ pub enum Bound {
 }
 
 impl Queue {
-    /// The readable queue offset for a time in ms. `time_of` returns the store timestamp of a unit's record, or a
+    /// The readable queue offset for a time in ms. `time_of` returns the store timestamp of an entry's record, or a
     /// negative number when the record is no longer in the log.
     ///
     /// When every message is older, `Lower` is the maximum offset and `Upper` the last message; when every one is
     /// younger, both are the minimum offset. In a batch topic the offset is that of a batch, of the last one when all are
     /// older: as in Java the maximum is never the answer.
-    pub(crate) fn offset_by_time(&self, time: i64, bound: Bound, time_of: impl Fn(&Unit) -> i64) -> i64 {
+    pub(crate) fn offset_by_time(&self, time: i64, bound: Bound, time_of: impl Fn(&Entry) -> i64) -> i64 {
         let (min, max) = (self.min_offset(), self.max_offset());
         let (first, end) = (self.first.load(Ordering::Acquire), self.end.load(Ordering::Acquire));
         let time_of = |entry: &Entry| {
-            if entry.store_timestamp > 0 { entry.store_timestamp } else { time_of(&entry.unit) }
+            if entry.store_timestamp > 0 { entry.store_timestamp } else { time_of(entry) }
         };
         let found = self.partition(first, end, |entry| match bound {
             Bound::Lower => time_of(entry) < time,

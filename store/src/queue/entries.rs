@@ -124,7 +124,7 @@ impl Queue {
     }
 
     /// Index of the unit whose record contains a queue offset.
-    fn batch_index(&self, offset: i64, end: i64) -> Option<i64> {
+    pub(super) fn batch_index(&self, offset: i64, end: i64) -> Option<i64> {
         if offset < self.min_stored_offset() || offset >= self.max_offset() {
             return None;
         }
@@ -152,7 +152,7 @@ impl Queue {
     }
 
     /// The unit at an index, read from the mapping if there is one. `None` without such a file.
-    pub(super) fn at_index(&self, index: i64) -> Result<Option<Entry>, StoreError> {
+    pub(crate) fn at_index(&self, index: i64) -> Result<Option<Entry>, StoreError> {
         let Some(file) = self.files.get().and_then(|files: &UnitFiles| files.find(index)) else { return Ok(None) };
         let mut bytes = [0; BATCH_UNIT_LEN];
         let bytes = &mut bytes[..self.unit_len()];

@@ -286,7 +286,7 @@ impl UnitFiles {
         done
     }
 
-    fn flush_range(&self, from: i64, to: i64, fresh: bool) -> Result<(), StoreError> {
+    pub(super) fn flush_range(&self, from: i64, to: i64, fresh: bool) -> Result<(), StoreError> {
         for file in self.list.load().iter().filter(|file| file.base() < to && from < file.end()) {
             file.flush(from.max(file.base()), to.min(file.end()))?;
             if fresh {

@@ -13,6 +13,7 @@ mod listing;
 mod mapped;
 mod mark;
 mod recover;
+mod repair;
 mod sync;
 mod table;
 mod unit_file;
@@ -59,6 +60,8 @@ pub(crate) struct Shared {
     pub(crate) ext_enabled: bool,
     /// Identifies the set of queue files: the sum of their hashes by [`fingerprint`].
     pub(crate) fingerprint: AtomicU64,
+    /// Identifies the ends of the queues at the last checkpoint, see `table/checkpointed.rs`.
+    pub(crate) checkpointed: AtomicU64,
     /// Files are missing, and the whole log is being dispatched again.
     pub(crate) files_missing: AtomicBool,
 }
@@ -132,6 +135,10 @@ pub struct Queue {
     ext: OnceLock<Arc<QueueExt>>,
     /// The part of this queue in [`Shared::fingerprint`].
     own_fingerprint: AtomicU64,
+    /// The unit index after the last unit that the checkpoint covers.
+    checkpointed_end: AtomicI64,
+    /// The part of this queue in [`Shared::checkpointed`].
+    own_checkpointed: AtomicU64,
 }
 
 /// The state that only the writing thread uses.
@@ -175,6 +182,8 @@ impl Queue {
             hidden: AtomicI64::new(0),
             key_prefix,
             own_fingerprint: AtomicU64::new(0),
+            checkpointed_end: AtomicI64::new(0),
+            own_checkpointed: AtomicU64::new(0),
             writer: Mutex::new(Writer { max_phys: -1, first: None, stale: false, assigned_end: 0 }),
         }
     }
@@ -329,6 +338,7 @@ impl Queue {
     /// Updates the part of this queue in [`Shared::fingerprint`]. The caller holds the writer's lock.
     #[cold]
     fn update_fingerprint(&self) {
+        self.update_checkpointed();
         let files = self.files.get().filter(|_| !self.is_deleted()).map(UnitFiles::snapshot).unwrap_or_default();
         let sum = |sum: u64, base| sum.wrapping_add(fingerprint(&self.topic, self.id, &[base]));
         let now = files.iter().map(|file| file.base()).fold(0, sum);

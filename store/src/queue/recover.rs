@@ -82,8 +82,10 @@ impl Queue {
                 "a queue file is damaged: the queue is rebuilt from the commitlog from this offset on"
             );
             shared.files_missing.store(true, Ordering::Release);
-            files.cut(end, list.iter().find(|file| end < file.end()).map_or(end, |file| file.end()))?;
-            stale = false;
+            // Either of the two entries that are out of order may be the corrupt one.
+            let from = (end - 1).max(list[0].base());
+            files.cut(from, list.iter().find(|file| from < file.end()).map_or(end, |file| file.end()))?;
+            return Queue::load(topic, id, shared, batch, None);
         } else if list.last().is_some_and(|file| file.base() > end) {
             files.cut(end, end)?;
         }
@@ -244,7 +246,7 @@ impl Queue {
         if found_first.is_some_and(|entry| kept(&entry)) {
             return Ok(());
         }
-        let found = if self.at_index(end - 1)?.is_some_and(|entry| entry.unit.phys < min_phys) {
+        let found = if self.is_before_log(end - 1, min_phys)? {
             end
         } else if self.at_index(first)?.is_some_and(|entry| kept(&entry)) {
             first
@@ -268,19 +270,30 @@ impl Queue {
         Ok(())
     }
 
+    /// Whether the record of a unit is before `min_phys`. A corrupt unit must not make those before it expire, so it has
+    /// to follow the one before it.
+    fn is_before_log(&self, index: i64, min_phys: i64) -> Result<bool, StoreError> {
+        let Some(entry) =
+            self.at_index(index)?.filter(|it| it.is_written() && !it.unit.is_filler() && it.unit.phys < min_phys)
+        else {
+            return Ok(false);
+        };
+        Ok(self.at_index(index - 1)?.is_none_or(|before| entry.unit.follows(before.unit)))
+    }
+
     /// The first unit of a range whose record is at or behind `min_phys`. Physical offsets grow with the index. A
     /// filler counts as the unit after it.
-    fn first_kept(&self, mut from: i64, mut to: i64, min_phys: i64) -> Result<i64, StoreError> {
+    pub(super) fn first_kept(&self, mut from: i64, mut to: i64, min_phys: i64) -> Result<i64, StoreError> {
         while from < to {
             let middle = from + (to - from) / 2;
             let mut at = middle;
             let mut entry = self.at_index(at)?;
-            while at + 1 < to && entry.is_some_and(|entry| entry.unit.is_filler()) {
+            while at + 1 < to && entry.is_some_and(|entry| entry.unit.is_filler() || !entry.is_written()) {
                 at += 1;
                 entry = self.at_index(at)?;
             }
             match entry {
-                Some(entry) if entry.unit.is_filler() || entry.unit.phys >= min_phys => to = middle,
+                Some(entry) if entry.unit.is_filler() || !self.is_before_log(at, min_phys)? => to = middle,
                 _ => from = at + 1,
             }
         }
@@ -320,8 +333,8 @@ impl Queue {
         let Some(files) = self.files.get() else { return Ok(0) };
         let end = self.end.load(Ordering::Acquire);
         let gone = files.delete_first(|file| {
-            let last = self.at_index(file.end() - 1).ok().flatten();
-            file.end() <= end && last.is_some_and(|entry| entry.unit.phys < min_phys)
+            file.end() <= self.first.load(Ordering::Acquire)
+                || file.end() <= end && self.is_before_log(file.end() - 1, min_phys).unwrap_or(false)
         })?;
         if gone > 0 {
             let _writer = self.writer.lock();

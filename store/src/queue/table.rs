@@ -1,6 +1,7 @@
 //! All queues of the store, by topic and id.
 
 mod check;
+mod checkpointed;
 mod delete;
 mod flush;
 mod load;
@@ -9,7 +10,7 @@ mod retention;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use config::MessageStoreConfig;
@@ -91,6 +92,10 @@ pub struct QueueTable {
     /// Queues with at least `min_bytes` unflushed bytes.
     flush_due: Mutex<Vec<Arc<Queue>>>,
     min_bytes: AtomicUsize,
+    /// Queues that may have flushed units which the checkpoint does not cover.
+    flushed_since_checkpoint: Mutex<Vec<Arc<Queue>>>,
+    /// The log offset of the last record that the checkpoint covers.
+    checkpointed_record: AtomicI64,
     /// Position of the next queue for [`QueueTable::unmap_idle`].
     next_to_unmap: Mutex<usize>,
 }
@@ -114,6 +119,7 @@ impl QueueTable {
             ext: QueueExt::shape(options.ext_file_size),
             ext_enabled: options.ext,
             fingerprint: AtomicU64::new(0),
+            checkpointed: AtomicU64::new(0),
             files_missing: AtomicBool::new(false),
         };
         QueueTable {
@@ -130,6 +136,8 @@ impl QueueTable {
             dirty: Mutex::default(),
             flush_due: Mutex::default(),
             min_bytes: AtomicUsize::new(usize::MAX),
+            flushed_since_checkpoint: Mutex::default(),
+            checkpointed_record: AtomicI64::new(-1),
             next_to_unmap: Mutex::default(),
         }
     }

@@ -298,7 +298,7 @@ fn s_01_search_by_time() {
     let queue = QueueTable::empty(&options(dir.path())).get_or_create("T", 0);
     (0..5).for_each(|i| assert_eq!(put(&queue, i, i * 10), Put::Written));
     let (t1, t2) = (1000, 1005);
-    let time_of = |unit: &Unit| if unit.phys < 30 { t1 } else { t2 };
+    let time_of = |entry: &Entry| if entry.unit.phys < 30 { t1 } else { t2 };
     let search =
         |bound| [t1 - 1, t1, t1 + 1, t2 - 1, t2, t2 + 1].map(|time| queue.offset_by_time(time, bound, time_of));
     assert_eq!(search(Bound::Lower), [0, 0, 3, 3, 3, 5]);

@@ -244,6 +244,12 @@ impl UnitFile {
         }
     }
 
+    /// Replaces a unit.
+    pub(super) fn overwrite(&self, index: i64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.empty_buffer()?;
+        self.open().and_then(|file| file.write_all_at(bytes, self.at(index) as u64)).map_err(|source| self.io(source))
+    }
+
     /// Adds a unit to the buffer.
     fn write_to_buffer(&self, at: usize, bytes: &[u8]) -> Result<(), StoreError> {
         let mut buffer = self.buffer.lock();

@@ -10,8 +10,8 @@ use memchr::memmem;
 use super::crc::crc32;
 use super::encode::crc_property;
 use super::layout::{
-    BLANK_MAGIC, BLANK_MIN, BORN_HOST, CRC_PROPERTY_LEN, MAGIC_V1, MIN_RECORD, PHYS_OFFSET, SYS_FLAG, Version,
-    host_len, sys_flag,
+    BLANK_MAGIC, BLANK_MIN, BORN_HOST, CRC_PROPERTY_LEN, MAGIC_V1, MIN_RECORD, PHYS_OFFSET, QUEUE_ID, QUEUE_OFFSET,
+    SYS_FLAG, Version, host_len, sys_flag,
 };
 use super::view::{Entry, RecordError, RecordView};
 
@@ -54,6 +54,34 @@ fn split_crc_property<'a>(record: &RecordView<'a>) -> Option<(&'a [u8], &'a [u8;
     let pattern = crc_property(0);
     let wrong = (0..CRC_PROPERTY_LEN).filter(|at| !CRC_DIGITS.contains(at) && property[*at] != pattern[*at]).count();
     (wrong <= 1).then(|| (&record.bytes()[..record.size() - CRC_PROPERTY_LEN], property))
+}
+
+/// Whether bytes have the size, queue id and queue offset of a record. It reads only their first cache line.
+#[inline]
+pub(crate) fn has_place(bytes: &[u8], queue_id: i32, queue_offset: i64) -> bool {
+    bytes.first_chunk::<PHYS_OFFSET>().is_some_and(|head| {
+        head[..4] == (bytes.len() as u32).to_be_bytes()
+            && head[QUEUE_ID..QUEUE_ID + 4] == queue_id.to_be_bytes()
+            && head[QUEUE_OFFSET..] == queue_offset.to_be_bytes()
+    })
+}
+
+/// The position of the first record among consecutive entries whose parts contradict its size. The last entry may be
+/// incomplete.
+pub(crate) fn first_malformed(bytes: &[u8]) -> Option<usize> {
+    let mut at = 0;
+    loop {
+        let rest = bytes.get(at..)?;
+        let size = u32_at(rest, 0)? as usize;
+        if length_of_parts(rest).is_some_and(|parts| parts != size) {
+            return Some(at);
+        }
+        match Entry::read(rest) {
+            Ok(_) => at += size.max(1),
+            Err(RecordError::Truncated) => return None,
+            Err(_) => return Some(at),
+        }
+    }
 }
 
 /// Consecutive bytes of one commit log file. All positions are offsets of the log.

@@ -4,6 +4,8 @@
 //! the difference again, and the next cut completes the work. The next start recovers the store as after a kill, which
 //! also removes what queues, index and compacted logs have of the end.
 
+use std::ops::ControlFlow;
+
 use config::MessageStoreConfig;
 
 use super::{ResyncMarker, cut_off};
@@ -15,6 +17,7 @@ use crate::epochs::EpochFile;
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
 use crate::lock::StoreLock;
+use crate::record::Checksums;
 
 /// Cuts the log of a closed store before the record at `offset`, or before the one that contains the offset. Returns
 /// the new end of the log. The removed bytes are kept as after a recovery that truncates the log.
@@ -45,7 +48,8 @@ fn remove_from(config: &MessageStoreConfig, offset: u64, keeps: bool) -> Result<
         abort.create(end)?;
     }
     let checkpoint = Checkpoint::open(&root.join("checkpoint"))?;
-    for (field, kept) in [(&checkpoint.logics_phys_offset, last_record), (&checkpoint.confirm_phys_offset, end)] {
+    let Checkpoint { logics_phys_offset, confirm_phys_offset, recovery_point, .. } = &checkpoint;
+    for (field, kept) in [(logics_phys_offset, last_record), (confirm_phys_offset, end), (recovery_point, end)] {
         field.set(field.get().min(i64::try_from(kept).unwrap_or(i64::MAX)));
     }
     checkpoint.flush()?;
@@ -81,12 +85,15 @@ fn remove_from(config: &MessageStoreConfig, offset: u64, keeps: bool) -> Result<
 fn record_end(log: &CommitLog, offset: u64) -> (u64, u64) {
     let Some(segment) = log.segments().find(offset.saturating_sub(1)) else { return (offset, offset) };
     let (mut end, mut last) = (segment.base(), segment.base().saturating_sub(1));
-    let mut walk = log.walk(end);
-    while let Some((phys, record)) = walk.next_record()
-        && phys + record.size() as u64 <= offset
-    {
+    log.scan(end..offset.saturating_add(1), Checksums::None, |phys, record| {
+        // Corrupt bytes before this record stay.
+        end = if phys < segment.end() { phys } else { end };
+        if phys + record.size() as u64 > offset {
+            return ControlFlow::Break(());
+        }
         (end, last) = (phys + record.size() as u64, phys);
-    }
+        ControlFlow::Continue(())
+    });
     // The file has a blank record before the offset.
     (if offset == segment.end() { offset } else { end }, last)
 }

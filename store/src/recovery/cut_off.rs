@@ -81,6 +81,12 @@ fn delete_oldest(dir: &Path, now: i64) -> io::Result<()> {
     old[..old.len().saturating_sub(KEPT)].iter().try_for_each(|path| remove(path))
 }
 
+/// The position in a file after which it has only holes.
+pub(super) fn data_end(segment: &Segment) -> usize {
+    let ranges = File::open(segment.path()).and_then(|file| data_ranges(&file, 0..segment.len() as u64));
+    ranges.map_or(segment.len(), |ranges| ranges.last().map_or(0, |last| last.end as usize))
+}
+
 /// Where the next byte stands that is not zero, as an offset in the file.
 fn next_data(file: &File, from: u64, segment: &Segment) -> io::Result<Option<u64>> {
     let mut found = None;

@@ -1,6 +1,9 @@
 //! Dispatches the records that consume queues and index may lack, with the dispatcher of the open store.
 
+use std::ops::ControlFlow;
+
 use super::Recovery;
+use crate::commitlog::bytes_of;
 use crate::dispatch::{Dispatcher, is_in_queue};
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
@@ -8,7 +11,7 @@ use crate::flush::Syncer;
 use crate::index::Index;
 use crate::progress::Progress;
 use crate::queue::mark;
-use crate::record::RecordView;
+use crate::record::{Checksums, RecordView};
 use crate::rocksdb_queues::RocksDbQueues;
 
 /// Recovery writes the checkpoint after each so many bytes of the log.
@@ -45,7 +48,10 @@ impl Recovery<'_> {
         lost |= missing.as_ref().is_some_and(|missing| missing.gap);
         self.queues.set_files_missing(lost);
         let from = match u64::try_from(self.queues.max_phys()) {
-            Ok(in_queues) if !lost => missing.map_or(in_queues, |missing| missing.first.min(in_queues)),
+            Ok(in_queues) if !lost => {
+                let from = missing.map_or(in_queues, |missing| missing.first.min(in_queues));
+                self.record_boundary(from)
+            }
             // The queues have no entries, whatever the checkpoint says.
             _ => start,
         };
@@ -98,6 +104,14 @@ impl Recovery<'_> {
         Ok(lost || index_cut || much || self.queues.unflushed() <= MANY_QUEUES)
     }
 
+    /// An offset that a corrupt queue entry may have given, or the start of its file if no record begins there.
+    fn record_boundary(&self, offset: u64) -> u64 {
+        match self.log.segments().find(offset).filter(|_| offset < self.log.wrote().get()) {
+            Some(file) if bytes_of(&file).entry(offset, Checksums::None).is_err() => file.base(),
+            _ => offset,
+        }
+    }
+
     /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these.
     fn rocksdb_queues(&self) -> Option<RocksDbQueues> {
         let database = RocksDbQueues::find(self.root).filter(|_| !self.checkpoint.has_fingerprints())?;
@@ -117,17 +131,18 @@ impl Recovery<'_> {
         // Without records before `from` nothing can be missing there.
         let find_gap = from > self.log.range().start;
         let mut ends = self.queues.ends();
-        let mut walk = self.log.walk(from);
-        let mut before = from;
-        while first.is_none() || find_gap {
-            let Some((phys, record)) = walk.next_record() else { break };
+        let (mut before, mut gap) = (from, false);
+        self.log.scan(from..u64::MAX, Checksums::None, |phys, record| {
+            if first.is_some() && !find_gap {
+                return ControlFlow::Break(());
+            }
             if phys > noted {
                 first.get_or_insert(before);
             }
             before = phys;
             let mark = mark(record.topic_bytes(), record.queue_id());
-            if !is_in_queue(&record) || ends.get(&mark).is_some_and(|end| end.phys > phys as i64) {
-                continue;
+            if !is_in_queue(record) || ends.get(&mark).is_some_and(|end| end.phys > phys as i64) {
+                return ControlFlow::Continue(());
             }
             first.get_or_insert(phys);
             let next = ends.remove(&mark).map_or(0, |end| end.offset);
@@ -140,10 +155,12 @@ impl Recovery<'_> {
                     found = record.queue_offset(),
                     "a consume queue lacks messages that the log had before: all queues are rebuilt from the whole commitlog"
                 );
-                return Missing { first: from, gap: true };
+                (first, gap) = (Some(from), true);
+                return ControlFlow::Break(());
             }
-        }
-        Missing { first: first.unwrap_or(before), gap: false }
+            ControlFlow::Continue(())
+        });
+        Missing { first: first.unwrap_or(before), gap }
     }
 
     /// Flushes log, queues and index, and writes the checkpoint, so that the next recovery begins here.
@@ -184,19 +201,14 @@ impl Recovery<'_> {
         from: u64,
         mut each: impl FnMut(u64, &RecordView<'_>) -> Result<bool, StoreError>,
     ) -> Result<(), StoreError> {
-        let mut walk = self.log.walk(from);
         let mut progress = Progress::new("dispatched", from, self.log.wrote().get());
-        loop {
-            while let Some((phys, record)) = walk.next_record() {
-                progress.at(phys);
-                if !each(phys, &record)? {
-                    return Ok(());
-                }
-            }
-            let Some(error) = walk.error() else { return Ok(()) };
-            // Possible only in files before the one with which the checks began.
-            tracing::error!(offset = walk.position(), %error, "the commitlog has no valid record at this offset: the rest of the file is skipped");
-            walk.skip_file();
-        }
+        let mut result = Ok(true);
+        // A record whose body is corrupt gets its entry, so that its queue offset stays assigned.
+        self.log.scan(from..u64::MAX, Checksums::None, |phys, record| {
+            progress.at(phys);
+            result = each(phys, record);
+            if matches!(result, Ok(true)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        result.map(drop)
     }
 }

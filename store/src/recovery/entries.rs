@@ -6,14 +6,14 @@
 //! unless hardly any message is in it. `store-ctl check` compares everything.
 
 use std::collections::HashSet;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
 use super::Recovery;
 use crate::dispatch::is_in_queue;
 use crate::json_file::{JsonFile, Loaded};
 use crate::progress::Progress;
 use crate::queue::{ByMark, Queue, mark};
-use crate::record::RecordView;
+use crate::record::{Checksums, RecordView};
 use crate::topic_dir::is_possible;
 
 /// Bytes that are read of each older log file: a thousandth of one with the default size.
@@ -41,18 +41,23 @@ impl Recovery<'_> {
             let part = part_to_compare(file.base()..file.end(), from);
             // One large read instead of many small ones.
             file.read_in(0..SAMPLE as usize);
-            let mut walk = self.log.walk(part.start);
-            while let Some((phys, record)) = walk.next_record().filter(|(phys, _)| part.contains(phys)) {
+            let mut lacking = None;
+            self.log.scan(part, Checksums::None, |phys, record| {
                 progress.at(phys);
                 let (topic, id) = (record.topic_bytes(), record.queue_id());
                 // The dispatch skips records with an invalid topic or queue id as well.
-                if !is_in_queue(&record) || !is_possible(topic, id) {
-                    continue;
+                if !is_in_queue(record) || !is_possible(topic, id) {
+                    return ControlFlow::Continue(());
                 }
                 let span = spans.entry(mark(topic, id)).or_insert_with(|| span(&*self.queues.get(record.topic(), id)?));
-                if !has_entry(span.as_ref(), phys, &record) && !is_deleted(record.topic()) {
-                    return Some((record.topic().to_owned(), id));
+                if has_entry(span.as_ref(), phys, record) || is_deleted(record.topic()) {
+                    return ControlFlow::Continue(());
                 }
+                lacking = Some((record.topic().to_owned(), id));
+                ControlFlow::Break(())
+            });
+            if lacking.is_some() {
+                return lacking;
             }
         }
         None

@@ -1,11 +1,16 @@
 //! Finds the end of the log after a stop, clean or not.
 //!
-//! Records are read in order from the start of a file. The log ends at the first position without a complete, valid
-//! record. The caller chooses the first file: all records before it must be flushed and dispatched.
+//! Records are read in order from the start of a file. A position without a valid record is the end of the log, unless
+//! the log is known to have been written there: then the bytes are corrupt, and the search continues after them. The
+//! caller chooses the first file: all records before it must be flushed and dispatched.
 
-use crate::commitlog::CommitLog;
+use std::ops::Range;
+
+use super::cut_off::data_end;
+use crate::commitlog::{CommitLog, bytes_of};
 use crate::progress::Progress;
-use crate::record::{Entry, RecordError, RecordView};
+use crate::record::{Entry, FileBytes, RecordError, RecordView};
+use crate::segment::Segment;
 
 /// The unit that a device writes completely or not at all.
 const SECTOR: usize = 512;
@@ -38,6 +43,53 @@ pub struct End {
     pub reason: Option<RecordError>,
 }
 
+/// What is known about how much of the log was written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Written {
+    /// The end of a record up to which the log was fsynced; 0 when unknown.
+    pub(crate) recovery_point: u64,
+    /// A record that begins before this offset was fsynced.
+    pub(crate) synced_before: u64,
+    /// So was a record with an earlier store timestamp (ms).
+    pub(crate) synced_until: i64,
+    /// From this offset on, intact records may be ones that a Java broker has truncated: it does not erase them.
+    pub(crate) stale_from: u64,
+    pub(crate) rest: Rest,
+}
+
+/// The state of the log after the part that is known to be fsynced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rest {
+    /// Nothing was appended there.
+    Empty,
+    /// It has all that was appended.
+    Complete,
+    /// Any sector may be missing.
+    Torn,
+}
+
+impl Written {
+    /// Whether the invalid bytes before an intact record are corrupt, so that the log continues there. `before` and
+    /// `after` are the store timestamps of the records around them.
+    fn is_corrupt(&self, log: &CommitLog, invalid: Range<u64>, before: i64, after: i64) -> bool {
+        // A sector that was not written, or only earlier, ends with zeros.
+        let is_torn = || {
+            let ends = (invalid.start + 1).next_multiple_of(SECTOR as u64)..=invalid.end;
+            let file_len = log.segments().segment_len() as u64;
+            invalid.start / file_len != invalid.end / file_len
+                || !file_len.is_multiple_of(SECTOR as u64)
+                || ends.step_by(SECTOR).any(|end| log.slice(end - 1, 1).is_none_or(|last| last[0] == 0))
+        };
+        invalid.start < self.synced_before
+            || invalid.end < self.stale_from
+                && match self.rest {
+                    Rest::Empty => false,
+                    Rest::Complete => true,
+                    Rest::Torn => after >= before && (after < self.synced_until || !is_torn()),
+                }
+    }
+}
+
 impl CommitLog {
     /// Start of the last file whose first record satisfies `matches(physical offset, store timestamp)`; of the
     /// first file when none does. Files without records, such as one created in advance, are skipped.
@@ -53,45 +105,106 @@ impl CommitLog {
         found.or(list.first()).map_or(0, |segment| segment.base())
     }
 
-    /// Reads from the start of a file to the end of the log.
-    pub fn find_end(&self, from: u64, checks: Checks, mut progress: Progress) -> End {
+    /// Reads from the start of a file to the first position without a valid record.
+    pub fn find_end(&self, from: u64, checks: Checks, progress: Progress) -> End {
+        let unknown =
+            Written { recovery_point: 0, synced_before: 0, synced_until: 0, stale_from: 0, rest: Rest::Empty };
+        self.find_written_end(from, checks, unknown, progress).0
+    }
+
+    /// Reads from the start of a file to the end of the log. Also returns the corrupt ranges before the end.
+    pub(crate) fn find_written_end(
+        &self,
+        from: u64,
+        checks: Checks,
+        written: Written,
+        mut progress: Progress,
+    ) -> (End, Vec<Range<u64>>) {
         let list = self.segments().snapshot();
         let mut end = End { offset: from, last_record: None, last_timestamp: 0, reason: None };
-        let mut before = end;
+        let (mut before, mut next, mut corrupt) = (end, from, Vec::new());
         for segment in list.iter().skip_while(|segment| segment.base() < from) {
             let (bytes, base) = (segment.bytes(), segment.base());
-            let mut at = 0;
-            loop {
-                end.offset = base + at as u64;
-                progress.at(end.offset);
-                match read_checked(&bytes[at..], end.offset, checks) {
+            next = next.max(base);
+            while next < segment.end() {
+                end.offset = next;
+                progress.at(next);
+                match read_written(segment, next, checks) {
                     Ok(Entry::Record(view)) => {
-                        if checks.lost_pages_from.is_some_and(|from| end.offset >= from)
-                            && misses_a_part(bytes, at, &view)
-                        {
-                            end.reason = Some(RecordError::Unwritten);
-                            return end;
-                        }
                         before = end;
-                        end.last_record = Some(end.offset);
+                        end.last_record = Some(next);
                         end.last_timestamp = view.store_timestamp();
-                        at += view.size();
+                        next += view.size() as u64;
                     }
+                    // The blank record of the last file is not part of the log: the next append writes it again.
                     Ok(Entry::Blank(_)) => break,
+                    Err(_) if let Some(after) = self.skip_corrupt(&end, checks, written) => {
+                        corrupt.push(next..after);
+                        next = after;
+                    }
                     Err(error) => {
-                        let last = end.last_record.filter(|last| checks.half_from.is_some_and(|from| *last >= from));
+                        let half_from = checks.half_from.map(|from| from.max(written.recovery_point));
+                        let last = end.last_record.filter(|last| half_from.is_some_and(|from| *last >= from));
                         let last = last.and_then(|last| usize::try_from(last.checked_sub(base)?).ok());
-                        if last.is_some_and(|last| is_half_written(&bytes[last..])) {
-                            return End { reason: Some(RecordError::Unwritten), ..before };
+                        if last.is_some_and(|last| is_half_written(&bytes[last..]))
+                            && corrupt.last().is_none_or(|it| it.end < next)
+                        {
+                            return (End { reason: Some(RecordError::Unwritten), ..before }, corrupt);
                         }
-                        end.reason = Some(error);
-                        return end;
+                        return (End { reason: Some(error), ..end }, corrupt);
                     }
                 }
+                end.offset = next;
             }
-            // The blank record of the last file is not part of the log: the next append writes it again.
         }
-        end
+        (end, corrupt)
+    }
+
+    /// The offset at which the log continues after the invalid bytes at `end`; `None` if it ends there.
+    #[cold]
+    fn skip_corrupt(&self, end: &End, checks: Checks, written: Written) -> Option<u64> {
+        let at = end.offset;
+        // Beyond the files the point tells that some are missing, which the caller checks.
+        let is_synced = at < written.recovery_point && written.recovery_point <= self.range().end;
+        if !is_synced && written.rest == Rest::Empty {
+            return None;
+        }
+        let next = self.next_written(at, checks);
+        if is_synced {
+            return Some(next.map_or(u64::MAX, |(offset, _)| offset).min(written.recovery_point));
+        }
+        let (offset, timestamp) = next?;
+        written.is_corrupt(self, at..offset, end.last_timestamp, timestamp).then_some(offset)
+    }
+
+    /// The offset and the store timestamp of the first valid record after the invalid bytes at an offset.
+    fn next_written(&self, invalid: u64, checks: Checks) -> Option<(u64, i64)> {
+        self.segments().snapshot().iter().filter(|segment| segment.end() > invalid).find_map(|segment| {
+            let whole = bytes_of(segment);
+            let file = FileBytes { bytes: &whole.bytes[..data_end(segment)], ..whole };
+            let mut at = invalid.max(file.start);
+            while at < file.end() {
+                match read_written(segment, at, checks) {
+                    Ok(Entry::Record(record)) => return Some((at, record.store_timestamp())),
+                    Ok(Entry::Blank(_)) => return None,
+                    Err(_) => at = file.next_intact(at, self.checksums())?,
+                }
+            }
+            None
+        })
+    }
+}
+
+/// Reads the entry at an offset of a file with all checks, including that for missing sectors.
+fn read_written(segment: &Segment, offset: u64, checks: Checks) -> Result<Entry<'_>, RecordError> {
+    let (bytes, at) = (segment.bytes(), (offset - segment.base()) as usize);
+    match read_checked(&bytes[at..], offset, checks)? {
+        Entry::Record(view)
+            if checks.lost_pages_from.is_some_and(|from| offset >= from) && misses_a_part(bytes, at, &view) =>
+        {
+            Err(RecordError::Unwritten)
+        }
+        entry => Ok(entry),
     }
 }
 

@@ -8,6 +8,9 @@
 //! | had a failed sync | with `sync-failed` | everything before the checkpoint | also before an incomplete record |
 //! | went down with the machine, or was a Java broker | any other | as after a failed sync | the same |
 //!
+//! The log never ends before the recovery point in the checkpoint. Invalid bytes before it are corrupt: they stay, with
+//! their queue offsets, and are reported for a repair. So do later ones that no crash explains.
+//!
 //! Except after a clean stop, recovery writes and syncs all bytes behind the position in the checkpoint again, and
 //! dispatches the records again that queues and index may lack. Bytes behind the end of the log are moved to separate
 //! files. [`UncleanStop::crc_from`] tells for which records a missing part can be detected.
@@ -23,15 +26,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use self::cut_log::{cut_log, delete_log};
-use self::log::{Checks, End};
+use self::log::{Checks, End, Rest, Written};
 pub(crate) use self::resync_marker::ResyncMarker;
 use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
+use crate::corruption::{FileKind, Finding, Repair};
+use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::index::Index;
 use crate::progress::Progress;
-use crate::queue::QueueTable;
+use crate::queue::{Queue, QueueTable};
 
 /// How the last broker ended: the rows of the module's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +85,8 @@ pub(crate) struct Recovery<'a> {
     pub(crate) queues: &'a QueueTable,
     /// Fingerprints of the queue files and index files before recovery deleted any.
     pub(crate) files: (u64, u64),
+    /// Whether the queues had the entries that the checkpoint covers; `None` when it does not tell.
+    pub(crate) has_checkpointed_entries: Option<bool>,
     pub(crate) index: Option<&'a Arc<Index>>,
     pub(crate) checkpoint: &'a Checkpoint,
     pub(crate) checks: Checks,
@@ -114,7 +121,11 @@ impl Recovery<'_> {
     pub(crate) fn truncate(&self, from: u64) -> Result<(End, bool), StoreError> {
         let ours = self.stop.is_clean() && self.checkpoint.has_fingerprints();
         let damaged = ours && self.checkpoint.queue_ends() != self.queues.ends_fingerprint();
-        let end = self.log.find_end(from, self.checks, Progress::new("checked", from, self.log.range().end));
+        if self.is_spared_by_power_loss() {
+            self.queues.set_files_missing(false);
+        }
+        let progress = Progress::new("checked", from, self.log.range().end);
+        let (end, corrupt) = self.log.find_written_end(from, self.checks, self.written(), progress);
         // A read error is not the end of the log.
         self.log.segments().check()?;
         let mut cut_index = false;
@@ -140,12 +151,20 @@ impl Recovery<'_> {
                 "the commitlog ended in an incomplete record: its bytes were moved to a separate file"
             );
         }
+        if self.checkpoint.recovery_point.get().cast_unsigned() > end.offset {
+            self.checkpoint.recovery_point.set(end.offset.cast_signed());
+            self.checkpoint.flush()?;
+        }
         self.log.truncate(end.offset)?;
+        corrupt.into_iter().for_each(|range| _ = self.log.verify(range));
         if damaged {
             tracing::warn!(
                 "consume queues do not end where the last clean stop left them: they are rebuilt from the commitlog"
             );
             self.queues.set_files_missing(true);
+        }
+        if damaged || self.has_checkpointed_entries == Some(false) && self.stop == LastStop::Killed {
+            self.log.corruption.add(Finding::new(FileKind::ConsumeQueue, self.root.join("consumequeue"), Repair::Done));
         }
         let noted = u64::try_from(self.checkpoint.logics_phys_offset.get()).unwrap_or(0);
         let keep = match self.stop {
@@ -167,6 +186,46 @@ impl Recovery<'_> {
         Ok((end, cut_index))
     }
 
+    fn written(&self) -> Written {
+        let (checkpoint, ours) = (self.checkpoint, self.checkpoint.has_fingerprints());
+        let recovery_point = checkpoint.recovery_point.get().cast_unsigned();
+        // A Java broker does not flush the log before its checkpoint.
+        let noted = if ours { checkpoint.logics_phys_offset.get().cast_unsigned() } else { 0 };
+        let rest = match self.stop {
+            LastStop::Closed if recovery_point > 0 => Rest::Empty,
+            LastStop::Closed | LastStop::Killed => Rest::Complete,
+            LastStop::SyncFailed | LastStop::MachineDown => Rest::Torn,
+        };
+        // Java's truncation removes later files and the queue entries.
+        let stale_from = match self.stop {
+            LastStop::Closed | LastStop::MachineDown if !ours => {
+                let last_file = self.log.file_to_recover_from(|_, _| true, self.checks);
+                u64::try_from(self.queues.max_phys()).unwrap_or(0).max(last_file + 1)
+            }
+            _ => u64::MAX,
+        };
+        let synced_until = checkpoint.physic_msg_timestamp.get();
+        Written { recovery_point, synced_before: noted, synced_until, stale_from, rest }
+    }
+
+    /// Whether a power loss has left all entries that the checkpoint covers. Newer files may be there or not.
+    fn is_spared_by_power_loss(&self) -> bool {
+        self.stop == LastStop::MachineDown
+            && self.has_checkpointed_entries == Some(true)
+            && self.checkpoint.queue_files() != QueueTable::CONVERTING
+    }
+
+    /// Deletes the queues of deleted topics that a power loss has brought back.
+    pub(crate) fn apply_deletions(&self, deletions: &Deletions) -> Result<(), StoreError> {
+        if self.stop != LastStop::MachineDown {
+            return Ok(());
+        }
+        let last_byte = |queue: &Queue| u64::try_from(queue.max_phys() - 1).ok();
+        let is_deleted =
+            |queue: &Queue| last_byte(queue).is_some_and(|at| deletions.topic_deleted_after(queue.topic(), at));
+        self.queues.delete_queues(is_deleted).map(drop)
+    }
+
     /// The position up to which the log is flushed. The checks of recovery began at `from`.
     pub(crate) fn flushed_until(&self, from: u64) -> u64 {
         let end = self.log.wrote().get();
@@ -183,7 +242,9 @@ impl Recovery<'_> {
     /// second time, so the whole log is dispatched then. The checks of the log began at `from`.
     fn queues_lost(&self, from: u64) -> bool {
         let known = self.checkpoint.queue_files();
-        let files = known != 0 && known != self.files.0 || self.queues.files_missing();
+        let files = known != 0 && known != self.files.0 && !self.is_spared_by_power_loss()
+            || self.queues.files_missing()
+            || self.has_checkpointed_entries == Some(false);
         // Flushed queues are never ahead of the log, so this checkpoint is wrong.
         let ahead =
             u64::try_from(self.checkpoint.logics_phys_offset.get()).is_ok_and(|offset| offset > self.log.range().end);
@@ -191,7 +252,7 @@ impl Recovery<'_> {
             tracing::warn!(
                 files,
                 ahead,
-                "consume queues may have lost files: they are rebuilt from the whole commitlog"
+                "consume queues may have lost files or entries: they are rebuilt from the whole commitlog"
             );
             return true;
         }

@@ -1,7 +1,7 @@
 //! A file that is written once, front to back.
 //!
 //! Layout: the bytes of `[0, published)` are final, the rest is zero. Invariant: bytes below `published` never
-//! change, and `published` never decreases. Threads: one [`SegmentWriter`] at a time (enforced), any number of
+//! change, unless they are corrupt and repaired, and `published` never decreases. Threads: one [`SegmentWriter`] at a time (enforced), any number of
 //! readers. The writer stores `published` with Release after the bytes, readers load it with Acquire before they
 //! form a slice. Crash: after a restart the owner determines the valid length and opens the file with it as
 //! `published`.
@@ -192,6 +192,19 @@ impl Segment {
     /// The disk is full or failed.
     pub fn rewrite(&self, range: Range<usize>) -> io::Result<()> {
         self.map.write_again(range.start, range.end.min(self.published()))
+    }
+
+    /// Replaces corrupt published bytes and fsyncs them.
+    pub(crate) fn overwrite(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        if at.saturating_add(bytes.len()) > self.published() {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "the range is not published"));
+        }
+        self.map.overwrite(at, bytes)
+    }
+
+    /// Removes the pages of a range from the page cache. A hint.
+    pub(super) fn evict(&self, range: Range<usize>) {
+        self.map.evict(range.start, range.end);
     }
 
     /// Makes size and block map of a new file durable.

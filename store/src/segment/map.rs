@@ -226,6 +226,22 @@ impl FileMap {
         write_again(&self.file, from as u64, to.min(self.len()).saturating_sub(from) as u64)
     }
 
+    /// Writes bytes with a system call and fsyncs them. The file keeps its modification time, which retention goes by.
+    pub(super) fn overwrite(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        let modified = self.file.metadata()?.modified()?;
+        let start = at as u64;
+        self.file.write_all_at(bytes, start)?;
+        failpoint::tell(Event::Written(&self.file, start, start + bytes.len() as u64));
+        self.file.set_modified(modified)?;
+        self.sync_all()
+    }
+
+    /// Removes the pages of a range from the page cache. A hint.
+    pub(super) fn evict(&self, from: usize, to: usize) {
+        self.unmap_pages(from, to);
+        platform::evict(&self.file, from as u64..to as u64);
+    }
+
     /// Writes zeros, also where the file has zeros.
     pub(super) fn write_zeros(&self, at: u64, len: u64) -> io::Result<()> {
         let zeros = vec![0u8; CHUNK];

@@ -222,6 +222,21 @@ impl SegmentSeq {
         drop(before);
     }
 
+    /// See [`Segment::overwrite`]. A full file whose mapping has zeros in place of unreadable pages is mapped anew.
+    pub(crate) fn overwrite(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let segment = self.find(offset).ok_or(io::ErrorKind::NotFound)?;
+        segment.overwrite((offset - segment.base()) as usize, bytes)?;
+        if segment.is_damaged() {
+            let _change = self.change.lock();
+            let mut list = Vec::clone(&self.list.load());
+            let at = list.iter().position(|known| known.base() == segment.base()).filter(|at| at + 1 < list.len());
+            let at = at.ok_or_else(|| io::Error::other("the last file is readable only after a restart"))?;
+            list[at] = Segment::open(segment.path(), self.segment_len, segment.published())?;
+            self.list.store(Arc::new(list));
+        }
+        Ok(())
+    }
+
     /// Truncates the sequence at an offset: deletes later files, and reopens the file with the offset so that it
     /// ends there, with zeros behind. For recovery, before readers and writers exist.
     ///

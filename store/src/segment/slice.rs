@@ -25,6 +25,17 @@ impl SegmentSlice {
         self.segment.base() + self.start as u64
     }
 
+    /// The file.
+    #[inline]
+    pub(crate) fn segment(&self) -> &Segment {
+        &self.segment
+    }
+
+    /// Removes its pages from the page cache, unless they are dirty. A hint.
+    pub(crate) fn evict(&self) {
+        self.segment.evict(self.start..self.start + self.len);
+    }
+
     /// See [`Segment::is_damaged`].
     #[inline]
     pub fn is_damaged(&self) -> bool {

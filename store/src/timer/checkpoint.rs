@@ -9,6 +9,9 @@
 //! still to be taken (8), 1 after a stop in order or 2 after a failed sync (8). A hash that does not fit means that
 //! another broker wrote the file since.
 //!
+//! At 3920 is a copy of Java's part and of ours, the number of waiting messages (8), and a hash of these (8). It repairs
+//! a corrupt byte, which would otherwise pass for a write of another broker: that changes many.
+//!
 //! Threads: one writes. Crash: the page is written by one call.
 
 use std::fs::{File, OpenOptions};
@@ -24,6 +27,11 @@ const FILE_LEN: usize = 4096;
 const OURS_AT: usize = 4048;
 /// The last word, which tells how the broker ended.
 const END_AT: usize = OURS_AT + 40;
+const COPY_AT: usize = 3920;
+const WAITING_AT: usize = COPY_AT + CHECKPOINT_LEN + FILE_LEN - OURS_AT;
+const COPY_HASH_AT: usize = WAITING_AT + 8;
+/// The number of waiting messages is unknown.
+const UNCOUNTED: i64 = i64::MIN;
 const STOPPED: i64 = 1;
 const SYNC_FAILED: i64 = 2;
 
@@ -67,6 +75,10 @@ pub struct TimerCheckpoint {
     file: File,
     /// Whether [`TimerCheckpoint::note_failed_sync`] was called after the last write, when the file was opened.
     pub(super) sync_failed: bool,
+    /// The sum of the live slots that the file had when it was opened.
+    pub(super) waiting: Option<i64>,
+    /// Whether it had a corrupt byte then.
+    pub(super) was_corrupt: bool,
 }
 
 impl Marks {
@@ -106,7 +118,14 @@ impl TimerCheckpoint {
         let mut page = vec![0; FILE_LEN];
         let len = file.metadata().map_err(error)?.len().min(FILE_LEN as u64) as usize;
         file.read_exact_at(&mut page[..len], 0).map_err(error)?;
+        let differences = differences_from_copy(&page);
+        let was_corrupt = differences.as_ref().is_some_and(|differences| differences.len() == 1);
+        if let Some(&[(at, right)]) = differences.as_deref() {
+            page[at] = right;
+        }
         let word = |at: usize| i64::from_be_bytes(std::array::from_fn(|i| page[at + i]));
+        let waiting = differences.filter(|differences| differences.len() <= 1).map(|_| word(WAITING_AT));
+        let waiting = waiting.filter(|waiting| *waiting != UNCOUNTED);
         let known = word(OURS_AT) as u64 == hash(&page[..CHECKPOINT_LEN]);
         let marks = Marks {
             read_time: word(0).max(0),
@@ -123,7 +142,7 @@ impl TimerCheckpoint {
             }),
         };
         let sync_failed = word(END_AT) == SYNC_FAILED;
-        Ok((TimerCheckpoint { path: path.to_owned(), file, sync_failed }, marks))
+        Ok((TimerCheckpoint { path: path.to_owned(), file, sync_failed, waiting, was_corrupt }, marks))
     }
 
     /// Writes the marks and waits for the device.
@@ -131,6 +150,15 @@ impl TimerCheckpoint {
     /// # Errors
     /// The system refuses or the device failed.
     pub fn write(&self, marks: &Marks) -> Result<(), StoreError> {
+        self.write_counted(marks, UNCOUNTED)
+    }
+
+    /// As [`TimerCheckpoint::write`], with the [total](super::Wheel::total) of the wheel at the time of the marks. By
+    /// it the next start finds slots that are lost.
+    ///
+    /// # Errors
+    /// The system refuses or the device failed.
+    pub fn write_counted(&self, marks: &Marks, waiting: i64) -> Result<(), StoreError> {
         let mut page = [0; FILE_LEN];
         page[..CHECKPOINT_LEN].copy_from_slice(&marks.encode());
         if let Some(ours) = marks.ours {
@@ -145,6 +173,11 @@ impl TimerCheckpoint {
             for (chunk, word) in page[OURS_AT..].as_chunks_mut::<8>().0.iter_mut().zip(words) {
                 *chunk = word.to_be_bytes();
             }
+            page.copy_within(..CHECKPOINT_LEN, COPY_AT);
+            page.copy_within(OURS_AT.., COPY_AT + CHECKPOINT_LEN);
+            page[WAITING_AT..COPY_HASH_AT].copy_from_slice(&waiting.to_be_bytes());
+            let copy_hash = hash(&page[COPY_AT..COPY_HASH_AT]);
+            page[COPY_HASH_AT..COPY_HASH_AT + 8].copy_from_slice(&copy_hash.to_be_bytes());
         }
         let write = || {
             self.file.write_all_at(&page, 0)?;
@@ -164,7 +197,17 @@ impl TimerCheckpoint {
     }
 }
 
-/// The hash of Java's part; never 0.
+/// The positions of the bytes that differ from the copy, with their values there; `None` without an intact copy.
+fn differences_from_copy(page: &[u8]) -> Option<Vec<(usize, u8)>> {
+    let copy = &page[COPY_AT..COPY_HASH_AT];
+    // The note of a failed sync is written alone.
+    let end = if page[END_AT..] == SYNC_FAILED.to_be_bytes() { END_AT } else { FILE_LEN };
+    let bytes = (0..CHECKPOINT_LEN).chain(OURS_AT..end).zip(copy.iter().copied());
+    let is_intact = page[COPY_HASH_AT..COPY_HASH_AT + 8] == hash(copy).to_be_bytes();
+    is_intact.then(|| bytes.filter(|(at, right)| page[*at] != *right).collect())
+}
+
+/// The hash of Java's part or of the copy; never 0.
 fn hash(bytes: &[u8]) -> u64 {
     let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, fnv) | 1 << 63
@@ -192,7 +235,7 @@ mod tests {
         assert_eq!(Marks::decode(&bytes[..56]), Some(Marks { ours: None, ..marks }));
         assert_eq!(Marks::decode(&bytes[..32]).unwrap().version, [0; 3]);
         assert_eq!(Marks::decode(&bytes[..31]), None);
-        assert!(bytes[56..4048].iter().all(|byte| *byte == 0));
+        assert!(bytes[56..3920].iter().all(|byte| *byte == 0));
         assert_eq!(TimerCheckpoint::open(&path).unwrap().1, marks);
         file.note_failed_sync().unwrap();
         let (again, noted) = TimerCheckpoint::open(&path).unwrap();

@@ -22,6 +22,8 @@ pub struct TimerLog {
     segments: SegmentSeq,
     writer: Mutex<Option<SegmentWriter>>,
     flushed: AtomicU64,
+    /// Held during a flush, whose position must not outlive [`TimerLog::clear`].
+    flushing: Mutex<()>,
 }
 
 impl TimerLog {
@@ -33,7 +35,7 @@ impl TimerLog {
         TimerLog::check_files(&dir, file_len)?;
         let segments = SegmentSeq::load(dir, file_len)?;
         let flushed = AtomicU64::new(segments.first().map_or(0, |first| first.base()));
-        Ok(TimerLog { segments, writer: Mutex::new(None), flushed })
+        Ok(TimerLog { segments, writer: Mutex::new(None), flushed, flushing: Mutex::default() })
     }
 
     /// Validates the files for [`TimerLog::load`], without changing any.
@@ -171,11 +173,19 @@ impl TimerLog {
         self.segments.truncate(end)
     }
 
+    /// Removes all records. Only the thread that appends may call it.
+    pub(super) fn clear(&self) -> Result<(), StoreError> {
+        let _flushing = self.flushing.lock();
+        self.set_flushed(self.start());
+        self.truncate(self.start())
+    }
+
     /// Flushes everything appended so far, and returns the flushed position.
     ///
     /// # Errors
     /// The device failed.
     pub fn flush(&self) -> Result<u64, StoreError> {
+        let _flushing = self.flushing.lock();
         let (from, to) = (self.flushed.load(Ordering::Acquire), self.end());
         for segment in self.segments.snapshot().iter().filter(|segment| segment.end() > from && segment.base() < to) {
             let error = |source| io_error(segment.path(), source);

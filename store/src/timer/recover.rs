@@ -3,7 +3,8 @@
 //! The timer log is valid up to the first invalid record, or the first record whose message the commitlog has lost.
 //! A slot of the wheel is valid when its last record is in the log and has the slot's time. Records behind the
 //! checkpoint are added to the wheel. If a slot is invalid or the wheel is missing, all slots are rebuilt from the
-//! log. Messages that the log has lost are read from the topic again.
+//! log. Messages that the log has lost are read from the topic again; all of them if the slots have fewer messages than
+//! the checkpoint has counted.
 //!
 //! After a failed sync, the log is valid up to its end in the checkpoint, and all slots are rebuilt.
 //!
@@ -64,6 +65,7 @@ pub struct TimerFiles {
     /// The progress of the timer.
     pub checkpoint: TimerCheckpoint,
     pub(super) sync_failed: AtomicBool,
+    was_corrupt: bool,
 }
 
 /// The start of the range that may have deliveries after the checkpoint: the earlier of both values. Without a
@@ -108,11 +110,11 @@ impl TimerFiles {
         let replay = restore_snapshot(&path, options.snapshots, &marks)?;
         let (wheel, there) = Wheel::open(&path, options.precision)?;
         let log = TimerLog::load(options.root.join("timerlog"), options.log_file_len)?;
-        let files = TimerFiles { wheel, log, checkpoint, sync_failed: AtomicBool::new(false) };
+        let mut files = TimerFiles { wheel, log, checkpoint, sync_failed: AtomicBool::new(false), was_corrupt: false };
 
         let known = u64::try_from(marks.log_end).unwrap_or(0);
-        let end = files.cut_log(replay.unwrap_or(known).min(known), options.held)?;
-        let lost = end < known;
+        let mut end = files.cut_log(replay.unwrap_or(known).min(known), options.held)?;
+        let mut lost = end < known;
         let without_marks = marks.read_time == 0;
         if without_marks {
             // Or the timer is new.
@@ -122,6 +124,13 @@ impl TimerFiles {
         marks.read_time = files.wheel.floor(marks.read_time);
         let trusted = (there || files.log.is_empty()) && !files.checkpoint.sync_failed;
         let rebuilt = files.revive_slots(&marks, trusted, replay.unwrap_or(known))?;
+        let is_incomplete = rebuilt && files.log.walk(0, |_, _| true) < end || !lost && files.lacks_messages(&marks);
+        if is_incomplete {
+            files.discard()?;
+            (end, lost) = (files.log.end(), true);
+        }
+        let was_closed = there && marks.ours.is_some_and(|ours| ours.stopped);
+        files.was_corrupt = is_incomplete || files.checkpoint.was_corrupt || was_closed && rebuilt && !lost;
         if lost || rebuilt {
             tracing::warn!(
                 lost,
@@ -166,6 +175,22 @@ impl TimerFiles {
         marks.log_end = end as i64;
         marks.queue_offset = resume;
         Ok((files, Found { marks, resume, handled, logged, logged_from, delivered, since, stopped }))
+    }
+
+    /// Whether the files were corrupt when they were opened. They are rebuilt.
+    pub fn was_corrupt(&self) -> bool {
+        self.was_corrupt
+    }
+
+    /// Whether the live slots have fewer messages from before the checkpoint than it has counted.
+    fn lacks_messages(&self, marks: &Marks) -> bool {
+        let mut waiting = self.wheel.total();
+        self.log.walk(marks.log_end.cast_unsigned(), |_, record| {
+            waiting -=
+                if self.wheel.floor(record.slot_time()) >= marks.read_time { counts_for(record).into() } else { 0 };
+            true
+        });
+        self.checkpoint.waiting.is_some_and(|counted| waiting < counted)
     }
 
     fn last_record(&self) -> Option<TimerRecord> {

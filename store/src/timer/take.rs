@@ -70,18 +70,13 @@ impl TimerFiles {
         Ok(())
     }
 
-    /// The positions of a slot's records, in log order, without records of deleted files.
+    /// The positions of a slot's records, in log order, without those of deleted files or before a corrupt one.
     pub fn chain(&self, slot: &Slot) -> Vec<i64> {
         let mut positions = Vec::with_capacity(usize::try_from(slot.number).unwrap_or(0).min(1 << 16));
         let mut log = self.log.reader();
         let mut at = slot.last;
         while at >= self.log.start() as i64 {
             let Some(record) = log.record(at).filter(|record| record.prev < at) else {
-                tracing::error!(
-                    time = slot.time,
-                    position = at,
-                    "a record of the timer log is damaged: earlier messages of the same delivery time will not be delivered"
-                );
                 break;
             };
             positions.push(at);
@@ -89,6 +84,28 @@ impl TimerFiles {
         }
         positions.reverse();
         positions
+    }
+
+    /// As [`TimerFiles::chain`]; `None` if the records do not add up to the slot, so that the files are corrupt.
+    pub fn verified_chain(&self, slot: &Slot) -> Option<Vec<i64>> {
+        let (positions, mut log) = (self.chain(slot), self.log.reader());
+        let (mut number, mut first_prev) = (0, slot.last);
+        for position in positions.iter().rev() {
+            let record = log.record(*position).filter(|record| self.wheel.floor(record.slot_time()) == slot.time)?;
+            (number, first_prev) = (number + counts_for(&record), record.prev);
+        }
+        let deleted = 0..self.log.start().cast_signed();
+        let is_whole = first_prev == -1 && positions.first() == Some(&slot.first) && number == slot.number;
+        (is_whole || deleted.contains(&first_prev) && deleted.contains(&slot.first)).then_some(positions)
+    }
+
+    /// Removes all records and slots, so that the waiting messages can be taken again. Only the thread that takes
+    /// messages may call it.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn discard(&self) -> Result<(), StoreError> {
+        self.log.clear().and_then(|()| self.wheel.clear())
     }
 
     /// The number of waiting messages by the hash of their topic. The first `delivered` messages of the slot at

@@ -93,7 +93,13 @@ pub fn check_names(what: &str, dir: &Dir, queues: &[(&str, i32)]) {
         let is_offset = |name: &String| name.len() == 20 && name.bytes().all(|byte| byte.is_ascii_digit());
         assert!(log.iter().all(is_offset), "{what}: {topic} {id}: {log:?}");
     }
-    let known = ["compactionLog/", "compactionCq/", "position-checkpoint", "position-checkpoint.bak"];
+    let known = [
+        "compactionLog/",
+        "compactionCq/",
+        "position-checkpoint",
+        "position-checkpoint.bak",
+        "position-checkpoint.copy",
+    ];
     let other: Vec<_> = names(&root).into_iter().filter(|name| !known.contains(&name.as_str())).collect();
     // The next save overwrites the file of an interrupted one.
     assert!(other.iter().all(|name| name == "position-checkpoint.tmp"), "{what}: {other:?}");

@@ -69,23 +69,32 @@ const BROKEN_RECORDS: [(&str, Break); 17] = [
 ];
 
 #[test]
-fn broken_records_at_the_end_of_the_log() {
-    for (end, dir, known) in both() {
-        for (name, fault) in BROKEN_RECORDS {
-            // Killing a process leaves all written pages intact.
-            let dir = if end == "clean" { dir.copy() } else { dir.copy().restarted() };
-            let back = if end == "clean" { 1 } else { 5 };
-            if name == "all but the last byte" && end == "clean" {
-                // No checksum covers the properties. After a clean stop, which cannot tear records, this damage
-                // is not detected.
-                continue;
-            }
-            let at = known.len() - back;
-            let base = known[at].phys / LOG_FILE * LOG_FILE;
-            assert!(base > 0 && base == known.last().unwrap().phys / LOG_FILE * LOG_FILE);
-            fault(&dir.log_file(base), known[at].phys - base, known[at].size);
-            let (whole, gone) = known.split_at(at);
-            check(&format!("{name} {back} before the end, {end}"), &dir, whole, gone, &[]);
+fn a_broken_record_that_was_not_fsynced_ends_the_log() {
+    let (dir, known) = made(false);
+    let (last, whole) = known.split_last().unwrap();
+    for (name, fault) in BROKEN_RECORDS {
+        // Killing a process leaves all written pages intact.
+        let dir = dir.copy().restarted();
+        fault(&dir.log_file(last.phys / LOG_FILE * LOG_FILE), last.phys % LOG_FILE, last.size);
+        check(name, &dir, whole, std::slice::from_ref(last), &[]);
+    }
+}
+
+#[test]
+fn a_broken_record_that_was_fsynced_keeps_its_offsets() {
+    let (dir, known) = made(true);
+    let end = known.last().unwrap().end();
+    // No checksum covers the properties.
+    for (name, fault) in BROKEN_RECORDS.into_iter().filter(|(name, _)| *name != "all but the last byte") {
+        for at in [known.len() - 1, known.len() - 5] {
+            let (dir, broken) = (dir.copy(), &known[at]);
+            fault(&dir.log_file(broken.phys / LOG_FILE * LOG_FILE), broken.phys % LOG_FILE, broken.size);
+            let log = fs::read(dir.log_file(broken.phys / LOG_FILE * LOG_FILE)).unwrap();
+            let is_intact =
+                |it: &&Message| it.phys < broken.phys || *it != broken && log[(it.phys % LOG_FILE) as usize + 4] != 0;
+            let store = dir.open();
+            assert!(messages(&store).iter().eq(known.iter().filter(is_intact)), "{name} at {at}");
+            assert_eq!((store.log_range().end, store.queue("Busy", 1).unwrap().max_offset()), (end, 190), "{name}");
         }
     }
 }
@@ -96,6 +105,7 @@ fn zeros_from_the_start_of_the_last_log_file() {
     for (end, dir, known) in both() {
         let base = known.last().unwrap().phys / LOG_FILE * LOG_FILE;
         zero(&dir.log_file(base), 0);
+        fs::remove_file(dir.path("checkpoint")).unwrap();
         let (whole, gone) = known.split_at(known.partition_point(|message| message.phys < base));
         check(&format!("a last file of zeros, {end}"), &dir, whole, gone, &[]);
     }

@@ -126,6 +126,11 @@ impl Life {
         self.known.retain(|message| message.end() <= at);
         self.kill(|dir| {
             dir.restart_machine();
+            // Before the recovery point the zeros would be corruption.
+            let checkpoint = std::fs::read(dir.path("checkpoint")).unwrap();
+            if at < u64::from_be_bytes(checkpoint[4032..4040].try_into().unwrap()) {
+                std::fs::remove_file(dir.path("checkpoint")).unwrap();
+            }
             let mut base = at / LOG_FILE * LOG_FILE;
             let mut from = at - base;
             while dir.log_file(base).exists() {

@@ -14,6 +14,7 @@ mod backup_corrupt;
 mod clean;
 mod closed_by_java;
 mod compaction;
+mod corruption;
 mod dledger;
 mod faults;
 mod faults_random;

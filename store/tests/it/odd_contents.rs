@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::faults_support::{Dir, Message, check, invert, message, messages, zero};
+use crate::faults_support::{Dir, Message, check, message, messages, overwrite, zero};
 use store::record::{RecordView, properties};
 use store::{Appended, Store};
 
@@ -104,11 +104,12 @@ fn cut_off_bytes_are_saved() {
     let dir = Dir::new();
     let store = dir.open();
     let sent: Vec<_> = (0..300).map(|i| send(&store, b"v", &[i as u8; 1000])).collect();
-    let dir = dir.copy();
+    let dir = dir.copy().restarted();
     fs::remove_file(dir.path("checkpoint")).unwrap();
-    let before = fs::read(dir.log_file(0)).unwrap();
     let at = sent[20].phys_offset;
-    invert(&dir.log_file(0), at + 100);
+    // A sector that was not written.
+    overwrite(&dir.log_file(0), at.next_multiple_of(512), &[0; 512]);
+    let before = fs::read(dir.log_file(0)).unwrap();
     let files = fs::read_dir(dir.path("commitlog")).unwrap().count();
     let store = dir.open();
     assert_eq!(store.log_range().end, at);
@@ -117,7 +118,7 @@ fn cut_off_bytes_are_saved() {
     cut.sort();
     assert!(cut.len() == files || cut.len() + 1 == files, "{cut:?} of {files}");
     let kept = fs::read(&cut[0]).unwrap();
-    assert_eq!(kept[101..], before[at as usize + 101..at as usize + kept.len()]);
+    assert_eq!(kept, before[at as usize..at as usize + kept.len()]);
     // Zeros are not kept.
     zero(&dir.log_file(0), at);
     fs::remove_dir_all(dir.path("commitlog-cut")).unwrap();

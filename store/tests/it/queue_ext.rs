@@ -254,6 +254,8 @@ fn cut_with_the_log() {
     bytes[phys + 4] ^= 0xff;
     fs::write(&log, &bytes).unwrap();
     fs::write(stranded, b"").unwrap();
+    // The record does not count as fsynced.
+    fs::remove_file(golden.root().join("checkpoint")).unwrap();
     let whole = fs::read(ext_file(&golden, 2)).unwrap();
     let store = golden.open();
     let queue = store.queue(TOPIC, 2).unwrap();

@@ -229,7 +229,9 @@ fn r_03_damage_in_the_middle() {
         send_sized(&store, "T", &format!("k{i}"), 220);
     }
     let dir = dir.killed();
-    invert(&dir.log_file(0), 5 * 220 + 90);
+    // A power loss, in which the sector with the end of the sixth record was not written.
+    fs::write(dir.path("abort"), "1").unwrap();
+    faults_support::overwrite(&dir.log_file(0), 1100 + 100, &[0; 1536 - 1200]);
     let store = dir.open();
     assert_eq!((store.queue("T", 0).unwrap().max_offset(), store.log_range().end), (5, 1100));
     let next = send_sized(&store, "T", "new", 220);
@@ -318,7 +320,8 @@ fn an_index_that_knows_more_than_the_log() {
         store.close();
         drop(store);
         let cut = sent[820].phys_offset;
-        invert(&dir.log_file(cut / LOG_FILE as u64 * LOG_FILE as u64), cut % LOG_FILE as u64 + 4);
+        faults_support::zero(&dir.log_file(cut / LOG_FILE as u64 * LOG_FILE as u64), cut % LOG_FILE as u64);
+        fs::remove_file(dir.path("checkpoint")).unwrap();
         if !clean {
             fs::write(dir.path("abort"), "1").unwrap();
         }

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering;
 
 use super::load::{Found, directories};
 use super::{QueueTable, clamp};
-use crate::error::StoreError;
+use crate::dirs::sync_dir;
+use crate::error::{StoreError, io_error};
 use crate::lmq::is_lmq;
 use crate::queue::Queue;
 use crate::segment::remove_dir;
@@ -89,6 +90,14 @@ impl QueueTable {
         result.map(|()| gone)
     }
 
+    /// Fsyncs the directories that list the topics, so that a power loss does not undo a deletion.
+    pub(crate) fn sync_topic_dirs(&self) -> Result<(), StoreError> {
+        let dirs = [&self.shared.simple_dir, &self.shared.batch_dir, &self.shared.ext_dir];
+        dirs.into_iter()
+            .filter(|dir| dir.is_dir())
+            .try_for_each(|dir| sync_dir(dir).map_err(|source| io_error(dir, source)))
+    }
+
     /// Removes the directories of a topic if they are empty.
     fn remove_dirs(&self, topic: &str) {
         for kind in [&self.shared.simple_dir, &self.shared.batch_dir, &self.shared.ext_dir] {
@@ -155,10 +164,11 @@ impl QueueTable {
     pub(crate) fn replace(&self, old: &Queue, fresh: Queue) -> Result<(), StoreError> {
         let mut topics = self.topics.write();
         let Some(queues) = topics.get_mut(&*old.topic) else { return fresh.delete() };
-        match queues.get_mut(&old.id) {
-            Some(known) if std::ptr::eq(&**known, old) => *known = Arc::new(fresh),
-            _ => return fresh.delete(),
-        }
+        let Some(known) = queues.get_mut(&old.id).filter(|known| std::ptr::eq(&***known, old)) else {
+            return fresh.delete();
+        };
+        *known = Arc::new(fresh);
+        self.note_flushed(std::slice::from_ref(known));
         old.delete()
     }
 

@@ -44,6 +44,9 @@ impl QueueTable {
             });
         }
         let waiting = std::mem::take(&mut *list.lock());
+        if all {
+            self.note_flushed(&waiting);
+        }
         if all && waiting.len() >= SYNC_ALL_QUEUES && platform::can_sync_file_system() {
             return self.flush_together(waiting);
         }

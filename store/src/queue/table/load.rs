@@ -32,13 +32,18 @@ impl QueueTable {
     /// # Errors
     /// A file that does not fit the configuration, or the system's refusal.
     pub fn load(options: &TableOptions, known: u64) -> Result<QueueTable, StoreError> {
+        let mut truncated = false;
         if known != 0 {
             let table = QueueTable::load_by(options, false)?;
             if table.fingerprint() == known {
                 return Ok(table);
             }
+            truncated = table.files_missing();
         }
-        QueueTable::load_by(options, true)
+        let table = QueueTable::load_by(options, true)?;
+        // The first load has truncated corrupt files, so the second one finds them intact.
+        table.set_files_missing(truncated || table.files_missing());
+        Ok(table)
     }
 
     fn load_by(options: &TableOptions, listed: bool) -> Result<QueueTable, StoreError> {

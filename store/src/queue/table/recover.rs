@@ -17,6 +17,9 @@ pub(crate) struct QueueEnd {
 }
 
 impl QueueTable {
+    /// The fingerprint while queues are converted to the other type.
+    pub(crate) const CONVERTING: u64 = 1;
+
     /// Whether files of a queue are missing.
     pub fn files_missing(&self) -> bool {
         self.shared.files_missing.load(Ordering::Acquire)
@@ -34,7 +37,7 @@ impl QueueTable {
     /// While queues are rebuilt, the number matches no set of files.
     pub fn fingerprint(&self) -> u64 {
         if self.converting.load(Ordering::Acquire) {
-            return 1;
+            return QueueTable::CONVERTING;
         }
         self.shared.fingerprint.load(Ordering::Acquire) | 1 << 63
     }

@@ -1,0 +1,151 @@
+//! The `scrub` thread: reads the whole commit log slowly, again and again, so that corrupt records and consume queue
+//! entries are found before a consumer needs them. It also resolves what readers have found.
+//!
+//! The file `scrub` keeps its position and the offsets of the corrupt ranges over a restart. It is only a hint.
+
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+use crate::background::Core;
+use crate::error::StoreError;
+use crate::store::Store;
+
+/// With [`STEP_INTERVAL`] 8 MiB/s: a terabyte in 36 hours.
+const STEP_BYTES: u64 = 1 << 20;
+const STEP_INTERVAL: Duration = Duration::from_millis(125);
+/// Leaves the disk to the clients that catch up after a restart.
+const STARTUP_DELAY: Duration = Duration::from_secs(30);
+/// A pass begins after this many times the duration of the last one, within the following bounds.
+const IDLE_FACTOR: u32 = 50;
+const MIN_PASS_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_PASS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The position is saved after this many bytes.
+const SAVE_BYTES: u64 = 1 << 30;
+/// How often expired ranges are forgotten while the scrub is idle.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+
+/// The content of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Saved {
+    /// The start of the file that the scrub has reached.
+    position: u64,
+    corrupt: Vec<u64>,
+}
+
+/// One pass through the log.
+struct Pass {
+    position: u64,
+    /// The end of the log when the pass began. Later records were in memory a moment ago.
+    end: u64,
+    began: Instant,
+}
+
+impl Store {
+    /// The bytes of the commit log that the scrub has verified since the store was opened.
+    pub fn scrubbed_bytes(&self) -> u64 {
+        self.core().scrubbed.load(Ordering::Relaxed)
+    }
+
+    /// Scrubs the whole log before this returns. For tests.
+    #[cfg(feature = "failpoints")]
+    pub fn scrub_now(&self) {
+        let mut pass = Pass { position: 0, end: self.dispatched(), began: Instant::now() };
+        while self.core().scrub_step(&mut pass).is_continue() {}
+        self.core().log_corrupt_ranges();
+    }
+}
+
+impl Core {
+    pub(crate) fn run_scrub(&self) {
+        let corruption = &self.log.corruption;
+        let mut saved = self.load_scrub();
+        // The log may have been truncated or replaced since, so that no record begins there.
+        saved.corrupt.iter().for_each(|offset| _ = self.log.locate(*offset));
+        let (mut pass, mut resume_at, mut due) = (None, saved.position, Instant::now() + STARTUP_DELAY);
+        loop {
+            self.rebuild_suspects();
+            corruption.expire_before(self.log.range().start);
+            self.log_corrupt_ranges();
+            if Instant::now() >= due && !self.stopped() {
+                let current = pass.get_or_insert_with(|| Pass {
+                    position: self.log.segments().find(resume_at).map_or(0, |file| file.base()),
+                    end: self.dispatcher.position(),
+                    began: Instant::now(),
+                });
+                let (idle, position) = match self.scrub_step(current) {
+                    ControlFlow::Continue(()) => (STEP_INTERVAL, current.position),
+                    ControlFlow::Break(()) => {
+                        let idle = current.began.elapsed() * IDLE_FACTOR;
+                        pass = None;
+                        (idle.clamp(MIN_PASS_INTERVAL, MAX_PASS_INTERVAL), 0)
+                    }
+                };
+                (due, resume_at) = (Instant::now() + idle, position / SAVE_BYTES * SAVE_BYTES);
+            }
+            let corrupt = corruption.ranges().into_iter().map(|(range, _)| range.start).collect();
+            let now = Saved { position: resume_at, corrupt };
+            if now != saved {
+                self.save_scrub(&now);
+                saved = now;
+            }
+            if self.stopped() {
+                return corruption.changes.finish();
+            }
+            let sleep = due.saturating_duration_since(Instant::now()).min(MAX_SLEEP);
+            corruption.wakeup.wait(u64::MAX, Some(sleep), || 0);
+        }
+    }
+
+    /// Rebuilds the entries that readers have found not to fit their records.
+    pub(crate) fn rebuild_suspects(&self) {
+        self.log
+            .corruption
+            .resolve_suspects(|(queue, entry)| self.warn_unless_rebuilt(self.rebuild_entries(queue, entry)));
+    }
+
+    /// Verifies the next records and their entries.
+    fn scrub_step(&self, pass: &mut Pass) -> ControlFlow<()> {
+        let from = pass.position.max(self.log.range().start);
+        let to = pass.end.min(from + STEP_BYTES);
+        // Pages that only the scrub needs must not displace those of consumers.
+        let cold = self.log.rest_of_file(from).and_then(|rest| rest.narrow(0..rest.len().min(STEP_BYTES as usize)));
+        let cold = cold.filter(|bytes| !bytes.is_present());
+        cold.iter().for_each(|bytes| bytes.read_ahead(0));
+        let mut checked = Ok(());
+        let scanned = self.log.scan(from..to, self.log.checksums(), |phys, record| {
+            checked = std::mem::replace(&mut checked, Ok(())).and_then(|()| self.check_entries(phys, record));
+            ControlFlow::Continue(())
+        });
+        self.warn_unless_rebuilt(checked);
+        cold.iter().for_each(|bytes| bytes.evict());
+        self.scrubbed.fetch_add(scanned.end - from, Ordering::Relaxed);
+        pass.position = scanned.end;
+        if from < scanned.end && scanned.end < pass.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    fn warn_unless_rebuilt(&self, result: Result<(), StoreError>) {
+        if let Err(error) = result {
+            tracing::warn!(%error, "cannot compare a consume queue with the commit log, or rebuild its entries");
+            // Readers ask again at once.
+            std::thread::sleep(STEP_INTERVAL);
+        }
+    }
+
+    fn scrub_path(&self) -> PathBuf {
+        self.root().join("scrub")
+    }
+
+    fn load_scrub(&self) -> Saved {
+        std::fs::read(self.scrub_path()).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+    }
+
+    fn save_scrub(&self, saved: &Saved) {
+        if let Err(error) = std::fs::write(self.scrub_path(), serde_json::to_vec(saved).unwrap_or_default()) {
+            tracing::warn!(%error, "cannot save the position of the scrub");
+        }
+    }
+}
