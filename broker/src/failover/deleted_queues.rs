@@ -123,6 +123,10 @@ impl MetadataSync {
             if self.client.max_offset(master, topic, id).await? != 0 {
                 continue;
             }
+            if deleted_end.is_none() && self.parts.topics.contains(topic) {
+                // The master may have deleted the topic since the last copy, and only the queue tells where it ended.
+                self.copy_topics().await?;
+            }
             let (max, end) = (queue.max_offset(), u64::try_from(queue.max_phys()).ok());
             if program::off_worker(|| store.forget_queue(&queue, before))? {
                 deleted_end = deleted_end.max(end);

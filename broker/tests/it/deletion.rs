@@ -410,9 +410,10 @@ async fn a_promoted_replica_knows_retry_owners_and_deleted_topics() {
     peer.send("Gone", 0, "", "old").await;
     let mut replica = TestBroker::with(member(1)).await;
     replica.connect().await.wait_for_offset("Gone", 0, 1).await;
-    // A deletion during the replica's first round of copies could be compared with its outdated table of topics.
-    replica.running().parts().slave.sync.stopped().await;
     peer.ok(delete_topic("Gone")).await;
+    // The replica's table of topics is outdated when it compares the queues.
+    replica.running().parts().slave.sync.compare_next();
+    replica.running().parts().slave.sync.compare_queues().await.unwrap();
     assert!(replica.running().parts().slave.sync.copy_all().await);
     until(|| root(&replica).join("config/deletions.json").exists()).await;
     master.stop().await;
