@@ -306,10 +306,7 @@ impl Parts {
         let weak_store = Arc::downgrade(&store);
         offsets.set_barrier(move || {
             let Some(store) = weak_store.upgrade() else { return Ok(()) };
-            // In this order, or the flush could end before a record that is appended between the two.
-            let end = store.wrote().get();
-            store.request_flush();
-            if off_worker(|| store.flushed().wait(end, FLUSH_LIMIT)) { Ok(()) } else { Err(end) }
+            off_worker(|| store.sync_log(FLUSH_LIMIT)).map_err(|_| store.appended())
         });
         offsets.take_ahead(store.log_range().end);
         let popper = Arc::new(Popper::new(

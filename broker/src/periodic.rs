@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clients::ScanClock;
-use crate::failover::CopiedCounter;
+use crate::failover::{CopiedCounter, LogRepair};
 use crate::parts::Parts;
 use crate::pull::cold_limits;
 use crate::stats::{Stats, now_millis};
@@ -90,6 +90,16 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
         workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));
         workers.spawn(state_log.run(stop.clone()));
     }
+    let log_repair = Arc::new(LogRepair {
+        identity: parts.identity.clone(),
+        store_config: parts.store_config.clone(),
+        store: parts.store.clone(),
+        link: parts.link.clone(),
+        ha: parts.ha.clone(),
+        slave: parts.slave.clone(),
+    });
+    parts.ha.set_master_log(Arc::<LogRepair>::downgrade(&log_repair));
+    workers.spawn(log_repair.run(stop.clone()));
     let (ha, token) = (parts.ha.clone(), stop.clone());
     workers.spawn(async move { ha.follow(token).await });
     let (slave, token) = (parts.slave.clone(), stop.clone());

@@ -219,6 +219,7 @@ codes! {
         TRIGGER_LITE_DISPATCH = 200079,
         BATCH_ACK_MESSAGE = 200151,
         GET_DIAGNOSTICS = 900001,
+        GET_COMMIT_LOG_COPY = 900002,
     }
 }
 

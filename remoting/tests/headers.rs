@@ -103,8 +103,9 @@ fn every_request_code_is_javas() {
     // Added in 5.5.1.
     javas.insert("DELETE_TOPIC_IN_BROKER_LIST".to_owned(), 5002);
     javas.insert("DELETE_SUBSCRIPTION_GROUP_LIST".to_owned(), 5003);
-    // Only FerroMQ has it.
+    // Only FerroMQ has these.
     javas.insert("GET_DIAGNOSTICS".to_owned(), 900_001);
+    javas.insert("GET_COMMIT_LOG_COPY".to_owned(), 900_002);
     assert_eq!(ours, javas);
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn resolve_owners(users: &Users, topics: &Arc<TopicTable>) {
 /// The topic to which the message at an offset of the commit log was sent.
 pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64) -> Option<String> {
     let look_up = || {
-        let record = store.record_at(position)?;
+        let record = store.record(position).ok()?;
         let view = RecordView::parse(&record).ok()?;
         // The position may lie inside a message whose bytes look like a record of another topic. Only queues know where
         // records begin.

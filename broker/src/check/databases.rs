@@ -69,8 +69,10 @@ fn copy_files(from: &Path, to: &Path) -> io::Result<()> {
         return Ok(());
     }
     fs::create_dir(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
+    let mut entries = fs::read_dir(from)?.collect::<io::Result<Vec<_>>>()?;
+    // The fsynced lengths must not be newer than the files.
+    entries.sort_by_key(|entry| entry.file_name() != "SYNCED");
+    for entry in entries {
         // RocksDB's own log can be large, and nothing reads it.
         if entry.path().is_file() && !entry.file_name().as_encoded_bytes().starts_with(b"LOG") {
             match fs::copy(entry.path(), to.join(entry.file_name())) {

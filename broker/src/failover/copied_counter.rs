@@ -36,19 +36,13 @@ impl CopiedCounter {
             return;
         }
         let (mut messages, mut bytes) = (0, 0);
-        let mut walk = self.store.log().walk(self.at);
-        while let Some((at, view)) = walk.next_record() {
-            if at >= end {
-                break;
-            }
-            if !names::is_state_record(&view) {
-                messages += inner(&view);
+        self.store.scan(self.at..end, |_, view| {
+            if !names::is_state_record(view) {
+                messages += inner(view);
                 bytes += view.size() as u64;
             }
-            self.at = at + view.size() as u64;
-        }
-        // The log may end with the blank end of a file, or with a gap that was skipped.
-        self.at = self.at.max(end);
+        });
+        self.at = end;
         self.stats.puts.add([messages, bytes]);
     }
 }

@@ -373,7 +373,7 @@ impl MasterClient {
         }
     }
 
-    async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, SyncError> {
+    pub(super) async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, SyncError> {
         let answer = self.client.call(addr, request, timeout).await?;
         if answer.code != ResponseCode::SUCCESS.0 {
             return Err(SyncError::Refused { code: answer.code, remark: answer.remark.unwrap_or_default() });

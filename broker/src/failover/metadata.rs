@@ -249,7 +249,7 @@ impl MetadataSync {
     }
 
     /// Copies topics and groups, and the consumer offsets of recreated topics.
-    async fn copy_topics_and_groups(&self) {
+    pub(super) async fn copy_topics_and_groups(&self) {
         let Some(master) = self.master() else { return };
         let (topics, groups) = (self.copy_topics().await, self.copy_groups(&master).await);
         self.report(topics);
@@ -323,7 +323,7 @@ impl MetadataSync {
         Ok(())
     }
 
-    async fn copy_topics(&self) -> Result<(), SyncError> {
+    pub(super) async fn copy_topics(&self) -> Result<(), SyncError> {
         let Some(master) = self.master() else { return Ok(()) };
         let of_master = self.client.topics(&master).await?;
         let gone = self.parts.topics.take_over(of_master.topic_config_table, of_master.data_version);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use store::record::{MessageId, RecordView};
-use store::{AppendError, Appended, NewMessage, Queue, Store};
+use store::{AppendError, Appended, NewMessage, Queue, ReadError, Store};
 use thiserror::Error;
 
 use super::remote::EscapeBridge;
@@ -170,6 +170,17 @@ impl Forwarder {
                  queryMsgById` finds it as {}",
                 MessageId { host: record.store_host(), phys_offset: record.phys_offset() as u64 }
             );
+        }
+        Forwarded::Never
+    }
+
+    /// Decides about a stored message that cannot be read. `offset` is in `topic`, or in the commit log without one.
+    pub(crate) fn unreadable(&self, topic: Option<&str>, offset: i64, error: ReadError) -> Forwarded {
+        if matches!(error, ReadError::Unavailable(_)) {
+            return Forwarded::Later;
+        }
+        if let Some(unnamed) = self.never.next() {
+            tracing::warn!(topic, offset, %error, unnamed, "a message that waits for its delivery is skipped");
         }
         Forwarded::Never
     }

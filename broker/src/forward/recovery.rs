@@ -11,21 +11,6 @@ pub(crate) const MAX_SCAN_BYTES: u64 = 4 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 const CONFIRM_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Visits the records from an offset to the present end of the commit log. The rest of a file after a corrupt record is
-/// skipped.
-pub(crate) fn scan_log(store: &Store, from: u64, mut visit: impl FnMut(u64, &RecordView<'_>)) {
-    let (end, mut walk) = (store.wrote().get(), store.log().walk(from));
-    loop {
-        while let Some((offset, record)) = walk.next_record().filter(|(offset, _)| *offset < end) {
-            visit(offset, &record);
-        }
-        if walk.error().is_none() || walk.position() >= end {
-            return;
-        }
-        walk.skip_file();
-    }
-}
-
 /// Whether a record is a later copy of another one.
 pub(crate) fn is_copy_of(copy: &RecordView<'_>, original: &RecordView<'_>) -> bool {
     let identity = |it: &RecordView<'_>| (it.born_timestamp(), it.born_host(), it.reconsume_times(), it.body_crc());

@@ -105,8 +105,7 @@ impl RetryTopics {
     /// Whether the last message of one of the topic's queues is a pop retry of the group; `None` without messages.
     fn ends_with_retry_of(&self, topic: &str, group: &str) -> Option<bool> {
         let of_queue = |queue: &Arc<Queue>| {
-            let last = queue.entry(Some(queue.max_offset() - 1).filter(|offset| *offset >= 0)?)?;
-            let record = self.store.record_at(u64::try_from(last.unit.phys).ok()?)?;
+            let record = self.store.queue_record(queue, queue.max_offset() - 1).ok()?;
             Some(is_retry_of(&RecordView::parse(&record).ok()?, group))
         };
         self.store.queues_of(topic).iter().filter_map(of_queue).max()
@@ -123,8 +122,7 @@ impl RetryTopics {
         };
         for _ in 0..MAX_READS {
             let request = ReadRequest { offset, max_messages: MESSAGES_PER_READ, max_bytes: i32::MAX };
-            self.store.read(queue, &request, &All, &mut read);
-            if read.next_offset <= offset {
+            if self.store.read_queue(queue, &request, &All, &mut read).is_err() || read.next_offset <= offset {
                 break;
             }
             let views = read.records.iter().filter_map(|record| RecordView::parse(record).ok());

@@ -143,7 +143,7 @@ impl fmt::Display for Access {
             Access::Group(Names::All, actions) => ("Group:*", actions),
             Access::Group(_, actions) => ("Group", actions),
             Access::LightQueues(_) => return f.write_str("light queues Pub"),
-            Access::Super(_) => return f.write_str("some keys Super"),
+            Access::Super(_) => return f.write_str("Super (see above)"),
         };
         let actions: Vec<_> = actions.iter().map(|action| format!("{action:?}")).collect();
         write!(f, "{kind} {}", actions.join(" or "))

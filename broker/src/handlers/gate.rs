@@ -181,7 +181,7 @@ impl Gate {
                 ("b", "i")
             }
             RequestCode::CONSUMER_SEND_MSG_BACK => {
-                let record = || self.store.record_at(field(request, "offset").parse().ok()?);
+                let record = || self.store.record(field(request, "offset").parse().ok()?).ok();
                 let bytes = off_worker(|| record().map_or(0, |record| record.len()));
                 return Some(Traffic::SendBack { group: name.insert(field(request, "group")), bytes });
             }

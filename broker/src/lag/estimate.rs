@@ -132,7 +132,7 @@ impl ConsumerLag {
             while is_sampling(next, matched)
                 && let Some(entry) = entries.next()
             {
-                let record = || self.store.record_at(u64::try_from(entry.unit.phys).ok()?);
+                let record = || self.store.queue_record(queue, entry.offset).ok();
                 let is_match = match filter.reads_records() {
                     true => record().is_some_and(|record| filter.by_record(&record)),
                     false => filter.by_tags_code(entries.ext().map_or(entry.unit.tags_code, |ext| ext.tags_code)),

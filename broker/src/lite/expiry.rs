@@ -62,7 +62,7 @@ impl LiteTopics {
             });
             let Some((key, queue)) = next else { break };
             let end = queue.max_offset();
-            let is_gone = u64::try_from(queue.max_phys()).ok().is_none_or(|last| last <= store.log_range().start);
+            let is_gone = u64::try_from(queue.max_phys()).ok().is_none_or(|last| last <= store.retained_start());
             if !is_gone && !(0..stored_before).contains(&store.store_time(&queue, end - 1)) {
                 break;
             }

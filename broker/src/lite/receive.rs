@@ -113,6 +113,7 @@ impl LiteTopics {
         let (mut bytes, journal) = (0, self.parts.popper.journal());
         // While the journal cannot be written, pops block no lite topic.
         journal.commit()?;
+        let mut unavailable = None;
         while popped.records.len() < pop.max_messages && visited.len() < MAX_MESSAGES {
             let claim = match self.change(|state, now| state.claim(binding, client, pop, &visited, now)) {
                 Ok(Some(claim)) => claim,
@@ -125,7 +126,8 @@ impl LiteTopics {
                 max_messages: (pop.max_messages - popped.records.len()) as i32,
                 max_bytes: MAX_RESPONSE_BYTES as i32,
             };
-            store.read(&claim.queue, &request, &All, &mut read);
+            // After an error it has no messages, and its next offset is the same.
+            unavailable = store.read_queue(&claim.queue, &request, &All, &mut read).err().or(unavailable);
             let fits = bytes == 0 || bytes + read.bytes <= MAX_RESPONSE_BYTES;
             let counts = self.change(|state, now| {
                 let is_current = state.release(&claim, binding.group(), client);
@@ -155,6 +157,8 @@ impl LiteTopics {
             let (reading, user) =
                 (stats.reading(binding.group(), binding.parent()), !names::is_system_group(binding.group()));
             stats.got(&reading, QUEUE_ID, count, bytes as u64, started.elapsed(), user);
+        } else if let Some(error) = unavailable {
+            return Err(error.into());
         }
         Ok(popped)
     }

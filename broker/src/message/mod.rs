@@ -2,8 +2,10 @@
 
 pub mod append_error;
 pub mod delay_levels;
+mod id;
 mod message_type;
 pub mod properties;
 pub mod refusal;
 
+pub(crate) use id::has_id;
 pub use message_type::MessageType;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use remoting::server::Outcome;
 use remoting::{Reply, ResponseCode};
+use store::ReadError;
 
 /// A code and a remark. Cold: made only when a message is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,14 @@ impl Refusal {
         Refusal::new(ResponseCode::SYSTEM_BUSY, "[REJECTREQUEST]system busy, start flow control for a while")
     }
 
+    /// The response to a request for a message that cannot be read. `missing` is the remark if there is none.
+    pub(crate) fn unreadable(error: ReadError, missing: impl Into<Cow<'static, str>>) -> Refusal {
+        match error {
+            ReadError::Expired | ReadError::NoRecord => Refusal::new(ResponseCode::SYSTEM_ERROR, missing),
+            error => error.into(),
+        }
+    }
+
     /// The answer if the store is busy after the checks of a message.
     pub fn page_cache_busy() -> Refusal {
         Refusal::new(ResponseCode::SYSTEM_BUSY, "[PC_SYNCHRONIZED]broker busy, start flow control for a while")
@@ -46,6 +55,16 @@ impl Refusal {
         Refusal::new(
             ResponseCode::SYSTEM_ERROR,
             format!("java.lang.NumberFormatException: For input string: \"{value}\""),
+        )
+    }
+}
+
+impl From<ReadError> for Refusal {
+    fn from(error: ReadError) -> Refusal {
+        let is_temporary = matches!(error, ReadError::Unavailable(_));
+        Refusal::new(
+            if is_temporary { ResponseCode::SYSTEM_BUSY } else { ResponseCode::SYSTEM_ERROR },
+            error.to_string(),
         )
     }
 }

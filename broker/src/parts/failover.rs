@@ -96,7 +96,7 @@ pub(super) fn register_sections(parts: &Parts) {
     state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone())));
     state_log.catch_up();
     let weak = Arc::downgrade(state_log);
-    parts.store.limit_retention(move || weak.upgrade()?.first_unapplied());
+    parts.store.hold_retention("state log", move || weak.upgrade()?.first_unapplied());
 }
 
 /// Creates them. `sync` has the tables that a slave copies.

@@ -8,6 +8,7 @@ use program::off_worker;
 use store::{Store, StoreError, StoreOptions};
 
 use crate::arrivals::Arrivals;
+use crate::failover::REPAIR_TIMEOUT;
 use crate::filter::ConsumerFilters;
 use crate::identity::Identity;
 use crate::send;
@@ -33,6 +34,7 @@ pub(super) fn open(
     };
     let store = if hides_rest { Store::open_replica(options)? } else { Store::open(options)? };
     store.block_with(|wait| off_worker(wait));
+    store.set_repair_timeout(REPAIR_TIMEOUT);
     let unknown_topic = Arc::new(AtomicBool::new(false));
     let (known, seen) = (topics.clone(), unknown_topic.clone());
     store.set_batch_topics(move |topic| match known.get(topic) {

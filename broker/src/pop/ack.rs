@@ -193,7 +193,7 @@ impl Popper {
             match acked {
                 Acked::Commit(resume) => next = resume,
                 // A crash has lost the batch. The group goes on message by message.
-                Acked::Unknown if offset == next && self.is_from_last_run(place, handle) => next = offset + 1,
+                Acked::Unknown if offset == next && self.is_from_last_run(place, handle, offset) => next = offset + 1,
                 Acked::Unknown | Acked::Outdated => {}
                 Acked::Illegal => foreign = Some(offset),
             }
@@ -224,9 +224,15 @@ impl Popper {
         foreign.map_or(Ok(durable), |offset| Err(AckError::NotInBatch(offset)))
     }
 
-    /// Whether a handle is from before this broker became the master, and no deletion or reset has voided it.
-    fn is_from_last_run(&self, place: Place<'_>, handle: &Handle<'_>) -> bool {
+    /// Whether a handle is from before this broker became the master, and no deletion or reset has voided it. A
+    /// message that is younger than the pop has taken the offset of a lost one.
+    fn is_from_last_run(&self, place: Place<'_>, handle: &Handle<'_>, offset: i64) -> bool {
+        let store = &self.parts.store;
+        let is_older = |queue: Arc<store::Queue>| {
+            offset < queue.max_offset() && store.store_time(&queue, offset) <= handle.pop_time
+        };
         Timestamp(handle.pop_time) < *self.serving_since.lock()
+            && store.queue(place.topic, place.queue_id).is_some_and(is_older)
             && !self.is_deleted(place, Timestamp(handle.pop_time), None)
             && !self.parts.offsets.has_reset(place.group, place.topic, place.queue_id)
     }

@@ -180,7 +180,7 @@ impl Scan<'_> {
         let started = Instant::now();
         let mut request =
             ReadRequest { offset: position.next_pop, max_messages: room as i32, max_bytes: MAX_RESPONSE_BYTES as i32 };
-        self.popper.read(&source.queue.group, queue, &request, &self.fetch.filter, &mut self.read);
+        self.popper.read(&source.queue.group, queue, &request, &self.fetch.filter, &mut self.read)?;
         let is_outside = matches!(
             self.read.status,
             ReadStatus::OffsetTooSmall | ReadStatus::OffsetOverflowBadly | ReadStatus::OffsetFoundNull
@@ -192,7 +192,7 @@ impl Scan<'_> {
             let corrected = Position::at(to);
             source.positions.update(queue.id(), position.epoch, |position| *position = corrected);
             (position, request.offset) = (corrected, to);
-            self.popper.read(&source.queue.group, queue, &request, &self.fetch.filter, &mut self.read);
+            self.popper.read(&source.queue.group, queue, &request, &self.fetch.filter, &mut self.read)?;
         }
         let (start, next) = (request.offset, self.read.next_offset);
         if self.read.status != ReadStatus::Found {

@@ -17,6 +17,7 @@ use super::record::{CHECK_POINT, CheckPoint};
 use super::{Popper, PopperParts};
 use crate::message::properties::Known;
 use crate::names::{REVIVE_PREFIX, SYNC_MEMBER_PREFIX, TIMER_TOPIC};
+use crate::queue_search::replayed_record;
 use crate::tables::saved_table::{SavedTable, encode};
 
 /// The most timer records that are searched, at the first startup with a name.
@@ -112,7 +113,7 @@ impl FormerNames {
 fn latest_checkpoints(store: &Store) -> impl Iterator<Item = (Option<String>, String)> {
     store.queue(TIMER_TOPIC, 0).into_iter().flat_map(move |queue| {
         (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS).filter_map(move |offset| {
-            let record = store.record_at(u64::try_from(queue.entry(offset)?.unit.phys).ok()?)?;
+            let record = replayed_record(store, &queue, offset)?;
             let view = RecordView::parse(&record).ok()?;
             let topic = view.properties().get(Known::RealTopic.name())?;
             let is_checkpoint =

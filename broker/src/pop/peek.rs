@@ -63,7 +63,8 @@ impl Popper {
         if room > 0 {
             let mut read = ReadResult::default();
             let request = ReadRequest { offset, max_messages: room, max_bytes: MAX_RESPONSE_BYTES as i32 };
-            self.read(group, &queue, &request, &TagFilter::all(), &mut read);
+            // A peek moves no offset, so it may leave out what is unavailable.
+            let _ = self.read(group, &queue, &request, &TagFilter::all(), &mut read);
             let bytes: usize = peeked.messages.iter().map(|message| message.len()).sum();
             if bytes == 0 || bytes + read.bytes <= MAX_RESPONSE_BYTES {
                 peeked.messages.append(&mut read.records);

@@ -8,7 +8,7 @@ use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::ResponseCode;
 use smallvec::SmallVec;
-use store::{Queue, ReadFilter, ReadRequest, ReadResult, Store};
+use store::{Queue, ReadError, ReadFilter, ReadRequest, ReadResult, Store};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
@@ -164,7 +164,7 @@ impl Popper {
         }
         // Either an old handle was renewed, or `config/` is a copy from a broker that still has the name.
         let first = store.queue(&point.topic, point.queue_id).and_then(|queue| queue.entry(point.offset_at(0)));
-        match point.phys.filter(|phys| u64::try_from(*phys).is_ok_and(|phys| phys >= store.log_range().start)) {
+        match point.phys.filter(|phys| u64::try_from(*phys).is_ok_and(|phys| phys >= store.retained_start())) {
             Some(phys) => first.is_some_and(|first| first.unit.phys == phys),
             None => !config.load().enable_remote_escape,
         }
@@ -223,12 +223,12 @@ impl Popper {
         request: &ReadRequest,
         filter: &dyn ReadFilter,
         result: &mut ReadResult,
-    ) {
+    ) -> Result<(), ReadError> {
         // If a topic becomes shared during a pop, its former owner must not skip its own retries.
         let is_direct = origin(queue.topic(), group) == queue.topic();
         match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, queue.topic(), filter) {
-            Some(filter) if is_direct => self.parts.store.read(queue, request, &filter, result),
-            _ => self.parts.store.read(queue, request, filter, result),
+            Some(filter) if is_direct => self.parts.store.read_queue(queue, request, &filter, result),
+            _ => self.parts.store.read_queue(queue, request, filter, result),
         }
     }
 

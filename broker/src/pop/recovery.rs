@@ -24,6 +24,7 @@ use super::revive_log::{LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
 use super::{Popper, PopperParts, TopicKind, origin};
 use crate::message::properties::Known;
 use crate::names;
+use crate::queue_search::{log_offset, replayed_record};
 use crate::tables::offsets::{Offsets, SnapshotSource};
 use crate::tables::topics::Ownership;
 
@@ -76,6 +77,8 @@ impl Popper {
         self.parts.topics.persist_if_changed();
         let rewound = self.rewind_positions();
         self.restore_retry_topics();
+        let store = &self.parts.store;
+        self.parts.order.drop_lost(|place| store.queue(place.topic, place.queue_id).map_or(0, |it| it.max_offset()));
         if !self.journal().is_open() {
             if self.parts.store_config.load().enable_lmq {
                 self.parts.offsets.drop_stale_lite_offsets(&self.parts.store);
@@ -228,7 +231,7 @@ impl Popper {
     /// rebuilt after all its messages have expired.
     fn rewind_positions(&self) -> usize {
         let store = &self.parts.store;
-        let has_expired = store.log_range().start > 0;
+        let has_expired = store.retained_start() > 0;
         self.parts.offsets.rewind(|group, topic, queue_id| {
             let end = || store.queue(topic, queue_id).map_or(0, |queue| queue.max_offset());
             match group {
@@ -304,7 +307,7 @@ pub(super) fn queues(store: &Store, revive_topics: &[&str]) -> impl Iterator<Ite
 /// The queue offsets of the last records of a queue with their offsets in the commit log, newest first.
 fn newest(queue: &Queue) -> impl Iterator<Item = (i64, u64)> {
     let offsets = (queue.min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
-    offsets.map_while(|offset| Some((offset, u64::try_from(queue.entry(offset)?.unit.phys).ok()?)))
+    offsets.filter_map(|offset| Some((offset, log_offset(queue, offset)?)))
 }
 
 /// The offset of the commit log from which on the saved offsets may lack records.
@@ -312,7 +315,10 @@ fn first_unsaved(store: &Store, offsets: &Offsets, revive_topics: &[&str]) -> u6
     offsets.saved_log_offset().unwrap_or_else(|| {
         let Some(saved_at) = offsets.saved_at() else { return 0 };
         let first = queues(store, revive_topics).filter_map(|queue| {
-            let is_newer = |offset| Timestamp(store.store_time(&queue, offset)) + SAVE_MARGIN >= Timestamp(saved_at);
+            let is_newer = |offset| match store.store_time(&queue, offset) {
+                ..0 => true,
+                time => Timestamp(time) + SAVE_MARGIN >= Timestamp(saved_at),
+            };
             newest(&queue).take_while(|(offset, _)| is_newer(*offset)).last().map(|(_, phys)| phys)
         });
         first.min().unwrap_or_else(|| store.dispatched())
@@ -323,12 +329,14 @@ fn first_unsaved(store: &Store, offsets: &Offsets, revive_topics: &[&str]) -> u6
 fn records_from(store: &Store, revive_topics: &[&str], from: u64) -> impl Iterator<Item = (u64, Record)> {
     let mut offsets = Vec::new();
     for queue in queues(store, revive_topics) {
-        offsets.extend(newest(&queue).map(|(_, phys)| phys).take_while(|phys| *phys >= from));
+        offsets
+            .extend(newest(&queue).take_while(|(_, phys)| *phys >= from).map(|(at, phys)| (phys, at, queue.clone())));
     }
-    offsets.sort_unstable();
-    offsets
-        .into_iter()
-        .filter_map(|phys| Some((phys, parse(&RecordView::parse(&store.record_at(phys)?).ok()?, revive_topics)?)))
+    offsets.sort_unstable_by_key(|(phys, ..)| *phys);
+    offsets.into_iter().filter_map(move |(_, offset, queue)| {
+        let record = replayed_record(store, &queue, offset)?;
+        Some((record.offset(), parse(&RecordView::parse(&record).ok()?, revive_topics)?))
+    })
 }
 
 fn parse(view: &RecordView<'_>, revive_topics: &[&str]) -> Option<Record> {

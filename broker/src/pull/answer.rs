@@ -1,11 +1,12 @@
 //! The frames around [`Puller`]: pull requests and Java's answers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use remoting::header::PullMessage;
 use remoting::server::{ConnHandle, Cx, Outcome, ReplyTo};
 use remoting::{Reply, ResponseCode};
-use store::Store;
+use store::{Missing, Queue, ReadError, Store};
 use tokio::sync::Semaphore;
 
 use super::logical::Located;
@@ -20,6 +21,9 @@ const COMMIT: i32 = 1;
 const SUSPEND: i32 = 1 << 1;
 /// Flag: the request contains its subscription.
 const SUBSCRIPTION: i32 = 1 << 2;
+
+/// How long a pull waits for an unavailable message. Clients wait 3 s for a response.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The flags of a pull that neither waits nor commits an offset.
 pub(super) fn without_effects(sys_flag: i32) -> i32 {
@@ -87,7 +91,11 @@ impl Puller {
             // acknowledged messages are dispatched first.
             self.parts.store.catch_up();
         }
-        let mut messages = self.read(&config, &checked, &request, request.offset);
+        let mut messages = self.read_or_defer(&config, &checked, &request, request.offset);
+        if logical.is_some() {
+            // Its offsets are converted below.
+            self.load(&checked, &mut messages);
+        }
         if limited {
             self.count_cold(request.group, &messages);
         }
@@ -105,11 +113,15 @@ impl Puller {
         }
         let page = messages.page;
         if page.code == ResponseCode::SUCCESS {
-            return if self.parts.store.is_on_disk(messages.records()) {
-                from_disk(self.parts.store.clone(), self.disk.clone(), cx.conn().clone(), messages)
-            } else {
-                write(cx, &messages)
+            return match checked.queue.filter(|_| messages.is_deferred()) {
+                Some(queue) => {
+                    from_disk(self.parts.store.clone(), queue, self.disk.clone(), cx.conn().clone(), messages)
+                }
+                None => write(cx, &messages),
             };
+        }
+        if let Some(missing) = messages.missing {
+            return Outcome::Later(Box::pin(after_fetch(self.parts.store.clone(), missing, page)));
         }
         drop(messages);
         if page.code == ResponseCode::PULL_NOT_FOUND
@@ -202,21 +214,37 @@ fn append(messages: &Messages, out: &mut Vec<u8>) {
 }
 
 /// Reads messages from the disk on the blocking pool, with one of the `permits`.
-fn from_disk(store: Arc<Store>, permits: Arc<Semaphore>, conn: ConnHandle, messages: Messages) -> Outcome {
-    let page = messages.page;
+fn from_disk(
+    store: Arc<Store>,
+    queue: Arc<Queue>,
+    permits: Arc<Semaphore>,
+    conn: ConnHandle,
+    mut messages: Messages,
+) -> Outcome {
     Outcome::Later(Box::pin(async move {
         // First, so that a client that does not read keeps no permit from others.
         let _reservation = conn.reserve_response(messages.bytes()).await;
-        let _permit = permits.acquire().await;
-        let body = tokio::task::spawn_blocking(move || {
-            store.read_ahead(messages.records());
+        let (permit, reader) = (permits.acquire().await, store.clone());
+        let loaded = tokio::task::spawn_blocking(move || {
+            messages.load(&reader, &queue);
             let mut body = Vec::new();
             append(&messages, &mut body);
-            body
+            (messages.page, messages.missing, body)
         });
-        match body.await {
-            Ok(body) => Reply::code(page.code).remark(page.status.name()).header(&page).body(body),
+        let loaded = loaded.await;
+        drop(permit);
+        match loaded {
+            Ok((page, Some(missing), _)) => after_fetch(store, missing, page).await,
+            Ok((page, None, body)) => Reply::code(page.code).remark(page.status.name()).header(&page).body(body),
             Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
         }
     }))
+}
+
+/// Lets the client repeat its pull as soon as an unavailable message may be readable.
+async fn after_fetch(store: Arc<Store>, missing: Missing, page: Page) -> Reply {
+    match tokio::time::timeout(FETCH_TIMEOUT, store.fetch(missing)).await {
+        Ok(()) => Reply::code(ResponseCode::PULL_RETRY_IMMEDIATELY).remark(page.status.name()).header(&page),
+        Err(_) => Refusal::from(ReadError::Unavailable(missing)).into(),
+    }
 }

@@ -171,6 +171,6 @@ pub(crate) fn starts_in_memory(store: &Store, queue: &Queue) -> bool {
     }
     let first = ReadRequest { offset: 0, max_messages: 1, max_bytes: i32::MAX };
     let mut read = ReadResult::default();
-    store.read(queue, &first, &All, &mut read);
-    read.status == ReadStatus::Found && !read.suggest_slave
+    let is_unavailable = store.read_queue(queue, &first, &All, &mut read).is_err();
+    (is_unavailable || read.status == ReadStatus::Found) && !read.suggest_slave
 }

@@ -4,10 +4,11 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use config::BrokerConfig;
+use program::off_worker;
 use remoting::ResponseCode;
 use store::lmq::is_lmq;
 use store::record::RecordView;
-use store::{ReadRequest, ReadResult, ReadStatus, RecordSlice};
+use store::{Deferred, Missing, Queue, ReadError, ReadRequest, ReadResult, ReadStatus, RecordSlice, Store};
 
 use super::check::Checked;
 use super::page::{Page, Status};
@@ -25,6 +26,10 @@ pub struct Messages {
     pub page: Page,
     /// Taken from [`READ`], and returned on drop.
     read: ReadResult,
+    /// Set while the messages are on the disk and not verified.
+    deferred: Option<Deferred>,
+    /// Set if the first message is unavailable.
+    pub(super) missing: Option<Missing>,
 }
 
 thread_local! {
@@ -46,7 +51,31 @@ const EMPTY: ReadResult = ReadResult {
 impl Messages {
     /// A result without messages.
     pub(super) fn none(page: Page) -> Messages {
-        Messages { page, read: READ.replace(EMPTY) }
+        Messages { page, read: READ.replace(EMPTY), deferred: None, missing: None }
+    }
+
+    /// Whether [`Messages::load`] has to wait for the disk.
+    pub(super) fn is_deferred(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    /// Reads and verifies the messages that are on the disk. There may be fewer afterwards.
+    pub(super) fn load(&mut self, store: &Store, queue: &Queue) {
+        let Some(deferred) = self.deferred.take() else { return };
+        let loaded = deferred.finish(store, queue, &mut self.read);
+        (self.page.status, self.page.next) = (Status::of(self.read.status), self.read.next_offset);
+        if self.read.records.is_empty() {
+            self.page.code = ResponseCode::PULL_RETRY_IMMEDIATELY;
+        }
+        self.note_error(loaded.err());
+    }
+
+    fn note_error(&mut self, error: Option<ReadError>) {
+        if let Some(ReadError::Unavailable(missing)) = error {
+            // Clients retry after a pause.
+            (self.page.code, self.page.status) = (ResponseCode::SYSTEM_BUSY, Status::OffsetFoundNull);
+            self.missing = Some(missing);
+        }
     }
 
     /// The messages in the stored form.
@@ -73,9 +102,30 @@ impl Puller {
     /// Reads a queue from an offset on. Does not wait for messages, nor for their dispatch, see
     /// [`Store::catch_up`](store::Store::catch_up).
     pub fn read(&self, config: &BrokerConfig, checked: &Checked, request: &Request<'_>, from: i64) -> Messages {
+        let mut messages = self.read_or_defer(config, checked, request, from);
+        self.load(checked, &mut messages);
+        messages
+    }
+
+    /// Runs [`Messages::load`] on this thread.
+    #[inline]
+    pub(super) fn load(&self, checked: &Checked, messages: &mut Messages) {
+        if let Some(queue) = checked.queue.as_ref().filter(|_| messages.is_deferred()) {
+            off_worker(|| messages.load(&self.parts.store, queue));
+        }
+    }
+
+    /// As [`Puller::read`], but leaves [`Messages::load`] to the caller.
+    pub(super) fn read_or_defer(
+        &self,
+        config: &BrokerConfig,
+        checked: &Checked,
+        request: &Request<'_>,
+        from: i64,
+    ) -> Messages {
         let mut messages = Messages::none(Page::empty(checked));
-        let Messages { page, read } = &mut messages;
-        let mut took = Duration::ZERO;
+        let Messages { page, read, deferred, .. } = &mut messages;
+        let (mut took, mut error) = (Duration::ZERO, None);
         if let Some(offset) = self.parts.offsets.redirect_pull(request.group, request.topic, request.queue_id, from) {
             page.status = Status::OffsetReset;
             page.next = offset;
@@ -85,9 +135,14 @@ impl Puller {
         } else if let Some(queue) = &checked.queue {
             let range = ReadRequest { offset: from, max_messages: request.max_messages, max_bytes: MAX_PULL_BYTES };
             let start = Instant::now();
-            match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, request.topic, &checked.filter) {
-                Some(filter) => self.parts.store.read(queue, &range, &filter, read),
-                None => self.parts.store.read(queue, &range, &checked.filter, read),
+            let found =
+                match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, request.topic, &checked.filter) {
+                    Some(filter) => self.parts.store.read_queue_or_defer(queue, &range, &filter, read),
+                    None => self.parts.store.read_queue_or_defer(queue, &range, &checked.filter, read),
+                };
+            match found {
+                Ok(found) => *deferred = found,
+                Err(unavailable) => error = Some(unavailable),
             }
             self.hide_unconfirmed(queue, from, read);
             took = start.elapsed();
@@ -104,6 +159,7 @@ impl Puller {
             self.advise_on_slave(config, page, checked, read);
         }
         self.count(page, checked, request, read, took);
+        messages.note_error(error);
         messages
     }
 

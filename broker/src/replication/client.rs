@@ -7,6 +7,7 @@
 //! slave whose messages the master has deleted starts over.
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use super::controller_mode::ControllerMode;
 use super::divergence::{Apart, Begin};
 use super::flow::Flow;
 use super::follower::{self, Close, Follower};
+use super::master_corruption::MasterCorruption;
 use super::prerequisite::Gated;
 use super::wire::Format;
 use super::{Ha, clock, encryption, handshake};
@@ -53,6 +55,8 @@ enum Ended {
     Blocked(ConfirmedTruncation),
     #[error(transparent)]
     Io(#[from] io::Error),
+    #[error("the master's commit log is corrupt from {} to {}: replication continues after it", .0.start, .0.end)]
+    MasterCorrupt(Range<u64>),
     #[error("the master has closed the connection")]
     ByMaster,
     #[error("no answer")]
@@ -63,6 +67,7 @@ enum Ended {
 struct OwnLog<'a> {
     sink: Sink,
     controller_mode: Option<&'a ControllerMode>,
+    corruption: &'a mut MasterCorruption,
 }
 
 impl follower::Log for OwnLog<'_> {
@@ -71,11 +76,17 @@ impl follower::Log for OwnLog<'_> {
     }
 
     fn matches(&self, offset: u64, bytes: &[u8]) -> bool {
-        self.sink.matches(offset, bytes)
+        self.corruption.matches(&self.sink, offset, bytes)
     }
 
     fn append(&mut self, offset: u64, records: &[u8]) -> Result<(), String> {
-        self.sink.append(offset, records).map_err(|error| error.to_string())
+        let malformed = Sink::first_malformed(records);
+        let records = &records[..malformed.unwrap_or(records.len())];
+        if !records.is_empty() {
+            self.sink.append(offset, records).map_err(|error| error.to_string())?;
+        }
+        self.corruption.malformed = malformed.map(|at| offset + at as u64);
+        self.corruption.malformed.map_or(Ok(()), |at| Err(Close::NotARecord(at).to_string()))
     }
 
     fn set_epochs(&mut self, master: &Epochs, end: u64) -> Result<(), String> {
@@ -90,6 +101,7 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
     let mut pause = FIRST_PAUSE;
     let mut last = String::new();
     let mut begin = Begin::default();
+    let mut corruption = MasterCorruption::default();
     loop {
         ha.compared.store(false, Ordering::Release);
         let master = address.borrow_and_update().clone();
@@ -106,7 +118,7 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
         let before = ha.parts.store.log_range().end;
         let work = async {
             let began = Instant::now();
-            let error = copy(&ha, &master, &mut begin).await;
+            let error = copy(&ha, &master, &mut begin, &mut corruption).await;
             let error = match (error, ha.controller_mode().and_then(|mode| mode.blocked_truncation())) {
                 (Ended::Apart(_), Some(truncation)) => Ended::Blocked(truncation),
                 (error, _) => error,
@@ -115,7 +127,9 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
             if ha.parts.store.log_range().end > before {
                 pause = FIRST_PAUSE;
                 last.clear();
-            } else if began.elapsed() > LONGEST_PAUSE {
+            } else if began.elapsed() > LONGEST_PAUSE
+                || matches!(error, Ended::MasterCorrupt(_)) && error.to_string() != last
+            {
                 pause = FIRST_PAUSE;
             }
             let text = error.to_string();
@@ -147,13 +161,14 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
         }
         // The last append of the old connection.
         ha.parts.store.dispatch();
+        corruption = MasterCorruption::default();
         pause = FIRST_PAUSE;
     }
 }
 
 /// Runs one connection until it ends. `begin` is for this connection, and then for the next one. It changes in
 /// controller mode only.
-async fn copy(ha: &Ha, master: &str, begin: &mut Begin) -> Ended {
+async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterCorruption) -> Ended {
     let connected = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(master)).await;
     let stream = match connected {
         Ok(Ok(stream)) => stream,
@@ -194,8 +209,16 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin) -> Ended {
     }
     tracing::info!(master, ?begin, from = follower.start(), end = sink.range().end, "connected to the master");
     ha.client.lock().last_read_timestamp = now_millis();
-    let Err(ended) = run(ha, stream, &mut follower, master_end, &mut OwnLog { sink, controller_mode }).await;
+    let mut log = OwnLog { sink, controller_mode, corruption };
+    let Err(ended) = run(ha, stream, &mut follower, master_end, &mut log).await;
     ha.client.lock().transferred_byte_in_second = 0;
+    if let (Ended::Close(close), Some(master_log)) = (&ended, ha.master_log.get().and_then(Weak::upgrade)) {
+        match log.corruption.explain(close, &*master_log, &mut log.sink).await {
+            Ok(Some(range)) => return Ended::MasterCorrupt(range),
+            Ok(None) => {}
+            Err(why) => return io::Error::other(format!("{close}; cannot ask the master about it: {why}")).into(),
+        }
+    }
     let Some(controller_mode) = controller_mode else { return ended };
     let next = match &ended {
         Ended::Close(close) => controller_mode.after(*begin, close, follower.start()),
@@ -272,6 +295,11 @@ async fn run(
             log.sink.dispatch();
         }
         received?;
+        let (offset, incomplete) = follower.incomplete_record();
+        if Sink::first_malformed(incomplete).is_some() {
+            // Its rest may never come.
+            return Err(Close::NotARecord(offset).into());
+        }
         if let (Some(controller_mode), Some(offset)) = (log.controller_mode, follower.confirm_offset()) {
             controller_mode.master_confirmed(offset, follower.position());
         }

@@ -225,6 +225,11 @@ impl Follower {
         self.start
     }
 
+    /// The received part of the next record, with its offset.
+    pub(super) fn incomplete_record(&self) -> (u64, &[u8]) {
+        (self.end(), &self.pending)
+    }
+
     /// The offset of the next record.
     fn end(&self) -> u64 {
         self.at.map_or(0, |at| at - self.pending.len() as u64)
@@ -391,18 +396,24 @@ impl Follower {
         }
         let start = self.end();
         let mut whole = 0;
-        while let rest = &bytes[whole..]
-            && let Some(size) = size_at(rest, start + whole as u64, self.file_len)?
-            && let Some(record) = rest.get(..size)
-        {
-            check(record, start + whole as u64)?;
-            whole += size;
-        }
+        let mut check_records = || {
+            while let rest = &bytes[whole..]
+                && let Some(size) = size_at(rest, start + whole as u64, self.file_len)?
+                && let Some(record) = rest.get(..size)
+            {
+                check(record, start + whole as u64)?;
+                whole += size;
+            }
+            Ok(())
+        };
+        // The records before an invalid one are appended, so that the log ends at it.
+        let checked = check_records();
         let (records, rest) = bytes.split_at(whole);
         if !records.is_empty() {
             log.append(start, records).map_err(|why| Close::Refused(start, why))?;
             self.begins = None;
         }
+        checked?;
         self.pending.extend_from_slice(rest);
         self.at = self.at.map(|at| at + bytes.len() as u64);
         Ok(())

@@ -19,6 +19,7 @@ mod flow;
 pub mod follower;
 pub mod handshake;
 pub(crate) mod lease;
+mod master_corruption;
 mod prerequisite;
 mod pump;
 mod server;
@@ -43,6 +44,7 @@ pub(crate) use prerequisite::Prerequisite;
 use server::Slaves;
 pub(crate) use snapshots::Snapshots;
 
+pub(crate) use self::master_corruption::{Lookup, MasterLog};
 use crate::identity::Identity;
 use crate::monotonic_clock as clock;
 
@@ -78,6 +80,7 @@ pub struct Ha {
     compared: AtomicBool,
     encrypted: Encrypted,
     prerequisite: OnceLock<Weak<dyn Prerequisite>>,
+    master_log: OnceLock<Weak<dyn MasterLog>>,
 }
 
 impl Ha {
@@ -100,6 +103,7 @@ impl Ha {
             compared: AtomicBool::new(false),
             encrypted: Encrypted::default(),
             prerequisite: OnceLock::new(),
+            master_log: OnceLock::new(),
             parts,
         }
     }
@@ -123,6 +127,11 @@ impl Ha {
     /// Sets what a slave must fetch before it appends certain records. Later calls are ignored.
     pub(crate) fn set_prerequisite(&self, prerequisite: Weak<dyn Prerequisite>) {
         self.prerequisite.get_or_init(|| prerequisite);
+    }
+
+    /// Sets how a slave asks its master about corrupt ranges. Later calls are ignored.
+    pub(crate) fn set_master_log(&self, master_log: Weak<dyn MasterLog>) {
+        self.master_log.get_or_init(|| master_log);
     }
 
     /// The snapshots that connecting replicas ask for.

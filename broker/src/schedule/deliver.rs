@@ -74,7 +74,9 @@ impl<'p> Delivery<'p> {
             }
             let due = Due { now: now_millis(), delay, later: Cell::new(None) };
             let request = ReadRequest { offset: *offset, max_messages: BATCH, max_bytes: i32::MAX };
-            self.parts.store.read(queue, &request, &due, &mut self.read);
+            if self.parts.store.read_queue(queue, &request, &due, &mut self.read).is_err() {
+                break Next::Failed;
+            }
             let before = *offset;
             match self.read.status {
                 ReadStatus::Found | ReadStatus::NoMatchedMessage | ReadStatus::MessageWasRemoving => {
@@ -85,8 +87,11 @@ impl<'p> Delivery<'p> {
                     if !delivered {
                         break Next::Failed;
                     }
-                    if let Some(time) = due.later.get() {
-                        break Next::At(time);
+                    match due.later.get() {
+                        // The read may have ended before an unavailable message that is due.
+                        Some(_) if *offset > before => continue,
+                        Some(time) => break Next::At(time),
+                        None => {}
                     }
                     // Entries without a record are skipped.
                     *offset = (*offset).max(self.read.next_offset);

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use store::record::RecordView;
 use store::{Queue, RecordSlice, Store};
 
-use crate::forward::{Destination, destination_was_deleted, is_copy_of, scan_log};
+use crate::forward::{Destination, destination_was_deleted, is_copy_of};
 use crate::message::properties::Known;
+use crate::queue_search::replayed_record;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,7 +88,7 @@ impl DelayProgress {
         let mut waiting: BTreeMap<_, _> = (1..).zip(queues).filter_map(first).collect();
         let from = waiting.values().map(|next| next.log_offset).min()?.max(log_offset);
         let (mut found, mut end) = (0_u64, None);
-        scan_log(store, from, |offset, record| {
+        store.scan(from..u64::MAX, |offset, record| {
             let Some(level) = delivered_level(record) else { return };
             let Some(next) = waiting.get(&level).filter(|next| next.was_delivered_as(record)) else { return };
             let following = next.queue_offset + 1;
@@ -121,8 +122,8 @@ impl Waiting {
 /// The first message from an offset on that a delivery does not skip.
 fn next_deliverable(store: &Store, queue: &Queue, from: i64) -> Option<Waiting> {
     (from.max(queue.min_offset())..queue.max_offset()).find_map(|queue_offset| {
-        let log_offset = u64::try_from(queue.entry(queue_offset)?.unit.phys).ok()?;
-        let record = store.record_at(log_offset)?;
+        let record = replayed_record(store, queue, queue_offset)?;
+        let log_offset = record.offset();
         let view = RecordView::parse(&record).ok()?;
         let is_deliverable = Destination::named_by(&view).is_ok() && !destination_was_deleted(store, &view);
         is_deliverable.then_some(Waiting { queue_offset, log_offset, record })

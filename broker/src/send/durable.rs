@@ -85,7 +85,7 @@ impl Sender {
 
     /// The end of the commit log.
     pub(crate) fn log_end(&self) -> u64 {
-        self.parts.store.wrote().get()
+        self.parts.store.appended()
     }
 
     fn copies(&self, config: &MessageStoreConfig) -> Result<Copies, Refusal> {

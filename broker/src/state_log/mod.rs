@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use program::off_worker;
 use remoting::ResponseCode;
 use store::record::RecordView;
-use store::{AppendError, NewMessage, RecordSlice, Store, StoreError};
+use store::{AppendError, NewMessage, ReadError, RecordSlice, Store, StoreError};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -439,8 +439,10 @@ impl StateLog {
 }
 
 /// The message at an offset of the commit log that a client has named. State records are not messages.
-pub(crate) fn message_at(store: &Store, offset: u64) -> Option<RecordSlice> {
-    store.record_at(offset).filter(|record| !RecordView::parse(record).is_ok_and(|it| names::is_state_record(&it)))
+pub(crate) fn message_at(store: &Store, offset: impl TryInto<u64>) -> Result<RecordSlice, ReadError> {
+    let record = store.record(offset.try_into().map_err(|_| ReadError::NoRecord)?)?;
+    let is_state = RecordView::parse(&record).is_ok_and(|it| names::is_state_record(&it));
+    if is_state { Err(ReadError::NoRecord) } else { Ok(record) }
 }
 
 /// Applies what `collect` reports to a section, as a replica would.

@@ -9,7 +9,7 @@ use store::{Queue, Store};
 use super::Sections;
 use super::record::{self, Header};
 use super::section::{Collected, Section, SectionId};
-use crate::queue_search::{first_offset_from, log_offset};
+use crate::queue_search::{first_offset_from, log_offset, replayed_record};
 
 /// The progress of a replica or a recovery.
 pub(super) struct Replay {
@@ -55,20 +55,15 @@ impl Replay {
 
     /// Applies the records that `queue` has now.
     pub(super) fn run(&mut self, store: &Store, queue: &Queue, sections: &Sections) {
-        if !u64::try_from(queue.max_phys()).is_ok_and(|end| end > self.applied) {
-            return;
-        }
+        let Some(log_end) = u64::try_from(queue.max_phys()).ok().filter(|end| *end > self.applied) else { return };
         let mut touched = BTreeSet::new();
         let end = queue.max_offset();
         for offset in first_offset_from(queue, self.applied)..end {
-            let Some(start) = log_offset(queue, offset) else { continue };
             // Retention may have removed it before a restart. The snapshot that follows each connection replaces it.
-            let Some(bytes) = store.record_at(start) else { continue };
+            let Some(bytes) = replayed_record(store, queue, offset) else { continue };
+            let Ok(view) = RecordView::parse(&bytes) else { continue };
+            let start = bytes.offset();
             self.applied = start + bytes.len() as u64;
-            let Some(view) = RecordView::parse(&bytes).ok().filter(RecordView::body_crc_fits) else {
-                tracing::error!(offset = start, "a state record is corrupt and is skipped");
-                continue;
-            };
             if let Some((header, entries)) = record::decode(view.body())
                 && let Some(registered) = sections.get(&header.section)
             {
@@ -76,6 +71,8 @@ impl Replay {
                 touched.insert(header.section);
             }
         }
+        // Also past corrupt records at the end.
+        self.applied = self.applied.max(log_end);
         touched.iter().filter_map(|id| sections.get(id)).for_each(|registered| registered.section.applied());
     }
 

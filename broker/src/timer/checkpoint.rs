@@ -60,6 +60,8 @@ pub(super) struct Progress {
     pub(super) slot_phys: u64,
     /// The number of slots that were delivered since startup.
     pub(super) slots_done: u64,
+    /// The total of the wheel.
+    pub(super) waiting: i64,
     /// Whether all messages from before the start are processed.
     pub(super) caught_up: bool,
     /// Whether the worker sleeps without any open work.
@@ -69,7 +71,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn of(found: &Found, store: &Store) -> Progress {
+    pub(super) fn of(found: &Found, store: &Store, waiting: i64) -> Progress {
         let phys = DeliveredMessages::start(store, found.since).unwrap_or_else(|| store.wrote().get());
         Progress {
             read_time: found.marks.read_time,
@@ -81,6 +83,7 @@ impl Progress {
             phys,
             slot_phys: phys,
             slots_done: 0,
+            waiting,
             caught_up: false,
             idle: false,
             followed: None,
@@ -95,7 +98,7 @@ impl Progress {
             let floor = wheel.floor(now_millis());
             let next = wheel.next(self.read_time).map_or(floor, |slot| slot.time.min(floor));
             now.read_time = self.read_time.max(next);
-            now.phys = timer.parts.store.wrote().get();
+            now.phys = timer.parts.store.appended();
             now.slot_phys = now.phys;
         }
         now
@@ -164,7 +167,7 @@ impl CheckpointWriter {
             }
             if cleaned.elapsed() >= CLEAN && timer.files.log.files() > 1 {
                 cleaned = Instant::now();
-                match timer.files.log.clean(timer.parts.store.log_range().start) {
+                match timer.files.log.clean(timer.parts.store.retained_start()) {
                     Ok(0) => {}
                     Ok(files) => tracing::info!(files, "deleted old files of the timer log"),
                     Err(error) => tracing::error!(%error, "old files of the timer log could not be deleted"),
@@ -206,12 +209,7 @@ impl CheckpointWriter {
         let now = timer.progress.lock().now(timer);
         timer.files.sync()?;
         timer.counts.persist();
-        let store = &timer.parts.store;
-        store.request_flush();
-        if !store.flushed().wait(now.phys, FLUSH_LIMIT) {
-            let source = std::io::Error::other("the log of messages is not on disk");
-            return Err(StoreError::Io { path: timer.parts.store_config.load().root_dir(), source });
-        }
+        timer.parts.store.sync_log(FLUSH_LIMIT)?;
         let ours = Ours {
             delivered: now.delivered,
             phys: now.phys,
@@ -221,7 +219,7 @@ impl CheckpointWriter {
             stopped: stopped && now.caught_up && now.followed.is_none(),
         };
         let marks = Marks { ours: Some(ours), ..self.marks(&now) };
-        timer.files.checkpoint.write(&marks)?;
+        timer.files.checkpoint.write_counted(&marks, now.waiting)?;
         let mut state = self.state.lock();
         state.version = marks.version;
         state.saved = (now.read_time, now.queue_offset, now.phys);

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 
-use store::RecordSlice;
 use store::record::RecordView;
-use store::timer::{Slot, TimerRecord};
+use store::timer::{RECORD_LEN, Slot, TimerRecord};
+use store::{ReadError, RecordSlice};
 
 use super::copy::Way;
 use super::property;
@@ -23,26 +23,42 @@ pub(super) struct Run {
     recalled: HashSet<Vec<u8>>,
 }
 
+/// Why a slot cannot be delivered now.
+enum Obstacle {
+    /// The store does not accept a copy, or a message is unavailable.
+    Temporary,
+    /// The timer's files do not fit each other or the commit log.
+    CorruptFiles,
+}
+
 impl Worker<'_> {
-    /// Delivers due messages; true: there was one.
+    /// Delivers due messages; true: there was one. `None`: try again later.
     pub(super) fn deliver(&mut self, now: i64) -> Option<bool> {
+        match self.deliver_batch(now) {
+            Ok(delivered) => Some(delivered),
+            Err(Obstacle::Temporary) => None,
+            Err(Obstacle::CorruptFiles) => self.rebuild().map(|()| true),
+        }
+    }
+
+    fn deliver_batch(&mut self, now: i64) -> Result<bool, Obstacle> {
         let timer = self.timer;
         let floor = timer.files.wheel.floor(now);
         if self.run.is_none() {
             match timer.files.wheel.next(self.progress.read_time).filter(|slot| slot.time < floor) {
-                Some(slot) => self.begin(&slot),
+                Some(slot) => self.begin(&slot)?,
                 None if self.progress.read_time < floor => {
                     (self.progress.read_time, self.progress.delivered) = (floor, 0);
                 }
                 None => {}
             }
         }
-        let Some(mut run) = self.run.take() else { return Some(false) };
+        let Some(mut run) = self.run.take() else { return Ok(false) };
         let end = run.positions.len().min(run.next + BATCH);
         while run.next < end {
-            if self.leave(&run, run.positions[run.next], now) == Forwarded::Later {
+            if let Err(obstacle) = self.leave(&run, run.positions[run.next], now) {
                 self.run = Some(run);
-                return None;
+                return Err(obstacle);
             }
             run.next += 1;
             self.progress.delivered += 1;
@@ -54,71 +70,76 @@ impl Worker<'_> {
             self.progress.slots_done += 1;
             (self.progress.read_time, self.progress.delivered) = (run.time + timer.files.wheel.precision(), 0);
         }
-        Some(true)
+        Ok(true)
     }
 
     /// Starts a slot: reads its records and the recalls.
-    fn begin(&mut self, slot: &Slot) {
+    fn begin(&mut self, slot: &Slot) -> Result<(), Obstacle> {
         let timer = self.timer;
         if slot.time > self.progress.read_time {
             (self.progress.read_time, self.progress.delivered) = (slot.time, 0);
         }
-        let mut positions = timer.files.chain(slot);
+        let (mut positions, mut recalls, mut log) = (Vec::new(), Vec::new(), timer.files.log.reader());
+        for position in timer.files.verified_chain(slot).ok_or(Obstacle::CorruptFiles)? {
+            match log.record(position).filter(|record| record.deletes() && !record.rolls()) {
+                Some(recall) => recalls.extend(self.message(position, &recall)?),
+                None => positions.push(position),
+            }
+        }
         let mut recalled = HashSet::new();
-        let mut log = timer.files.log.reader();
-        positions.retain(|position| {
-            let Some(record) = log.record(*position).filter(|record| record.deletes() && !record.rolls()) else {
-                return true;
-            };
-            let message = self.message(&record);
-            let view = message.as_ref().and_then(|message| RecordView::parse(message).ok());
-            if let Some((view, key)) =
-                view.and_then(|view| Some((view, view.properties().get_bytes(property::DELETE_KEY)?)))
-            {
+        for view in recalls.iter().filter_map(|message| RecordView::parse(message).ok()) {
+            if let Some(key) = view.properties().get_bytes(property::DELETE_KEY) {
                 recalled.insert(recall_key(real_topic(&view), key));
                 timer.count_waiting(real_topic(&view), &view, 1);
             }
-            false
-        });
+        }
         let next = usize::try_from(self.progress.delivered).unwrap_or(usize::MAX).min(positions.len());
         self.run = Some(Run { time: slot.time, positions, next, recalled });
+        Ok(())
     }
 
-    /// The message of a record, if the log still contains it and its topic was not deleted since.
-    fn message(&self, record: &TimerRecord) -> Option<RecordSlice> {
-        let found = u64::try_from(record.phys).ok().and_then(|phys| self.timer.parts.store.record_at(phys));
-        let same = |found: &RecordSlice| {
-            let view = RecordView::parse(found);
-            i64::try_from(found.len()) == Ok(i64::from(record.size))
-                && view.is_ok_and(|view| view.topic() == names::TIMER_TOPIC)
+    /// The message of the record at a position, unless it has expired or is corrupt, or its topic was deleted since.
+    fn message(&self, position: i64, record: &TimerRecord) -> Result<Option<RecordSlice>, Obstacle> {
+        let (parts, files) = (&self.timer.parts, &self.timer.files);
+        // The records are in the order of the commit log.
+        let is_in_order = || files.log.record(position - RECORD_LEN as i64).is_none_or(|it| it.phys < record.phys);
+        let message = match parts.store.record(record.phys.cast_unsigned()) {
+            Ok(message) => message,
+            Err(ReadError::NoRecord) => return Err(Obstacle::CorruptFiles),
+            Err(ReadError::Expired) if !is_in_order() => return Err(Obstacle::CorruptFiles),
+            Err(error) => {
+                let is_temporary = parts.forwarder.unreadable(None, record.phys, error) == Forwarded::Later;
+                return if is_temporary { Err(Obstacle::Temporary) } else { Ok(None) };
+            }
         };
-        let message = found.filter(same);
-        if message.is_none() {
-            tracing::warn!(offset = record.phys, "a timed message is missing in the log and is skipped");
-        }
-        let is_deleted = |view: RecordView<'_>| destination_was_deleted(&self.timer.parts.store, &view);
-        message.filter(|message| !RecordView::parse(message).is_ok_and(is_deleted))
+        let is_early = |view: &RecordView<'_>| {
+            let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
+            !record.rolls() && due.is_some_and(|due| due.saturating_sub(record.slot_time()) > files.wheel.precision())
+        };
+        let view = RecordView::parse(&message).ok().filter(|view| {
+            view.size() == record.size as usize && view.topic() == names::TIMER_TOPIC && !is_early(view)
+        });
+        let is_deleted = destination_was_deleted(&parts.store, &view.ok_or(Obstacle::CorruptFiles)?);
+        Ok((!is_deleted).then_some(message))
     }
 
     /// Processes one message of a slot: delivers, rolls or drops it.
-    fn leave(&mut self, run: &Run, position: i64, now: i64) -> Forwarded {
-        let Some(record) = self.timer.files.log.record(position) else { return Forwarded::Never };
-        let message = self.message(&record);
-        let Some(view) = message.as_ref().and_then(|message| RecordView::parse(message).ok()) else {
-            return Forwarded::Never;
-        };
+    fn leave(&mut self, run: &Run, position: i64, now: i64) -> Result<(), Obstacle> {
+        let Some(record) = self.timer.files.log.record(position) else { return Ok(()) };
+        let message = self.message(position, &record)?;
+        let Some(view) = message.as_ref().and_then(|message| RecordView::parse(message).ok()) else { return Ok(()) };
         let topic = real_topic(&view);
         if !run.recalled.is_empty() && self.is_recalled(run, &view) {
             self.timer.count_waiting(topic, &view, -1);
-            return Forwarded::Done(None);
+            return Ok(());
         }
-        let copied = self.put(&view, Way { taken_at: record.write_time, roll: record.rolls(), now });
-        if copied != Forwarded::Later {
-            // The properties that were added when the timer took it.
-            self.timer.count_waiting(topic, &view, if record.deletes() { 1 } else { -1 });
-            self.timer.counts.delivered(topic);
+        if self.put(&view, Way { taken_at: record.write_time, roll: record.rolls(), now }) == Forwarded::Later {
+            return Err(Obstacle::Temporary);
         }
-        copied
+        // The properties that were added when the timer took it.
+        self.timer.count_waiting(topic, &view, if record.deletes() { 1 } else { -1 });
+        self.timer.counts.delivered(topic);
+        Ok(())
     }
 
     fn is_recalled(&self, run: &Run, view: &RecordView<'_>) -> bool {

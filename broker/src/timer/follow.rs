@@ -35,25 +35,13 @@ impl Worker<'_> {
             self.progress.caught_up |= begin >= end && self.logged.is_empty();
             return false;
         }
-        let Some(entries) = timer.queue.entries(begin) else {
-            tracing::error!(offset = begin, "an entry is missing in the timer's queue: skipped");
-            self.progress.queue_offset += 1;
-            return true;
-        };
-        for entry in entries.take(BATCH).take_while(|entry| entry.offset < end) {
-            if entry.is_written() && !entry.unit.is_filler() && !self.take_after(entry.unit.phys) {
-                return false;
-            }
-            self.progress.queue_offset = entry.next_offset();
-        }
+        self.take_until(end.min(begin + BATCH as i64), Worker::take_after);
         self.progress.queue_offset > begin
     }
 
     /// Takes a message that the master has taken, unless the master has delivered it; false: try again later.
-    fn take_after(&mut self, phys: i64) -> bool {
-        let timer = self.timer;
-        let record = u64::try_from(phys).ok().and_then(|phys| timer.parts.store.record_at(phys));
-        let Some(view) = record.as_ref().and_then(|record| RecordView::parse(record).ok()) else { return true };
+    fn take_after(&mut self, view: RecordView<'_>) -> bool {
+        let (timer, phys) = (self.timer, view.phys_offset());
         let properties = view.properties();
         let due = properties.get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok()).filter(|due| *due >= 0);
         let (Some(due), Some(topic)) = (due, properties.get(property::REAL_TOPIC)) else { return true };

@@ -35,7 +35,7 @@ pub(super) fn from_rocksdb(
     let now = files.wheel.floor(now_millis());
     let (mut imported, mut missing) = (0_u64, 0_u64);
     for phys in pending {
-        let record = store.record_at(phys);
+        let record = store.record(phys).ok();
         let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
         let Some((view, due)) = view.and_then(|view| Some((view, due_time(&view)?))) else {
             missing += 1;

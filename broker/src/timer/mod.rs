@@ -17,6 +17,7 @@ mod deliver;
 mod follow;
 mod handle;
 mod import;
+mod rebuild;
 mod redelivery;
 mod replicate;
 mod service;

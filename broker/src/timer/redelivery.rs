@@ -92,20 +92,13 @@ impl DeliveredMessages {
                 || since.time.is_some_and(|time| view.store_timestamp() >= time - CLOCK_MARGIN)
         };
         let mut times: HashMap<Identity, usize> = HashMap::new();
-        let mut walk = store.log().walk(from);
-        loop {
-            while let Some((phys, view)) = walk.next_record().filter(|(phys, _)| *phys < to) {
-                if counts(phys, &view)
-                    && let Some(identity) = Identity::of_delivered(&view)
-                {
-                    *times.entry(identity).or_default() += 1;
-                }
+        store.scan(from..to, |phys, view| {
+            if counts(phys, view)
+                && let Some(identity) = Identity::of_delivered(view)
+            {
+                *times.entry(identity).or_default() += 1;
             }
-            if walk.error().is_none() {
-                break;
-            }
-            walk.skip_file();
-        }
+        });
         tracing::info!(
             from,
             to,

@@ -1,7 +1,7 @@
 //! The interface of the timer to the rest of the broker: start and stop, notices of new messages, and numbers.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 use remoting::body::topic::DataVersion;
 use store::record::RecordView;
 use store::timer::{CHECKPOINT_LEN, Found, Held, Marks, TimerFiles, TimerOptions, roll_window};
-use store::{Queue, Store, StoreError};
+use store::{FileKind, Queue, Store, StoreError};
 
 use super::checkpoint::{CheckpointWriter, Followed, Progress};
 use super::worker::Worker;
@@ -91,7 +91,7 @@ impl Held for Messages<'_> {
     }
 
     fn queue_offset(&self, phys: u64) -> Option<i64> {
-        let record = self.0.record_at(phys)?;
+        let record = self.0.record(phys).ok()?;
         let view = RecordView::parse(&record).ok()?;
         (view.topic() == names::TIMER_TOPIC).then(|| view.queue_offset())
     }
@@ -125,7 +125,7 @@ impl Timer {
         found.handled = found.handled.min(queue.max_offset());
         let timer = Timer {
             window,
-            progress: Mutex::new(Progress::of(&found, &parts.store)),
+            progress: Mutex::new(Progress::of(&found, &parts.store, files.wheel.total())),
             lead: Mutex::new(Lead::Ours),
             taken: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
@@ -140,11 +140,19 @@ impl Timer {
             parts,
             found: Mutex::new(None),
         };
-        if !found.stopped {
+        if timer.files.was_corrupt() {
+            timer.parts.store.report_rebuilt(FileKind::Timer, timer.log_dir());
+        }
+        if !found.stopped || timer.files.was_corrupt() {
             timer.count_anew(&found);
         }
         *timer.found.lock() = Some(found);
         Ok(timer)
+    }
+
+    /// The directory of the timer log, which stands for all of the timer's files in reports.
+    pub(super) fn log_dir(&self) -> PathBuf {
+        self.parts.store_config.load().root_dir().join("timerlog")
     }
 
     /// Changes the number of scheduled messages that wait for the topic of `message`.

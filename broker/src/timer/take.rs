@@ -25,31 +25,29 @@ impl Worker<'_> {
             self.progress.queue_offset = timer.queue.min_offset();
         }
         let offset = self.progress.queue_offset;
-        if offset >= timer.queue.max_offset() {
-            return Some(false);
+        let end = timer.queue.max_offset().min(offset + BATCH as i64);
+        self.take_until(end, |worker, view| worker.take_one(view, now, floor))?;
+        Some(offset < end)
+    }
+
+    /// Passes the next messages of the topic to `take`; `None`: it has returned false, or a message is unavailable.
+    pub(super) fn take_until(&mut self, end: i64, take: impl Fn(&mut Self, RecordView<'_>) -> bool) -> Option<()> {
+        let timer = self.timer;
+        for offset in self.progress.queue_offset..end {
+            let is_taken = match timer.parts.store.queue_record(&timer.queue, offset) {
+                Ok(record) => RecordView::parse(&record).ok().is_none_or(|view| take(self, view)),
+                Err(error) => {
+                    timer.parts.forwarder.unreadable(Some(timer.queue.topic()), offset, error) != Forwarded::Later
+                }
+            };
+            self.progress.queue_offset = is_taken.then_some(offset + 1)?;
         }
-        let Some(entries) = timer.queue.entries(offset) else {
-            tracing::error!(offset, "an entry is missing in the timer's queue: skipped");
-            self.progress.queue_offset += 1;
-            return Some(true);
-        };
-        for entry in entries.take(BATCH) {
-            if entry.is_written() && !entry.unit.is_filler() && !self.take_one(entry.unit.phys, now, floor) {
-                return None;
-            }
-            self.progress.queue_offset = entry.next_offset();
-        }
-        Some(self.progress.queue_offset > offset)
+        Some(())
     }
 
     /// Takes one message; false: try again later.
-    fn take_one(&mut self, phys: i64, now: i64, floor: i64) -> bool {
-        let timer = self.timer;
-        let record = u64::try_from(phys).ok().and_then(|phys| timer.parts.store.record_at(phys));
-        let Some(view) = record.as_ref().and_then(|record| RecordView::parse(record).ok()) else {
-            tracing::warn!(offset = phys, "a timed message is missing in the log and is skipped");
-            return true;
-        };
+    fn take_one(&mut self, view: RecordView<'_>, now: i64, floor: i64) -> bool {
+        let (timer, phys) = (self.timer, view.phys_offset());
         let properties = view.properties();
         let due = properties.get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok()).filter(|due| *due >= 0);
         let Some(due) = due else {
@@ -72,7 +70,8 @@ impl Worker<'_> {
         timer.taken.fetch_add(1, Ordering::Relaxed);
         let tick = timer.files.wheel.floor(due);
         // An overdue message waits in its slot for earlier slots: a pop's ack must not overtake its checkpoint.
-        if tick < floor && tick <= self.progress.read_time {
+        // So does one that is taken again, whose recall may follow.
+        if tick < floor && tick <= self.progress.read_time && self.progress.queue_offset >= self.progress.handled {
             // The recall comes too late.
             return deletes || self.put(&view, Way { taken_at: i64::MAX, roll: false, now }) != Forwarded::Later;
         }

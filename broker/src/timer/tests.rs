@@ -125,7 +125,7 @@ impl Bench {
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap().replace('\x01', "=").replace('\x02', ";");
         entries
             .map(|entry| {
-                let record = self.store().record_at(entry.unit.phys as u64).unwrap();
+                let record = self.store().record(entry.unit.phys as u64).unwrap();
                 let view = RecordView::parse(&record).unwrap();
                 (text(view.body()), text(view.property_bytes()))
             })

@@ -15,6 +15,7 @@ use super::copy::Copier;
 use super::deliver::Run;
 use super::redelivery::{DeliveredMessages, Identity};
 use super::service::{Lead, Timer};
+use crate::queue_search::replayed_record;
 use crate::stats::now_millis;
 
 /// The number of messages in one turn.
@@ -81,26 +82,16 @@ impl<'t> Worker<'t> {
     }
 
     /// Rolled messages are in the topic again, at a later offset.
-    fn find_rolled(&mut self) {
-        let mut offset = self.progress.queue_offset;
+    pub(super) fn find_rolled(&mut self) {
+        let offset = self.progress.queue_offset;
         tracing::warn!(
             from = offset,
             to = self.progress.handled,
             "the timer log lacks messages: they are read from the timer topic again"
         );
-        while offset < self.timer.queue.max_offset() {
-            let Some(entries) = self.timer.queue.entries(offset) else { break };
-            let before = offset;
-            for entry in entries {
-                offset = entry.next_offset();
-                let record =
-                    u64::try_from(entry.unit.phys).ok().and_then(|phys| self.timer.parts.store.record_at(phys));
-                let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
-                self.rolled.extend(view.and_then(|view| Identity::of_delivered(&view)));
-            }
-            if offset <= before {
-                break;
-            }
+        let (store, queue) = (&self.timer.parts.store, &self.timer.queue);
+        for record in (offset..queue.max_offset()).filter_map(|offset| replayed_record(store, queue, offset)) {
+            self.rolled.extend(RecordView::parse(&record).ok().and_then(|view| Identity::of_delivered(&view)));
         }
     }
 
@@ -128,7 +119,7 @@ impl<'t> Worker<'t> {
     pub(super) fn turn(&mut self, now: i64) -> Turn {
         self.timer.progress.lock().idle = false;
         if self.progress.idle {
-            self.progress.slot_phys = self.timer.parts.store.wrote().get();
+            self.progress.slot_phys = self.timer.parts.store.appended();
         }
         let floor = self.timer.files.wheel.floor(now);
         let done = self.steps(now, floor);
@@ -171,8 +162,12 @@ impl<'t> Worker<'t> {
         }
         let read_time = self.progress.read_time;
         let delivered = self.deliver(now)?;
+        if self.progress.queue_offset < self.progress.handled {
+            // The files were corrupt.
+            return Some(true);
+        }
         if self.progress.caught_up && self.progress.read_time != read_time && self.run.is_none() {
-            self.progress.slot_phys = self.timer.parts.store.wrote().get();
+            self.progress.slot_phys = self.timer.parts.store.appended();
         }
         let taken = !self.is_stopped() && self.take(now, floor)?;
         let untaken = self.progress.queue_offset < self.timer.queue.max_offset();
@@ -216,11 +211,11 @@ impl<'t> Worker<'t> {
     /// Publishes the progress.
     fn publish(&mut self, idle: bool) {
         let timer = self.timer;
-        self.progress.log_end = timer.files.log.end();
+        (self.progress.log_end, self.progress.waiting) = (timer.files.log.end(), timer.files.wheel.total());
         if self.progress.caught_up {
             self.progress.logged_from = self.progress.log_end;
             if self.progress.followed.is_none() {
-                self.progress.phys = timer.parts.store.wrote().get();
+                self.progress.phys = timer.parts.store.appended();
             }
         }
         self.progress.idle = idle;

@@ -115,12 +115,17 @@ impl Checker {
         let first_op = Checker::position(&self.parts.offsets, &op_queue);
         let room = self.parts.half_states.move_to(first);
         let whole = self.read_ops(&op_queue, first_op..op_end, half_end, room);
+        if self.next_op < op_end {
+            // An op record is unavailable, and may end any half message.
+            self.next_op = first_op;
+            return;
+        }
         // The next pass checks the copies that this pass appends.
         let (position, appended) = self.look_at_halves(&half_queue, first..half_end.min(room), stop);
         // The old half messages may be skipped only when their copies, their ends and the committed messages are
         // equally safe.
         self.flush_ops();
-        self.pending = (position != first).then(|| (position, self.parts.store.wrote().get()));
+        self.pending = (position != first).then(|| (position, self.parts.store.appended()));
         if !self.finish_pending() {
             return;
         }
@@ -196,11 +201,13 @@ impl Checker {
         at.min(range.end)
     }
 
-    /// Reads from an offset; false at the end of the queue. `read.next_offset` is the next offset, also when
-    /// the messages before it were deleted.
+    /// Reads from an offset; false at the end of the queue and at an unavailable message. `read.next_offset` is the
+    /// next offset, also when the messages before it were deleted.
     fn read_at(&mut self, queue: &Queue, at: i64) -> bool {
         let request = ReadRequest { offset: at, max_messages: BATCH, max_bytes: i32::MAX };
-        self.parts.store.read(queue, &request, &All, &mut self.read);
+        if self.parts.store.read_queue(queue, &request, &All, &mut self.read).is_err() {
+            return false;
+        }
         match self.read.status {
             ReadStatus::OffsetOverflowOne
             | ReadStatus::OffsetOverflowBadly

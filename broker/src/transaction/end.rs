@@ -20,6 +20,7 @@ use super::half_states::{Commit, State};
 use super::{Half, HalfStates, NO_REMARK, OpLog};
 use crate::forward::destination_was_deleted;
 use crate::identity::Identity;
+use crate::message::has_id;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::Refusal;
 use crate::names;
@@ -90,11 +91,17 @@ impl Ending {
         if self.is_replicated() && !self.parts.half_states.is_recovered() {
             return Some((ResponseCode::SYSTEM_BUSY, Some("the master is changing, try again".into())));
         }
-        let record = u64::try_from(request.commit_log_offset).ok().and_then(|at| self.parts.store.record_at(at));
-        let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
-        let Some(view) = view.filter(|view| view.topic_bytes() == names::HALF_TOPIC.as_bytes()) else {
-            return Some(wrong("Find prepared transaction message failed"));
+        const NOT_FOUND: &str = "Find prepared transaction message failed";
+        let record = match self.parts.store.record(request.commit_log_offset.cast_unsigned()) {
+            Ok(record) => record,
+            Err(error) => {
+                let refusal = Refusal::unreadable(error, NOT_FOUND);
+                return Some((refusal.code, Some(refusal.remark)));
+            }
         };
+        let ids = [request.msg_id.as_deref(), request.transaction_id.as_deref()];
+        let is_meant = |view: &RecordView<'_>| view.topic_bytes() == names::HALF_TOPIC.as_bytes() && has_id(view, ids);
+        let Some(view) = RecordView::parse(&record).ok().filter(is_meant) else { return Some(wrong(NOT_FOUND)) };
         let half = Half::of(&view);
         if !request.from_transaction_check && self.is_too_late(&view, &half) {
             return no_remark(ResponseCode::ILLEGAL_OPERATION);

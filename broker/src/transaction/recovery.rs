@@ -4,13 +4,14 @@
 //! message, whose log offset it has in `preparedTransactionOffset`.
 
 use store::record::{RecordView, sys_flag};
-use store::{Queue, RecordSlice, Store};
+use store::{Queue, Store};
 
 use super::half::original_offset;
 use super::half_states::State;
 use super::{Checker, CheckerParts, op_topic};
-use crate::forward::{is_copy_of, scan_log};
+use crate::forward::is_copy_of;
 use crate::names;
+use crate::queue_search::{log_offset, replayed_record};
 
 /// The newest op records are read even if the check has passed them, because producers may repeat their requests.
 const RECENT_OP_RECORDS: i64 = 1024;
@@ -23,9 +24,11 @@ pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
     half_states.move_to(position);
     read_op_topic(parts, &half_queue);
     let first_open = half_states.next_open(position, half_queue.max_offset());
-    let Some(first_open) = log_offset(&half_queue, first_open) else { return };
+    let Some(first_open) = (first_open..half_queue.max_offset()).find_map(|at| log_offset(&half_queue, at)) else {
+        return;
+    };
     let (from, mut found) = (first_open.max(recorded_until), 0_u64);
-    scan_log(store, from, |_, record| {
+    store.scan(from..u64::MAX, |_, record| {
         for offset in committed_half(store, record).into_iter().flatten() {
             if half_states.restore(offset) == State::Open {
                 found += 1;
@@ -53,7 +56,7 @@ fn read_op_topic(parts: &CheckerParts, half_queue: &Queue) {
     let Some(queue) = parts.store.queue(names::OP_HALF_TOPIC, 0) else { return };
     let end = queue.max_offset();
     let start = Checker::position(&parts.offsets, &queue).min(end - RECENT_OP_RECORDS).max(queue.min_offset());
-    for record in (start..end).filter_map(|offset| read(&parts.store, &queue, offset)) {
+    for record in (start..end).filter_map(|offset| replayed_record(&parts.store, &queue, offset)) {
         let Ok(op) = RecordView::parse(&record) else { continue };
         // A corrupt record must not end a half message that was sent after it.
         let is_earlier = |offset: &i64| log_offset(half_queue, *offset).is_some_and(|at| at < op.phys_offset() as u64);
@@ -66,18 +69,9 @@ fn committed_half(store: &Store, record: &RecordView<'_>) -> Option<[i64; 2]> {
     if record.sys_flag() & sys_flag::TRANSACTION != sys_flag::TRANSACTION_COMMIT {
         return None;
     }
-    let half = store.record_at(u64::try_from(record.prepared_transaction_offset()).ok()?)?;
+    let half = store.record(record.prepared_transaction_offset().cast_unsigned()).ok()?;
     let half = RecordView::parse(&half).ok()?;
     // Later copies of a committed message keep its flag, with the offset 0.
     let is_its_half = half.topic() == names::HALF_TOPIC && half.queue_id() == 0 && is_copy_of(record, &half);
     is_its_half.then(|| [half.queue_offset(), original_offset(&half)])
-}
-
-fn log_offset(queue: &Queue, offset: i64) -> Option<u64> {
-    let entry = (queue.min_offset()..queue.max_offset()).contains(&offset).then(|| queue.entry(offset))??;
-    u64::try_from(entry.unit.phys).ok()
-}
-
-fn read(store: &Store, queue: &Queue, offset: i64) -> Option<RecordSlice> {
-    store.record_at(log_offset(queue, offset)?)
 }

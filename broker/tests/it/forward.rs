@@ -47,9 +47,10 @@ const LEGITIMATE: [&str; 4] = ["%RETRY%G", "%RETRY%G+T", "%DLQ%G", "rmq_sys_REVI
 
 /// Returns topic and body of every record in the order of the log.
 fn log(broker: &TestBroker) -> Vec<(String, String)> {
-    let mut walk = broker.running().parts().store.log().walk(0);
+    let mut log = Vec::new();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    std::iter::from_fn(|| walk.next_record().map(|(_, view)| (view.topic().to_owned(), text(view.body())))).collect()
+    broker.running().parts().store.scan(0..u64::MAX, |_, view| log.push((view.topic().to_owned(), text(view.body()))));
+    log
 }
 
 fn times(log: &[(String, String)], body: &str) -> usize {
@@ -214,7 +215,7 @@ async fn commit_all(peer: &TestClient, mut open: Vec<&str>) {
 async fn put_full(broker: &TestBroker, peer: &TestClient, command: impl Fn(&str) -> Command) -> usize {
     let probe = peer.call(set(command("v"), "topic", "P")).await;
     let id = MessageId::parse(probe.get("msgId").unwrap()).unwrap();
-    let record = broker.running().parts().store.record_at(id.phys_offset).unwrap();
+    let record = broker.running().parts().store.record(id.phys_offset).unwrap();
     let length = 1 + 32_767 - RecordView::parse(&record).unwrap().property_bytes().len();
     assert_eq!(peer.call(command(&"v".repeat(length + 1))).await.code, 13);
     let answer = peer.call(command(&"v".repeat(length - 4))).await;

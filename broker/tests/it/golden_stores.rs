@@ -164,7 +164,7 @@ fn keys_of(running: &Running, topic: &str) -> BTreeMap<String, usize> {
     for queue in store.queues_of(topic) {
         for offset in queue.min_offset()..queue.max_offset() {
             let phys = queue.entry(offset).unwrap().unit.phys;
-            let record = store.record_at(phys as u64).unwrap();
+            let record = store.record(phys as u64).unwrap();
             let key = RecordView::parse(&record).unwrap().uniq_key().unwrap_or_default().to_owned();
             *found.entry(key).or_default() += 1;
         }
@@ -394,7 +394,7 @@ fn bodies(running: &Running, topic: &str) -> Vec<String> {
     let store = &running.parts().store;
     let Some(queue) = store.queue(topic, 0) else { return Vec::new() };
     let body = |offset| {
-        let record = store.record_at(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
+        let record = store.record(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
         String::from_utf8(RecordView::parse(&record).unwrap().body().to_vec()).unwrap()
     };
     (queue.min_offset()..queue.max_offset()).map(body).collect()

@@ -41,6 +41,9 @@ async fn f_05_config_write_before_load() {
         move || fs::OpenOptions::new().write(true).open(groups).unwrap()
     });
     let mut pipe = tokio::time::timeout(LIMIT, pipe).await.expect("the file is read").unwrap();
+    // Later reads get a file.
+    fs::remove_file(&groups).unwrap();
+    fs::write(&groups, &content).unwrap();
     // The file may be missing while it is replaced.
     let inode = || fs::metadata(&delays).ok().map(|found| found.ino());
     let old = inode().unwrap();

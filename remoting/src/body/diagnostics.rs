@@ -61,6 +61,22 @@ pub struct Diagnostics {
     pub topics: Vec<TopicReport>,
 }
 
+/// The entry of GET_BROKER_RUNTIME_INFO with a [`CorruptionReport`] as JSON. It is missing without findings.
+pub const CORRUPTION_ENTRY: &str = "corruptData";
+
+/// The corrupt data that a broker has found in its store.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct CorruptionReport {
+    /// A line for each of the first findings, those that are not repaired first.
+    pub findings: Vec<String>,
+    /// The number of findings that it has repaired since startup.
+    pub repaired: u64,
+    /// The number of the others.
+    pub unrepaired: u64,
+}
+
 /// A topic on one broker.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use remoting::header::{ConsumeMessageDirectlyResult, Header};
 use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{Reply, Request, RequestCode, ResponseCode};
-use store::Store;
+use remoting::{Request, RequestCode};
+use store::{ReadError, Store};
 
 use super::ask_consumer;
 use crate::clients::Consumers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
+use crate::message::refusal::Refusal;
 use crate::push;
 use crate::state_log::message_at;
 use crate::tables::groups::Groups;
@@ -67,8 +68,9 @@ impl Handler for ConsumeDirectly {
             fields.push(("groupSysFlag".to_owned(), settings.group_sys_flag.to_string()));
         }
         let id = request.msg_id.as_deref().unwrap_or_default();
-        let Some(record) = physical_offset(id).and_then(|offset| message_at(&self.store, offset)) else {
-            return Reply::error(ResponseCode::SYSTEM_ERROR, format!("there is no message {id}")).into();
+        let record = match physical_offset(id).map_or(Err(ReadError::NoRecord), |at| message_at(&self.store, at)) {
+            Ok(record) => record,
+            Err(error) => return Refusal::unreadable(error, format!("there is no message {id}")).into(),
         };
         let record = Bytes::copy_from_slice(&record);
         let client_id = request.client_id.as_deref().unwrap_or_default();

@@ -30,6 +30,7 @@ mod group_topics;
 mod ha_status;
 mod list_acls;
 mod list_users;
+mod log_copy;
 mod min_broker_id_change;
 mod page;
 mod pop_rollback;
@@ -115,6 +116,7 @@ pub(super) const ROUTES: &[Route] = &[
     consume_queue::ROUTE,
     runtime_info::ROUTE,
     diagnostics::ROUTE,
+    log_copy::ROUTE,
     timer_check_point::ROUTE,
     timer_metrics::ROUTE,
     timer_engine::ROUTE,

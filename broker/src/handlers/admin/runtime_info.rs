@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
+use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use store::record::RecordView;
-use store::{Store, disk};
+use store::{FileKind, Repair, Store, disk};
 
 use crate::failover::master_services::MasterServices;
 use crate::handlers::access::{Access, Action};
@@ -21,6 +22,8 @@ use crate::namesrv_link::NamesrvLink;
 use crate::schedule::Schedule;
 use crate::stats::{BYTES, DayTotals, MESSAGES, Stats, Traffic, now_millis};
 use crate::timer::Timer;
+
+const MAX_LISTED_FINDINGS: usize = 32;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_RUNTIME_INFO,
@@ -119,6 +122,9 @@ impl RuntimeInfo {
         if let Some(why) = self.store.health().why_refused() {
             table.add("storeRefusesMessages", why);
         }
+        if let Some(report) = self.corruption() {
+            table.add(CORRUPTION_ENTRY, report);
+        }
         table.add("remainHowManyDataToFlush", human(log.end.saturating_sub(self.store.flushed().get())));
         table.add("dispatchBehindBytes", log.end.saturating_sub(self.store.dispatched()));
         table.add("earliestMessageTimeStamp", self.earliest(log.start));
@@ -136,9 +142,19 @@ impl RuntimeInfo {
         }
     }
 
+    fn corruption(&self) -> Option<String> {
+        let mut findings = Some(self.store.findings()).filter(|findings| !findings.is_empty())?;
+        findings.sort_by_key(|finding| finding.repair == Repair::Done);
+        let mut report = CorruptionReport::default();
+        report.findings = findings.iter().take(MAX_LISTED_FINDINGS).map(ToString::to_string).collect();
+        report.repaired = FileKind::ALL.iter().map(|kind| self.store.finding_counts(*kind).repaired).sum();
+        report.unrepaired = findings.iter().filter(|finding| finding.repair != Repair::Done).count() as u64;
+        serde_json::to_string(&report).ok()
+    }
+
     /// Store time of the first message in the log, -1 when there is none.
     fn earliest(&self, start: u64) -> i64 {
-        let record = self.store.record_at(start);
+        let record = self.store.record(start).ok();
         let view = record.as_deref().and_then(|record| RecordView::parse(record).ok());
         view.map_or(-1, |view| view.store_timestamp())
     }

@@ -10,13 +10,14 @@ use remoting::body::topic::FLAG_UNIT_SUB;
 use remoting::header::{ConsumerSendMsgBack, Header};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
-use store::Store;
 use store::record::{MessageId, RecordView};
+use store::{ReadError, Store};
 
 use crate::forward::marks_pop_retry;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
+use crate::message::has_id;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
@@ -100,11 +101,10 @@ impl SendBack {
             let remark = format!("the topic[{topic}] sending message is forbidden");
             return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
         }
-        let record = u64::try_from(request.offset).ok().and_then(|offset| message_at(&self.store, offset));
-        let Some(view) = record.as_ref().and_then(|record| RecordView::parse(record).ok()) else {
-            let remark = format!("look message by offset failed, {}", request.offset);
-            return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
-        };
+        let missing = |error| Refusal::unreadable(error, format!("look message by offset failed, {}", request.offset));
+        let record = message_at(&self.store, request.offset).map_err(missing)?;
+        let view = RecordView::parse(&record).ok().filter(|view| has_id(view, [request.origin_msg_id.as_deref()]));
+        let view = view.ok_or_else(|| missing(ReadError::NoRecord))?;
         if self.store.deletions().topic_deleted_after(view.topic(), view.phys_offset() as u64) {
             // After an error the client would send the message to the retry topic itself.
             return Ok(());
@@ -178,12 +178,18 @@ impl Handler for SendBack {
         if self.sender.is_closed() {
             return Refusal::busy().into();
         }
-        match self.send_back(cx.request().version, &request) {
-            Ok(()) => {
-                // This runs on the blocking pool, where no read batch dispatches afterwards.
-                self.store.dispatch();
-                Reply::ok().into()
-            }
+        let stored = self.send_back(cx.request().version, &request);
+        // This runs on the blocking pool, where no read batch dispatches afterwards.
+        self.store.dispatch();
+        // The consumer commits past the original next, so the copy must be as safe as a sent message.
+        match stored.and_then(|()| self.sender.durable_at_end()) {
+            Ok(None) => Reply::ok().into(),
+            Ok(Some(durable)) => Outcome::Later(Box::pin(async move {
+                match durable.reached().await {
+                    ResponseCode::SUCCESS => Reply::ok(),
+                    code => Reply::error(ResponseCode::SYSTEM_ERROR, code.name().unwrap_or("UNKNOWN_ERROR")),
+                }
+            })),
             Err(refusal) => refusal.into(),
         }
     }

@@ -11,6 +11,7 @@ use store::{Store, lmq};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::properties::Known;
+use crate::message::refusal::Refusal;
 use crate::names;
 use crate::state_log::message_at;
 
@@ -37,16 +38,15 @@ impl Handler for ViewMessage {
     type Request<'a> = header::ViewMessage<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let record = u64::try_from(request.offset).ok().and_then(|offset| message_at(&self.store, offset));
+        let record = message_at(&self.store, request.offset);
         let topic = request.topic.as_deref().filter(|topic| !topic.trim().is_empty());
         match record {
-            Some(record) if topic.is_some_and(|topic| !belongs_to(&record, topic)) => {
+            Ok(record) if topic.is_some_and(|topic| !belongs_to(&record, topic)) => {
                 Reply::error(ResponseCode::NO_PERMISSION, "The topic does not match the message").into()
             }
-            Some(record) => Reply::ok().body(record.to_vec()).into(),
-            None => {
-                let remark = format!("can not find message by the offset, {}", request.offset);
-                Reply::error(ResponseCode::SYSTEM_ERROR, remark).into()
+            Ok(record) => Reply::ok().body(record.to_vec()).into(),
+            Err(error) => {
+                Refusal::unreadable(error, format!("can not find message by the offset, {}", request.offset)).into()
             }
         }
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use program::metrics::Series;
-use store::disk;
 use store::record::RecordView;
+use store::{FileKind, Repair, disk};
 
 use crate::metrics::scrape::Scrape;
 use crate::stats::now_millis;
@@ -45,7 +45,7 @@ pub(in crate::metrics) fn undispatched_bytes(scrape: &Scrape, series: &mut Serie
 
 pub(in crate::metrics) fn oldest_message(scrape: &Scrape, series: &mut Series<'_>) {
     let store = &scrape.parts().store;
-    let record = store.record_at(store.log_range().start);
+    let record = store.record(store.retained_start()).ok();
     if let Some(view) = record.as_deref().and_then(|record| RecordView::parse(record).ok()) {
         series.add(&LOCAL_DISK, now_millis() - view.store_timestamp());
     }
@@ -53,4 +53,20 @@ pub(in crate::metrics) fn oldest_message(scrape: &Scrape, series: &mut Series<'_
 
 pub(in crate::metrics) fn takes_messages(scrape: &Scrape, series: &mut Series<'_>) {
     series.add(&LOCAL_DISK, u8::from(scrape.parts().store.health().why_refused().is_none()));
+}
+
+pub(in crate::metrics) fn corruptions(scrape: &Scrape, series: &mut Series<'_>) {
+    FileKind::ALL.iter().for_each(|kind| series.add(&[kind.name()], scrape.parts().store.finding_counts(*kind).found));
+}
+
+pub(in crate::metrics) fn unrepaired_corruptions(scrape: &Scrape, series: &mut Series<'_>) {
+    series.add(&[], scrape.parts().store.findings().iter().filter(|finding| finding.repair != Repair::Done).count());
+}
+
+pub(in crate::metrics) fn corrupt_reads(scrape: &Scrape, series: &mut Series<'_>) {
+    series.add(&[], scrape.parts().store.corrupt_reads());
+}
+
+pub(in crate::metrics) fn scrubbed_bytes(scrape: &Scrape, series: &mut Series<'_>) {
+    series.add(&[], scrape.parts().store.scrubbed_bytes());
 }

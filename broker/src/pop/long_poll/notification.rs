@@ -184,8 +184,8 @@ impl Popper {
             Some(tags @ Filter::Tags(_)) if (1..max_filtered).contains(&rest) => {
                 let mut read = ReadResult::default();
                 let request = ReadRequest { offset, max_messages: 1, max_bytes: i32::MAX };
-                self.parts.store.read(&opened.queue, &request, tags, &mut read);
-                read.status == ReadStatus::Found
+                let is_unavailable = self.parts.store.read_queue(&opened.queue, &request, tags, &mut read).is_err();
+                is_unavailable || read.status == ReadStatus::Found
             }
             _ => rest > 0,
         })

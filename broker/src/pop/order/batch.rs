@@ -121,6 +121,15 @@ impl Batch {
         }
     }
 
+    /// The queue offset of its last message.
+    pub fn last_offset(&self) -> i64 {
+        match self.offsets[..] {
+            [] => -1,
+            [first] => first,
+            [first, .., distance] => first.saturating_add(distance),
+        }
+    }
+
     /// The time of the pop (ms since the epoch).
     pub fn pop_time(&self) -> i64 {
         self.pop_time

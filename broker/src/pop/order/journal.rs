@@ -32,6 +32,7 @@ use crate::limits::Reservation;
 use crate::message::refusal::Refusal;
 use crate::pop::revive_log::ReviveLog;
 use crate::pop::{MEMORY, ORDERED, not_master};
+use crate::queue_search::replayed_record;
 use crate::send::Durable;
 
 /// How long a batch of [`Scope::Owned`] is in flight before it is written (ms). Most are acknowledged earlier.
@@ -145,15 +146,15 @@ impl Journal {
         restore: impl Fn(&Record, u64) -> Option<Batch>,
     ) {
         let read = |queue: &Queue, offset| -> Option<(Record, u64)> {
-            let phys = u64::try_from(queue.entry(offset)?.unit.phys).ok()?;
-            Some((fastjson::from_slice(RecordView::parse(&store.record_at(phys)?).ok()?.body()).ok()?, phys))
+            let record = replayed_record(&store, queue, offset)?;
+            Some((fastjson::from_slice(RecordView::parse(&record).ok()?.body()).ok()?, record.offset()))
         };
         let queues = topics.filter_map(|topic| store.queue(topic, ORDERED));
         let newest = queues.max_by_key(|queue| queue.entry(queue.max_offset() - 1).map(|entry| entry.unit.phys));
         let next_from = end(&log, &store);
         let (mut from, mut records) = (None, BTreeMap::new());
         if let Some(queue) = newest
-            && let Some((last, _)) = read(&queue, queue.max_offset() - 1)
+            && let Some((last, _)) = (queue.min_offset()..queue.max_offset()).rev().find_map(|at| read(&queue, at))
         {
             for found in (last.from.max(queue.min_offset())..queue.max_offset()).filter_map(|at| read(&queue, at)) {
                 let key = key_of(found.0.place());

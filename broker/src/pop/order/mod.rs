@@ -133,6 +133,17 @@ impl OrderedQueues {
         });
     }
 
+    /// Drops the batches with messages that a crash has removed from their queue, whose acknowledgements would skip
+    /// the next ones. `end` returns the end of a queue.
+    pub(super) fn drop_lost(&self, end: impl Fn(Place<'_>) -> i64) {
+        let mut table = self.table.lock();
+        if table.remove_if(|place, batch| batch.last_offset() >= end(place)) > 0 {
+            drop(table);
+            self.file.changed();
+            self.file.save_or_log(|| encode(&self.table.lock().file(), true));
+        }
+    }
+
     /// Drops all batches and closes the journal, because another master changes them.
     pub(super) fn close(&self) {
         self.journal.close();

@@ -258,6 +258,19 @@ impl Table {
         freed
     }
 
+    /// Removes the batches that match, and returns their number.
+    pub fn remove_if(&mut self, matches: impl Fn(Place<'_>, &Batch) -> bool) -> usize {
+        let mut keys: Vec<Key> = Vec::new();
+        for (topic, groups) in &self.topics {
+            for (group, batches) in groups {
+                let found =
+                    batches.iter().filter(|(id, it)| matches(Place { topic, group, queue_id: **id }, &it.batch));
+                keys.extend(found.map(|(id, _)| (topic.clone(), group.clone(), *id)));
+            }
+        }
+        keys.iter().filter(|key| self.remove(place_of(key))).count()
+    }
+
     /// Drops unused batches, and those of queues that do not exist. `queues` returns the number of queues of a topic,
     /// or `None` if the topic or the group does not exist. Returns whether there were any.
     pub fn clean(&mut self, now: i64, queues: impl Fn(&str, &str) -> Option<i32>) -> bool {

@@ -117,7 +117,9 @@ impl ReviveQueue {
         let mut read = ReadResult::default();
         while self.next < self.queue.max_offset() {
             let request = ReadRequest { offset: self.next, max_messages: BATCH, max_bytes: i32::MAX };
-            tools.store.read(&self.queue, &request, &All, &mut read);
+            if tools.store.read_queue(&self.queue, &request, &All, &mut read).is_err() {
+                break;
+            }
             for record in &read.records {
                 if let Ok(view) = RecordView::parse(record) {
                     self.take(&view, tools);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
 use store::record::RecordView;
-use store::{All, NewMessage, ReadRequest, ReadResult, RecordSlice, Store};
+use store::{NewMessage, ReadError, RecordSlice, Store};
 
 use super::super::origin;
 use super::super::record::CheckPoint;
@@ -58,8 +58,14 @@ pub enum Retried {
 /// Whether the queue still has the messages of a check point. A topic that was created again begins anew, and its
 /// messages are elsewhere in the log.
 pub fn is_in_queue(store: &Store, point: &CheckPoint<'_>) -> bool {
-    let first = store.queue(&point.topic, point.queue_id).and_then(|queue| queue.entry(point.offset_at(0)));
-    point.phys.zip(first).is_none_or(|(phys, first)| first.unit.phys == phys)
+    let (Some(queue), Some(phys)) = (store.queue(&point.topic, point.queue_id), point.phys) else { return true };
+    let first = point.offset_at(0);
+    // An entry that differs may be corrupt.
+    queue.entry(first).is_none_or(|entry| entry.unit.phys == phys)
+        || match store.queue_record_now(&queue, first) {
+            Ok(_) | Err(ReadError::Expired) => queue.entry(first).is_some_and(|entry| entry.unit.phys == phys),
+            Err(_) => true,
+        }
 }
 
 impl Retry {
@@ -143,15 +149,12 @@ impl Retry {
     fn record(&self, point: &CheckPoint<'_>, offset: i64) -> Result<RecordSlice, Retried> {
         let store = &self.parts.store;
         let queue = store.queue(&point.topic, point.queue_id).ok_or(Retried::Gone)?;
-        if queue.is_compacted() {
-            // The log may have lost its files already.
-            let mut read = ReadResult::default();
-            store.read(&queue, &ReadRequest { offset, max_messages: 1, max_bytes: i32::MAX }, &All, &mut read);
-            return read.records.pop().filter(|_| read.offsets == [offset]).ok_or(Retried::Gone);
-        }
-        let phys = queue.entry(offset).and_then(|entry| u64::try_from(entry.unit.phys).ok()).ok_or(Retried::Gone)?;
-        let without = || if store.log_range().contains(&phys) { Retried::Later } else { Retried::Gone };
-        store.record_at(phys).ok_or_else(without)
+        store.queue_record(&queue, offset).map_err(|error| {
+            match self.parts.forwarder.unreadable(Some(&point.topic), offset, error) {
+                Forwarded::Later => Retried::Later,
+                _ => Retried::Gone,
+            }
+        })
     }
 
     /// The queue for a message from the queue `from`. Creates the retry topic, whose messages the group reads from the

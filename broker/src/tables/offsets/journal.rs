@@ -1,7 +1,8 @@
 //! The changes of a large table since its file was written, so that a periodic save does not visit every lite topic.
 //!
 //! Each line of `lmqConsumerOffset.journal` has the format of that file, with only the changed entries. A line counts if
-//! it has the file's `journalId`, which Java drops with its next save. A crash can leave an incomplete last line.
+//! it has the file's `journalId`, which Java drops with its next save. A crash can leave an incomplete last line. The
+//! first field of a line, `crc`, is the CRC32 of its rest.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -37,8 +38,12 @@ impl Journal {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             read => read.map_err(|source| self.error(source))?,
         };
-        let lines = text.split_inclusive(|byte| *byte == b'\n');
-        for line in lines.map_while(|line| fastjson::from_slice::<LoadedFile>(line.strip_suffix(b"\n")?).ok()) {
+        for line in text.split_inclusive(|byte| *byte == b'\n').map_while(|line| line.strip_suffix(b"\n")) {
+            let Some(line) = fastjson::from_slice::<LoadedFile>(line).ok().filter(|_| is_intact(line)) else {
+                let path = self.path.display();
+                tracing::error!(%path, "a line of the journal is corrupt: some messages of lite topics may come again");
+                continue;
+            };
             if file.journal_id.is_none() || line.journal_id != file.journal_id {
                 break;
             }
@@ -52,8 +57,9 @@ impl Journal {
     }
 
     /// Appends a line durably. After an error the next save writes the whole table.
-    pub(super) fn append(&mut self, mut line: Vec<u8>) -> Result<(), StoreError> {
-        line.push(b'\n');
+    pub(super) fn append(&mut self, line: Vec<u8>) -> Result<(), StoreError> {
+        let fields = line.strip_prefix(b"{").unwrap_or(&line);
+        let line = [crc_field(fields).as_bytes(), fields, b"\n"].concat();
         let id = self.id.take();
         let written = match std::mem::replace(&mut self.has_lines, true) {
             false => config::replace::replace(&self.path, &line),
@@ -80,4 +86,17 @@ impl Journal {
     fn error(&self, source: io::Error) -> StoreError {
         StoreError::Io { path: self.path.clone(), source }
     }
+}
+
+const CRC_START: &str = "{\"crc\":\"";
+
+/// The start of a line that continues with these fields.
+fn crc_field(fields: &[u8]) -> String {
+    format!("{CRC_START}{:08x}\",", crc32fast::hash(fields))
+}
+
+/// Lines of version 0.3.0 have no checksum.
+fn is_intact(line: &[u8]) -> bool {
+    let parts = line.split_at_checked(crc_field(&[]).len());
+    !line.starts_with(CRC_START.as_bytes()) || parts.is_some_and(|(crc, fields)| crc == crc_field(fields).as_bytes())
 }

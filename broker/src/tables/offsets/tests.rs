@@ -241,6 +241,13 @@ fn a_large_table_journals_its_changes() {
         assert_eq!(state(&load()), expected, "{length} bytes");
     }
 
+    // A flipped offset is not believed, and later lines count.
+    let flipped = String::from_utf8(lines.clone()).unwrap().replacen(":5", ":9", 1);
+    assert_ne!(flipped.as_bytes(), lines);
+    std::fs::write(&journal, flipped).unwrap();
+    assert_eq!(state(&load()), [Some(1), Some(0), Some(1)]);
+    std::fs::write(&journal, &lines).unwrap();
+
     // Java saves the file without the id.
     std::fs::write(&file, whole.replace("journalId", "unknown")).unwrap();
     assert_eq!(state(&load()), [Some(1); 3]);

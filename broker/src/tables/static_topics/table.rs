@@ -280,9 +280,9 @@ mod tests {
         let known = again.get("T").unwrap();
         assert!(again.replace(&known, detail("T", 6)) && !again.replace(&known, detail("T", 7)));
         assert!(again.delete("T") && again.delete("U") && again.find("T", None).is_none());
-        // The backup is the text before the last change.
+        // The copy has the last change, which the backup lacks.
         std::fs::remove_file(dir.path().join("topicQueueMapping.json")).unwrap();
-        assert_eq!(StaticTopics::load(dir.path()).unwrap().infos().into_keys().collect::<Vec<_>>(), ["U"]);
+        assert!(StaticTopics::load(dir.path()).unwrap().infos().is_empty());
     }
 
     /// Written by a Java 5.5.0 broker after `updateStaticTopic -t CliStatic -qn 2`.

@@ -195,7 +195,7 @@ impl Server {
         let end = queue.as_ref().map_or(0, |queue| queue.max_offset());
         Invariant::NoLoss.require(end >= from, || format!("{topic}:{id} ends at {end}, not at {from}"))?;
         let Some(queue) = queue else { return Ok(Vec::new()) };
-        let record = |offset| self.store().record_at(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
+        let record = |offset| self.store().record(queue.entry(offset).unwrap().unit.phys as u64).unwrap();
         Ok((from..end).flat_map(|offset| decode(&record(offset))).collect())
     }
 

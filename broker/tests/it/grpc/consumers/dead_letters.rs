@@ -91,7 +91,7 @@ async fn a_forged_handle_copies_no_message_of_another_topic() {
     assert_eq!(it.admin.call(common::message("T", 0, "", "").body(record_start(BODY_OFFSET))).await.code, 0);
     let secret = it.admin.send("Secret", 0, "", &"secret".repeat(100)).await;
     let secret = i64::from_str_radix(&secret.get("msgId").unwrap()[16..], 16).unwrap();
-    assert!(it.running.parts().store.record_at(BODY_OFFSET as u64).is_some());
+    assert!(it.running.parts().store.record(BODY_OFFSET as u64).is_ok());
     let own = take_one(&it.client, &simple()).await;
     assert_eq!(forward(&it.client, &with_handle_word(&own, 8, secret)).await, Code::Forbidden);
     assert_eq!(forward(&it.client, &with_handle_word(&own, 7, 1)).await, Code::InvalidReceiptHandle);

@@ -1,0 +1,167 @@
+//! Repairs corrupt ranges of the commit log with copies from the other brokers of the replica group, in any role.
+//!
+//! Readers wait at a corrupt range until it is repaired, until every broker has said that it has no copy, or for
+//! [`REPAIR_TIMEOUT`]. The repair is retried after that as well, for consumers that come later.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use config::{BrokerRole, Live, MessageStoreConfig};
+use program::off_worker;
+use remoting::client::ClientError;
+use remoting::{Command, RequestCode, ResponseCode};
+use store::{CopyRequest, Repair, RepairError, Store};
+use tokio_util::sync::CancellationToken;
+
+use super::{Slave, SyncError};
+use crate::identity::Identity;
+use crate::namesrv_link::{NamesrvLink, requests};
+use crate::replication::{Ha, Lookup, MasterLog};
+
+/// How long readers wait for a broker that may have a copy.
+pub(crate) const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The intervals between attempts while readers wait, and afterwards.
+const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const FAILED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The field of GET_COMMIT_LOG_COPY that asks whether an offset is corrupt, instead of for a copy.
+pub(crate) const OFFSET_FIELD: &str = "offset";
+/// The fields of its response if it is.
+pub(crate) const CORRUPT_FIELDS: [&str; 2] = ["corruptFrom", "corruptTo"];
+
+/// See the module documentation.
+pub(crate) struct LogRepair {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) store_config: Arc<Live<MessageStoreConfig>>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) link: Arc<NamesrvLink>,
+    pub(crate) ha: Arc<Ha>,
+    pub(crate) slave: Arc<Slave>,
+}
+
+/// The result of asking brokers for a copy, from the worst to the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Attempt {
+    NoCopy,
+    /// A broker that may have a copy has not responded, or the copy could not be written.
+    Undecided,
+    Repaired,
+}
+
+impl LogRepair {
+    /// Repairs what the store finds, until `stop`.
+    pub(crate) async fn run(self: Arc<LogRepair>, stop: CancellationToken) {
+        let mut retry_failed_at = Instant::now();
+        let work = async {
+            loop {
+                let next_finding = self.store.next_finding();
+                let mut requests = off_worker(|| self.store.copy_requests());
+                let interval = match requests.iter().any(|(_, repair)| *repair == Repair::Pending) {
+                    true => PENDING_RETRY_INTERVAL,
+                    false => FAILED_RETRY_INTERVAL,
+                };
+                if Instant::now() < retry_failed_at {
+                    requests.retain(|(_, repair)| *repair == Repair::Pending);
+                } else {
+                    retry_failed_at = Instant::now() + FAILED_RETRY_INTERVAL;
+                }
+                if !requests.is_empty() && self.repair_all(requests).await == Attempt::Repaired {
+                    // A long range takes several copies.
+                    retry_failed_at = Instant::now();
+                }
+                let _ = tokio::time::timeout(interval, self.store.fetch(next_finding)).await;
+            }
+        };
+        stop.run_until_cancelled(work).await;
+    }
+
+    /// Returns the best result.
+    async fn repair_all(&self, requests: Vec<(CopyRequest, Repair)>) -> Attempt {
+        let (mut peers, mut without_peer) = self.peers().await;
+        let mut best = Attempt::NoCopy;
+        for (request, _) in requests {
+            let mut attempt = Attempt::NoCopy;
+            for peer in peers.clone() {
+                match self.repair_from(&peer, &request).await {
+                    Ok(result) => attempt = attempt.max(result),
+                    Err(error) => {
+                        tracing::debug!(peer, %error, "cannot ask a broker for a copy of the commit log");
+                        // Its timeout must not be paid for each range.
+                        peers.remove(&peer);
+                        without_peer = Attempt::Undecided;
+                    }
+                }
+                if attempt == Attempt::Repaired {
+                    break;
+                }
+            }
+            if attempt.max(without_peer) == Attempt::NoCopy {
+                self.store.give_up_repair(&request);
+            }
+            best = best.max(attempt);
+        }
+        best
+    }
+
+    /// The addresses of the other brokers, and the result if none of them has a copy.
+    async fn peers(&self) -> (BTreeSet<String>, Attempt) {
+        let responses = self.link.servers.ask_all(&requests::member_group(&self.identity)).await;
+        let members = responses.iter().flatten().filter_map(requests::members).flat_map(|group| group.into_values());
+        let mut peers: BTreeSet<_> = members.chain(self.slave.sync.master()).collect();
+        peers.remove(&self.identity.addr);
+        // After a restart of the whole group the others may not have registered yet.
+        let expects_peers = self.ha.controller_mode().is_some()
+            || self.identity.role.is_slave()
+            || self.store_config.load().broker_role == BrokerRole::SyncMaster
+            || self.ha.in_sync_replicas() > 1;
+        let is_undecided =
+            peers.is_empty() && expects_peers || responses.is_err() && !self.link.servers.addresses().is_empty();
+        (peers, if is_undecided { Attempt::Undecided } else { Attempt::NoCopy })
+    }
+
+    async fn repair_from(&self, peer: &str, request: &CopyRequest) -> Result<Attempt, SyncError> {
+        let body = serde_json::to_vec(request).unwrap_or_default();
+        let Range { start: from, end: to } = request.range();
+        let copy = match self.call(peer, Command::request(RequestCode::GET_COMMIT_LOG_COPY).body(body)).await {
+            Err(SyncError::Refused { code, remark }) if code != ResponseCode::SYSTEM_BUSY.0 => {
+                if code == ResponseCode::NO_PERMISSION.0 {
+                    tracing::warn!(peer, remark, "a broker rejects the request for a copy of the commit log");
+                }
+                return Ok(Attempt::NoCopy);
+            }
+            response => response?.body,
+        };
+        Ok(match off_worker(|| self.store.repair(request, &copy)) {
+            Ok(()) => Attempt::Repaired,
+            Err(error) => {
+                tracing::warn!(peer, from, to, %error, "cannot repair the commit log with a copy");
+                if matches!(error, RepairError::Store(_)) { Attempt::Undecided } else { Attempt::NoCopy }
+            }
+        })
+    }
+
+    async fn call(&self, peer: &str, request: Command) -> Result<Command, SyncError> {
+        self.slave.sync.client().call(peer, request, REQUEST_TIMEOUT).await
+    }
+}
+
+impl MasterLog for LogRepair {
+    fn corrupt_range_at(&self, offset: u64) -> Lookup<'_> {
+        Box::pin(async move {
+            let Some(master) = self.slave.sync.master() else { return Ok(None) };
+            let request = Command::request(RequestCode::GET_COMMIT_LOG_COPY).field(OFFSET_FIELD, offset);
+            match self.call(&master, request).await {
+                Ok(response) => {
+                    let [from, to] = CORRUPT_FIELDS.map(|name| response.get(name)?.parse().ok());
+                    Ok(from.zip(to).map(|(from, to)| from..to).filter(|range| range.contains(&offset)))
+                }
+                // A Java broker, or one that only offers replication.
+                Err(SyncError::Refused { .. } | SyncError::Call(ClientError::Connect { .. })) => Ok(None),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+    }
+}
