@@ -67,6 +67,42 @@ tests:
               summary: a at i rejects writes
               description: Sends fail; /ready has the reason. See docs/troubleshooting.md#disk-failures.
 
+  - name: CorruptData
+    interval: 1m
+    input_series:
+      - series: rocketmq_storage_unrepaired_corruptions{cluster="C", node_id="a", instance="i"}
+        values: 0x10 1x2 0x10 1x10
+    alert_rule_test:
+      - {alertname: CorruptData, eval_time: 29m, exp_alerts: []}
+      - alertname: CorruptData
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {cluster: C, node_id: a, instance: i, severity: critical}
+            exp_annotations:
+              summary: a at i has corrupt messages
+              description: Consumers skip them; mqadmin doctor names them. See docs/troubleshooting.md#corrupt-data.
+
+  - name: CorruptDataFound
+    interval: 1m
+    input_series:
+      - series: rocketmq_storage_corruptions_total{cluster="C", node_id="a", instance="i", file="timer"}
+        values: 1x99 2x100
+      - series: rocketmq_storage_corruptions_total{cluster="C", node_id="a", instance="i", file="commitlog"}
+        values: 0x200
+      - series: process_start_time_seconds{instance="i"}
+        values: 0x200
+    alert_rule_test:
+      - alertname: CorruptDataFound
+        eval_time: 5m
+        exp_alerts: &corrupt-timer
+          - exp_labels: {cluster: C, node_id: a, instance: i, file: timer, severity: warning}
+            exp_annotations:
+              summary: a at i has found corrupt data in timer
+              description: Check the disk. See docs/troubleshooting.md#corrupt-data.
+      - {alertname: CorruptDataFound, eval_time: 90m, exp_alerts: []}
+      - {alertname: CorruptDataFound, eval_time: 110m, exp_alerts: *corrupt-timer}
+      - {alertname: CorruptDataFound, eval_time: 170m, exp_alerts: []}
+
   - name: DiskAlmostFull
     interval: 1m
     input_series:

@@ -33,6 +33,25 @@ groups:
           summary: "{{ $labels.node_id }} at {{ $labels.instance }} rejects writes"
           description: Sends fail; /ready has the reason. See docs/troubleshooting.md#disk-failures.
 
+      - alert: CorruptData
+        expr: rocketmq_storage_unrepaired_corruptions > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} at {{ $labels.instance }} has corrupt messages"
+          description: Consumers skip them; mqadmin doctor names them. See docs/troubleshooting.md#corrupt-data.
+
+      # A finding of startup is there before the first scrape, so the counter may never increase.
+      - alert: CorruptDataFound
+        expr: >-
+          rocketmq_storage_corruptions_total > 0
+          and (increase(rocketmq_storage_corruptions_total[1h]) > 0
+          or on (instance) time() - process_start_time_seconds < 3600)
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} at {{ $labels.instance }} has found corrupt data in {{ $labels.file }}"
+          description: Check the disk. See docs/troubleshooting.md#corrupt-data.
+
       - alert: DiskAlmostFull
         expr: max by (cluster, node_id, instance) (rocketmq_storage_disk_used_ratio) > 0.8
         for: 10m

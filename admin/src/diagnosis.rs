@@ -1,6 +1,7 @@
 //! Explains what is wrong in a [`Snapshot`]: why groups lag, and what threatens the cluster. No requests are sent.
 
 mod cluster;
+mod corruption;
 mod group;
 #[cfg(test)]
 mod tests;
@@ -238,6 +239,8 @@ causes! {
     Lagging = "lagging", "Lagging";
     /// The group has dead letters.
     DeadLetters = "dead-letters", "Dead letters";
+    /// A broker has found corrupt data on its disk.
+    CorruptData = "corrupt-data", "Corrupt data";
 }
 
 impl Serialize for Cause {

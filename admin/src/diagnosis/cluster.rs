@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::corruption::corrupt_data;
 use super::units::{bytes, counted, duration, percent};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
 use crate::CommandLine;
@@ -21,6 +22,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
                 unreachable(broker, members),
                 not_writable(broker).or_else(|| too_few_in_sync(broker)),
                 disk(broker, thresholds),
+                corrupt_data(broker),
                 replicas(broker, members),
                 incomplete(broker, snapshot),
             ];
@@ -69,7 +71,7 @@ fn missing_brokers(snapshot: &Snapshot, thresholds: &Thresholds) -> Option<Findi
     )
 }
 
-fn about(broker: &BrokerState, cause: Cause, severity: Severity, summary: impl Into<String>) -> Finding {
+pub(super) fn about(broker: &BrokerState, cause: Cause, severity: Severity, summary: impl Into<String>) -> Finding {
     let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
     Finding::new(cause, severity, subject, summary)
 }

@@ -131,6 +131,10 @@ fn each_state_of_a_cluster_has_its_cause() {
     fn denied(what: Missing) -> Gap {
         Gap { address: "b:0".into(), what, denied: true, error: "denied".into() }
     }
+    fn corrupt(snapshot: &mut Snapshot, unrepaired: u64) {
+        let report = format!(r#"{{"repaired":1,"unrepaired":{unrepaired},"findings":["commitlog"]}}"#);
+        runtime(snapshot).table.insert("corruptData".into(), report);
+    }
     use Severity::{Critical, Info, Warning};
     type Case = (fn(&mut Snapshot), &'static [(Cause, Severity)]);
     let cases: &[Case] = &[
@@ -150,6 +154,8 @@ fn each_state_of_a_cluster_has_its_cause() {
         (|it| it.brokers[0].min_in_sync_replicas = Some(3), &[(NotWritable, Critical)]),
         (|it| it.brokers[0].replication.as_mut().unwrap().in_sync_slave_nums = 2, &[(ReplicaOutOfSync, Warning)]),
         (|it| it.brokers[0].writable = Some(false), &[(NotWritable, Warning)]),
+        (|it| corrupt(it, 0), &[(Cause::CorruptData, Warning)]),
+        (|it| corrupt(it, 1), &[(Cause::CorruptData, Critical)]),
         (|it| it.gaps.push(denied(Missing::BrokerStatus)), &[(Incomplete, Info)]),
         (|it| it.gaps.push(denied(Missing::Groups)), &[(Incomplete, Warning)]),
     ];

@@ -1,0 +1,26 @@
+//! Corrupt data on a broker's disk.
+
+use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
+
+use super::cluster::about;
+use super::units::counted;
+use super::{Cause, Finding, Severity};
+use crate::snapshot::BrokerState;
+
+pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
+    let report: CorruptionReport = serde_json::from_str(broker.runtime.as_ref()?.table.get(CORRUPTION_ENTRY)?).ok()?;
+    let (severity, summary, advice) = match report.unrepaired {
+        0 => (
+            Severity::Warning,
+            format!("It has repaired corrupt data in {}. Nothing is lost.", counted(report.repaired, "place")),
+            "Check the disk, and replace it if it reports errors. This notice ends when the broker restarts.",
+        ),
+        unrepaired => (
+            Severity::Critical,
+            format!("It has corrupt data in {}, so messages cannot be delivered.", counted(unrepaired, "place")),
+            "Start a broker of the replica group that has an intact copy: the repair is automatic. Without one, send \
+             the messages again. Then replace the disk.",
+        ),
+    };
+    Some(about(broker, Cause::CorruptData, severity, summary).evidence(report.findings).advice(advice))
+}
