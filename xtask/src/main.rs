@@ -8,6 +8,7 @@ mod conda;
 mod cpu_time;
 mod dist;
 mod docs;
+mod file_systems;
 mod go;
 mod java;
 mod level;

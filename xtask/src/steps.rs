@@ -6,7 +6,8 @@ use std::process::Command;
 use crate::cargo::{binaries_dir, built, cargo, linter, run, target};
 use crate::level::Level;
 use crate::{
-    browser, child, docs, go, java, licences, namespaces, node, programs, prometheus, python, shell, slow, times,
+    browser, child, docs, file_systems, go, java, licences, namespaces, node, programs, prometheus, python, shell,
+    slow, times,
 };
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
@@ -146,6 +147,10 @@ fn failover(_: &[String]) -> Result<(), String> {
 }
 
 fn unit(_: &[String]) -> Result<(), String> {
+    // The tests skip themselves without these.
+    if let Err(why) = file_systems::TOOLS.provide() {
+        println!("{why}");
+    }
     let tests = || {
         let mut command = cargo_for_all("test");
         command.arg("--tests");

@@ -10,7 +10,8 @@ use crate::responses::number;
 #[derive(Clone, Copy, Debug)]
 pub struct Half {
     queue_offset: i64,
-    log_offset: i64,
+    /// The commit log offset.
+    pub log_offset: i64,
 }
 
 impl Half {

@@ -1,0 +1,142 @@
+//! In a replica group corrupt data is repaired, and replication goes on.
+
+use std::fs;
+
+use remoting::{Command, RequestCode, ResponseCode};
+use test_cluster::requests::{create_topic, message, pull};
+use test_cluster::{Cluster, Fault};
+use test_support::by_level;
+
+use crate::damage::{self, Damage};
+use crate::observe::{bodies, body, consume, findings, monitored, unrepaired};
+
+const MESSAGES: usize = 600;
+const FILE_BYTES: usize = 128 << 10;
+const APP: (&str, &str) = ("app", "app-secret");
+
+pub async fn fill(cluster: &Cluster) -> Vec<String> {
+    cluster.create_topic(create_topic("T", 1), cluster.groups()).await;
+    let (master, sent) =
+        (cluster.client(cluster.master_of(0).await), (0..MESSAGES).map(|number| body("m", number)).collect::<Vec<_>>());
+    for body in &sent {
+        master.ok(message("T", 0, "", body)).await;
+    }
+    for broker in cluster.members(0) {
+        cluster.client(broker).wait_for_offset("T", 0, MESSAGES as i64).await;
+    }
+    sent
+}
+
+async fn send_until_replicated(cluster: &Cluster, body: &str) {
+    let master = cluster.master_client().await;
+    let has_replica = async || master.in_sync_connections().await.filter(|connections| *connections > 0);
+    cluster.wait("a replica", has_replica).await;
+    master.send("T", 0, "", body).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_and_its_slave_repair_each_other() {
+    let builder =
+        monitored(Cluster::builder()).replicas(2).key("slaveReadEnable", true).key("enabledAppendPropCRC", true);
+    let mut cluster = builder.key("mappedFileSizeCommitLog", FILE_BYTES).start().await;
+    let mut sent = fill(&cluster).await;
+    // A slave polls the topics, first at its startup.
+    cluster.broker(1).restart().await;
+    let has_topic = async || cluster.client(1).call(pull("G", "T", 0, 0, "*")).await.code == ResponseCode::SUCCESS.0;
+    cluster.wait("the slave's topic", async || has_topic().await.then_some(())).await;
+    cluster.broker(1).restart().await;
+    for seed in 0..by_level(6, 60) {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let broker = (seed % 2) as usize;
+        match random.bool() {
+            true => cluster.broker(broker).stop().await,
+            false => cluster.broker(broker).kill(),
+        }
+        // The end of the log is what the two compare when they connect.
+        let last = if seed % 3 == 0 { sent.len() } else { 100 };
+        let (file, start, _) = damage::find(&cluster.store(broker), &sent[sent.len() - 1 - random.usize(20..last)]);
+        let intact = fs::read(&file).unwrap();
+        let damage = if random.u8(..3) == 0 { Damage::ZeroedPage } else { Damage::FlippedByte };
+        let at = start + if random.bool() { random.usize(..40) } else { random.usize(..400) };
+        let (changed, what) = (damage.apply(&file, at), format!("seed {seed}: {damage:?} at {at} of {file:?}"));
+        cluster.broker(broker).start().await;
+        assert!(bodies(&cluster, broker, "T", 0).await == sent, "{what}");
+        assert!(fs::read(&file).unwrap()[changed.clone()] == intact[changed], "{what}");
+        assert!(findings(&cluster, broker, "commitlog").await > 0 && unrepaired(&cluster, broker).await == 0, "{what}");
+        sent.push(body("after", seed as usize));
+        send_until_replicated(&cluster, sent.last().unwrap()).await;
+        cluster.client(1).wait_for_offset("T", 0, sent.len() as i64).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_replica_gets_past_the_masters_corruption_and_a_third_one_repairs_both() {
+    let builder = monitored(Cluster::replica_group()).replicas(3).key("mappedFileSizeCommitLog", FILE_BYTES);
+    let mut cluster = builder.start().await;
+    let sent = fill(&cluster).await;
+    let master = cluster.master().await;
+    let new = cluster.others(master)[0];
+    cluster.broker(new).stop().await;
+    cluster.broker(new).wipe();
+    let store = cluster.store(master);
+    let found = [10, 50, 90, 200].map(|number| damage::find(&store, &sent[number]));
+    Damage::FlippedByte.apply(&found[0].0, found[0].2);
+    // Sizes that are too small and too large.
+    Damage::FlippedByte.apply(&found[1].0, found[1].1 + 3);
+    Damage::FlippedByte.apply(&found[2].0, found[2].1 + 2);
+    Damage::ZeroedPage.apply(&found[3].0, found[3].1);
+    cluster.broker(new).start().await;
+    cluster.wait_until_all_in_sync().await;
+    assert!(bodies(&cluster, master, "T", 0).await == sent);
+    cluster.elect(new).await;
+    assert!(bodies(&cluster, new, "T", 0).await == sent);
+    assert_eq!((findings(&cluster, master, "commitlog").await, unrepaired(&cluster, master).await), (4, 0));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replication_continues_without_any_intact_copy() {
+    let mut cluster = monitored(Cluster::replica_group())
+        .replicas(2)
+        .key("mappedFileSizeCommitLog", FILE_BYTES)
+        .key("minInSyncReplicas", 1)
+        .start()
+        .await;
+    let mut sent = fill(&cluster).await;
+    let master = cluster.master().await;
+    cluster.broker(1 - master).stop().await;
+    cluster.broker(1 - master).wipe();
+    let (file, start, _) = damage::find(&cluster.store(master), &sent.remove(100));
+    Damage::FlippedByte.apply(&file, start + 5);
+    cluster.broker(1 - master).start().await;
+    cluster.client(1 - master).wait_for_offset("T", 0, MESSAGES as i64).await;
+    for broker in cluster.all() {
+        assert!(bodies(&cluster, broker, "T", 0).await == sent);
+        assert_eq!(unrepaired(&cluster, broker).await, 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_behind_a_proxy_waits_for_the_replica_that_has_the_copy() {
+    let builder =
+        monitored(Cluster::builder()).masters(2).replicas(2).controllers(1).proxies(1).key("minInSyncReplicas", 1);
+    let builder = builder.user(APP, &[("Topic:T", "Sub"), ("Group:G", "Sub")]);
+    let mut cluster = builder.key("mappedFileSizeCommitLog", FILE_BYTES).start().await;
+    let sent = fill(&cluster).await;
+    let failover = cluster.fail_over_group(0, Fault::Kill).await;
+    let (file, _, at) = damage::find(&cluster.store(failover.new), &sent[0]);
+    Damage::FlippedByte.apply(&file, at);
+    let app = cluster.client(failover.new).as_user(APP.0, APP.1);
+    assert_eq!(app.call(pull("G", "T", 0, 1, "*")).await.code, ResponseCode::SUCCESS.0);
+    let is_busy =
+        async || (app.call(pull("G", "T", 0, 0, "*")).await.code == ResponseCode::SYSTEM_BUSY.0).then_some(());
+    cluster.wait("a rejected pull", is_busy).await;
+    let copy = Command::request(RequestCode::GET_COMMIT_LOG_COPY).body(r#"{"start":0,"end":1000}"#);
+    assert_eq!(app.call(copy).await.code, ResponseCode::NO_PERMISSION.0);
+    cluster.recover(failover.old).await;
+    let proxied = cluster.proxy(0).client().as_user(APP.0, APP.1);
+    let found = consume(&cluster, &proxied, "T", 0).await;
+    assert!(found.iter().map(|message| &message.body).eq(&sent));
+    cluster.stop().await;
+}
