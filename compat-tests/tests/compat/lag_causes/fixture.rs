@@ -30,9 +30,11 @@ pub(crate) const HEALTHY: &[&str] = &["checkout", "vip-alerts", "cache-refresh",
 const BROKER: &str = "broker-a";
 const TOPICS: &[(u32, &[&str])] = &[
     (4, &["orders", "invoices", "signups", "shipments", "products", "payments", "events", "tenants"]),
+    // Pulls of several queues overlap, so that they exceed the quota on a busy machine too.
+    (8, &["exports"]),
     (2, &["uploads", "clicks"]),
     // A new group finds its retry topic only at its next rebalance.
-    (1, &["audit-log", "exports", "%RETRY%webhooks"]),
+    (1, &["audit-log", "%RETRY%webhooks"]),
 ];
 
 /// The servers and the clients. The causes last until it is dropped.

@@ -20,13 +20,18 @@ impl Feature for Timers {
             return;
         }
         let topic = topic(turn.number);
-        // The late ones outlast the shutdown of a Java broker.
-        for (prefix, count, after) in [("soon", 2000, 6000), ("late", 300, 25_000)] {
+        let produce = |prefix: &str, count: u32, after: u32| {
             let scenarios = turn.topic(&topic).option("prefix", prefix).option("count", count);
             scenarios.option("after", after).option("spread", 8000).run("timer-produce");
-        }
-        until("the messages to be scheduled", || runtime(turn.broker, "timerOffsetBehind") == 0);
-        assert!(runtime(turn.broker, "timerCongestNum") > 0, "nothing waits any more");
+        };
+        produce("soon", 2000, 6000);
+        // The late ones outlast the shutdown of a Java broker. On a busy machine the producer can take longer.
+        let has_waiting = [25_000, 60_000].into_iter().any(|after| {
+            produce(&format!("late{after}"), 300, after);
+            until("the messages to be scheduled", || runtime(turn.broker, "timerOffsetBehind") == 0);
+            runtime(turn.broker, "timerCongestNum") > 0
+        });
+        assert!(has_waiting, "nothing waits any more");
         until("some delivered messages", || count(turn.broker, &topic) >= 400);
     }
 

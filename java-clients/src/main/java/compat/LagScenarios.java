@@ -77,8 +77,8 @@ final class LagScenarios {
     /** {@code --stop FILE}: runs until the file exists. */
     private String causes() throws Exception {
         try {
-            for (int i = 0; i < 20; i++) {
-                send("exports", 0, 1000);
+            for (int i = 0; i < 24; i++) {
+                send("exports", i % 8, 1000);
             }
             startHealthy();
             startFaulty();
