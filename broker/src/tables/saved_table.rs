@@ -30,7 +30,7 @@ pub struct SavedTable {
     wanted: AtomicU64,
     /// The last save that succeeded.
     saved: AtomicU64,
-    /// Whether the last save failed, or the file is corrupt.
+    /// Whether the last save failed, or the loaded file may lack an intact copy.
     failed: AtomicBool,
     /// Held during a save.
     saving: Mutex<()>,
@@ -93,13 +93,13 @@ impl SavedTable {
         }
     }
 
-    /// A corrupt file counts as a failed save, so that the retry replaces it.
+    /// A load counts as a failed save, so that the retry replaces a corrupt file, or protects an edited one.
     fn read<T: DeserializeOwned>(&self) -> Result<Parsed<T>, StoreError> {
         let parsed = self.file.load_with(parse)?;
         if matches!(parsed, Parsed::Text { source: Source::Backup, .. }) {
             self.changed();
-            self.failed.store(true, Ordering::Relaxed);
         }
+        self.failed.store(matches!(parsed, Parsed::Text { .. }), Ordering::Relaxed);
         Ok(parsed)
     }
 
@@ -169,6 +169,7 @@ impl SavedTable {
             if !self.is_behind() && self.path().exists() {
                 // A file of Java's or an edited one gets its checksum without waiting for a change.
                 self.file.repair();
+                self.failed.store(false, Ordering::Relaxed);
                 return Ok(());
             }
             let save = self.next.load(Ordering::SeqCst);

@@ -136,6 +136,24 @@ async fn any_file_may_rot_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_edited_file_counts_and_is_protected_from_then_on() {
+    let mut cluster = start().await;
+    cluster.client(0).create_topic("T", 37).await;
+    cluster.client(0).create_group("G").await;
+    cluster.broker(0).stop().await;
+    let config = cluster.store(0).join("config");
+    let read = |name: &str| std::fs::read_to_string(config.join(name)).unwrap();
+    std::fs::write(config.join("topics.json"), read("topics.json").replace(":37,", ":73,")).unwrap();
+    std::fs::write(config.join("subscriptionGroup.json"), read("subscriptionGroup.json").replace("\"G\"", "\"H\""))
+        .unwrap();
+    cluster.broker(0).start().await;
+    let has_copies =
+        || read("topics.json.copy").contains(":73,") && read("subscriptionGroup.json.copy").contains("\"H\"");
+    cluster.wait("the copies", async || has_copies().then_some(())).await;
+    assert_eq!(findings(&cluster, 0, "").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn corrupt_timer_files_are_rebuilt_and_reported() {
     let mut cluster = start().await;
     let client = cluster.client(0);

@@ -86,8 +86,8 @@ impl JsonFile {
             (Content::Corrupt(header), Defect::Corrupt { why, .. }) if header.as_ref().is_none_or(is_current) => {
                 let name = self.path.file_name().unwrap_or_default().display();
                 let what = format!(
-                    "the file is corrupt ({why}), and so is {name}.copy. Repair the file, or copy {name}.bak over it \
-                     to accept the previous version, or remove both to start without the content"
+                    "the file is corrupt ({why}), and so is {name}.copy. Repair the file, or copy any {name}.bak over \
+                     it to accept the previous version, or remove both to start without the content"
                 );
                 Err(StoreError::Corrupt { path: self.path.clone(), offset: 0, what })
             }
