@@ -192,13 +192,26 @@ struct State {
     repair_timeout: Duration,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct CorruptRange {
     finding: Finding,
-    /// The part that is not repaired yet ends here.
-    end: u64,
     found: Instant,
-    is_logged: bool,
+    told: Told,
+}
+
+/// What the operator knows of a corrupt range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Told {
+    Nothing,
+    /// It is logged, but a part was repaired since.
+    Outdated,
+    All,
+}
+
+impl CorruptRange {
+    fn range(&self) -> Range<u64> {
+        self.finding.log_range.clone()
+    }
 }
 
 type EntryId = (u64, i64, i64);
@@ -227,20 +240,18 @@ impl Corruption {
     /// Adds a corrupt range of the commit log, or extends those that it overlaps.
     pub(crate) fn add_range(&self, range: Range<u64>, path: PathBuf) {
         let mut state = self.state.lock();
-        let known: Vec<_> = state.overlapping(range.clone()).map(|(start, known)| start..known.end).collect();
+        let known: Vec<_> = state.overlapping(range.clone()).map(CorruptRange::range).collect();
         if known.iter().any(|known| known.start <= range.start && range.end <= known.end)
             || known.is_empty() && state.ranges.len() >= MAX_RANGES
         {
             return;
         }
+        state.counts.entry(FileKind::CommitLog).or_default().found += u64::from(known.is_empty());
+        known.iter().for_each(|known| _ = state.ranges.remove(&known.start));
         let whole = known.iter().fold(range, |all, known| all.start.min(known.start)..all.end.max(known.end));
-        let earlier = known.iter().filter_map(|known| state.ranges.remove(&known.start)).min_by_key(|it| it.found);
-        let mut merged = earlier.unwrap_or_else(|| {
-            state.counts.entry(FileKind::CommitLog).or_default().found += 1;
-            let finding = Finding::new(FileKind::CommitLog, path, Repair::Pending);
-            CorruptRange { finding, end: 0, found: Instant::now(), is_logged: false }
-        });
-        (merged.end, merged.finding.log_range) = (whole.end, whole.clone());
+        // A range that has grown has messages for which no replica was asked yet.
+        let finding = Finding { log_range: whole.clone(), ..Finding::new(FileKind::CommitLog, path, Repair::Pending) };
+        let merged = CorruptRange { finding, found: Instant::now(), told: Told::Nothing };
         state.ranges.insert(whole.start, merged);
         self.changed();
         self.wakeup.wake();
@@ -249,13 +260,13 @@ impl Corruption {
     /// The last corrupt range that overlaps `range`, with the state of its repair.
     pub(crate) fn range_in(&self, range: Range<u64>) -> Option<(Range<u64>, Repair)> {
         let state = self.state.lock();
-        state.overlapping(range).next().map(|(start, known)| (start..known.end, state.repair_of(known)))
+        state.overlapping(range).next().map(|known| (known.range(), state.repair_of(known)))
     }
 
     /// All corrupt ranges with the state of their repair.
     pub(crate) fn ranges(&self) -> Vec<(Range<u64>, Repair)> {
         let state = self.state.lock();
-        state.ranges.iter().map(|(start, known)| (*start..known.end, state.repair_of(known))).collect()
+        state.ranges.values().map(|known| (known.range(), state.repair_of(known))).collect()
     }
 
     /// Whether readers wait for the repair of any range.
@@ -273,18 +284,32 @@ impl Corruption {
         }
     }
 
-    /// Notes that the first bytes of a corrupt range are intact again.
-    pub(crate) fn repaired(&self, range: Range<u64>) {
-        self.change(|state| match state.ranges.remove(&range.start) {
-            Some(known) if range.end < known.end => _ = state.ranges.insert(range.end, known),
-            Some(CorruptRange { finding, .. }) => {
-                let Range { start: from, end: to } = finding.log_range;
-                tracing::info!(from, to, "the corrupt part of the commit log is repaired");
-                state.counts.entry(FileKind::CommitLog).or_default().repaired += 1;
-                state.remember(Finding { repair: Repair::Done, ..finding });
+    /// Notes that a part of a corrupt range, with these messages, is intact again.
+    pub(crate) fn repaired(&self, part: Range<u64>, messages: Vec<QueueRange>) {
+        self.change(|state| {
+            let Some(known) = state.overlapping(part.clone()).next().cloned() else { return };
+            let whole = known.range();
+            state.ranges.remove(&whole.start);
+            for rest in [whole.start..part.start, part.end..whole.end].into_iter().filter(|rest| !rest.is_empty()) {
+                let finding = Finding { log_range: rest.clone(), ..known.finding.clone() };
+                state.ranges.insert(rest.start, CorruptRange { finding, told: Told::Outdated, ..known.clone() });
             }
-            None => {}
+            state.counts.entry(FileKind::CommitLog).or_default().repaired += u64::from(part == whole);
+            let finding = Finding { log_range: part.clone(), messages, repair: Repair::Done, ..known.finding };
+            let messages = finding.named_messages();
+            tracing::info!(from = part.start, to = part.end, messages, "a corrupt part of the commit log is repaired");
+            state.remember(finding);
         });
+    }
+
+    /// Forgets the findings of lost consume queue entries for whose messages `is_resolved` is true.
+    pub(crate) fn forget_lost_entries(&self, is_resolved: impl Fn(&QueueRange) -> bool) {
+        let is_lost = |it: &&Finding| it.kind == FileKind::ConsumeQueue && it.repair == Repair::Failed;
+        let mut resolved: Vec<_> = self.state.lock().history.iter().filter(is_lost).cloned().collect();
+        resolved.retain(|finding| finding.messages.iter().all(&is_resolved));
+        if !resolved.is_empty() {
+            self.state.lock().history.retain(|finding| !resolved.contains(finding));
+        }
     }
 
     /// Forgets the ranges that retention has deleted.
@@ -294,17 +319,19 @@ impl Corruption {
         }
     }
 
-    /// Logs the ranges that are not logged yet. `messages_in` names their messages, in the same order.
+    /// Names the messages of new and changed ranges, and logs the new ones. `messages_in` keeps the order of the ranges.
     pub(crate) fn log_ranges(&self, messages_in: impl FnOnce(&[Range<u64>]) -> Vec<Vec<QueueRange>>) {
-        let new = |(start, known): (&u64, &CorruptRange)| (!known.is_logged).then_some(*start..known.end);
-        let ranges: Vec<_> = self.state.lock().ranges.iter().filter_map(new).collect();
+        let changed = |known: &CorruptRange| (known.told != Told::All).then(|| known.range());
+        let ranges: Vec<_> = self.state.lock().ranges.values().filter_map(changed).collect();
         if ranges.is_empty() {
             return;
         }
         for (range, messages) in ranges.iter().zip(messages_in(&ranges)) {
-            if let Some(known) = self.state.lock().ranges.get_mut(&range.start).filter(|known| !known.is_logged) {
-                (known.finding.messages, known.is_logged) = (messages, true);
-                known.finding.log();
+            if let Some(known) = self.state.lock().ranges.get_mut(&range.start).filter(|it| it.range() == *range) {
+                known.finding.messages = messages;
+                if std::mem::replace(&mut known.told, Told::All) == Told::Nothing {
+                    known.finding.log();
+                }
             }
         }
     }
@@ -378,9 +405,9 @@ impl Corruption {
 
 impl State {
     /// From the last one to the first.
-    fn overlapping(&self, range: Range<u64>) -> impl Iterator<Item = (u64, &CorruptRange)> {
-        let before = self.ranges.range(..range.end).rev().map(|(start, known)| (*start, known));
-        before.take_while(move |(_, known)| known.end > range.start)
+    fn overlapping(&self, range: Range<u64>) -> impl Iterator<Item = &CorruptRange> {
+        let before = self.ranges.range(..range.end).rev().map(|(_, known)| known);
+        before.take_while(move |known| known.range().end > range.start)
     }
 
     fn repair_of(&self, known: &CorruptRange) -> Repair {

@@ -69,6 +69,7 @@ impl Core {
         loop {
             self.rebuild_suspects();
             corruption.expire_before(self.log.range().start);
+            self.forget_resolved_entries();
             self.log_corrupt_ranges();
             if Instant::now() >= due && !self.stopped() {
                 let current = pass.get_or_insert_with(|| Pass {

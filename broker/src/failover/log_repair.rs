@@ -112,17 +112,41 @@ impl LogRepair {
         let members = responses.iter().flatten().filter_map(requests::members).flat_map(|group| group.into_values());
         let mut peers: BTreeSet<_> = members.chain(self.slave.sync.master()).collect();
         peers.remove(&self.identity.addr);
-        // After a restart of the whole group the others may not have registered yet.
+        // The others may be restarting, or not have registered yet.
         let expects_peers = self.ha.controller_mode().is_some()
             || self.identity.role.is_slave()
             || self.store_config.load().broker_role == BrokerRole::SyncMaster
-            || self.ha.in_sync_replicas() > 1;
+            || self.ha.replicated(1).is_some_and(|acknowledged| acknowledged.get() > 0);
         let is_undecided =
             peers.is_empty() && expects_peers || responses.is_err() && !self.link.servers.addresses().is_empty();
         (peers, if is_undecided { Attempt::Undecided } else { Attempt::NoCopy })
     }
 
+    /// Repairs the first part of a range that is intact on a peer.
     async fn repair_from(&self, peer: &str, request: &CopyRequest) -> Result<Attempt, SyncError> {
+        let attempt = self.copy_from(peer, request).await?;
+        if attempt != Attempt::NoCopy {
+            return Ok(attempt);
+        }
+        let corrupt = self.corrupt_range_of(peer, request.range().start).await?;
+        match corrupt.and_then(|corrupt| request.rest_from(corrupt.end)) {
+            Some(rest) => self.copy_from(peer, &rest).await,
+            None => Ok(attempt),
+        }
+    }
+
+    async fn corrupt_range_of(&self, peer: &str, offset: u64) -> Result<Option<Range<u64>>, SyncError> {
+        let request = Command::request(RequestCode::GET_COMMIT_LOG_COPY).field(OFFSET_FIELD, offset);
+        let response = match self.call(peer, request).await {
+            // A Java broker.
+            Err(SyncError::Refused { .. }) => return Ok(None),
+            response => response?,
+        };
+        let [from, to] = CORRUPT_FIELDS.map(|name| response.get(name)?.parse().ok());
+        Ok(from.zip(to).map(|(from, to)| from..to).filter(|range| range.contains(&offset)))
+    }
+
+    async fn copy_from(&self, peer: &str, request: &CopyRequest) -> Result<Attempt, SyncError> {
         let body = serde_json::to_vec(request).unwrap_or_default();
         let Range { start: from, end: to } = request.range();
         let copy = match self.call(peer, Command::request(RequestCode::GET_COMMIT_LOG_COPY).body(body)).await {
@@ -152,15 +176,10 @@ impl MasterLog for LogRepair {
     fn corrupt_range_at(&self, offset: u64) -> Lookup<'_> {
         Box::pin(async move {
             let Some(master) = self.slave.sync.master() else { return Ok(None) };
-            let request = Command::request(RequestCode::GET_COMMIT_LOG_COPY).field(OFFSET_FIELD, offset);
-            match self.call(&master, request).await {
-                Ok(response) => {
-                    let [from, to] = CORRUPT_FIELDS.map(|name| response.get(name)?.parse().ok());
-                    Ok(from.zip(to).map(|(from, to)| from..to).filter(|range| range.contains(&offset)))
-                }
-                // A Java broker, or one that only offers replication.
-                Err(SyncError::Refused { .. } | SyncError::Call(ClientError::Connect { .. })) => Ok(None),
-                Err(error) => Err(error.to_string()),
+            match self.corrupt_range_of(&master, offset).await {
+                // It only offers replication.
+                Err(SyncError::Call(ClientError::Connect { .. })) => Ok(None),
+                found => found.map_err(|error| error.to_string()),
             }
         })
     }

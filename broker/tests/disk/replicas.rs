@@ -2,8 +2,10 @@
 
 use std::fs;
 
+use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, message, pull};
+use test_cluster::responses::json;
 use test_cluster::{Cluster, Fault};
 use test_support::by_level;
 
@@ -139,4 +141,34 @@ async fn a_consumer_behind_a_proxy_waits_for_the_replica_that_has_the_copy() {
     let found = consume(&cluster, &proxied, "T", 0).await;
     assert!(found.iter().map(|message| &message.body).eq(&sent));
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_what_is_corrupt_on_both_brokers_is_lost() {
+    let builder = monitored(Cluster::builder()).replicas(2).key("mappedFileSizeCommitLog", FILE_BYTES);
+    let mut cluster = builder.start().await;
+    let mut sent = fill(&cluster).await;
+    cluster.broker(1).stop().await;
+    let places = [(0, 100), (0, 101), (0, 102), (1, 101), (0, 200)];
+    for (file, _, at) in places.map(|(broker, number)| damage::find(&cluster.store(broker), &sent[number])) {
+        Damage::FlippedByte.apply(&file, at);
+    }
+    // The entries of offsets 0 to 204.
+    Damage::ZeroedPage.apply(&damage::files(&cluster.store(0).join("consumequeue/T"))[0], 0);
+    // The slave is only restarting.
+    let is_busy = async || {
+        let response = cluster.client(0).call(pull("G", "T", 0, 100, "*")).await;
+        assert_eq!(response.get("nextBeginOffset").unwrap_or("100"), "100");
+        (response.code == ResponseCode::SYSTEM_BUSY.0).then_some(())
+    };
+    cluster.wait("a rejected pull", is_busy).await;
+    cluster.broker(1).start().await;
+    sent.remove(101);
+    assert!(bodies(&cluster, 0, "T", 0).await == sent);
+    let status = cluster.client(0).ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await;
+    let report: CorruptionReport =
+        serde_json::from_str(json(&status)["table"][CORRUPTION_ENTRY].as_str().unwrap()).unwrap();
+    let mut unrepaired = report.findings.iter().filter(|line| !line.starts_with("repaired"));
+    assert!(report.unrepaired > 0 && unrepaired.all(|line| !line.contains("offset 200")), "{report:?}");
+    assert!(report.findings.iter().all(|line| line.starts_with("repaired") || !line.contains(" to 102")), "{report:?}");
 }

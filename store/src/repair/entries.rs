@@ -185,19 +185,30 @@ impl Core {
         self.log.corruption.add(Finding { messages: vec![QueueRange::of(queue, offsets)], ..finding });
     }
 
+    /// Ends the findings of lost entries whose messages were repaired, or have expired.
+    pub(crate) fn forget_resolved_entries(&self) {
+        self.log.corruption.forget_lost_entries(|lost| {
+            let Some(queue) = self.queues.get(&lost.topic, lost.queue_id) else { return true };
+            let is_intact = |entry: Entry| self.source().intact_record(&queue, &entry).is_some();
+            (lost.offsets.start.max(queue.min_offset())..lost.offsets.end)
+                .all(|at| queue.entry(at).is_some_and(is_intact))
+        });
+    }
+
     /// Logs the new corrupt ranges of the commit log with their messages.
     pub(crate) fn log_corrupt_ranges(&self) {
-        self.log.corruption.log_ranges(|ranges| {
-            let mut named = vec![Vec::new(); ranges.len()];
-            for queue in self.queues.all() {
-                for (range, named) in ranges.iter().zip(&mut named).filter(|(_, it)| it.len() < MAX_NAMED_QUEUES) {
-                    named.extend(queue.offsets_in(range.clone()).map(|offsets| QueueRange::of(&queue, offsets)));
-                }
+        self.log.corruption.log_ranges(|ranges| self.messages_in(ranges));
+    }
+
+    /// The messages in each of these ranges of the commit log.
+    pub(super) fn messages_in(&self, ranges: &[Range<u64>]) -> Vec<Vec<QueueRange>> {
+        let mut named = vec![Vec::new(); ranges.len()];
+        for queue in self.queues.all() {
+            for (range, named) in ranges.iter().zip(&mut named).filter(|(_, it)| it.len() < MAX_NAMED_QUEUES) {
+                named.extend(queue.offsets_in(range.clone()).map(|offsets| QueueRange::of(&queue, offsets)));
             }
-            named
-                .iter_mut()
-                .for_each(|named| named.sort_by(|a, b| (&a.topic, a.queue_id).cmp(&(&b.topic, b.queue_id))));
-            named
-        });
+        }
+        named.iter_mut().for_each(|named| named.sort_by(|a, b| (&a.topic, a.queue_id).cmp(&(&b.topic, b.queue_id))));
+        named
     }
 }

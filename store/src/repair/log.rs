@@ -51,6 +51,11 @@ impl CopyRequest {
     pub fn range(&self) -> Range<u64> {
         self.start..self.end
     }
+
+    /// The request for the part from a later record on, for a replica that has no intact copy before that.
+    pub fn rest_from(&self, start: u64) -> Option<CopyRequest> {
+        (self.start < start && start < self.end).then(|| CopyRequest { start, ..self.clone() })
+    }
 }
 
 /// Why a replica gives no copy.
@@ -134,7 +139,7 @@ impl Store {
         segment.slice((request.start - file.start) as usize..(end - file.start) as usize).ok_or(NoCopy::Absent)
     }
 
-    /// Verifies a replica's copy, writes it over the start of the corrupt range, and fsyncs it. What is left of the
+    /// Verifies a replica's copy, writes it from the start of the request on, and fsyncs it. What is left of the
     /// range needs another request.
     ///
     /// # Errors
@@ -143,7 +148,7 @@ impl Store {
         let core = self.core();
         let (log, start) = (&core.log, request.start);
         let Some(_change) = core.begin_change() else { return Ok(()) };
-        let known = log.corruption.range_in(start..start + 1).filter(|(range, _)| range.start == start);
+        let known = log.corruption.range_in(start..start + 1);
         let (Some((range, _)), Some(segment)) = (known, log.segments().find(start)) else { return Ok(()) };
         let file = FileBytes { bytes: copy, start, file_end: segment.end() };
         let (mut end, mut records) = (start, Vec::new());
@@ -168,7 +173,10 @@ impl Store {
         let restored = records.iter().try_for_each(|(offset, record)| core.restore_entries(*offset, record));
         core.dispatch();
         restored?;
-        log.corruption.repaired(start..end);
+        let part = start..end;
+        core.forget_resolved_entries();
+        log.corruption.repaired(part.clone(), core.messages_in(&[part]).concat());
+        core.log_corrupt_ranges();
         Ok(())
     }
 
