@@ -86,22 +86,17 @@ tests:
     interval: 1m
     input_series:
       - series: rocketmq_storage_corruptions_total{cluster="C", node_id="a", instance="i", file="timer"}
-        values: 1x99 2x100
-      - series: rocketmq_storage_corruptions_total{cluster="C", node_id="a", instance="i", file="commitlog"}
-        values: 0x200
-      - series: process_start_time_seconds{instance="i"}
-        values: 0x200
+        values: 0x10 1x10 0x10
     alert_rule_test:
+      - {alertname: CorruptDataFound, eval_time: 10m, exp_alerts: []}
+      - {alertname: CorruptDataFound, eval_time: 22m, exp_alerts: []}
       - alertname: CorruptDataFound
-        eval_time: 5m
-        exp_alerts: &corrupt-timer
+        eval_time: 11m
+        exp_alerts:
           - exp_labels: {cluster: C, node_id: a, instance: i, file: timer, severity: warning}
             exp_annotations:
               summary: a at i has found corrupt data in timer
               description: Check the disk. See docs/troubleshooting.md#corrupt-data.
-      - {alertname: CorruptDataFound, eval_time: 90m, exp_alerts: []}
-      - {alertname: CorruptDataFound, eval_time: 110m, exp_alerts: *corrupt-timer}
-      - {alertname: CorruptDataFound, eval_time: 170m, exp_alerts: []}
 
   - name: DiskAlmostFull
     interval: 1m

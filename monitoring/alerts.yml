@@ -41,12 +41,9 @@ groups:
           summary: "{{ $labels.node_id }} at {{ $labels.instance }} has corrupt messages"
           description: Consumers skip them; mqadmin doctor names them. See docs/troubleshooting.md#corrupt-data.
 
-      # A finding of startup is there before the first scrape, so the counter may never increase.
+      # No rate: a finding of startup is there before the first scrape.
       - alert: CorruptDataFound
-        expr: >-
-          rocketmq_storage_corruptions_total > 0
-          and (increase(rocketmq_storage_corruptions_total[1h]) > 0
-          or on (instance) time() - process_start_time_seconds < 3600)
+        expr: rocketmq_storage_corruptions_total > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node_id }} at {{ $labels.instance }} has found corrupt data in {{ $labels.file }}"

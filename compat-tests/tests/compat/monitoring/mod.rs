@@ -178,6 +178,8 @@ impl Load {
             ("ServerRestarting", (4, exactly(0))),
             ("OpenFilesNearLimit", (4, f64::MIN_POSITIVE..=0.5)),
             ("BrokerRejectsWrites", (2, exactly(1))),
+            ("CorruptData", (2, exactly(0))),
+            ("CorruptDataFound", (10, exactly(0))),
             ("DiskAlmostFull", (2, self.disk())),
             ("BrokerOverloaded", (2, exactly(0))),
             ("SendLatencyHigh", (1, self.latency())),
