@@ -16,7 +16,7 @@ const GAP_LOOKAHEAD_BYTES: u64 = 64 << 20;
 const FIRST_LOOKAHEAD_BYTES: u64 = 64 << 10;
 
 /// The entry of a record in a queue, without its tags code; `None` if the record does not name that queue.
-#[inline]
+#[inline(always)]
 pub(crate) fn entry_in(queue: &Queue, record: &RecordView<'_>) -> Option<Entry> {
     let unit = Unit { phys: record.phys_offset(), size: record.size() as i32, tags_code: 0 };
     if record.queue_id() != queue.id() || record.topic_bytes() != queue.topic().as_bytes() {
@@ -28,6 +28,7 @@ pub(crate) fn entry_in(queue: &Queue, record: &RecordView<'_>) -> Option<Entry> 
     }
 }
 
+#[inline(never)]
 fn light_offset(queue: &Queue, record: &RecordView<'_>) -> Option<i64> {
     let properties = lmq::is_lmq(queue.topic()).then(|| record.properties())?;
     let names = lmq::pieces(properties.get_bytes(name::INNER_MULTI_DISPATCH)?);

@@ -149,7 +149,7 @@ impl Source<'_> {
 }
 
 /// Whether a slice is exactly the record of a queue offset, and passes the checksums.
-#[inline]
+#[inline(never)]
 pub(super) fn fits(queue: &Queue, offset: i64, slice: &RecordSlice, checksums: Checksums) -> bool {
     match bytes_of(slice.segment()).entry(slice.offset(), checksums) {
         Ok(record::Entry::Record(record)) => {

@@ -34,7 +34,7 @@ pub(crate) enum Checksums {
 
 impl Checksums {
     /// Verifies them for a record.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn verify(self, record: &RecordView<'_>) -> Result<(), RecordError> {
         let fits = match self {
             Checksums::None => true,
@@ -101,7 +101,7 @@ impl<'a> FileBytes<'a> {
     }
 
     /// The verified entry at an offset.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn entry(&self, offset: u64, checksums: Checksums) -> Result<Entry<'a>, RecordError> {
         let rest = self.rest(offset);
         let room = self.file_end.saturating_sub(offset);

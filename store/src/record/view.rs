@@ -48,6 +48,7 @@ impl<'a> Entry<'a> {
     ///
     /// # Errors
     /// No whole entry stands there.
+    #[inline]
     pub fn read(bytes: &'a [u8]) -> Result<Entry<'a>, RecordError> {
         let head = bytes.first_chunk::<8>().ok_or(RecordError::Truncated)?;
         let total = u32::from_be_bytes([head[0], head[1], head[2], head[3]]);
@@ -85,6 +86,7 @@ impl<'a> RecordView<'a> {
     ///
     /// # Errors
     /// No whole record stands there; a blank one is [`RecordError::Magic`].
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<RecordView<'a>, RecordError> {
         match Entry::read(bytes)? {
             Entry::Record(view) => Ok(view),
@@ -92,6 +94,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
+    #[inline]
     fn over(bytes: &'a [u8], version: Version) -> Result<RecordView<'a>, RecordError> {
         let wrong = RecordError::Size { total: bytes.len() as u32 };
         let sys_flag = i32_at(bytes, SYS_FLAG).ok_or(wrong)?;
@@ -230,6 +233,7 @@ impl<'a> RecordView<'a> {
     }
 
     /// Whether the crc of the body is correct. As in Java an empty body has no crc.
+    #[inline]
     pub fn body_crc_fits(&self) -> bool {
         self.body_len == 0 || crc32(self.body()) == self.body_crc()
     }
