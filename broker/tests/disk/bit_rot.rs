@@ -204,7 +204,7 @@ async fn corrupt_timer_files_are_rebuilt_and_reported() {
 /// Each of them would store the corrupt body again, with a new checksum.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_copy_is_made_of_a_corrupt_message() {
-    let mut cluster = monitored(Cluster::builder()).key("messageDelayLevel", "3s").start().await;
+    let mut cluster = monitored(Cluster::builder()).key("messageDelayLevel", "6s").start().await;
     let client = cluster.client(0);
     for topic in ["Timer", "Delay", "Half", "Pop"] {
         client.create_topic(topic, 1).await;
@@ -214,10 +214,10 @@ async fn no_copy_is_made_of_a_corrupt_message() {
         let half = message("Half", 0, "TRAN_MSG=true;PGROUP=PG", &format!("half-{kind}"));
         halves.push(Half::of_response(&client.send_request(set(half, "sysFlag", TRANSACTION_PREPARED)).await));
         client.send("Pop", 0, "", &format!("pop-{kind}")).await;
-        client.send("Timer", 0, "TIMER_DELAY_MS=3000", &format!("timer-{kind}")).await;
+        client.send("Timer", 0, "TIMER_DELAY_MS=6000", &format!("timer-{kind}")).await;
         client.send("Delay", 0, "DELAY=1", &format!("delay-{kind}")).await;
     }
-    let popped = client.pop(set(requests::pop("G", "Pop", 0), "invisibleTime", 3000)).await;
+    let popped = client.pop(set(requests::pop("G", "Pop", 0), "invisibleTime", 6000)).await;
     cluster.broker(0).stop().await;
     for kind in ["half", "pop", "timer", "delay"] {
         let (file, _, at) = damage::find(&cluster.store(0), &format!("{kind}-corrupt"));

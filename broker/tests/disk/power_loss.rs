@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_PREPARED};
@@ -14,7 +14,7 @@ use test_support::by_level;
 
 use crate::damage;
 use crate::loop_device::LoopDevice;
-use crate::observe::{bodies, body, findings, monitored, unrepaired};
+use crate::observe::{bodies, body, findings, metric, monitored, unrepaired};
 
 const TOPICS: [&str; 4] = ["Plain", "Timer", "Half", "Pop"];
 const RETRIES: &str = "%RETRY%Back";
@@ -25,6 +25,8 @@ struct Acknowledged {
     /// The bodies that each topic must get.
     messages: BTreeMap<String, Vec<String>>,
     halves: Vec<Half>,
+    /// When each message of `Plain` was acknowledged.
+    times: Vec<Instant>,
     /// Popped messages whose ack was sent.
     consumed: BTreeSet<String>,
 }
@@ -48,6 +50,7 @@ async fn load(client: &TestClient, round: u64, acknowledged: &Mutex<Acknowledged
         let body = body(&format!("r{round:03}"), number);
         let plain = Half::of_response(&succeeds(client, message("Plain", 0, &format!("KEYS=k{number}"), &body)).await?);
         add("Plain", &body);
+        acknowledged.lock().unwrap().times.push(Instant::now());
         for (topic, properties) in [("Timer", "TIMER_DELAY_MS=200"), ("Pop", ""), (&new_topic, "")] {
             succeeds(client, message(topic, 0, properties, &body)).await?;
             add(topic, &body);
@@ -149,7 +152,7 @@ async fn async_flush_loses_only_a_tail(file_system: &str, keys: &[(&str, &str)])
     for round in 0..100 {
         let acknowledged = Mutex::default();
         lose_power(&mut cluster, &mut disk, round, &acknowledged).await;
-        let sent = acknowledged.into_inner().unwrap().messages;
+        let Acknowledged { messages: sent, times, .. } = acknowledged.into_inner().unwrap();
         let of_round = async |topic| {
             let mut found = bodies(&cluster, 0, topic, 0).await;
             found.retain(|body| body.starts_with(&format!("r{round:03}")));
@@ -157,6 +160,9 @@ async fn async_flush_loses_only_a_tail(file_system: &str, keys: &[(&str, &str)])
         };
         let kept = of_round("Plain").await;
         assert!(kept.iter().zip(&sent["Plain"]).all(|(kept, sent)| kept == sent), "round {round}");
+        if let (Some(first_lost), Some(last)) = (times.get(kept.len()), times.last()) {
+            println!("{file_system}, round {round}: lost the last {:?}", *last - *first_lost);
+        }
         lost += sent["Plain"].len().saturating_sub(kept.len());
         // The scheduled messages before the last one that is kept are in the log too.
         let scheduled = &kept[..kept.len().saturating_sub(1)];
@@ -189,6 +195,26 @@ async fn async_flush_on_ext4() {
 #[tokio::test(flavor = "multi_thread")]
 async fn async_flush_with_the_store_pool_on_btrfs() {
     async_flush_loses_only_a_tail("btrfs", &[("transientStorePoolEnable", "true")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_quiet_broker_flushes_a_single_message() {
+    let Some((mut disk, mut cluster)) = start("ext4", &[]).await else { return };
+    for body in ["first", "second"] {
+        cluster.client(0).send("Plain", 0, "", body).await;
+        let sent = Instant::now();
+        let is_flushed = async || metric(&cluster, 0, "rocketmq_storage_flush_behind_bytes", "").await == 0;
+        cluster.wait("the flush", async || is_flushed().await.then_some(())).await;
+        println!("the {body} message was flushed after {:?}", sent.elapsed());
+    }
+    cluster.broker(0).freeze();
+    disk.lose_power();
+    cluster.broker(0).kill();
+    disk.reboot();
+    cluster.broker(0).start().await;
+    assert_eq!(bodies(&cluster, 0, "Plain", 0).await, ["first", "second"]);
+    cluster.broker(0).stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -243,10 +243,15 @@ mod tests {
         again.write(&marks).unwrap();
         let (again, noted) = TimerCheckpoint::open(&path).unwrap();
         assert_eq!((again.sync_failed, noted), (false, marks));
-        // Java writes the first 56 bytes and leaves the rest alone.
+        // One changed byte is corruption.
         bytes[7] = 9;
         std::fs::write(&path, &bytes).unwrap();
-        assert_eq!(TimerCheckpoint::open(&path).unwrap().1, Marks { read_time: 9, ours: None, ..marks });
+        assert_eq!(TimerCheckpoint::open(&path).unwrap().1, marks);
+        // Java writes the first 56 bytes, with a new version, and leaves the rest alone.
+        (bytes[47], bytes[55]) = (8, 8);
+        std::fs::write(&path, &bytes).unwrap();
+        let javas = Marks { read_time: 9, version: [5, 8, 8], ours: None, ..marks };
+        assert_eq!(TimerCheckpoint::open(&path).unwrap().1, javas);
         bytes.truncate(20);
         bytes[0] = 0xff;
         std::fs::write(&path, &bytes).unwrap();
