@@ -302,13 +302,20 @@ impl Corruption {
         });
     }
 
-    /// Forgets the findings of lost consume queue entries for whose messages `is_resolved` is true.
-    pub(crate) fn forget_lost_entries(&self, is_resolved: impl Fn(&QueueRange) -> bool) {
+    /// Narrows the findings of lost consume queue entries to the offsets that `still_lost` returns.
+    pub(crate) fn narrow_lost_entries(&self, still_lost: impl Fn(&QueueRange) -> Range<i64>) {
         let is_lost = |it: &&Finding| it.kind == FileKind::ConsumeQueue && it.repair == Repair::Failed;
-        let mut resolved: Vec<_> = self.state.lock().history.iter().filter(is_lost).cloned().collect();
-        resolved.retain(|finding| finding.messages.iter().all(&is_resolved));
-        if !resolved.is_empty() {
-            self.state.lock().history.retain(|finding| !resolved.contains(finding));
+        let lost: Vec<_> = self.state.lock().history.iter().filter(is_lost).cloned().collect();
+        for finding in lost {
+            let narrowed = |range: &QueueRange| QueueRange { offsets: still_lost(range), ..range.clone() };
+            let messages: Vec<_> = finding.messages.iter().map(narrowed).filter(|it| !it.offsets.is_empty()).collect();
+            if messages != finding.messages {
+                let mut state = self.state.lock();
+                state.history.retain(|known| *known != finding && !(is_lost(&known) && known.messages == messages));
+                if !messages.is_empty() {
+                    state.remember(Finding { messages, ..finding });
+                }
+            }
         }
     }
 

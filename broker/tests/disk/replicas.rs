@@ -165,10 +165,12 @@ async fn only_what_is_corrupt_on_both_brokers_is_lost() {
     cluster.broker(1).start().await;
     sent.remove(101);
     assert!(bodies(&cluster, 0, "T", 0).await == sent);
-    let status = cluster.client(0).ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await;
-    let report: CorruptionReport =
-        serde_json::from_str(json(&status)["table"][CORRUPTION_ENTRY].as_str().unwrap()).unwrap();
-    let mut unrepaired = report.findings.iter().filter(|line| !line.starts_with("repaired"));
-    assert!(report.unrepaired > 0 && unrepaired.all(|line| !line.contains("offset 200")), "{report:?}");
-    assert!(report.findings.iter().all(|line| line.starts_with("repaired") || !line.contains(" to 102")), "{report:?}");
+    let names_only_the_lost_one = async || {
+        let status = json(&cluster.client(0).ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
+        let report: CorruptionReport = serde_json::from_str(status["table"][CORRUPTION_ENTRY].as_str()?).unwrap();
+        let named = report.findings.iter().filter(|line| !line.starts_with("repaired") && line.ends_with(')'));
+        let named: Vec<_> = named.collect();
+        (!named.is_empty() && named.iter().all(|line| line.ends_with("queue 0 offset 101)"))).then_some(())
+    };
+    cluster.wait("the report", names_only_the_lost_one).await;
 }

@@ -16,6 +16,9 @@ use crate::record::RecordView;
 use crate::record::properties::name;
 use crate::unit::{Entry, Unit};
 
+/// The number of findings for the lost entries of one gap.
+const MAX_LOST_RUNS: usize = 16;
+
 /// Entries in doubt, by their index in the queue's files, and the part of the log that has their records.
 struct Gap {
     indexes: Range<i64>,
@@ -85,7 +88,7 @@ impl Core {
     /// Decides about the entries for which the log has no intact record.
     fn explain_rest(&self, queue: &Queue, gap: &Gap) -> Result<(), StoreError> {
         let (source, corruption) = (self.source(), &self.log.corruption);
-        let mut lost = None::<Range<i64>>;
+        let mut lost = Vec::<Range<i64>>::new();
         for index in gap.indexes.clone() {
             let Some(entry) = queue.at_index(index)?.filter(|entry| !entry.unit.is_filler()) else { continue };
             let range = entry.unit.phys.cast_unsigned()..entry.unit.end().cast_unsigned();
@@ -101,12 +104,17 @@ impl Core {
                 Some(record) if !self.is_listed(&record) => corruption.add_range(range, record.segment().path().into()),
                 _ => {
                     corruption.set_lost(queue, &entry);
-                    lost = Some(lost.map_or(entry.offset, |known| known.start)..entry.next_offset());
+                    // Beyond that many, the last one also covers intact messages.
+                    let is_full = lost.len() == MAX_LOST_RUNS;
+                    match lost.last_mut().filter(|last| is_full || last.end == entry.offset) {
+                        Some(last) => last.end = entry.next_offset(),
+                        None => lost.push(entry.offset..entry.next_offset()),
+                    }
                 }
             }
         }
         // Before the start of the log the records have expired.
-        if let Some(offsets) = lost.filter(|_| gap.log.end > self.log.range().start) {
+        for offsets in lost.into_iter().filter(|_| gap.log.end > self.log.range().start) {
             self.report_entries(queue, offsets, Repair::Failed);
         }
         Ok(())
@@ -185,13 +193,14 @@ impl Core {
         self.log.corruption.add(Finding { messages: vec![QueueRange::of(queue, offsets)], ..finding });
     }
 
-    /// Ends the findings of lost entries whose messages were repaired, or have expired.
+    /// Removes the messages that were repaired, or have expired, from the findings of lost entries.
     pub(crate) fn forget_resolved_entries(&self) {
-        self.log.corruption.forget_lost_entries(|lost| {
-            let Some(queue) = self.queues.get(&lost.topic, lost.queue_id) else { return true };
-            let is_intact = |entry: Entry| self.source().intact_record(&queue, &entry).is_some();
-            (lost.offsets.start.max(queue.min_offset())..lost.offsets.end)
-                .all(|at| queue.entry(at).is_some_and(is_intact))
+        self.log.corruption.narrow_lost_entries(|lost| {
+            let Some(queue) = self.queues.get(&lost.topic, lost.queue_id) else { return 0..0 };
+            let is_lost =
+                |at: &i64| queue.entry(*at).is_none_or(|it| self.source().intact_record(&queue, &it).is_none());
+            let mut rest = (lost.offsets.start.max(queue.min_offset())..lost.offsets.end).filter(is_lost);
+            rest.next().map_or(0..0, |first| first..rest.next_back().unwrap_or(first) + 1)
         });
     }
 
