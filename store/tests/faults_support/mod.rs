@@ -15,8 +15,10 @@ use store::{All, AppendError, Appended, NewMessage, Queue, ReadRequest, ReadResu
 
 pub const LOG_FILE: u64 = 64 * 1024;
 pub const QUEUE_FILE: u64 = 2000;
-const CONF: &str =
-    "mappedFileSizeCommitLog=65536\nmappedFileSizeConsumeQueue=2000\nmaxHashSlotNum=100\nmaxIndexNum=400\n";
+/// No periodic checkpoint: it decides whether recovery takes damage for a torn write or for corruption, which must not
+/// depend on the speed of a test.
+const CONF: &str = "mappedFileSizeCommitLog=65536\nmappedFileSizeConsumeQueue=2000\nmaxHashSlotNum=100\n\
+                    maxIndexNum=400\nflushIntervalConsumeQueue=3600000\n";
 
 /// A directory with a store and its configuration.
 pub struct Dir {

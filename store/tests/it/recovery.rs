@@ -47,6 +47,8 @@ impl Dir {
             mapped_file_size_consume_queue: QUEUE_FILE,
             max_hash_slot_num: 100,
             max_index_num: 400,
+            // No periodic checkpoint, as in `faults_support`.
+            flush_interval_consume_queue: 3_600_000,
             ..MessageStoreConfig::default()
         }
     }
