@@ -236,12 +236,8 @@ impl Source<'_> {
             Err(error) => error,
         };
         // Only a queue knows that a record begins here: a body can look like one.
-        let is_listed = |record: RecordView<'_>| {
-            let entry = self.queues.get(record.topic(), record.queue_id())?.entry(record.queue_offset())?;
-            Some(entry.unit.phys as u64 == offset)
-        };
         let rest = file.bytes.get((offset - file.start) as usize..).unwrap_or_default();
-        if RecordView::parse(rest).ok().and_then(is_listed) == Some(true) {
+        if self.queues.has_entry_for(rest, offset) {
             self.log.report(&segment, offset);
         }
         Err(self.corrupt_at(offset, error, missing).unwrap_or(ReadError::NoRecord))

@@ -249,7 +249,7 @@ impl MetadataSync {
     }
 
     /// Copies topics and groups, and the consumer offsets of recreated topics.
-    pub(super) async fn copy_topics_and_groups(&self) {
+    async fn copy_topics_and_groups(&self) {
         let Some(master) = self.master() else { return };
         let (topics, groups) = (self.copy_topics().await, self.copy_groups(&master).await);
         self.report(topics);

@@ -24,6 +24,7 @@ use super::{Queue, Shared};
 use crate::error::StoreError;
 use crate::lmq::is_lmq;
 use crate::name_case::NameCase;
+use crate::record::RecordView;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, UNIT_LEN};
 
@@ -145,6 +146,12 @@ impl QueueTable {
     /// The queue when it exists.
     pub fn get(&self, topic: &str, id: i32) -> Option<Arc<Queue>> {
         self.topics.read().get(topic)?.get(&id).cloned()
+    }
+
+    /// Whether the queue that a record names has an entry that points to `log_offset`.
+    pub(crate) fn has_entry_for(&self, record: &[u8], log_offset: u64) -> bool {
+        let entry = |record: RecordView<'_>| self.get(record.topic(), record.queue_id())?.entry(record.queue_offset());
+        RecordView::parse(record).ok().and_then(entry).is_some_and(|entry| entry.unit.phys as u64 == log_offset)
     }
 
     /// Returns a queue, and creates it in memory if necessary. A queue that cannot have a directory of its own is not

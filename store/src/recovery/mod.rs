@@ -212,7 +212,7 @@ impl Recovery<'_> {
     fn is_spared_by_power_loss(&self) -> bool {
         self.stop == LastStop::MachineDown
             && self.has_checkpointed_entries == Some(true)
-            && self.checkpoint.queue_files() != QueueTable::CONVERTING
+            && self.checkpoint.queue_files() != QueueTable::CONVERSION_FINGERPRINT
     }
 
     /// Deletes the queues of deleted topics that a power loss has brought back.

@@ -101,7 +101,9 @@ impl Core {
             // The record has its size and offset, so its topic, queue id or queue offset is corrupt.
             let record = self.log.record_at(range.start).filter(|it| is_in_gap && it.len() == entry.unit.size as usize);
             match record {
-                Some(record) if !self.is_listed(&record) => corruption.add_range(range, record.segment().path().into()),
+                Some(record) if !self.queues.has_entry_for(&record, range.start) => {
+                    corruption.add_range(range, record.segment().path().into())
+                }
                 _ => {
                     corruption.set_lost(queue, &entry);
                     // Beyond that many, the last one also covers intact messages.
@@ -118,15 +120,6 @@ impl Core {
             self.report_entries(queue, offsets, Repair::Failed);
         }
         Ok(())
-    }
-
-    /// Whether the queue that a record names has an entry for it.
-    pub(super) fn is_listed(&self, record: &[u8]) -> bool {
-        let listed = |record: RecordView<'_>| {
-            let entry = self.queues.get(record.topic(), record.queue_id())?.entry(record.queue_offset())?;
-            Some(entry.unit.phys == record.phys_offset())
-        };
-        RecordView::parse(record).ok().and_then(listed) == Some(true)
     }
 
     /// Compares the entries of an intact record with it, and rebuilds those that differ.

@@ -195,6 +195,6 @@ impl Store {
 
     /// Whether the queues that these records name have entries for them.
     fn lists(&self, records: &[(u64, RecordView<'_>)]) -> bool {
-        records.iter().all(|(_, record)| self.core().is_listed(record.bytes()))
+        records.iter().all(|(offset, record)| self.core().queues.has_entry_for(record.bytes(), *offset))
     }
 }

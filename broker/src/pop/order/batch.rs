@@ -122,7 +122,7 @@ impl Batch {
     }
 
     /// The queue offset of its last message.
-    pub fn last_offset(&self) -> i64 {
+    pub(crate) fn last_offset(&self) -> i64 {
         match self.offsets[..] {
             [] => -1,
             [first] => first,

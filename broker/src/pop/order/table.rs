@@ -259,7 +259,7 @@ impl Table {
     }
 
     /// Removes the batches that match, and returns their number.
-    pub fn remove_if(&mut self, matches: impl Fn(Place<'_>, &Batch) -> bool) -> usize {
+    pub(crate) fn remove_if(&mut self, matches: impl Fn(Place<'_>, &Batch) -> bool) -> usize {
         let mut keys: Vec<Key> = Vec::new();
         for (topic, groups) in &self.topics {
             for (group, batches) in groups {

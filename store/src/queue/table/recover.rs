@@ -18,7 +18,7 @@ pub(crate) struct QueueEnd {
 
 impl QueueTable {
     /// The fingerprint while queues are converted to the other type.
-    pub(crate) const CONVERTING: u64 = 1;
+    pub(crate) const CONVERSION_FINGERPRINT: u64 = 1;
 
     /// Whether files of a queue are missing.
     pub fn files_missing(&self) -> bool {
@@ -37,7 +37,7 @@ impl QueueTable {
     /// While queues are rebuilt, the number matches no set of files.
     pub fn fingerprint(&self) -> u64 {
         if self.converting.load(Ordering::Acquire) {
-            return QueueTable::CONVERTING;
+            return QueueTable::CONVERSION_FINGERPRINT;
         }
         self.shared.fingerprint.load(Ordering::Acquire) | 1 << 63
     }
