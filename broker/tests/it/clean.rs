@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::common::{LIMIT, TestBroker, TestClient, message, number, pull, records, set};
 use crate::pop;
 use remoting::{Command, RequestCode};
+use test_support::SmallDisk;
 use test_support::{eventually, until};
 
 fn names(dir: &Path) -> Vec<String> {
@@ -295,34 +296,12 @@ async fn a_running_pull_consumer_skips_no_message_of_a_rebuilt_queue() {
     }
 }
 
-/// A small file system, which is unmounted when dropped.
-pub struct SmallDisk(pub tempfile::TempDir);
-
-impl SmallDisk {
-    pub fn mount(size: &str) -> Option<SmallDisk> {
-        let dir = tempfile::tempdir().unwrap();
-        let mut mount = std::process::Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", size, "tmpfs"]).arg(dir.path());
-        if mount.output().is_ok_and(|output| output.status.success()) {
-            return Some(SmallDisk(dir));
-        }
-        eprintln!("skipped: a tmpfs cannot be mounted here (needs root)");
-        None
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = std::process::Command::new("umount").arg("-l").arg(self.0.path()).status();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_sends_and_heals() {
-    let Some(disk) = SmallDisk::mount("size=16m") else { return };
-    let filler = disk.0.path().join("filler");
+    let Some(disk) = SmallDisk::mount(16) else { return };
+    let filler = disk.path().join("filler");
     fs::write(&filler, vec![1; 6 << 20]).unwrap();
-    let root = disk.0.path().join("store").to_str().unwrap().to_owned();
+    let root = disk.path().join("store").to_str().unwrap().to_owned();
     let broker = TestBroker::with(|setup| {
         setup.store.store_path_root_dir = root;
         setup.store.mapped_file_size_commit_log = 1 << 20;

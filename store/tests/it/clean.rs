@@ -2,8 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -12,6 +11,7 @@ use crate::faults_support::message;
 use config::{Live, MessageStoreConfig};
 use store::record::RecordView;
 use store::{All, AppendError, Appended, Partition, ReadRequest, ReadResult, ReadStatus, Store, StoreOptions};
+use test_support::SmallDisk;
 use test_support::{LIMIT, wait_for};
 
 const LOG_FILE: usize = 64 * 1024;
@@ -365,42 +365,6 @@ fn a_new_topic_has_no_messages_of_a_deleted_one() {
     assert_eq!((found.records.len(), found.max_offset), (1, 1));
 }
 
-/// A small file system, which is unmounted when dropped.
-struct SmallDisk {
-    path: PathBuf,
-    _parent: tempfile::TempDir,
-}
-
-impl SmallDisk {
-    /// Mounts it; returns `None` if the system does not allow this, and the test is then skipped.
-    fn mount(megabytes: u32) -> Option<SmallDisk> {
-        let parent = tempfile::tempdir().unwrap();
-        let path = parent.path().join("disk");
-        fs::create_dir(&path).unwrap();
-        let size = format!("size={megabytes}m");
-        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&path).output();
-        if mounted.is_ok_and(|output| output.status.success()) {
-            return Some(SmallDisk { path, _parent: parent });
-        }
-        eprintln!("skipped: a tmpfs cannot be mounted here (needs root)");
-        None
-    }
-
-    /// Uses disk space outside the store; returns the file.
-    fn take(&self, bytes: usize) -> PathBuf {
-        let path = self.path.join("filler");
-        fs::write(&path, vec![1; bytes]).unwrap();
-        path
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // The unmount is lazy, because a failed test may still have open files.
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
-    }
-}
-
 #[test]
 fn a_real_disk_is_filled_and_heals() {
     let Some(disk) = SmallDisk::mount(16) else { return };
@@ -408,7 +372,7 @@ fn a_real_disk_is_filled_and_heals() {
     let config = MessageStoreConfig {
         mapped_file_size_commit_log: 1 << 20,
         clean_file_forcibly_enable: false,
-        ..config(&disk.path.join("store"))
+        ..config(&disk.path().join("store"))
     };
     let store = Store::open(options(config)).unwrap();
     let mut sent = 0;
@@ -447,10 +411,10 @@ fn queues_without_room_refuse_appends_until_there_is_some() {
     let config = MessageStoreConfig {
         store_path_commit_log: Some(logs.path().to_str().unwrap().to_owned()),
         message_index_enable: false,
-        ..config(&disk.path)
+        ..config(disk.path())
     };
     let store = open_at(config, &Disk::at(10));
-    let filler = disk.path.join("filler");
+    let filler = disk.path().join("filler");
     let mut room = File::create(&filler).unwrap();
     while std::io::Write::write_all(&mut room, &[1; 4096]).is_ok() {}
     send_to(&store, "T", b"first").unwrap();

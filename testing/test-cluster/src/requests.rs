@@ -126,6 +126,26 @@ pub fn heartbeat(client_id: &str, group: &str, topics: &[&str]) -> Command {
     )
 }
 
+/// Builds the half message of a transaction of the producer group `PG`, for queue 0.
+pub fn half_message(topic: &str, body: &str) -> Command {
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let request = message(topic, 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY={body};"), body);
+    set(set(request, "bornTimestamp", now), "sysFlag", store::record::sys_flag::TRANSACTION_PREPARED)
+}
+
+/// Builds the request with which a push consumer returns the message at a commit log offset.
+pub fn send_back(group: &str, log_offset: i64) -> Command {
+    Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)
+        .field("group", group)
+        .field("offset", log_offset)
+        .field("delayLevel", 1)
+}
+
+/// Recalls a scheduled message.
+pub fn recall(topic: &str, handle: &str) -> Command {
+    request(RequestCode::RECALL_MESSAGE, &[("producerGroup", "PG"), ("topic", topic), ("recallHandle", handle)])
+}
+
 /// Creates a normal user with a name and a password.
 pub fn create_user((name, password): (&str, &str)) -> Command {
     with_json(RequestCode::AUTH_CREATE_USER, &json!({"username": name, "password": password})).field("username", name)

@@ -8,6 +8,7 @@ mod permits;
 mod ports;
 mod process;
 mod programs;
+mod small_disk;
 mod tree;
 mod wait;
 
@@ -17,5 +18,6 @@ pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_port};
 pub use process::Process;
 pub use programs::{binary, target, workspace};
+pub use small_disk::SmallDisk;
 pub use tree::Tree;
 pub use wait::{LIMIT, eventually, until, wait_for};

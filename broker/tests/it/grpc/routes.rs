@@ -7,6 +7,7 @@ use ::grpc::proto::{self, Code, MessageType, Permission, TransactionResolution};
 use config::BrokerSetup;
 use grpc_client::Client;
 use test_cluster::requests;
+use test_support::SmallDisk;
 use test_support::eventually;
 
 use super::send::{bodies, ordered};
@@ -15,7 +16,6 @@ use super::{
     broker_with_topic, code, connect, create_topic, endpoints, message, query_route, resource, send, topic_request,
     try_send,
 };
-use crate::clean::SmallDisk;
 use crate::common::{TestBroker, TestClient, name_server, set, setup};
 
 /// An address that a client has dialled, and that is mapped to the broker's. Nothing connects to it.
@@ -159,12 +159,12 @@ async fn only_ordered_messages_and_those_of_other_brokers_topics_are_forwarded()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_full_disk_retries_go_to_the_other_broker() {
-    let Some(disk) = SmallDisk::mount("size=16m") else { return };
+    let Some(disk) = SmallDisk::mount(16) else { return };
     let dir = tempfile::tempdir().unwrap();
     let namesrv = name_server(dir.path()).await;
-    let filler = disk.0.path().join("filler");
+    let filler = disk.path().join("filler");
     let ([first, second], client) = two_brokers(&namesrv, |setup| {
-        setup.store.store_path_root_dir = disk.0.path().join("store").to_str().unwrap().to_owned();
+        setup.store.store_path_root_dir = disk.path().join("store").to_str().unwrap().to_owned();
         setup.store.mapped_file_size_commit_log = 1 << 20;
         setup.store.clean_resource_interval = 100;
     })

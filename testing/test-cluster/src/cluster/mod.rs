@@ -3,6 +3,7 @@
 //! Brokers, groups, controllers and proxies are numbered from 0. With two replicas, group 1 has the brokers 2 and 3.
 
 mod builder;
+mod commit_log;
 mod proxy;
 mod replication;
 mod server;

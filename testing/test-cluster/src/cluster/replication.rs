@@ -158,7 +158,11 @@ impl Cluster {
 
     /// Elects a broker, and waits until it is the master and the other running brokers of its group are in sync.
     pub async fn elect(&self, broker: usize) {
-        let response = self.request_election(broker).await;
+        // On a busy machine a handover may take too long.
+        let is_final =
+            |response: &Command| !response.remark.as_ref().is_some_and(|remark| remark.contains("Try again"));
+        let response =
+            self.wait("the handover", async || Some(self.request_election(broker).await).filter(is_final)).await;
         assert_eq!(response.code, 0, "{:?}", response.remark);
         assert_eq!(self.wait_until_group_in_sync(self.group_of(broker)).await, broker);
     }
