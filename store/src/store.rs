@@ -20,6 +20,7 @@ pub use crate::options::StoreOptions;
 use crate::query::{self, KeyQuery};
 pub use crate::queue::Queue;
 pub use crate::read::copy_record;
+use crate::record::RecordView;
 pub use crate::record::batch::Inner;
 pub use crate::types::*;
 use crate::watermark::{Watermark, WatermarkReader};
@@ -354,6 +355,23 @@ impl Store {
         self.core.begin_queue_at(topic, id, next)
     }
 
+    /// Deletes the messages of all compacted topics, on a replica that is about to copy the master's.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn clear_compacted_logs(&self) -> Result<(), StoreError> {
+        self.core.clear_compacted_logs()
+    }
+
+    /// Declares a topic as compacted, and appends the master's records of a queue that are older than the replica's
+    /// commit log, in their order. [`Store::sync_all`] makes them durable.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn append_compacted(&self, topic: &str, id: i32, records: &[RecordView<'_>]) -> Result<(), StoreError> {
+        self.core.append_compacted(topic, id, records)
+    }
+
     /// Sets a function that returns an offset of the commit log from which retention must keep the files for now. Only
     /// the first call has an effect; see [`Store::hold_retention`].
     pub fn limit_retention(&self, limit: impl Fn() -> Option<u64> + Send + Sync + 'static) {
@@ -416,11 +434,13 @@ impl Store {
     }
 
     /// Durably sets or removes a mark that survives restarts, until Java or a release without marks opens the store. It
-    /// tells whether files that those do not maintain are still valid.
+    /// tells whether files that those do not maintain are still valid. With the mark, only a deletion removes the
+    /// messages of a compacted topic.
     ///
     /// # Errors
     /// The disk.
     pub fn set_marked(&self, marked: bool) -> Result<(), StoreError> {
+        self.core.expect_deletions(marked);
         self.core.lock.lock().as_mut().map_or(Ok(()), |lock| lock.set_marked(marked))
     }
 

@@ -11,6 +11,7 @@ use crate::clock::now_millis;
 use crate::deletions::{Deletion, Targets};
 use crate::error::StoreError;
 use crate::queue::Queue;
+use crate::record::RecordView;
 use crate::types::TopicPolicy;
 
 impl Core {
@@ -61,10 +62,11 @@ impl Core {
     /// See [`crate::Store::apply_deletion`].
     pub(crate) fn apply_deletion(&self, targets: &Targets, deletion: Deletion) -> Result<(), StoreError> {
         let Some(_change) = self.begin_change() else { return Ok(()) };
-        let is_old = |queue: &Arc<Queue>| match u64::try_from(queue.max_phys()) {
-            Ok(end) => end <= deletion.log_offset,
-            // It has no record, but may begin at the end of its expired ones.
-            Err(_) => queue.max_offset() > 0,
+        let is_before_log = deletion.log_offset <= self.log.range().start;
+        let is_old = |queue: &Arc<Queue>| match queue.has_listed_records() {
+            true => queue.max_phys().cast_unsigned() <= deletion.log_offset,
+            // It begins at the end of expired messages. Compacted ones were copied as of the start of the log.
+            false => queue.max_offset() > 0 && !(queue.is_compacted() && is_before_log),
         };
         let result = self.dispatcher.paused(|| {
             self.deletions.record(targets, deletion, &self.log);
@@ -73,7 +75,31 @@ impl Core {
         });
         self.note_files();
         self.dispatch();
+        targets.topics.iter().map(|topic| self.remove_replaced(topic)).fold(result, Result::and)
+    }
+
+    fn remove_replaced(&self, topic: &str) -> Result<(), StoreError> {
+        self.compaction.as_ref().map_or(Ok(()), |compaction| compaction.remove_replaced(topic))
+    }
+
+    /// See [`crate::Store::set_marked`].
+    pub(crate) fn expect_deletions(&self, are_announced: bool) {
+        self.compaction.iter().for_each(|compaction| compaction.expect_deletions(are_announced));
+    }
+
+    /// See [`crate::Store::clear_compacted_logs`].
+    pub(crate) fn clear_compacted_logs(&self) -> Result<(), StoreError> {
+        let (Some(_change), Some(compaction)) = (self.begin_change(), &self.compaction) else { return Ok(()) };
+        let result = self.dispatcher.paused(|| compaction.clear(&self.queues));
+        self.note_files();
         result
+    }
+
+    /// See [`crate::Store::append_compacted`].
+    pub(crate) fn append_compacted(&self, topic: &str, id: i32, records: &[RecordView<'_>]) -> Result<(), StoreError> {
+        let (Some(_change), Some(compaction)) = (self.begin_change(), &self.compaction) else { return Ok(()) };
+        self.dispatcher.paused(|| compaction.declare(topic, &self.queues))?;
+        compaction.append_copies(&self.queues.get_or_create(topic, id), records)
     }
 
     /// See [`crate::Store::begin_queue_at`].
@@ -143,7 +169,7 @@ impl Core {
         self.retention.forget(topic);
         let compaction = self.compaction.as_ref().filter(|_| !self.queues.has_case_conflict(topic));
         let compacted = compaction.map_or(Ok(()), |compaction| compaction.delete_topic(topic));
-        if let Err(error) = compacted.and(self.queues.delete_topic(topic)) {
+        if let Err(error) = compacted.and(self.remove_replaced(topic)).and(self.queues.delete_topic(topic)) {
             tracing::error!(topic, %error, "the topic is deleted, but some of its files could not be removed");
         }
         self.note_files();

@@ -69,6 +69,14 @@ pub struct AppendLimits {
     pub store_host: SocketAddr,
 }
 
+/// How much of the disk an append may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskSpace {
+    /// Up to `diskSpaceWarningLevelRatio`.
+    BelowWarningLevel,
+    All,
+}
+
 /// Several messages for one queue that become consecutive records.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
@@ -90,11 +98,23 @@ impl CommitLog {
         message: &NewMessage<'_>,
         limits: &AppendLimits,
     ) -> Result<Appended, AppendError> {
+        self.append_using(DiskSpace::BelowWarningLevel, queue, message, limits)
+    }
+
+    /// As [`CommitLog::append`].
+    #[inline]
+    pub(crate) fn append_using(
+        &self,
+        space: DiskSpace,
+        queue: NextOffset<'_>,
+        message: &NewMessage<'_>,
+        limits: &AppendLimits,
+    ) -> Result<Appended, AppendError> {
         let mut record = new_record(queue, message, limits)?;
         record.prepared_transaction_offset = message.prepared_transaction_offset;
         let len = checked_len(&record, limits)?;
 
-        let mut tail = self.lock_tail()?;
+        let mut tail = self.lock_tail(space)?;
         // Half and rolled-back messages are in no queue: they carry 0 and use no offset.
         let in_queue = !matches!(
             message.sys_flag & sys_flag::TRANSACTION,
@@ -150,7 +170,7 @@ impl CommitLog {
             return Err(AppendError::TooLarge { size: batch.common.body.len(), limit: limits.max_body });
         }
 
-        let mut tail = self.lock_tail()?;
+        let mut tail = self.lock_tail(DiskSpace::BelowWarningLevel)?;
         let first = queue.get()?;
         let writer = self.writer_with_room(&mut tail, total)?;
         let phys_offset = writer.end();
@@ -252,7 +272,7 @@ impl CommitLog {
         }
     }
 
-    pub(super) fn lock_tail(&self) -> Result<MutexGuard<'_, Tail>, AppendError> {
+    pub(super) fn lock_tail(&self, space: DiskSpace) -> Result<MutexGuard<'_, Tail>, AppendError> {
         let tail = match self.tail.try_lock_for(SHORT_WAIT) {
             Some(tail) => tail,
             None => self.wait_for_tail()?,
@@ -264,7 +284,7 @@ impl CommitLog {
         if tail.accepts != Accepts::Messages {
             return Err(AppendError::NotWritable("the log is copied from a master"));
         }
-        if self.disk_full.load(Ordering::Relaxed) {
+        if self.disk_full.load(Ordering::Relaxed) && space == DiskSpace::BelowWarningLevel {
             return Err(AppendError::NotWritable("the disk is full"));
         }
         Ok(tail)

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::append::{checked_len, new_record};
 use super::{AppendLimits, CommitLog, NextOffset};
+use crate::commitlog::DiskSpace;
 use crate::error::AppendError;
 use crate::lmq;
 use crate::record::properties::{self, name};
@@ -48,7 +49,7 @@ impl CommitLog {
             sys_flag::TRANSACTION_PREPARED | sys_flag::TRANSACTION_ROLLBACK
         );
 
-        let mut tail = self.lock_tail()?;
+        let mut tail = self.lock_tail(DiskSpace::BelowWarningLevel)?;
         let queue_offset = if in_queue { queue.get()? } else { 0 };
         for next in numbers.also.iter().flatten() {
             NextOffset { next, ..queue }.get()?;

@@ -12,6 +12,7 @@
 
 mod offset_map;
 mod position;
+mod replica;
 mod run;
 mod schedule;
 mod settle;
@@ -55,6 +56,8 @@ pub(crate) struct Compaction {
     positions: Positions,
     /// After a crash, something could not be brought in line with the log.
     needs_check: AtomicBool,
+    /// See [`Compaction::expect_deletions`].
+    expects_deletions: AtomicBool,
     /// Topics with the policy.
     topics: RwLock<HashSet<String>>,
     /// By topic and queue.
@@ -89,6 +92,7 @@ impl Compaction {
             clean,
             last_timestamp,
             needs_check: AtomicBool::new(false),
+            expects_deletions: AtomicBool::new(false),
             topics: RwLock::default(),
             logs: Mutex::default(),
             wakeup: Wakeup::default(),
@@ -235,6 +239,10 @@ impl CompactedLogs for Compaction {
         {
             tracing::error!(topic = queue.topic(), queue = queue.id(), %error, "the compacted log could not be opened: messages of this queue are not compacted until the next start");
         }
+    }
+
+    fn before_restart(&self, queue: &Queue, log_offset: u64) -> Result<(), StoreError> {
+        self.keep_replaced(queue, log_offset)
     }
 
     fn delete(&self, topic: &str, id: i32) -> Result<(), StoreError> {

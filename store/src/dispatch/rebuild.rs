@@ -44,6 +44,10 @@ impl Dispatcher {
                 let state = self.state.lock();
                 match state.copy_entries(log, old, &fresh, &mut next).and_then(|more| match more {
                     true => Ok(true),
+                    // All messages may have expired.
+                    false if fresh.max_offset() == 0 && old.max_offset() > 0 => {
+                        fresh.begin_empty(old.max_offset()).and_then(|()| fresh.flush()).map(|()| false)
+                    }
                     false => fresh.flush().map(|()| false),
                 }) {
                     Ok(true) => {}
@@ -72,7 +76,7 @@ impl State {
             before = old.max_offset(),
             "the queue was deleted and created again: its old entries are deleted"
         );
-        self.queues.recreate(&old)?;
+        self.queues.recreate(&old, phys)?;
         self.recreated.lock().insert(topic.to_owned());
         Ok(())
     }

@@ -9,10 +9,13 @@ use super::files::UnitFiles;
 use super::{Queue, Shared, Writer};
 use crate::error::StoreError;
 use crate::topic_dir;
-use crate::unit::Entry;
+use crate::unit::{Entry, Unit};
 
 /// How many files from the end are looked through; the ones before were complete when the store was last open.
 const FILES_CHECKED: usize = 3;
+
+/// Stands for the expired messages of a batch queue, whose end is that of its last unit.
+const EXPIRED_UNIT: Unit = Unit { phys: 0, size: 1, tags_code: 0 };
 
 impl Queue {
     /// The queue as its directory has it: readable up to the first unit, in the last three files, that was not written.
@@ -212,11 +215,20 @@ impl Queue {
         Ok(())
     }
 
-    /// Lets an empty queue begin at an offset.
+    /// Lets a queue go on at an offset, if it ends before it. A batch queue must never have had an entry.
     pub(crate) fn begin_empty(&self, next: i64) -> Result<(), StoreError> {
+        if self.is_batch() && self.max_offset() == 0 && next > 0 {
+            self.append(&Entry { unit: EXPIRED_UNIT, offset: next - 1, count: 1, store_timestamp: 0 }, true, None)?;
+            return self.correct_min(EXPIRED_UNIT.end());
+        }
         self.files(false)?;
         self.writer.lock().assigned_end = next;
         self.reserve_assigned_offsets()
+    }
+
+    /// Whether the queue has listed a record. [`Queue::begin_empty`] lists none.
+    pub(crate) fn has_listed_records(&self) -> bool {
+        self.max_phys() > EXPIRED_UNIT.end()
     }
 
     /// After the log was dispatched again: keeps assigned offsets reserved whose records are no longer in the log.

@@ -61,6 +61,12 @@ pub(crate) trait CompactedLogs: Send + Sync {
     /// Opens the compacted log of a new queue when the queue belongs to a compaction topic.
     fn attach_to(&self, queue: &Queue);
 
+    /// Called before a queue is deleted because the record at `log_offset` has its offset 0 again.
+    ///
+    /// # Errors
+    /// The disk; the queue must stay.
+    fn before_restart(&self, queue: &Queue, log_offset: u64) -> Result<(), StoreError>;
+
     /// Deletes the compacted log of a queue.
     ///
     /// # Errors

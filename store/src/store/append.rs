@@ -8,7 +8,7 @@ use std::time::Duration;
 use config::MessageStoreConfig;
 
 use super::Store;
-use crate::commitlog::{AppendLimits, Batch, NextOffset, Numbers};
+use crate::commitlog::{AppendLimits, Batch, DiskSpace, NextOffset, Numbers};
 use crate::error::AppendError;
 use crate::lmq;
 use crate::queue::Queue;
@@ -49,6 +49,17 @@ impl Store {
         let config = self.core.options.config.load();
         let limits = AppendLimits { max_body: usize::MAX, long_topics: true, ..self.limits(queue, message, &config)? };
         self.append_within(queue, message, &config, &limits)
+    }
+
+    /// As [`Store::append_again`], for a small record of the broker itself that is neither a batch nor for light
+    /// queues. It may use the disk above `diskSpaceWarningLevelRatio`.
+    ///
+    /// # Errors
+    /// As [`Store::append`].
+    pub fn append_state(&self, queue: &Queue, message: &NewMessage<'_>) -> Result<Appended, AppendError> {
+        let config = self.core.options.config.load();
+        let limits = AppendLimits { max_body: usize::MAX, long_topics: true, ..self.limits(queue, message, &config)? };
+        self.core.log.append_using(DiskSpace::All, next_offset(queue), message, &limits)
     }
 
     #[inline]

@@ -134,12 +134,13 @@ impl QueueTable {
         result.map(|()| true)
     }
 
-    /// Deletes a queue that was deleted and created again on the master. The new queue does not reuse assigned
-    /// offsets.
+    /// Deletes a queue that the master has created again, with the record at `log_offset`. The new queue does not reuse
+    /// assigned offsets.
     ///
     /// # Errors
     /// A file could not be deleted; the queue is removed from the table nevertheless.
-    pub(crate) fn recreate(&self, old: &Queue) -> Result<(), StoreError> {
+    pub(crate) fn recreate(&self, old: &Queue, log_offset: u64) -> Result<(), StoreError> {
+        self.compaction.get().map_or(Ok(()), |compaction| compaction.before_restart(old, log_offset))?;
         let assigned_end = std::mem::take(&mut old.writer.lock().assigned_end);
         let result = self.delete_queue(old);
         if assigned_end > 0 {
