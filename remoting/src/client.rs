@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::command::Command;
+use crate::introduction::Introduction;
 use crate::server::conn::{self, Opening, Shared};
 use crate::server::handle::{CallError, Clock, ConnHandle, ConnShared};
 use crate::server::{Budget, Held, QUEUE_LIMIT_FACTOR, Router, ServerOptions};
@@ -25,6 +26,9 @@ use crate::wire::SerializeType;
 /// A connection is closed when the server's machine accepts no data for so long (`TCP_USER_TIMEOUT`). TCP would
 /// retransmit with a backoff of up to two minutes, so heartbeats would be missing long after a network is repaired.
 const DEFAULT_USER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a server may take for the membership of an [`Introduction`], and again for its lite subscriptions.
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a call to a server failed.
 #[derive(Debug, Error)]
@@ -63,6 +67,7 @@ struct Inner {
     clock: Arc<Clock>,
     /// One slot per address.
     slots: Mutex<HashMap<String, Slot>>,
+    introduction: Option<Arc<Introduction>>,
 }
 
 /// How a client writes its requests, and to whom it sends them.
@@ -104,26 +109,36 @@ pub fn hold(bytes: usize) -> Option<Held> {
 impl Client {
     /// Creates a client. `router` handles requests from servers, such as 905 from the name server.
     pub fn new(router: Option<Arc<Router>>) -> Client {
-        Client::create(router, Arc::default(), DEFAULT_USER_TIMEOUT)
+        Client::create(router, Arc::default(), DEFAULT_USER_TIMEOUT, None)
     }
 
     /// Creates a client that refuses requests from servers.
     pub fn with(options: ClientOptions) -> Client {
-        Client::create(None, Arc::new(options), DEFAULT_USER_TIMEOUT)
+        Client::create(None, Arc::new(options), DEFAULT_USER_TIMEOUT, None)
     }
 
     /// As [`Client::with`], with another `TCP_USER_TIMEOUT` than 5 s. It also runs while the server's receive window is
     /// closed, so large requests to a server that pauses, such as a JVM in a garbage collection, need a longer one.
     pub fn with_user_timeout(options: ClientOptions, user_timeout: Duration) -> Client {
-        Client::create(None, Arc::new(options), user_timeout)
+        Client::create(None, Arc::new(options), user_timeout, None)
     }
 
     /// Creates a client with the same options and its own connections. `router` handles requests from servers.
     pub fn fork(&self, router: Option<Arc<Router>>) -> Client {
-        Client::create(router, self.inner.options.clone(), self.inner.user_timeout)
+        Client::create(router, self.inner.options.clone(), self.inner.user_timeout, self.inner.introduction.clone())
     }
 
-    fn create(router: Option<Arc<Router>>, options: Arc<ClientOptions>, user_timeout: Duration) -> Client {
+    /// As [`Client::fork`], for the requests of one client of a broker. Each connection begins with `introduction`.
+    pub fn fork_for(&self, router: Option<Arc<Router>>, introduction: Arc<Introduction>) -> Client {
+        Client::create(router, self.inner.options.clone(), self.inner.user_timeout, Some(introduction))
+    }
+
+    fn create(
+        router: Option<Arc<Router>>,
+        options: Arc<ClientOptions>,
+        user_timeout: Duration,
+        introduction: Option<Arc<Introduction>>,
+    ) -> Client {
         let defaults = ServerOptions::default();
         let shared = Shared {
             router: router.unwrap_or_default(),
@@ -134,7 +149,9 @@ impl Client {
             tls: None,
         };
         let (shared, clock) = (Arc::new(shared), Arc::default());
-        Client { inner: Arc::new(Inner { shared, options, user_timeout, clock, slots: Mutex::default() }) }
+        Client {
+            inner: Arc::new(Inner { shared, options, user_timeout, clock, slots: Mutex::default(), introduction }),
+        }
     }
 
     /// Sends a request to `addr` (`host:port`) and waits for the answer, whatever its code.
@@ -170,6 +187,14 @@ impl Client {
         self.sign(&mut command);
         self.connection(addr, timeout).await?.push(&command);
         Ok(())
+    }
+
+    /// Opens the connection to `addr` unless it is open.
+    ///
+    /// # Errors
+    /// It cannot be opened within `timeout`.
+    pub async fn connect(&self, addr: &str, timeout: Duration) -> Result<(), ClientError> {
+        self.connection(addr, timeout).await.map(drop)
     }
 
     /// Closes all connections; a later call opens new ones.
@@ -228,8 +253,50 @@ impl Client {
         if let Some(session) = session {
             conn.0.encrypt_with(session);
         }
-        tokio::spawn(conn::Task::new(reader, conn.clone(), inner.shared.clone(), opening));
+        let task = conn::Task::new(reader, conn.clone(), inner.shared.clone(), opening);
+        let Some(introduction) = &inner.introduction else {
+            tokio::spawn(task);
+            return Ok(conn);
+        };
+        let notified = introduction.clone();
+        tokio::spawn(async move {
+            task.await;
+            notified.disconnected.notify_one();
+        });
+        let mut unfinished = CloseOnDrop(Some(conn.clone()));
+        self.introduce(&conn, introduction).await.map_err(io::Error::other)?;
+        unfinished.0 = None;
         Ok(conn)
+    }
+
+    /// A rejection is no error: the client's own requests will get it too.
+    async fn introduce(&self, conn: &ConnHandle, introduction: &Introduction) -> Result<(), CallError> {
+        let send = async |requests: Vec<Arc<Command>>| {
+            let deadline = Instant::now() + INTRODUCTION_TIMEOUT;
+            for request in requests {
+                let mut request = Command::clone(&request);
+                self.sign(&mut request);
+                conn.call(request, deadline.saturating_duration_since(Instant::now())).await?;
+            }
+            Ok(())
+        };
+        let version = introduction.version();
+        send(introduction.membership()).await?;
+        if let Err(CallError::Closed) = send(introduction.lite_changes()).await {
+            return Err(CallError::Closed);
+        }
+        if version != introduction.version() {
+            send(introduction.membership()).await?;
+        }
+        Ok(())
+    }
+}
+
+struct CloseOnDrop(Option<ConnHandle>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.iter().for_each(ConnHandle::close);
     }
 }
 

@@ -15,6 +15,20 @@ pub const HANDOVER_QUERY: &str = "handoverQuery";
 pub const HANDOVER_REQUESTED: &str = "handoverRequested";
 /// A field of [`GetReplicaInfo`]: the epoch of the master that is ready for that election. The response follows it.
 pub const HANDOVER_READY: &str = "handoverReady";
+/// A field beside [`HANDOVER_READY`]: the ids of the replicas that have the master's whole log, separated by commas.
+pub const HANDOVER_REPLICAS: &str = "handoverReplicas";
+/// A field of the response to [`GetReplicaInfo`]: the replicas without heartbeats as `ID@ADDRESS`, separated by commas.
+pub const DEAD_REPLICAS: &str = "deadReplicas";
+/// A field of [`ElectMaster`] that Java does not have: `true` elects a replica that may lack acknowledged messages.
+pub const FORCE_ELECTION: &str = "force";
+/// A field of [`AlterSyncStateSet`] that Java does not have: the end of the master's log.
+pub const LOG_END: &str = "maxOffset";
+/// A field of the response to GET_REPLICA_STATE, which also has those of a heartbeat: the start of the log.
+pub const LOG_START: &str = "minOffset";
+/// A field of a heartbeat that Java does not have: `true` while the disk is too full for sends.
+pub const DISK_FULL: &str = "diskFull";
+/// A field of a heartbeat that Java does not have. An all-ack master sends `minInSyncReplicas` while it has fewer.
+pub const REQUIRED_REPLICAS: &str = "requiredReplicas";
 
 header! {
     /// CONTROLLER_ALTER_SYNC_STATE_SET (1001): a master reports its in-sync replicas in the body.

@@ -4,6 +4,12 @@ use std::borrow::Cow;
 
 use crate::header;
 
+/// A field of [`RegisterBroker`] that Java does not have: the address that topic routes show in place of the master's.
+/// GET_BROKER_RUNTIME_INFO has an entry of the same name.
+pub const REPLICA_GROUP_ADDRESS: &str = "replicaGroupAddress";
+/// A field of [`GetRouteInfo`] that Java does not have: `true` asks for the master's own address.
+pub const REAL_ADDRESSES: &str = "realAddresses";
+
 header! {
     /// REGISTER_BROKER (103): the topics are the body.
     pub struct RegisterBroker<'a> {

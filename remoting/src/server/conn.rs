@@ -100,6 +100,10 @@ pub(crate) struct Task {
 /// The closing hook is called even after a panic in a handler.
 impl Drop for Task {
     fn drop(&mut self) {
+        if self.shared.router.resets_on_crash {
+            // An orderly close delivers what was written.
+            let _ = socket2::SockRef::from(self.reader.as_ref()).set_linger(None);
+        }
         self.conn.0.finish();
         if let Some(closed) = &self.shared.router.closed {
             closed(&self.conn);

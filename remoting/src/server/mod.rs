@@ -167,7 +167,8 @@ impl Server {
 
     fn serve(&self, socket: TcpStream, peer: SocketAddr, tasks: &TaskTracker) {
         let Ok(local) = socket.local_addr() else { return };
-        if socket.set_nodelay(true).is_err() {
+        if socket.set_nodelay(true).is_err() || self.shared.router.resets_on_crash && socket.set_zero_linger().is_err()
+        {
             return;
         }
         let (reader, writer) = socket.into_split();

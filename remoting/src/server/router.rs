@@ -183,6 +183,7 @@ pub struct Router {
     small: Vec<Option<Entry>>,
     large: HashMap<i32, Entry>,
     timed: bool,
+    pub(crate) resets_on_crash: bool,
     pub(crate) go_away: GoAway,
     pub(crate) gate: Option<Arc<Gate>>,
     pub(crate) batch_end: Option<Arc<dyn Fn() + Send + Sync>>,
@@ -215,6 +216,12 @@ impl Router {
     /// Creates an empty table, which answers every code with REQUEST_CODE_NOT_SUPPORTED.
     pub fn new() -> Router {
         Router::default()
+    }
+
+    /// Makes the system reset the accepted connections if this process dies (`SO_LINGER` 0). Java's 4.x clients fail their
+    /// pending requests only then, and otherwise wait for the timeouts.
+    pub fn reset_connections_on_crash(&mut self) {
+        self.resets_on_crash = true;
     }
 
     /// Measures the duration of every request for the metrics exporter. Call it before the first
