@@ -5,6 +5,7 @@ use std::fmt;
 use futures_util::future::join_all;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::route::{BrokerData, TopicRouteData};
+use remoting::header::REAL_ADDRESSES;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
 
@@ -116,12 +117,21 @@ impl Admin {
         self.call_name_server_json(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await
     }
 
-    /// Returns the route of a topic.
+    /// Returns the route of a topic, with the brokers' own addresses.
     ///
     /// # Errors
     /// [`Error::NotFound`] if no broker has registered the topic.
     pub async fn route(&self, topic: &str) -> Result<TopicRouteData, Error> {
-        let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
+        self.ask_route(topic, Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field(REAL_ADDRESSES, true)).await
+    }
+
+    /// As [`Admin::route`], but as clients get it: with `replicaGroupAddress` in place of a master's address.
+    pub async fn client_route(&self, topic: &str) -> Result<TopicRouteData, Error> {
+        self.ask_route(topic, Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC)).await
+    }
+
+    async fn ask_route(&self, topic: &str, request: Command) -> Result<TopicRouteData, Error> {
+        let request = request.field("topic", topic);
         self.call_name_server_json(request).await.map_err(|error| match error.code() {
             Some(ResponseCode::TOPIC_NOT_EXIST) => Error::NotFound(format!("topic {topic}")),
             _ => error,

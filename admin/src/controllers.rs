@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use remoting::body::elect_master::ElectMasterBody;
 use remoting::body::fastjson;
 use remoting::body::replicas_info::{BrokerReplicasInfo, ReplicasInfo};
-use remoting::header::{CleanControllerBrokerData, ElectMaster};
+use remoting::header::{CleanControllerBrokerData, ElectMaster, FORCE_ELECTION};
 use remoting::{Command, RequestCode};
 use serde::Serialize;
 
@@ -94,7 +94,7 @@ impl Admin {
         Ok(groups.replicas_info_table)
     }
 
-    /// Makes a replica the master of its group.
+    /// Makes a replica the master of its group. FerroMQ's controllers reject one that is behind.
     pub async fn elect_master(
         &self,
         controller: &str,
@@ -102,14 +102,21 @@ impl Admin {
         broker_name: &str,
         broker_id: i64,
     ) -> Result<Election, Error> {
-        let header = ElectMaster {
-            cluster_name: cluster.into(),
-            broker_name: broker_name.into(),
-            broker_id,
-            designate_elect: true,
-            ..ElectMaster::default()
-        };
-        let request = Command::request(RequestCode::CONTROLLER_ELECT_MASTER).header(&header);
+        self.elect(controller, election_request(cluster, broker_name, broker_id)).await
+    }
+
+    /// As [`Admin::elect_master`], even if the replica may lack acknowledged messages, which are then lost.
+    pub async fn force_elect_master(
+        &self,
+        controller: &str,
+        cluster: &str,
+        broker_name: &str,
+        broker_id: i64,
+    ) -> Result<Election, Error> {
+        self.elect(controller, election_request(cluster, broker_name, broker_id).field(FORCE_ELECTION, true)).await
+    }
+
+    async fn elect(&self, controller: &str, request: Command) -> Result<Election, Error> {
         let response = self.call(&self.leader(controller).await?, request).await?;
         // The election has taken effect, so an unreadable body must not look like a failure.
         let body: ElectMasterBody = fastjson::from_slice(&response.body).unwrap_or_default();
@@ -148,4 +155,10 @@ impl Admin {
         let leader = self.controller_metadata(controller).await?.leader_address.filter(|leader| !leader.is_empty());
         leader.ok_or_else(|| Error::Failed(format!("the controller {controller} knows no leader")))
     }
+}
+
+fn election_request(cluster: &str, broker_name: &str, broker_id: i64) -> Command {
+    let (cluster_name, broker_name) = (cluster.into(), broker_name.into());
+    let header = ElectMaster { cluster_name, broker_name, broker_id, designate_elect: true, ..ElectMaster::default() };
+    Command::request(RequestCode::CONTROLLER_ELECT_MASTER).header(&header)
 }

@@ -241,6 +241,8 @@ causes! {
     DeadLetters = "dead-letters", "Dead letters";
     /// A broker has found corrupt data on its disk.
     CorruptData = "corrupt-data", "Corrupt data";
+    /// The controllers know a replica that does not run.
+    DeadReplica = "dead-replica", "Dead replica";
 }
 
 impl Serialize for Cause {

@@ -57,6 +57,16 @@ pub struct LogReport {
     pub confirmed: i64,
 }
 
+/// Why a broker cannot accept writes as a master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WriteBlock {
+    DiskFull,
+    /// It is the master, and fewer than `required` in-sync replicas, including itself, are connected.
+    TooFewReplicas {
+        required: usize,
+    },
+}
+
 /// The last heartbeat of a broker.
 struct Last {
     /// The id of the connection; `None` after it has closed.
@@ -70,6 +80,8 @@ struct Last {
     status: Option<LogStatus>,
     /// The epoch of the broker's log and its confirm offset, the highest that it has reported.
     confirmed: (i32, i64),
+    /// With the time of the first heartbeat in a row that has reported it.
+    write_block: Option<(WriteBlock, Instant)>,
 }
 
 impl Last {
@@ -124,10 +136,30 @@ impl Heartbeats {
         let confirmed = (progress.epoch, log.map_or(0, |log| log.confirmed));
         let confirmed = before.map_or(confirmed, |last| last.confirmed.max(confirmed));
         let (address, status) = (address.to_owned(), log.map(|log| log.status));
+        let write_block = before.filter(|last| last.link == Some(link)).and_then(|last| last.write_block);
+        let (link, is_outdated) = (Some(link), false);
         brokers.insert(
             id,
-            Last { link: Some(link), address, at: now, timeout, progress, is_outdated: false, status, confirmed },
+            Last { link, address, at: now, timeout, progress, is_outdated, status, confirmed, write_block },
         );
+    }
+
+    /// Adds to the last heartbeat, if that came on `link`.
+    pub(crate) fn set_write_block(&self, broker_name: &str, id: i64, link: u64, block: Option<WriteBlock>) {
+        let mut table = self.table.lock();
+        let last = table.last.get_mut(broker_name).and_then(|brokers| brokers.get_mut(&id));
+        if let Some(last) = last.filter(|last| last.link == Some(link) && last.write_block.map(|it| it.0) != block) {
+            last.write_block = block.map(|block| (block, last.at));
+        }
+    }
+
+    /// Returns the brokers of a group that cannot accept writes, and for how long they have reported it.
+    pub(crate) fn write_blocks(&self, broker_name: &str) -> BTreeMap<i64, (WriteBlock, Duration)> {
+        let table = self.table.lock();
+        let brokers = table.last.get(broker_name).into_iter().flatten();
+        let block =
+            |last: &Last| last.write_block.map(|(block, since)| (block, last.at.saturating_duration_since(since)));
+        brokers.filter_map(|(id, last)| Some((*id, block(last)?))).collect()
     }
 
     /// Returns what the FerroMQ brokers of a group have last reported about their logs.

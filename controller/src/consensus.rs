@@ -7,7 +7,7 @@ use std::time::Instant;
 use remoting::{Buckets, Histogram, Reply, ResponseCode};
 use serde::{Deserialize, Serialize};
 
-use crate::groups::{Answer, Command, Entry, FormerMembers, Groups};
+use crate::groups::{AbsentReplicas, Answer, Command, Entry, FormerMembers, Groups};
 use crate::raft::{Machine, Node, SubmitError};
 
 /// The version of the snapshots that this program writes.
@@ -20,6 +20,8 @@ struct Snapshot<G> {
     groups: G,
     #[serde(default)]
     former_members: FormerMembers,
+    #[serde(default)]
+    absent_replicas: AbsentReplicas,
 }
 
 /// A snapshot of any version.
@@ -43,7 +45,8 @@ impl Machine for Groups {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        json(&Snapshot { version: SNAPSHOT_VERSION, groups: self, former_members: self.1.clone() })
+        let (former_members, absent_replicas) = (self.1.clone(), self.2.clone());
+        json(&Snapshot { version: SNAPSHOT_VERSION, groups: self, former_members, absent_replicas })
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
@@ -56,7 +59,7 @@ impl Machine for Groups {
         }
         let snapshot: Snapshot<Groups> = serde_json::from_slice(snapshot).map_err(damaged)?;
         *self = snapshot.groups;
-        self.1 = snapshot.former_members;
+        (self.1, self.2) = (snapshot.former_members, snapshot.absent_replicas);
         Ok(())
     }
 }

@@ -1,5 +1,7 @@
 //! Holds elections: when a request asks for one, and when the master of a group dies.
 
+mod planned;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,22 +12,21 @@ use remoting::client::Client;
 use remoting::{Reply, ResponseCode};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-use tokio_util::sync::DropGuard;
+
+pub(crate) use planned::IfBehind;
 
 use crate::alive::Heartbeats;
 use crate::consensus::Consensus;
 use crate::elect::Alive;
 use crate::groups::{Answer, ElectMaster, Group};
 use crate::notify;
+use crate::survey::Survey;
 
 /// If the task that watches masters wakes up this much too late, the process was suspended and got no heartbeats.
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// Pause before the next look at a group whose replicas in sync have not reported.
 const WAIT: Duration = Duration::from_secs(1);
-
-/// How long an election waits for the master. `mqadmin` gives up after three seconds.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who wants an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ pub struct Elections {
     pub config: Arc<Live<ControllerConfig>>,
     /// Connections to brokers.
     pub client: Client,
-    /// Woken when a broker's connection has closed.
+    /// Woken when a broker's connection has closed, or a broker cannot accept writes.
     pub lost: Arc<Notify>,
     /// Number of elections by broker name and result, which has Java's name.
     pub results: Arc<Mutex<BTreeMap<(String, &'static str), u64>>>,
@@ -62,43 +63,15 @@ impl Elections {
         Elections { groups, heartbeats, config, client, lost: Arc::default(), results: Arc::default() }
     }
 
-    /// Holds an administrator's election for the replica `id`, after the master's handover.
-    ///
-    /// # Errors
-    /// As for [`Elections::hold`].
-    pub(crate) async fn hold_after_handover(&self, broker_name: &str, id: i64) -> Result<Answer, Reply> {
-        let _decided = self.await_handover(broker_name, id).await;
-        self.hold(broker_name, Asker::Admin(id)).await
-    }
-
-    /// Dropping the result tells the master that the election is decided.
-    async fn await_handover(&self, broker_name: &str, id: i64) -> Option<DropGuard> {
-        let group = self.groups.peek(|groups| groups.get(broker_name).cloned()).filter(|_| self.groups.is_leader())?;
-        let alive = self.heartbeats.of(&group, Instant::now());
-        let responds = |id: &i64| alive.heard.contains_key(id) && !alive.silent.contains(id);
-        let master = group.master.filter(|master| *master != id && responds(master))?;
-        // The brokers that report the status of their log know the procedure.
-        let can_hand_over = self.heartbeats.logs(broker_name).contains_key(&master);
-        // An election that will fail does not disturb the master.
-        if !can_hand_over || !responds(&id) || !group.sync_state_set.contains(&id) {
-            return None;
-        }
-        let handover = self.heartbeats.handovers.begin(&group);
-        let decided = handover.decided.clone().drop_guard();
-        notify::tell_master(&self.client, &group, &alive);
-        if tokio::time::timeout(HANDOVER_TIMEOUT, handover.ready.cancelled()).await.is_err() {
-            tracing::warn!(broker_name, "the master has not handed over in time: electing without it");
-            handover.ready.cancel();
-        }
-        Some(decided)
-    }
-
     /// Holds an election, and tells the brokers of the group if it has a new master.
     ///
     /// # Errors
     /// The answer to the request, as for [`Consensus::submit`].
     pub async fn hold(&self, broker_name: &str, asker: Asker) -> Result<Answer, Reply> {
-        let alive = self.alive(broker_name).await?;
+        let alive = match self.groups.read(|groups| groups.get(broker_name).cloned()).await? {
+            Some(group) => self.candidates(&group).await,
+            None => Alive::default(),
+        };
         let config = self.config.load_full();
         let command = ElectMaster {
             broker_name: broker_name.to_owned(),
@@ -130,6 +103,26 @@ impl Elections {
         Ok(answer)
     }
 
+    /// Returns which replicas are alive, with their current state if the group needs a master.
+    async fn candidates(&self, group: &Group) -> Alive {
+        let alive = self.heartbeats.of(group, Instant::now());
+        if group.master.is_some_and(|master| alive.may_live(master)) {
+            return alive;
+        }
+        let survey = self.survey(group, &alive).await;
+        // Brokers may have died or come back meanwhile.
+        let mut alive = self.heartbeats.of(group, Instant::now());
+        survey.apply(&mut alive);
+        alive
+    }
+
+    /// Asks the FerroMQ brokers, unless there is no choice.
+    async fn survey(&self, group: &Group, alive: &Alive) -> Survey {
+        let logs = self.heartbeats.logs(&group.name);
+        let ids = alive.heard.keys().copied().filter(|id| logs.contains_key(id) && alive.heard.len() > 1);
+        Survey::of(&self.client, group, ids).await
+    }
+
     /// Returns which replicas of a group are alive, for a command. It needs the newest list of replicas: one that is
     /// missing there would count as dead.
     ///
@@ -140,10 +133,10 @@ impl Elections {
         Ok(self.groups.read(|groups| groups.get(broker_name).map(alive)).await?.unwrap_or_default())
     }
 
-    /// Replaces dead masters, for as long as this controller leads.
+    /// Replaces masters that are dead or cannot accept writes, for as long as this controller leads.
     pub async fn watch(self) {
         let mut leader = self.groups.node().leader();
-        let mut longest_nap = Duration::MAX;
+        let (mut longest_nap, mut attempts) = (Duration::MAX, planned::Attempts::new());
         loop {
             let before = Instant::now();
             let nap = self.until_next_look(before).min(longest_nap);
@@ -158,6 +151,9 @@ impl Elections {
                 self.heartbeats.listen_again(now);
             }
             let waits = self.groups.is_leader() && self.replace_dead_masters(now).await;
+            if self.groups.is_leader() {
+                self.replace_blocked_masters(&mut attempts, Instant::now());
+            }
             longest_nap = if waits { WAIT } else { Duration::MAX };
         }
     }

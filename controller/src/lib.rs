@@ -4,7 +4,7 @@
 //! to all of them, and learn their role.
 //!
 //! - [`handlers`] has one file per request;
-//! - [`elections`] replaces dead masters and tells the brokers;
+//! - [`elections`] replaces masters and tells the brokers, after a `survey` of the candidates;
 //! - `restore` rebuilds lost groups from the running brokers, which `unregistered` collects;
 //! - [`alive`] knows which brokers are alive;
 //! - [`consensus`] carries out changes on all controllers;
@@ -27,6 +27,7 @@ mod notify;
 pub mod peers;
 pub mod raft;
 mod restore;
+mod survey;
 mod unregistered;
 
 use std::net::SocketAddr;

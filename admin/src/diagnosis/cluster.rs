@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use remoting::header::DEAD_REPLICAS;
+
 use super::corruption::corrupt_data;
 use super::units::{bytes, counted, duration, percent};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
@@ -24,12 +26,23 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
                 disk(broker, thresholds),
                 corrupt_data(broker),
                 replicas(broker, members),
+                dead_replicas(broker),
                 incomplete(broker, snapshot),
             ];
             findings.extend(checks.into_iter().flatten());
         }
     }
     findings
+}
+
+fn dead_replicas(master: &BrokerState) -> Option<Finding> {
+    let dead = master.runtime.as_ref()?.table.get(DEAD_REPLICAS)?.split(',').filter_map(|entry| entry.split_once('@'));
+    let dead: Vec<_> = dead.map(|(id, address)| format!("Replica {id} at {address} sends no heartbeats.")).collect();
+    let summary = format!("The controllers miss {} of its group.", counted(dead.len() as u64, "replica"));
+    Some(about(master, Cause::DeadReplica, Severity::Warning, summary).evidence(dead).advice(
+        "Start it. If it was replaced, remove its id with `mqadmin cleanBrokerMetadata`: after a power loss, an \
+         election may wait for it.",
+    ))
 }
 
 fn name_servers(snapshot: &Snapshot) -> Vec<Finding> {

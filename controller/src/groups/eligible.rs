@@ -3,7 +3,8 @@
 //! - **Former members.** A new master is alone in the set. A FerroMQ master confirms nothing before the response to its
 //!   first request for a set, so the replicas that were electable with it stay electable until that request.
 //! - **Incomplete logs.** A replica that may have lost confirmed messages is elected only when no complete candidate is
-//!   alive, and every replica has reported its log. The longest log then has all that any disk has.
+//!   alive, and every replica has reported its log or is known to have no more (`absent`). The longest log then has
+//!   all that any disk has.
 //!
 //! Only the leader applies these rules. It logs its decision as a command that earlier releases apply with the same
 //! result, so the state of a quorum of mixed releases does not depend on [`FormerMembers`].
@@ -14,6 +15,7 @@ use remoting::ResponseCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::absent::Absence;
 use super::{AlterSyncStateSet, Answer, Command, ElectMaster, Group, Groups, RegisterBroker};
 use crate::elect::{self, Ballot, Outcome};
 
@@ -47,7 +49,7 @@ pub struct Entry {
     context: Context,
 }
 
-/// What the leader adds to an election.
+/// What the leader adds to an election or a request for a set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Context {
@@ -55,6 +57,8 @@ struct Context {
     provisional: BTreeSet<i64>,
     /// The epochs of master and set for which the leader has chosen the master.
     epochs: Option<(i32, i32)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    absence: Option<Absence>,
 }
 
 impl From<Command> for Entry {
@@ -68,7 +72,7 @@ impl Entry {
     pub(crate) fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let mut json = serde_json::to_value(&self.command)?;
         if self.context != Context::default()
-            && let Some(Value::Object(fields)) = json.get_mut("ElectMaster")
+            && let Some(Value::Object(fields)) = json.as_object_mut().and_then(|json| json.values_mut().next())
         {
             fields.insert(CONTEXT_FIELD.to_owned(), serde_json::to_value(&self.context)?);
         }
@@ -79,7 +83,7 @@ impl Entry {
     pub(crate) fn decode(bytes: &[u8]) -> serde_json::Result<Entry> {
         let command = serde_json::from_slice(bytes)?;
         let json: Value = serde_json::from_slice(bytes)?;
-        let context = json.get("ElectMaster").and_then(|fields| fields.get(CONTEXT_FIELD));
+        let context = json.as_object().and_then(|json| json.values().next()?.get(CONTEXT_FIELD));
         Ok(Entry { command, context: context.map(Context::deserialize).transpose()?.unwrap_or_default() })
     }
 }
@@ -100,7 +104,7 @@ impl Groups {
     /// # Errors
     /// The response to an election that changes nothing.
     pub fn plan_election(&self, election: ElectMaster, logs: &BTreeMap<i64, LogStatus>) -> Result<Entry, Box<Answer>> {
-        let mut context = Context { provisional: logs.keys().copied().collect(), epochs: None };
+        let mut context = Context { provisional: logs.keys().copied().collect(), ..Context::default() };
         let chosen = match self.get(&election.broker_name) {
             Some(group) => self.choose(group, &election, logs)?.map(|master| (group, master)),
             None => None,
@@ -150,7 +154,14 @@ impl Groups {
             Outcome::Nobody if incomplete.is_empty() => return Ok(None),
             Outcome::Nobody => {
                 let is_missing = |id: &&i64| !alive.heard.contains_key(id) || alive.silent.contains(id);
-                let missing: Vec<_> = group.replicas.keys().filter(is_missing).collect();
+                // A log with a later epoch belongs to another group.
+                let is_foreign = |id: &i64| alive.heard.get(id).is_some_and(|log| log.epoch > group.master_epoch);
+                let is_covered = |id: &i64| {
+                    let mut present = alive.heard.iter().filter(|(other, _)| !is_missing(other) && !is_foreign(other));
+                    present.any(|(_, log)| self.2.is_covered_by(&group.name, *id, log))
+                };
+                let awaited = |id: &&i64| is_missing(id) && (alive.heard.contains_key(id) || !is_covered(id));
+                let missing: Vec<_> = group.replicas.keys().filter(awaited).collect();
                 if !election.unclean && designated.is_some() {
                     return Err(failed("the broker is not an in-sync replica with a complete log".to_owned()));
                 }
@@ -160,9 +171,8 @@ impl Groups {
                          still have. Start those, or remove them with `mqadmin cleanBrokerMetadata`"
                     )));
                 }
-                // A log with a later epoch belongs to another group.
-                let is_foreign = |id: &i64| alive.heard.get(id).is_some_and(|log| log.epoch > group.master_epoch);
-                best_of(&group.replicas.keys().copied().filter(|id| !is_foreign(id)).collect())
+                let is_candidate = |id: &i64| !is_foreign(id) && (alive.heard.contains_key(id) || !is_covered(id));
+                best_of(&group.replicas.keys().copied().filter(is_candidate).collect())
             }
             outcome => outcome,
         };
@@ -184,6 +194,13 @@ impl Groups {
         Command::AlterSyncStateSet(request).into()
     }
 
+    /// As [`Groups::plan_set`], for a master that has reported the end of its log.
+    pub(crate) fn plan_set_at(&self, request: AlterSyncStateSet, log_end: Option<i64>) -> Entry {
+        let absence =
+            self.get(&request.broker_name).zip(log_end).map(|(group, end)| Absence::new(group, &request, end));
+        Entry { context: Context { absence, ..Context::default() }, ..self.plan_set(request) }
+    }
+
     /// Applies an entry of the log, see [`Groups::apply`].
     pub fn apply_entry(&mut self, entry: Entry) -> Answer {
         let Entry { command, context } = entry;
@@ -193,14 +210,26 @@ impl Groups {
                 if self.get(&request.broker_name).is_some_and(|group| request.is_for_present_set(group)) {
                     self.1.0.remove(&request.broker_name);
                 }
-                request.apply(self)
+                let answer = request.apply(self);
+                if let Some(group) = answer.group.as_ref().filter(|_| answer.is_done()) {
+                    self.2.update(&group.name, context.absence);
+                }
+                answer
             }
             Command::ApplyBrokerId(command) => command.apply(self),
-            Command::RegisterBroker(command) => command.apply(self),
+            Command::RegisterBroker(command) => {
+                self.2.retain(|name, id| (name, id) != (&command.broker_name, command.id));
+                command.apply(self)
+            }
             Command::CleanBrokerData(command) => command.apply(self),
             Command::Import(command) => command.apply(self),
         };
-        let Groups(groups, FormerMembers(former)) = self;
+        let Groups(groups, FormerMembers(former), absent) = self;
+        absent.retain(|name, id| {
+            groups
+                .get(name)
+                .is_some_and(|group| group.replicas.contains_key(&id) && !group.sync_state_set.contains(&id))
+        });
         former.retain(|name, former| {
             let group = groups.get(name).filter(|group| group.sync_state_set_epoch == former.set_epoch);
             former.ids.retain(|id| group.is_some_and(|group| group.replicas.contains_key(id)));

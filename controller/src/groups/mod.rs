@@ -10,6 +10,7 @@
 //! The effect of a logged command never changes, because controllers of several releases apply one log. `eligible` has
 //! the rules by which the leader chooses the command.
 
+mod absent;
 mod alter_sync_state_set;
 mod apply_broker_id;
 mod clean_broker_data;
@@ -26,6 +27,7 @@ use remoting::ResponseCode;
 use remoting::body::sync_state::SyncStateSet;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use absent::AbsentReplicas;
 pub use alter_sync_state_set::AlterSyncStateSet;
 pub use apply_broker_id::ApplyBrokerId;
 pub use clean_broker_data::CleanBrokerData;
@@ -53,7 +55,11 @@ pub(crate) const MAX_EPOCH: i32 = 1_000_000_000;
 /// All groups, by the broker name that their replicas share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Groups(BTreeMap<String, Group>, #[serde(skip)] pub(crate) FormerMembers);
+pub struct Groups(
+    BTreeMap<String, Group>,
+    #[serde(skip)] pub(crate) FormerMembers,
+    #[serde(skip)] pub(crate) AbsentReplicas,
+);
 
 /// The brokers with one broker name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -36,6 +36,7 @@ impl Handler for Alter {
         let (elections, broker_name) = (self.elections.clone(), broker_name.into_owned());
         let (master, master_epoch) = (request.master_broker_id.unwrap_or(-1), request.master_epoch.unwrap_or(0));
         let number = cx.request().fields.get(header::REQUEST_NUMBER).and_then(|number| number.to_cow().parse().ok());
+        let log_end = cx.request().fields.get(header::LOG_END).and_then(|end| end.to_cow().parse().ok());
         later(async move {
             let command = AlterSyncStateSet {
                 alive: elections.alive(&broker_name).await?,
@@ -46,7 +47,7 @@ impl Handler for Alter {
                 set_epoch: set.sync_state_set_epoch,
                 number,
             };
-            let entry = elections.groups.peek(|groups| groups.plan_set(command));
+            let entry = elections.groups.peek(|groups| groups.plan_set_at(command, log_end));
             let answer = elections.groups.submit_entry(&entry).await?;
             let changed = answer.group.as_ref();
             let epoch = changed.map_or(0, |group| group.sync_state_set_epoch);

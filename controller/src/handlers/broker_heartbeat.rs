@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use remoting::header::{self, Empty};
+use remoting::header::{self, DISK_FULL, Empty, REQUIRED_REPLICAS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{FieldError, Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender};
-use crate::alive::{Beat, DEFAULT_TIMEOUT, Heartbeats, LogReport};
-use crate::consensus::Consensus;
+use crate::alive::{Beat, DEFAULT_TIMEOUT, LogReport, WriteBlock};
 use crate::elect::Progress;
+use crate::elections::Elections;
 use crate::groups::LogStatus;
 use crate::unregistered::Broker;
 
@@ -21,24 +21,19 @@ pub(super) const ROUTE: Route = Route {
     code: RequestCode::BROKER_HEARTBEAT,
     sender: Sender::Broker,
     lane: Lane::Inline,
-    create: |services| {
-        let elections = &services.elections;
-        Arc::new(BrokerHeartbeat { groups: elections.groups.clone(), heartbeats: elections.heartbeats.clone() })
-    },
+    create: |services| Arc::new(BrokerHeartbeat(services.elections.clone())),
 };
 
-struct BrokerHeartbeat {
-    groups: Consensus,
-    heartbeats: Arc<Heartbeats>,
-}
+struct BrokerHeartbeat(Elections);
 
 impl Handler for BrokerHeartbeat {
     type Request<'a> = header::BrokerHeartbeat<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let Some(id) = request.broker_id else { return invalid().into() };
+        let Elections { groups, heartbeats, lost, .. } = &self.0;
         let name = request.broker_name.as_deref().unwrap_or_default();
-        if self.groups.peek(|groups| groups.has(name, id)) {
+        if groups.peek(|groups| groups.has(name, id)) {
             let default = Progress::default();
             let progress = Progress {
                 epoch: request.epoch.unwrap_or(default.epoch),
@@ -50,9 +45,14 @@ impl Handler for BrokerHeartbeat {
             let beat = Beat { link: cx.conn().id(), address: &request.broker_addr, timeout, progress };
             let confirmed = request.confirm_offset.unwrap_or(0);
             let log = log_status(cx).map(|status| LogReport { status, confirmed });
-            self.heartbeats.beat_with(name, id, beat, log, Instant::now());
+            heartbeats.beat_with(name, id, beat, log, Instant::now());
+            let block = write_block(cx);
+            heartbeats.set_write_block(name, id, beat.link, block);
+            if block.is_some() {
+                lost.notify_one();
+            }
         } else {
-            self.heartbeats.unregistered.record(name, Broker::from_heartbeat(id, &request), Instant::now());
+            heartbeats.unregistered.record(name, Broker::from_heartbeat(id, &request), Instant::now());
         }
         cx.write(ResponseCode::SUCCESS, Some("Heart beat success"), &Empty, &[])
     }
@@ -66,6 +66,14 @@ impl Handler for BrokerHeartbeat {
 pub(super) fn log_status(cx: &Cx<'_>) -> Option<LogStatus> {
     let is_complete = cx.request().fields.get(LOG_COMPLETE)?.to_cow() == "true";
     Some(if is_complete { LogStatus::Complete } else { LogStatus::Incomplete })
+}
+
+fn write_block(cx: &Cx<'_>) -> Option<WriteBlock> {
+    let field = |name| cx.request().fields.get(name).map(|value| value.to_cow());
+    match field(REQUIRED_REPLICAS).and_then(|required| required.parse().ok()) {
+        Some(required) => Some(WriteBlock::TooFewReplicas { required }),
+        None => (field(DISK_FULL)? == "true").then_some(WriteBlock::DiskFull),
+    }
 }
 
 fn invalid() -> Reply {

@@ -13,7 +13,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender, later, reply};
-use crate::elections::{Asker, Elections};
+use crate::elections::{Asker, Elections, IfBehind};
 use crate::groups::Group;
 
 pub(super) const ROUTE: Route = Route {
@@ -46,10 +46,12 @@ impl Handler for ElectMaster {
             (false, -1) => Asker::Controller,
             (false, id) => Asker::Broker(id),
         };
+        let is_forced = cx.request().fields.get(header::FORCE_ELECTION).is_some_and(|value| value.to_cow() == "true");
+        let if_behind = if is_forced { IfBehind::Elect } else { IfBehind::Reject };
         let (elections, broker_name) = (self.elections.clone(), request.broker_name.into_owned());
         later(async move {
             let answer = match asker {
-                Asker::Admin(id) => elections.hold_after_handover(&broker_name, id).await?,
+                Asker::Admin(id) => elections.hold_for(&broker_name, id, if_behind).await?,
                 _ => elections.hold(&broker_name, asker).await?,
             };
             let reply = reply(&answer);

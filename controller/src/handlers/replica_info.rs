@@ -2,8 +2,12 @@
 //! request also carries a master's part of a handover.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use remoting::header::{GetReplicaInfo, GetReplicaInfoResponse, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REQUESTED};
+use remoting::header::{
+    DEAD_REPLICAS, GetReplicaInfo, GetReplicaInfoResponse, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REPLICAS,
+    HANDOVER_REQUESTED,
+};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -30,9 +34,10 @@ impl Handler for ReplicaInfo {
         let field = |name| cx.request().fields.get(name).map(|value| value.to_cow());
         let asker = field(HANDOVER_QUERY).and_then(|epoch| epoch.parse().ok());
         let ready = field(HANDOVER_READY).and_then(|epoch| epoch.parse().ok());
+        let replicas = field(HANDOVER_REPLICAS).map(|ids| ids.split(',').filter_map(|id| id.parse().ok()).collect());
         later(async move {
             if let Some(epoch) = ready {
-                heartbeats.handovers.ready(&broker_name, epoch).await;
+                heartbeats.handovers.ready(&broker_name, epoch, replicas).await;
             }
             let Some(group) = groups.read(|groups| groups.get(&broker_name).cloned()).await? else {
                 let code = ResponseCode::CONTROLLER_BROKER_METADATA_NOT_EXIST;
@@ -43,7 +48,13 @@ impl Handler for ReplicaInfo {
                 master_address: group.master_address().map(Into::into),
                 master_epoch: Some(group.master_epoch),
             };
-            let reply = Reply::ok().header(&header).body(set_of(&group)?);
+            let mut reply = Reply::ok().header(&header).body(set_of(&group)?);
+            let alive = heartbeats.of(&group, Instant::now());
+            let dead = group.replicas.iter().filter(|(id, _)| asker.is_some() && !alive.may_live(**id));
+            let dead: Vec<_> = dead.map(|(id, replica)| format!("{id}@{}", replica.address)).collect();
+            if !dead.is_empty() {
+                reply = reply.field(DEAD_REPLICAS, dead.join(","));
+            }
             let is_requested = asker.is_some_and(|epoch| heartbeats.handovers.is_requested(&broker_name, epoch));
             Ok(if is_requested { reply.field(HANDOVER_REQUESTED, true) } else { reply })
         })

@@ -62,12 +62,17 @@ pub(super) const ELECT_MASTER: Command =
             Opt::value("b", "brokerId", "the replica's id, as getSyncStateSet shows it").required(),
             BROKER_NAME,
             CLUSTER.required(),
+            Opt::flag("f", "force", "also elects a replica that is behind; the messages that it lacks are lost"),
         ],
     );
 
 async fn elect(context: &Context) -> Result<(), Failure> {
     let (cluster, name, id) = (context.required("c")?, context.required("bn")?, context.parse_required("b")?);
-    let election = context.admin()?.elect_master(context.required("a")?, cluster, name, id).await?;
+    let (admin, controller) = (context.admin()?, context.required("a")?);
+    let election = match context.has("f") {
+        true => admin.force_elect_master(controller, cluster, name, id).await?,
+        false => admin.elect_master(controller, cluster, name, id).await?,
+    };
     context.emit(&election, |out| {
         outln!(out, "\n#ClusterName\t{cluster}\n#BrokerName\t{name}");
         outln!(out, "#BrokerMasterAddr\t{}", nullable(election.master_address.as_ref()));

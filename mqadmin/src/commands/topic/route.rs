@@ -14,7 +14,7 @@ pub(super) const TOPIC_ROUTE: Command =
     .options(&[TOPIC, Opt::flag("l", "list", "prints a table")]);
 
 async fn route(context: &Context) -> Result<(), Failure> {
-    let route = context.admin()?.route(context.required("t")?).await?;
+    let route = context.admin()?.client_route(context.required("t")?).await?;
     let pretty = java::pretty_json(&JavaRoute::new(&route))?;
     context.emit(&route, |out| if context.has("l") { table(out, &route) } else { outln!(out, "{pretty}") })
 }
