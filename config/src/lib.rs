@@ -39,6 +39,7 @@ mod proxy;
 pub mod registry;
 pub mod remote_update;
 pub mod replace;
+mod replica_group;
 pub mod secret;
 pub mod setup;
 pub mod spelling;
@@ -64,6 +65,7 @@ pub use netty_server::NettyServerConfig;
 pub use protection::{ProtectionConfig, QuotaConfig};
 pub use proxy::{ProxyConfig, ProxyMode, ProxySetup};
 pub use registry::{BadValue, Config, Effect, Key, dump};
+pub use replica_group::{HostPort, ReplicaGroupConfig};
 pub use setup::{BrokerSetup, ControllerSetup, NamesrvSetup, SetupError};
 pub use tls::TlsConfig;
 pub use unsupported::Unsupported;
@@ -83,6 +85,7 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         ProtectionConfig::keys(),
         QuotaConfig::keys(),
         ConsoleConfig::keys(),
+        ReplicaGroupConfig::keys(),
         TlsConfig::keys(),
     ];
     tables.into_iter().flatten()

@@ -9,7 +9,7 @@ use crate::properties::{Properties, SyntaxError};
 use crate::registry::{Config, Effect};
 use crate::secret;
 use crate::unsupported::{self, Unsupported};
-use crate::{AuthConfig, BrokerConfig, ConsoleConfig, MessageStoreConfig, ProtectionConfig};
+use crate::{AuthConfig, BrokerConfig, ConsoleConfig, MessageStoreConfig, ProtectionConfig, ReplicaGroupConfig};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -102,7 +102,8 @@ fn is_control(char: char) -> bool {
 /// Whether a key says who may send requests, or what is encrypted. A server reads these keys at its start only, so an
 /// update would report a protection that is not there, or open the server at the next start.
 fn is_protection(key: &str) -> bool {
-    let known = [AuthConfig::key(key), ProtectionConfig::key(key), ConsoleConfig::key(key)];
+    let known =
+        [AuthConfig::key(key), ProtectionConfig::key(key), ConsoleConfig::key(key), ReplicaGroupConfig::key(key)];
     matches!(key, "aclEnable" | "useTLS")
         || key.starts_with("tls.")
         || known.into_iter().flatten().any(|key| key.effect == Effect::Static)

@@ -13,7 +13,7 @@ use crate::registry::Config;
 use crate::unsupported::{self, Unsupported};
 use crate::{
     AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig,
-    ProtectionConfig, QuotaConfig, TlsConfig,
+    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -78,9 +78,9 @@ impl BrokerSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            // Only validated here; `ConsoleConfig::from_properties` returns the values.
-            let mut console = ConsoleConfig::default();
-            let mut targets: [&mut dyn Target; 9] = [
+            // Only validated here; their `from_properties` return the values.
+            let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
+            let mut targets: [&mut dyn Target; 10] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -90,6 +90,7 @@ impl BrokerSetup {
                 &mut setup.quotas,
                 &mut setup.tls,
                 &mut console,
+                &mut replica_group,
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             setup.file = Some(path.to_owned());
@@ -202,7 +203,20 @@ impl BrokerSetup {
         let mut asked = listed(&self.properties);
         let structs: [&dyn Target; 4] = [&self.broker, &self.netty_client, &self.store, &self.auth];
         structs.into_iter().for_each(|values| values.merge_into(&mut asked));
+        if let Some(value) = self.replica_group_address().filter(|_| !self.broker.enable_controller_mode) {
+            return Err(Unsupported::Value {
+                key: crate::replica_group::ADDRESS_KEY,
+                value,
+                reason: "without controllers, replicas do not forward requests to their master",
+                remedy: "set enableControllerMode=true, or remove the key",
+            });
+        }
         unsupported::check_start(asked, Some(&self.store.root_dir()))
+    }
+
+    /// `replicaGroupAddress`, if the file sets it.
+    pub fn replica_group_address(&self) -> Option<String> {
+        ReplicaGroupConfig::from_properties(&self.properties).ok()?.address().map(str::to_owned)
     }
 
     /// Returns what `-p` prints, or with only the important keys what `-m` prints. Both have Java's lists; `-p`

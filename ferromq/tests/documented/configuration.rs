@@ -1,8 +1,8 @@
 //! Generates the tables of `docs/configuration.md` from the key tables of the crate `config`.
 
 use config::{
-    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamesrvSetup, ProxyConfig, environment,
-    unsupported,
+    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamesrvSetup, ProxyConfig, ReplicaGroupConfig,
+    environment, unsupported,
 };
 
 use crate::page;
@@ -98,7 +98,8 @@ fn unsupported_table() -> String {
 #[test]
 fn the_configuration_reference_is_current() {
     let (setup, controller_setup) = (BrokerSetup::default(), ControllerSetup::default());
-    let (broker, store, auth) = (rows(&setup.broker), rows(&setup.store), rows(&setup.auth));
+    let (broker, store, auth) =
+        ([rows(&setup.broker), rows(&ReplicaGroupConfig::default())].concat(), rows(&setup.store), rows(&setup.auth));
     let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
     let namesrv = rows(&NamesrvSetup::default().namesrv);
     let controller = [rows(&controller_setup.controller), rows(&controller_setup.jraft)].concat();

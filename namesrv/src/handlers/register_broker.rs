@@ -4,11 +4,12 @@
 //! parsing the body. A small body is parsed in place. A large body, or one that has to wait for another
 //! registration, is parsed and applied on a blocking thread, so that it does not delay route queries.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{Live, NamesrvConfig};
 use remoting::body::register::{self, RegisterBrokerBody};
-use remoting::header::{self, RegisterBrokerResponse};
+use remoting::header::{self, REPLICA_GROUP_ADDRESS, RegisterBrokerResponse};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 use tokio::sync::Semaphore;
@@ -83,12 +84,13 @@ impl Handler for RegisterBroker {
             acting_master: request.enable_acting_master,
             link: Link::new(cx.conn()),
         };
+        let group_address = cx.request().fields.get(REPLICA_GROUP_ADDRESS).map(|address| address.to_cow());
         let routes = &self.registrar.routes;
         let claim = Claim::of(body, volatile.clone(), request.body_crc32);
         if let (Some(peek), Some(claim)) = (&peek, &claim)
             && let Some(registered) = routes.refresh_claimed(&registration, &peek.version, claim)
         {
-            return self.registrar.reply(registered).into();
+            return self.registrar.accept(&registration, group_address.as_deref(), registered).into();
         }
         let (fingerprint, crc) = Fingerprint::of(body, volatile);
         // 0 means that the broker computed no checksum.
@@ -104,23 +106,23 @@ impl Handler for RegisterBroker {
         if let (Some(peek), None) = (&peek, &claim)
             && let Some(registered) = routes.refresh(&registration, &peek.version, fingerprint)
         {
-            return self.registrar.reply(registered).into();
+            return self.registrar.accept(&registration, group_address.as_deref(), registered).into();
         }
         let format = Format { compressed: request.compressed, version, fingerprint };
         let small = if request.compressed { SMALL_COMPRESSED } else { SMALL };
         if body.len() <= small && !routes.is_busy() {
-            return self.registrar.apply(&registration, body, format).into();
+            return self.registrar.apply(&registration, group_address.as_deref(), body, format).into();
         }
         let Some(held) = cx.hold(body.len()) else {
             return Reply::error(ResponseCode::SYSTEM_BUSY, "too many registrations wait").into();
         };
         let body = body.to_vec();
-        let owned = OwnedRegistration::of(&registration);
+        let (owned, group_address) = (OwnedRegistration::of(&registration), group_address.map(Cow::into_owned));
         let (registrar, permits) = (self.registrar.clone(), self.permits.clone());
         Outcome::Later(Box::pin(async move {
             let _permit = permits.acquire().await;
             let task = tokio::task::spawn_blocking(move || {
-                let reply = registrar.apply(&owned.borrow(), &body, format);
+                let reply = registrar.apply(&owned.borrow(), group_address.as_deref(), &body, format);
                 drop((body, held));
                 reply
             });
@@ -130,7 +132,13 @@ impl Handler for RegisterBroker {
 }
 
 impl Registrar {
-    fn apply(&self, registration: &Registration<'_>, body: &[u8], format: Format) -> Reply {
+    fn apply(
+        &self,
+        registration: &Registration<'_>,
+        group_address: Option<&str>,
+        body: &[u8],
+        format: Format,
+    ) -> Reply {
         let body = match RegisterBrokerBody::read(body, format.compressed, format.version) {
             Ok(body) => body,
             Err(error) => {
@@ -150,12 +158,13 @@ impl Registrar {
         let delete_missing = config.delete_topic_with_broker_registration;
         let notify = config.notify_min_broker_id_changed;
         match self.routes.register(registration, body, format.fingerprint, delete_missing, notify) {
-            Ok(registered) => self.reply(registered),
+            Ok(registered) => self.accept(registration, group_address, registered),
             Err(refused) => Reply::error(ResponseCode::SYSTEM_ERROR, refused.to_string()),
         }
     }
 
-    fn reply(&self, registered: Registered) -> Reply {
+    fn accept(&self, registration: &Registration<'_>, group_address: Option<&str>, registered: Registered) -> Reply {
+        self.routes.set_group_address(registration, group_address);
         let header = RegisterBrokerResponse {
             ha_server_addr: registered.ha_addr.map(Into::into),
             master_addr: registered.master_addr.map(Into::into),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use config::{Live, NamesrvConfig};
 use remoting::body::fastjson;
 use remoting::fields::FieldError;
-use remoting::header::{self, Empty};
+use remoting::header::{self, Empty, REAL_ADDRESSES};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -59,6 +59,14 @@ impl Handler for GetRouteInfo {
             };
         }
         let standard = cx.request().version >= V4_9_4 || request.accept_standard_json_only.unwrap_or(false);
+        if cx.request().fields.get(REAL_ADDRESSES).is_some_and(|value| value.to_cow() == "true") {
+            let route = self.routes.route_with_real_addresses(&request.topic, rules);
+            return match route.map(|it| if standard { fastjson::to_vec_standard(&it) } else { fastjson::to_vec(&it) }) {
+                Some(Ok(body)) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
+                Some(Err(error)) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),
+                None => no_route(&request.topic).into(),
+            };
+        }
         match self.routes.encoded_route(&request.topic, rules, standard) {
             Some(body) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
             None => no_route(&request.topic).into(),

@@ -25,6 +25,14 @@ pub struct RouteRules {
     pub order: bool,
 }
 
+/// What a route has as id 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MasterAddress {
+    /// `replicaGroupAddress` if the group has one, even while there is no master.
+    OfGroup,
+    Real,
+}
+
 impl Routes {
     /// Returns the encoded route of a topic; `None` if there is none.
     ///
@@ -50,16 +58,22 @@ impl Routes {
 
     /// Returns the route of a topic; `None` if there is none.
     pub fn route(&self, topic: &str, rules: RouteRules) -> Option<TopicRouteData> {
-        self.build(&*self.topics.find(topic)?, topic, rules)
+        self.build(&*self.topics.find(topic)?, topic, rules, MasterAddress::OfGroup)
+    }
+
+    /// As [`Routes::route`], without `replicaGroupAddress`.
+    pub(crate) fn route_with_real_addresses(&self, topic: &str, rules: RouteRules) -> Option<TopicRouteData> {
+        self.build(&*self.topics.find(topic)?, topic, rules, MasterAddress::Real)
     }
 
     fn encode(&self, entry: &Topic, topic: &str, rules: RouteRules, standard: bool) -> Option<Bytes> {
-        let route = self.build(entry, topic, rules)?;
+        let route = self.build(entry, topic, rules, MasterAddress::OfGroup)?;
         let encoded = if standard { fastjson::to_vec_standard(&route) } else { fastjson::to_vec(&route) };
         encoded.inspect_err(|error| tracing::error!(topic, %error, "a route cannot be encoded")).ok().map(Bytes::from)
     }
 
-    fn build(&self, entry: &Topic, topic: &str, rules: RouteRules) -> Option<TopicRouteData> {
+    fn build(&self, entry: &Topic, topic: &str, rules: RouteRules, master: MasterAddress) -> Option<TopicRouteData> {
+        let shows_groups = master == MasterAddress::OfGroup && !topic.starts_with(SYNC_MEMBER_PREFIX);
         let brokers = self.brokers.load();
         let mut route = TopicRouteData { queue_datas: entry.queues.clone(), ..TopicRouteData::default() };
         for queue in &entry.queues {
@@ -69,7 +83,11 @@ impl Routes {
                     route.filter_server_table.insert(addr.clone(), filters.clone());
                 }
             }
-            route.broker_datas.push(broker.data(&queue.broker_name));
+            let mut data = broker.data(&queue.broker_name);
+            if let Some(address) = brokers.group_address(broker).filter(|_| shows_groups) {
+                data.broker_addrs.insert(MASTER_ID, address.clone());
+            }
+            route.broker_datas.push(data);
         }
         if route.broker_datas.is_empty() {
             return None;

@@ -71,6 +71,8 @@ pub struct Brokers {
     pub clusters: BTreeMap<String, BTreeSet<String>>,
     /// Filter servers of the instances that have some.
     pub filters: HashMap<Instance, Vec<String>>,
+    /// `replicaGroupAddress` of the instances that have one.
+    pub(super) group_addresses: HashMap<Instance, String>,
     /// The cached answer to GET_BROKER_CLUSTER_INFO.
     cluster_info: OnceLock<Bytes>,
 }
@@ -83,7 +85,20 @@ impl Brokers {
 
     /// Whether both snapshots have the same content.
     pub fn same(&self, other: &Brokers) -> bool {
-        self.by_name == other.by_name && self.clusters == other.clusters && self.filters == other.filters
+        self.by_name == other.by_name
+            && self.clusters == other.clusters
+            && self.filters == other.filters
+            && self.group_addresses == other.group_addresses
+    }
+
+    /// The address that clients use for the master of a group. The master decides; without one, any replica that has one.
+    pub(super) fn group_address(&self, broker: &Broker) -> Option<&String> {
+        let of = |addr: &String| self.group_addresses.get(&Instance::new(&broker.cluster, addr));
+        match broker.addrs.get(&MASTER_ID) {
+            _ if self.group_addresses.is_empty() => None,
+            Some(master) => of(master),
+            None => broker.addrs.values().find_map(of),
+        }
     }
 
     /// Returns the broker of that name for a change.

@@ -272,6 +272,20 @@ impl Routes {
         if left_out == 0 { Ok(registered) } else { Err(Refused::Topics(left_out)) }
     }
 
+    /// Sets the `replicaGroupAddress` of an instance whose registration was accepted.
+    pub(crate) fn set_group_address(&self, registration: &Registration<'_>, address: Option<&str>) {
+        let (instance, address) = (registration.instance(), address.filter(|address| address.len() <= MAX_TEXT));
+        if self.brokers.load().group_addresses.get(&instance).map(String::as_str) == address {
+            return;
+        }
+        let _members = self.writer.lock();
+        let mut brokers = self.brokers.load().edit();
+        brokers.group_addresses.remove(&instance);
+        brokers.group_addresses.extend(address.map(|address| (instance, address.to_owned())));
+        brokers.group_addresses.retain(|instance, _| self.live.find(instance).is_some());
+        self.publish(brokers);
+    }
+
     /// Whether a registration needs a place and there is none.
     fn is_full(&self, brokers: &Brokers, registration: &Registration<'_>) -> bool {
         let in_cluster = brokers.clusters.get(registration.cluster).is_some_and(|all| all.contains(registration.name));

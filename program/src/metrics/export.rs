@@ -18,6 +18,10 @@ pub trait Exported: Send + Sync + 'static {
     fn why_unhealthy(&self) -> Vec<&'static str>;
     /// Returns the reasons for which the server does not serve.
     fn why_not_ready(&self) -> Vec<&'static str>;
+    /// Returns the reasons for which a load balancer should prefer another broker of the replica group.
+    fn why_not_master(&self) -> Vec<&'static str> {
+        vec!["this is not a broker"]
+    }
 
     /// Adds all metrics; none by default. May block.
     ///

@@ -121,6 +121,7 @@ fn respond<S: Exported>(path: &str, server: Option<Arc<S>>, scrapes: &Arc<Semaph
         ("/health", Some(server)) => server.why_unhealthy(),
         (_, None) => vec![S::STARTING],
         ("/ready", Some(server)) => server.why_not_ready(),
+        ("/master", Some(server)) => server.why_not_master(),
         (_, Some(server)) => match Arc::clone(scrapes).try_acquire_owned() {
             Ok(permit) => return metrics(server, permit),
             Err(_) => vec!["too many clients read the metrics"],
