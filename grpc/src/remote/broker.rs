@@ -8,7 +8,7 @@ use config::ProxyConfig;
 use remoting::client::Client;
 use remoting::header::{SendMessageV2, SendRequest};
 use remoting::server::{Outcome, Router};
-use remoting::{Command, RequestCode};
+use remoting::{Command, Introduction, RequestCode};
 use store::record::MessageId;
 
 use super::link::{Link, Target};
@@ -42,7 +42,7 @@ impl RemoteBroker {
     pub(super) fn new(config: &Arc<ProxyConfig>, target: Target, template: &Client) -> RemoteBroker {
         let links = 0..count(config.rocketmq_mq_client_num).min(MAX_LINKS);
         RemoteBroker {
-            links: links.map(|_| Arc::new(Link::new(target.clone(), template, None))).collect(),
+            links: links.map(|_| Arc::new(Link::shared(target.clone(), template))).collect(),
             target,
             template: template.clone(),
             renewals: Renewals::new(config.clone()),
@@ -151,9 +151,15 @@ impl Broker for RemoteBroker {
 
     fn connect(&self, caller: &Caller, inbox: Arc<dyn Inbox>) -> Arc<dyn Connection> {
         let (mut router, name) = (Router::new(), self.name().clone());
-        router.set_gate(move |_, request| Some(Outcome::Later(inbox.clone().handle(name.clone(), request.into()))));
+        let introduction = Arc::<Introduction>::default();
+        let noted = introduction.clone();
+        router.set_gate(move |_, request| {
+            let request = Command::from(request);
+            noted.note(&request);
+            Some(Outcome::Later(inbox.clone().handle(name.clone(), request)))
+        });
         Arc::new(ClientConnection {
-            link: Link::new(self.target.clone(), &self.template, Some(Arc::new(router))),
+            link: Link::of_client(self.target.clone(), &self.template, Arc::new(router), introduction),
             presence: self.renewals.connect(caller.client_id().unwrap_or_default()),
         })
     }

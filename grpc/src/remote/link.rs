@@ -1,16 +1,18 @@
 //! A connection to the master of a broker name, which follows failovers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use remoting::client::Client;
+use remoting::client::{Client, ClientError};
+use remoting::server::Router;
 use remoting::wire::FLAG_RESPONSE;
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, Introduction, LongPoll, Reply, RequestCode, ResponseCode};
 use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::locator::Locator;
-use super::unreachable;
+use super::{REQUEST_TIMEOUT, unreachable};
 use crate::backend::{Connection, Pending};
 use crate::proto::Code;
 use crate::{Caller, Error};
@@ -22,6 +24,10 @@ const MAX_BYTES_IN_FLIGHT: usize = 2 * MAX_REQUEST_BYTES;
 const LARGE_REQUEST_BYTES: usize = 16 << 10;
 /// The JSON escape of a control character has this length.
 const MAX_ESCAPE_BYTES: usize = 6;
+
+/// The pauses between attempts to reconnect for a client double from the first to the second.
+const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(50);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// Responses of a broker that has lost a topic, a permission or its role.
 const STALE_ROUTE: [ResponseCode; 5] = [
@@ -43,17 +49,44 @@ pub(super) struct Target {
 
 /// One connection to the master of a broker name. It opens on demand, and closes when it is dropped.
 pub struct Link {
+    peer: Arc<Peer>,
+    in_flight: Semaphore,
+    /// `None` unless the link is that of one client.
+    introduction: Option<Arc<Introduction>>,
+    reconnector: OnceLock<AbortOnDropHandle<()>>,
+}
+
+struct Peer {
     target: Target,
     /// The last address, and the client that is connected to it.
     current: Mutex<(String, Client)>,
-    router: Option<Arc<remoting::server::Router>>,
-    in_flight: Semaphore,
+    router: Option<Arc<Router>>,
 }
 
 impl Link {
-    pub(super) fn new(target: Target, template: &Client, router: Option<Arc<remoting::server::Router>>) -> Link {
-        let current = Mutex::new((String::new(), template.fork(router.clone())));
-        Link { target, current, router, in_flight: Semaphore::new(MAX_BYTES_IN_FLIGHT) }
+    /// A link that clients share.
+    pub(super) fn shared(target: Target, template: &Client) -> Link {
+        Link::new(target, template.fork(None), None, None)
+    }
+
+    /// The link of one client. Each master gets to know the client, even while it sends nothing.
+    pub(super) fn of_client(
+        target: Target,
+        template: &Client,
+        router: Arc<Router>,
+        introduction: Arc<Introduction>,
+    ) -> Link {
+        Link::new(target, template.fork_for(None, introduction.clone()), Some(router), Some(introduction))
+    }
+
+    fn new(
+        target: Target,
+        client: Client,
+        router: Option<Arc<Router>>,
+        introduction: Option<Arc<Introduction>>,
+    ) -> Link {
+        let peer = Arc::new(Peer { target, current: Mutex::new((String::new(), client)), router });
+        Link { peer, in_flight: Semaphore::new(MAX_BYTES_IN_FLIGHT), introduction, reconnector: OnceLock::new() }
     }
 
     /// Sends a request, and returns the response whatever its code; an empty success for a one-way request.
@@ -70,23 +103,78 @@ impl Link {
             ..LARGE_REQUEST_BYTES => None,
             _ => self.in_flight.acquire_many(bytes as u32).await.ok(),
         };
-        let Target { name, address, locator } = &self.target;
-        let address = match address {
+        let topic = request.get("topic").or_else(|| request.get("b")).map(str::to_owned);
+        let (code, poll) = (RequestCode(request.code), LongPoll::of(&request));
+        let lite_change = Introduction::is_lite_change(code).then(|| request.clone());
+        let connected = self.peer.connect(timeout).await;
+        if let Some(introduction) = self.introduction.as_ref().filter(|_| Introduction::is_membership(code)) {
+            introduction.keep_membership(&request);
+            let reconnect = || self.peer.clone().reconnect(introduction.clone());
+            self.reconnector.get_or_init(|| AbortOnDropHandle::new(tokio::spawn(reconnect())));
+        }
+        let result = match connected? {
+            (address, client) if request.is_oneway() => {
+                client.oneway(&address, request, timeout).await.map(|()| response(Reply::ok()))
+            }
+            (address, client) => client.call(&address, request, timeout).await,
+        };
+        if !result.as_ref().is_ok_and(|response| !STALE_ROUTE.contains(&ResponseCode(response.code))) {
+            self.peer.target.locator.invalidate(topic.as_deref());
+        }
+        if let (Some(introduction), Some(change), Ok(Command { code: 0, .. })) =
+            (&self.introduction, lite_change, &result)
+        {
+            introduction.keep_lite_change(&change);
+        }
+        match (result, poll) {
+            (Err(ClientError::Broken(_)), Some(poll)) => Ok(response(poll.empty_response())),
+            (result, _) => result.map_err(unreachable),
+        }
+    }
+}
+
+fn response(Reply { code, fields, .. }: Reply) -> Command {
+    Command { flag: FLAG_RESPONSE, fields, ..Command::request(RequestCode(code)) }
+}
+
+impl Peer {
+    /// If the master is down, another replica holds requests until there is a new one, and forwards them.
+    async fn connect(&self, timeout: Duration) -> Result<(String, Client), Error> {
+        let Target { name, address: fixed, locator } = &self.target;
+        let connect = async |address: String| {
+            let client = self.client(&address);
+            match client.connect(&address, timeout).await {
+                Ok(()) => Ok((address, client)),
+                Err(error) => {
+                    locator.invalidate(None);
+                    Err(error)
+                }
+            }
+        };
+        let address = match fixed {
             Some(address) => address.to_string(),
             None => locator.address(name).await?,
         };
-        let client = self.client(&address);
-        let topic = request.get("topic").or_else(|| request.get("b")).map(str::to_owned);
-        let result = if request.is_oneway() {
-            let success = Command { flag: FLAG_RESPONSE, ..Command::request(RequestCode(ResponseCode::SUCCESS.0)) };
-            client.oneway(&address, request, timeout).await.map(|()| success)
-        } else {
-            client.call(&address, request, timeout).await
-        };
-        if !result.as_ref().is_ok_and(|response| !STALE_ROUTE.contains(&ResponseCode(response.code))) {
-            locator.invalidate(topic.as_deref());
+        let result = connect(address).await;
+        if let (Err(ClientError::Connect { addr, .. }), None) = (&result, fixed)
+            && let Some(other) = Box::pin(locator.other_address(name, addr)).await
+        {
+            return Box::pin(connect(other)).await.map_err(unreachable);
         }
         result.map_err(unreachable)
+    }
+
+    /// Replaces each connection that breaks, as long as the client sends heartbeats.
+    async fn reconnect(self: Arc<Self>, introduction: Arc<Introduction>) {
+        loop {
+            let mut delay = MIN_RECONNECT_DELAY;
+            while introduction.is_current() && self.connect(REQUEST_TIMEOUT).await.is_err() {
+                tokio::time::sleep(delay).await;
+                delay = MAX_RECONNECT_DELAY.min(delay * 2);
+            }
+            // A broker that closes each connection at once gets no more than one in this time.
+            tokio::join!(tokio::time::sleep(MAX_RECONNECT_DELAY), introduction.disconnected());
+        }
     }
 
     /// The connection to a former master closes when its last request ends.

@@ -72,6 +72,12 @@ impl Locator {
         find(self.brokers().await?).ok_or_else(unknown)
     }
 
+    /// The address of the master or the replica with the lowest id, leaving out one that is unreachable.
+    pub(super) async fn other_address(self: &Arc<Self>, broker: &str, unreachable: &str) -> Option<String> {
+        let cluster = self.brokers().await.ok()?;
+        cluster.broker_addr_table.get(broker)?.broker_addrs.values().find(|address| *address != unreachable).cloned()
+    }
+
     pub(super) async fn route(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicRouteData>, Error> {
         let load = || {
             let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);

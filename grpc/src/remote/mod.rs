@@ -32,6 +32,7 @@ use remoting::body::route::TopicRouteData;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::body::topic::TopicConfig;
 use remoting::client::{Client, ClientError, ClientOptions};
+use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use tokio::task::JoinSet;
@@ -87,7 +88,25 @@ struct Shared {
     routes: Cache<(Arc<TopicRouteData>, Arc<TopicRoute>)>,
     types: Cache<TopicType>,
     groups: Cache<Arc<SubscriptionGroupConfig>>,
-    grpc_ports: Option<Cache<Option<u16>>>,
+    grpc_ports: Option<Cache<GrpcEndpoint>>,
+}
+
+/// What a master reports about its gRPC service.
+#[derive(Clone)]
+struct GrpcEndpoint {
+    port: Option<u16>,
+    /// `replicaGroupAddress`, which serves gRPC on its own port.
+    group_address: Option<String>,
+}
+
+impl GrpcEndpoint {
+    /// Java's name servers do not show the address of the group.
+    fn port_in(&self, route: &BrokerRoute) -> Option<u16> {
+        match self.group_address.as_ref().filter(|address| route.addresses.get(&0) == Some(address)) {
+            Some(address) => address.rsplit_once(':')?.1.parse().ok(),
+            None => self.port,
+        }
+    }
 }
 
 impl Remote {
@@ -138,10 +157,11 @@ impl Remote {
         let mut lookups = JoinSet::new();
         for (index, broker) in brokers.iter().enumerate().filter(|_| self.0.grpc_ports.is_some()) {
             let (remote, name) = (self.clone(), broker.name.clone());
-            lookups.spawn(tokio::time::timeout(MAX_PORT_WAIT, async move { (index, remote.grpc_port(name).await) }));
+            lookups
+                .spawn(tokio::time::timeout(MAX_PORT_WAIT, async move { (index, remote.grpc_endpoint(name).await) }));
         }
-        for (index, port) in lookups.join_all().await.into_iter().flatten() {
-            brokers[index].grpc_port = port;
+        for (index, endpoint) in lookups.join_all().await.into_iter().flatten() {
+            brokers[index].grpc_port = endpoint.and_then(|endpoint| endpoint.port_in(&brokers[index]));
         }
         brokers
     }
@@ -158,9 +178,10 @@ impl Remote {
         broker
     }
 
-    /// Creates a separate connection to a broker. `router` handles the broker's requests.
+    /// Creates one client's connection to a broker. `router` handles the broker's requests. The client's last heartbeat is
+    /// repeated after a failover.
     pub fn link(&self, broker: Arc<str>, router: Arc<Router>) -> Link {
-        Link::new(self.target(broker), &self.0.template, Some(router))
+        Link::of_client(self.target(broker), &self.0.template, router, Arc::default())
     }
 
     /// Sends a request to one broker after another until `accept` takes a response. The brokers are those of `topic`,
@@ -220,15 +241,17 @@ impl Remote {
         Ok(self.0.brokers.write().entry(name.into()).or_insert_with(create).clone())
     }
 
-    async fn grpc_port(&self, broker: Arc<str>) -> Option<u16> {
+    async fn grpc_endpoint(&self, broker: Arc<str>) -> Option<GrpcEndpoint> {
         let (remote, name) = (self.clone(), broker.clone());
         let load = || async move {
             let response = remote.request(&name, Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await?;
             let info =
                 Error::check(response).ok().and_then(|response| fastjson::from_slice::<KvTable>(&response.body).ok());
-            Ok(info.and_then(|info| info.table.get("grpcPort")?.parse().ok()))
+            let mut table = info.unwrap_or_default().table;
+            let port = table.get("grpcPort").and_then(|port| port.parse().ok());
+            Ok(GrpcEndpoint { port, group_address: table.remove(REPLICA_GROUP_ADDRESS) })
         };
-        self.0.grpc_ports.as_ref()?.get(&broker, load).await.ok().flatten()
+        self.0.grpc_ports.as_ref()?.get(&broker, load).await.ok()
     }
 
     async fn load_type(self, topic: String) -> Result<TopicType, LoadError> {
@@ -306,6 +329,11 @@ fn seconds(value: i32) -> Duration {
 
 fn count(value: i32) -> usize {
     usize::try_from(value).unwrap_or(0).max(1)
+}
+
+/// Whether a request has failed before it was sent, because no connection to its broker could be opened.
+pub fn is_connect_error(error: &Error) -> bool {
+    error.code == Code::InternalServerError && error.message.starts_with("cannot connect to ")
 }
 
 fn unreachable(error: ClientError) -> Error {
