@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
 use config::{BrokerConfig, Live};
-use parking_lot::RwLock;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
@@ -22,8 +22,8 @@ use crate::tables::attributes::{self, AttributeError};
 use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
-use crate::tables::replicated::{ChangedKeys, Replicated};
-use crate::tables::saved_table::{SavedTable, encode};
+use crate::tables::replicated::{Replicated, ReplicatedTable};
+use crate::tables::saved_table::{Change, SavedTable, encode};
 
 /// The bit of `forbiddenTable` that forbids reading.
 const READ_BIT: u32 = 2;
@@ -33,8 +33,9 @@ const FORMER_READ_BIT: u32 = 0;
 /// All consumer groups of the broker.
 pub struct Groups {
     config: Arc<Live<BrokerConfig>>,
-    table: RwLock<Table>,
-    file: SavedTable,
+    table: ReplicatedTable<Group>,
+    /// False as long as no topic was ever forbidden, which saves pulls a lookup.
+    has_forbidden: AtomicBool,
     /// With `enableLmq` every group with the prefix of light queues exists without an entry in the table.
     light: bool,
     /// The number of groups from which on clients create no more.
@@ -43,15 +44,14 @@ pub struct Groups {
     /// For the names of retry and dead-letter topics.
     case_rule: CaseRule,
     store: OnceLock<Weak<Store>>,
-    changed_keys: ChangedKeys,
 }
 
+/// What the table has under a name. Topics can be forbidden to a group that does not exist.
 #[derive(Default)]
-struct Table {
-    groups: HashMap<String, Arc<SubscriptionGroupConfig>>,
-    /// Forbidden topics of each group, as bits; see [`READ_BIT`].
-    forbidden: BTreeMap<String, BTreeMap<String, i32>>,
-    version: DataVersion,
+pub(crate) struct Group {
+    settings: Option<Arc<SubscriptionGroupConfig>>,
+    /// Bits by topic; see [`READ_BIT`].
+    forbidden: BTreeMap<String, i32>,
 }
 
 impl Groups {
@@ -64,23 +64,21 @@ impl Groups {
         let loaded = file
             .load_or_refuse::<SubscriptionGroupTable>()?
             .unwrap_or_else(|| SubscriptionGroupTable { data_version: DataVersion::new(), ..Default::default() });
-        let mut table = Table { forbidden: loaded.forbidden_table, version: loaded.data_version, ..Table::default() };
+        let (version, has_forbidden) = (loaded.data_version, AtomicBool::new(!loaded.forbidden_table.is_empty()));
+        let mut groups = groups_of(loaded);
         for name in names::INITIAL_GROUPS {
-            table.groups.insert(name.to_owned(), Arc::new(SubscriptionGroupConfig::named(name)));
-        }
-        for (name, group) in loaded.subscription_group_table {
-            table.groups.insert(name.clone(), known(name, group));
+            let settings = &mut groups.entry(name.to_owned()).or_default().settings;
+            settings.get_or_insert_with(|| Arc::new(SubscriptionGroupConfig::named(name)));
         }
         Ok(Groups {
             config,
-            table: RwLock::new(table),
-            file,
+            table: ReplicatedTable::new(file, groups, version),
+            has_forbidden,
             light: false,
             most_created: limits::CREATED_GROUPS,
             deletions: OnceLock::new(),
             case_rule: CaseRule::default(),
             store: OnceLock::new(),
-            changed_keys: ChangedKeys::default(),
         })
     }
 
@@ -124,12 +122,12 @@ impl Groups {
         if self.is_light(name) {
             return Some(Arc::new(SubscriptionGroupConfig::named(name)));
         }
-        self.table.read().groups.get(name).cloned()
+        self.table.read().get(name)?.settings.clone()
     }
 
     /// Whether the group exists.
     pub fn contains(&self, name: &str) -> bool {
-        self.is_light(name) || self.table.read().groups.contains_key(name)
+        self.is_light(name) || self.table.read().get(name).is_some_and(|group| group.settings.is_some())
     }
 
     /// The group. If it does not exist it is created with default settings, provided that
@@ -148,25 +146,24 @@ impl Groups {
         }
         let created = {
             let mut table = self.table.write();
-            if let Some(group) = table.groups.get(name) {
-                return Some(group.clone());
+            if let Some(group) = table.get(name).and_then(|group| group.settings.clone()) {
+                return Some(group);
             }
-            if table.groups.len() >= self.most_created || limits::check_new_group(table.groups.len()).is_err() {
+            if table.len() >= self.most_created || limits::check_new_group(table.len()).is_err() {
                 tracing::warn!(
                     group = name,
-                    groups = table.groups.len(),
+                    groups = table.len(),
                     "a consumer group was not created, because there are too many; delete unused ones with \
                      `mqadmin deleteSubGroup`, or create this one with `mqadmin updateSubGroup`"
                 );
                 return None;
             }
-            if let Err(error) = self.check_case(name, table.groups.keys().map(String::as_str)) {
+            if let Err(error) = self.check_case(name, names_in(&table)) {
                 tracing::warn!(%error, "a consumer group was not created");
                 return None;
             }
             let group = Arc::new(SubscriptionGroupConfig::named(name));
-            table.groups.insert(name.to_owned(), group.clone());
-            self.count(&mut table, name);
+            table.update(name, |old, _| Some(Group { settings: Some(group.clone()), ..old.unwrap_or_default() }));
             group
         };
         // The periodic save writes it together with other new groups. After a crash the next use creates it
@@ -180,7 +177,7 @@ impl Groups {
         if !self.config.load().auto_create_subscription_group {
             return Ok(());
         }
-        limits::check_new_group(self.table.read().groups.len())
+        limits::check_new_group(self.table.read().len())
     }
 
     /// Creates or replaces groups for an administrator. Attributes of a request carry a sign, see
@@ -193,9 +190,10 @@ impl Groups {
             let mut table = self.table.write();
             let mut ready: Vec<SubscriptionGroupConfig> = Vec::with_capacity(requested.len());
             for mut group in requested {
-                let current = table.groups.get(group.name()).map(|old| old.attributes.clone().unwrap_or_default());
+                let current = table.get(group.name()).and_then(|old| old.settings.as_ref());
+                let current = current.map(|old| old.attributes.clone().unwrap_or_default());
                 if current.is_none() {
-                    let known = table.groups.keys().map(String::as_str).chain(ready.iter().map(|group| group.name()));
+                    let known = names_in(&table).chain(ready.iter().map(|group| group.name()));
                     self.check_case(group.name(), known)?;
                 }
                 let request = group.attributes.take().unwrap_or_default();
@@ -204,8 +202,8 @@ impl Groups {
             }
             for group in ready.into_iter().filter(|group| !self.is_light(group.name())) {
                 tracing::info!(group = group.name(), settings = ?group, "an administrator has set a consumer group");
-                self.count(&mut table, group.name());
-                table.groups.insert(group.name().to_owned(), Arc::new(group));
+                let (name, settings) = (group.name().to_owned(), Some(Arc::new(group)));
+                table.update(&name, |old, _| Some(Group { settings, ..old.unwrap_or_default() }));
             }
         }
         self.persist();
@@ -216,14 +214,12 @@ impl Groups {
     pub fn take_over(&self, of_master: SubscriptionGroupTable) {
         {
             let mut table = self.table.write();
-            if table.version == of_master.data_version {
+            if table.version() == of_master.data_version {
                 return;
             }
-            let groups = of_master.subscription_group_table.into_iter();
-            table.groups = groups.map(|(name, group)| (name.clone(), known(name, group))).collect();
-            table.forbidden = of_master.forbidden_table;
-            table.version = of_master.data_version;
-            self.file.changed();
+            self.has_forbidden.fetch_or(!of_master.forbidden_table.is_empty(), Ordering::Relaxed);
+            let version = of_master.data_version;
+            table.replace_all(groups_of(of_master), version, |_, group, _, _| group);
         }
         self.persist();
         tracing::info!("the consumer groups were replaced by those of the master");
@@ -231,15 +227,8 @@ impl Groups {
 
     /// Deletes a group; false when it did not exist.
     pub fn delete(&self, name: &str) -> bool {
-        {
-            let mut table = self.table.write();
-            let (forbidden, group) = (table.forbidden.remove(name), table.groups.remove(name));
-            if forbidden.is_some() || group.is_some() {
-                self.count(&mut table, name);
-            }
-            if group.is_none() {
-                return false;
-            }
+        if self.table.write().remove(name).is_none_or(|group| group.settings.is_none()) {
+            return false;
         }
         tracing::info!(group = name, "a consumer group was deleted");
         self.persist();
@@ -267,32 +256,23 @@ impl Groups {
 
     /// The bits that forbid this topic to the group.
     pub fn forbidden(&self, group: &str, topic: &str) -> i32 {
-        let table = self.table.read();
-        if table.forbidden.is_empty() {
+        if !self.has_forbidden.load(Ordering::Relaxed) {
             return 0;
         }
-        table.forbidden.get(group).and_then(|topics| topics.get(topic)).copied().unwrap_or(0).max(0)
+        self.table.read().get(group).and_then(|group| group.forbidden.get(topic)).copied().unwrap_or(0).max(0)
     }
 
     /// Sets or clears a bit.
     pub fn set_forbidden(&self, group: &str, topic: &str, index: u32, forbid: bool) {
         let bit = 1i32.checked_shl(index).unwrap_or(0);
-        {
-            let mut table = self.table.write();
-            let topics = table.forbidden.get(group);
-            let old = topics.and_then(|topics| topics.get(topic)).copied().unwrap_or(0).max(0);
+        self.has_forbidden.fetch_or(forbid, Ordering::Relaxed);
+        self.table.write().update(group, |group, _| {
+            let mut group = group.unwrap_or_default();
+            let old = group.forbidden.remove(topic).unwrap_or(0).max(0);
             let bits = if forbid { old | bit } else { old & !bit };
-            let topics = table.forbidden.entry(group.to_owned()).or_default();
-            if bits > 0 {
-                topics.insert(topic.to_owned(), bits);
-            } else {
-                topics.remove(topic);
-            }
-            if topics.is_empty() {
-                table.forbidden.remove(group);
-            }
-            self.count(&mut table, group);
-        }
+            group.forbidden.extend((bits > 0).then(|| (topic.to_owned(), bits)));
+            Some(group).filter(|group| group.settings.is_some() || !group.forbidden.is_empty())
+        });
         self.persist();
     }
 
@@ -300,55 +280,46 @@ impl Groups {
     /// GET_ALL_SUBSCRIPTIONGROUP_CONFIG.
     pub fn snapshot(&self) -> SubscriptionGroupTable {
         let table = self.table.read();
-        SubscriptionGroupTable {
-            data_version: table.version,
-            forbidden_table: table.forbidden.clone(),
-            subscription_group_table: table
-                .groups
-                .iter()
-                .map(|(name, group)| (name.clone(), (**group).clone()))
-                .collect(),
+        let mut snapshot = SubscriptionGroupTable { data_version: table.version(), ..Default::default() };
+        for (name, group) in table.iter() {
+            let GroupEntry { settings, forbidden } = Groups::to_entry(group);
+            snapshot.subscription_group_table.extend(settings.map(|settings| (name.clone(), settings)));
+            snapshot.forbidden_table.extend(forbidden.map(|topics| (name.clone(), topics)));
         }
+        snapshot
     }
 
     /// Names of all groups, sorted.
     pub fn names(&self) -> Vec<String> {
-        let mut names: Vec<_> = self.table.read().groups.keys().cloned().collect();
+        let mut names: Vec<_> = names_in(&self.table.read()).map(str::to_owned).collect();
         names.sort();
         names
     }
 
     /// The version of the table; every change increments it.
     pub fn data_version(&self) -> DataVersion {
-        self.table.read().version
+        self.table.read().version()
     }
 
     /// Saves the table if it has changed. An error is logged; the next change or the stop tries again.
     pub fn persist(&self) {
-        self.file.save_or_log(|| encode(&self.snapshot(), true));
+        self.table.file().save_or_log(|| encode(&self.snapshot(), true));
     }
 
     /// As [`Groups::persist`], but returns the error.
     pub(crate) fn save(&self) -> Result<(), StoreError> {
-        self.file.save(|| encode(&self.snapshot(), true))
+        self.table.file().save(|| encode(&self.snapshot(), true))
     }
 
     /// As [`Groups::persist`], but less often for a large table.
     pub(crate) fn persist_if_due(&self) {
-        if self.file.is_due(Instant::now()) {
+        if self.table.file().is_due(Instant::now()) {
             self.persist();
         }
     }
-
-    /// Must be called under the table's lock, so that a later save contains the change.
-    fn count(&self, table: &mut Table, group: &str) {
-        table.version = table.version.next(0);
-        self.changed_keys.insert(group);
-        self.file.changed();
-    }
 }
 
-/// What the table has under a name. Topics can be forbidden to a group that does not exist.
+/// A [`Group`] in a state record.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct GroupEntry {
@@ -359,55 +330,45 @@ pub(crate) struct GroupEntry {
 }
 
 impl Replicated for Groups {
+    type Value = Group;
     type Entry = GroupEntry;
+    const HAS_VERSION: bool = true;
 
-    fn changed_keys(&self) -> &ChangedKeys {
-        &self.changed_keys
+    fn table(&self) -> &ReplicatedTable<Group> {
+        &self.table
     }
 
-    fn keys(&self) -> Vec<String> {
-        let table = self.table.read();
-        let without_settings = table.forbidden.keys().filter(|name| !table.groups.contains_key(*name));
-        table.groups.keys().chain(without_settings).cloned().collect()
+    fn to_entry(group: &Group) -> GroupEntry {
+        let forbidden = Some(group.forbidden.clone()).filter(|topics| !topics.is_empty());
+        GroupEntry { settings: group.settings.as_deref().cloned(), forbidden }
     }
 
-    fn entry(&self, name: &str) -> Option<GroupEntry> {
-        let table = self.table.read();
-        let settings = table.groups.get(name).map(|group| (**group).clone());
-        Some(GroupEntry { settings, forbidden: table.forbidden.get(name).cloned() })
-            .filter(|entry| *entry != GroupEntry::default())
-    }
-
-    fn set_entry(&self, name: &str, entry: Option<GroupEntry>) {
-        if self.entry(name) == entry {
-            return;
-        }
-        let GroupEntry { settings, forbidden } = entry.unwrap_or_default();
-        let mut table = self.table.write();
-        match settings {
-            Some(group) => table.groups.insert(name.to_owned(), known(name.to_owned(), group)),
-            None => table.groups.remove(name),
-        };
-        match forbidden {
-            Some(topics) => table.forbidden.insert(name.to_owned(), topics),
-            None => table.forbidden.remove(name),
-        };
-        self.file.changed();
-    }
-
-    fn version(&self) -> Option<DataVersion> {
-        Some(self.data_version())
-    }
-
-    fn set_version(&self, version: DataVersion) {
-        if std::mem::replace(&mut self.table.write().version, version) != version {
-            self.file.changed();
-        }
+    fn to_value(&self, name: &str, entry: GroupEntry, _: Option<Group>, _: Change) -> Group {
+        self.has_forbidden.fetch_or(entry.forbidden.is_some(), Ordering::Relaxed);
+        let settings = entry.settings.map(|settings| known(name.to_owned(), settings));
+        Group { settings, forbidden: entry.forbidden.unwrap_or_default() }
     }
 
     fn save(&self) -> Result<(), StoreError> {
         Groups::save(self)
     }
+}
+
+/// The names of the groups that exist.
+fn names_in(groups: &HashMap<String, Group>) -> impl Iterator<Item = &str> {
+    groups.iter().filter(|(_, group)| group.settings.is_some()).map(|(name, _)| name.as_str())
+}
+
+/// The groups of a file or of another broker.
+fn groups_of(table: SubscriptionGroupTable) -> HashMap<String, Group> {
+    let mut groups = HashMap::<String, Group>::new();
+    for (name, settings) in table.subscription_group_table {
+        groups.entry(name.clone()).or_default().settings = Some(known(name.clone(), settings));
+    }
+    for (name, topics) in table.forbidden_table.into_iter().filter(|(_, topics)| !topics.is_empty()) {
+        groups.entry(name).or_default().forbidden = topics;
+    }
+    groups
 }
 
 /// The settings of a group from a file or another broker, with its name.

@@ -1,35 +1,199 @@
-//! What the state log needs from a table of settings.
+//! A table of settings with a file, whose entries replicas get through the state log.
+//!
+//! [`Writer::update`] is the only way to change an entry. It increments the version, marks the file as outdated and
+//! notes the key for the state log, so no caller can forget one of these.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Deref;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use remoting::body::topic::DataVersion;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::StoreError;
 
-/// A table whose entries replicas copy one by one.
-pub(crate) trait Replicated: Send + Sync {
-    type Entry: Serialize + DeserializeOwned;
+use super::saved_table::{Change, SavedTable};
 
-    fn changed_keys(&self) -> &ChangedKeys;
+/// See the module documentation.
+pub(crate) struct ReplicatedTable<V> {
+    contents: RwLock<Contents<V>>,
+    file: SavedTable,
+    changed_keys: ChangedKeys,
+    generation: AtomicU64,
+}
 
-    fn keys(&self) -> Vec<String>;
+/// The entries of a table by key.
+#[derive(Clone)]
+pub(crate) struct Contents<V> {
+    entries: HashMap<String, V>,
+    version: DataVersion,
+}
 
-    fn entry(&self, key: &str) -> Option<Self::Entry>;
+/// Holds the write lock of a table.
+pub(crate) struct Writer<'a, V> {
+    table: &'a ReplicatedTable<V>,
+    contents: RwLockWriteGuard<'a, Contents<V>>,
+}
 
-    /// Sets or removes an entry as the master has it. The version stays.
-    fn set_entry(&self, key: &str, entry: Option<Self::Entry>);
-
-    fn version(&self) -> Option<DataVersion> {
-        None
+impl<V> ReplicatedTable<V> {
+    /// A table with what was loaded from `file`.
+    pub(crate) fn new(file: SavedTable, entries: HashMap<String, V>, version: DataVersion) -> ReplicatedTable<V> {
+        let contents = RwLock::new(Contents { entries, version });
+        ReplicatedTable { contents, file, changed_keys: ChangedKeys::default(), generation: AtomicU64::new(0) }
     }
 
-    fn set_version(&self, _version: DataVersion) {}
+    #[inline]
+    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Contents<V>> {
+        self.contents.read()
+    }
+
+    pub(crate) fn write(&self) -> Writer<'_, V> {
+        Writer { table: self, contents: self.contents.write() }
+    }
+
+    pub(crate) fn file(&self) -> &SavedTable {
+        &self.file
+    }
+
+    pub(crate) fn changed_keys(&self) -> &ChangedKeys {
+        &self.changed_keys
+    }
+
+    /// The number of changes. Cached results are valid as long as it stays the same.
+    #[inline]
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::SeqCst)
+    }
+}
+
+impl<V> Contents<V> {
+    pub(crate) fn version(&self) -> DataVersion {
+        self.version
+    }
+}
+
+impl<V> Deref for Contents<V> {
+    type Target = HashMap<String, V>;
+
+    #[inline]
+    fn deref(&self) -> &HashMap<String, V> {
+        &self.entries
+    }
+}
+
+impl<V> Deref for Writer<'_, V> {
+    type Target = Contents<V>;
+
+    fn deref(&self) -> &Contents<V> {
+        &self.contents
+    }
+}
+
+/// Changes that begin on this broker.
+impl<V> Writer<'_, V> {
+    /// Replaces an entry by the result of `change`, which gets the old one and the save that will write the new one.
+    /// `None` stands for no entry.
+    pub(crate) fn update(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
+        self.next_version(key, self.version.state_version);
+        self.copy(key, change);
+    }
+
+    /// Removes an entry, if there is one.
+    pub(crate) fn remove(&mut self, key: &str) -> Option<V> {
+        let mut removed = None;
+        if self.contains_key(key) {
+            self.update(key, |old, _| std::mem::replace(&mut removed, old));
+        }
+        removed
+    }
+
+    /// Increments the version alone, and sets its state version.
+    pub(crate) fn touch(&mut self, state_version: i64) {
+        self.next_version(VERSION_KEY, state_version);
+        self.count();
+    }
+
+    fn next_version(&mut self, key: &str, state_version: i64) {
+        self.contents.version = self.version.next(state_version);
+        self.table.changed_keys.insert(key);
+    }
+
+    fn count(&self) -> Change {
+        self.table.generation.fetch_add(1, Ordering::SeqCst);
+        self.table.file.changed()
+    }
+}
+
+/// Changes that come from the master.
+impl<V> Writer<'_, V> {
+    /// Replaces all entries and the version. `convert` gets the key, the master's entry and the old one.
+    /// Returns the keys that the master does not have.
+    pub(crate) fn replace_all<E>(
+        &mut self,
+        entries: impl IntoIterator<Item = (String, E)>,
+        version: DataVersion,
+        mut convert: impl FnMut(&str, E, Option<V>, Change) -> V,
+    ) -> Vec<String> {
+        let (mut old, change) = (std::mem::take(&mut self.contents.entries), self.count());
+        for (key, entry) in entries {
+            let value = convert(&key, entry, old.remove(&key), change);
+            self.contents.entries.insert(key, value);
+        }
+        self.contents.version = version;
+        old.into_keys().collect()
+    }
+
+    fn copy(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
+        let save = self.count();
+        let entries = &mut self.contents.entries;
+        if let Some(value) = change(entries.remove(key), save) {
+            entries.insert(key.to_owned(), value);
+        }
+    }
+}
+
+/// The owner of a [`ReplicatedTable`]: it knows the formats of the file and of the entries in state records.
+pub(crate) trait Replicated: Send + Sync {
+    type Value;
+    type Entry: Serialize + DeserializeOwned + PartialEq;
+    /// Whether state records have the version.
+    const HAS_VERSION: bool;
+
+    fn table(&self) -> &ReplicatedTable<Self::Value>;
+
+    fn to_entry(value: &Self::Value) -> Self::Entry;
+
+    fn to_value(&self, key: &str, entry: Self::Entry, old: Option<Self::Value>, change: Change) -> Self::Value;
 
     /// Writes the file if it is outdated.
     fn save(&self) -> Result<(), StoreError>;
+
+    /// Called after an entry or the version was replayed.
+    fn replayed(&self, _key: &str) {}
+}
+
+/// Sets or removes an entry as a state record says. The version stays.
+pub(crate) fn replay_entry<T: Replicated>(owner: &T, key: &str, entry: Option<T::Entry>) {
+    let mut writer = owner.table().write();
+    if writer.get(key).map(T::to_entry) != entry {
+        writer.copy(key, |old, change| Some(owner.to_value(key, entry?, old, change)));
+    }
+    drop(writer);
+    owner.replayed(key);
+}
+
+/// Sets the version as a state record says.
+pub(crate) fn replay_version(owner: &impl Replicated, version: DataVersion) {
+    let mut writer = owner.table().write();
+    // A new master has set its epoch before it applies the last records.
+    let version = DataVersion { state_version: version.state_version.max(writer.version.state_version), ..version };
+    if std::mem::replace(&mut writer.contents.version, version) != version {
+        writer.count();
+    }
+    drop(writer);
+    owner.replayed(VERSION_KEY);
 }
 
 /// The key that stands for the version of a table. No name is empty.

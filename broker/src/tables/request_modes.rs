@@ -4,18 +4,19 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use parking_lot::RwLock;
 use remoting::body::request_mode::{MessageRequestMode, MessageRequestModes};
+use remoting::body::topic::DataVersion;
 use store::StoreError;
 
-use crate::tables::replicated::{ChangedKeys, Replicated};
-use crate::tables::saved_table::{SavedTable, encode};
+use crate::tables::replicated::{Replicated, ReplicatedTable};
+use crate::tables::saved_table::{Change, SavedTable, encode};
+
+/// The modes of all groups for one topic.
+type Modes = BTreeMap<String, MessageRequestMode>;
 
 /// The modes that an administrator has set. Without an entry `defaultMessageRequestMode` applies.
 pub struct RequestModes {
-    table: RwLock<MessageRequestModes>,
-    file: SavedTable,
-    changed_keys: ChangedKeys,
+    table: ReplicatedTable<Modes>,
 }
 
 impl RequestModes {
@@ -25,13 +26,13 @@ impl RequestModes {
     /// The file and its backup are damaged.
     pub fn load(dir: &Path) -> Result<RequestModes, StoreError> {
         let file = SavedTable::new(dir.join("messageRequestMode.json"));
-        let table = file.load::<MessageRequestModes>()?;
-        Ok(RequestModes { table: RwLock::new(table.unwrap_or_default()), file, changed_keys: ChangedKeys::default() })
+        let modes = file.load::<MessageRequestModes>()?.unwrap_or_default().message_request_mode_map;
+        Ok(RequestModes { table: ReplicatedTable::new(file, modes.into_iter().collect(), DataVersion::default()) })
     }
 
     /// The mode of a group for a topic, if one was set.
     pub fn get(&self, topic: &str, group: &str) -> Option<MessageRequestMode> {
-        self.table.read().message_request_mode_map.get(topic)?.get(group).cloned()
+        self.table.read().get(topic)?.get(group).cloned()
     }
 
     /// Sets the mode of a group for a topic, and saves the table.
@@ -39,9 +40,11 @@ impl RequestModes {
     /// # Errors
     /// The file cannot be written; the mode is lost at the next restart.
     pub fn set(&self, topic: &str, group: &str, mode: MessageRequestMode) -> Result<(), StoreError> {
-        self.table.write().message_request_mode_map.entry(topic.to_owned()).or_default().insert(group.to_owned(), mode);
-        self.changed_keys.insert(topic);
-        self.file.changed();
+        self.table.write().update(topic, |modes, _| {
+            let mut modes = modes.unwrap_or_default();
+            modes.insert(group.to_owned(), mode);
+            Some(modes)
+        });
         self.persist()
     }
 
@@ -50,20 +53,17 @@ impl RequestModes {
     /// # Errors
     /// The file cannot be written; the modes are lost at the next restart.
     pub fn take_over(&self, of_master: MessageRequestModes) -> Result<(), StoreError> {
-        {
-            let mut table = self.table.write();
-            if *table == of_master {
-                return Ok(());
-            }
-            *table = of_master;
+        if self.snapshot() == of_master {
+            return Ok(());
         }
-        self.file.changed();
+        let modes = of_master.message_request_mode_map;
+        self.table.write().replace_all(modes, DataVersion::default(), |_, modes, _, _| modes);
         self.persist()
     }
 
     /// The table as JSON on one line: the answer to GET_ALL_MESSAGE_REQUEST_MODE.
     pub fn encode(&self) -> Vec<u8> {
-        encode(&*self.table.read(), false)
+        encode(&self.snapshot(), false)
     }
 
     /// Saves the table if it has changed.
@@ -71,39 +71,34 @@ impl RequestModes {
     /// # Errors
     /// The file cannot be written.
     pub fn persist(&self) -> Result<(), StoreError> {
-        self.file.save(|| encode(&*self.table.read(), true))
+        self.table.file().save(|| encode(&self.snapshot(), true))
+    }
+
+    fn snapshot(&self) -> MessageRequestModes {
+        let by_topic = self.table.read().iter().map(|(topic, modes)| (topic.clone(), modes.clone())).collect();
+        MessageRequestModes { message_request_mode_map: by_topic }
     }
 }
 
-/// An entry has the modes of all groups for a topic.
 impl Replicated for RequestModes {
-    type Entry = BTreeMap<String, MessageRequestMode>;
+    type Value = Modes;
+    type Entry = Modes;
+    const HAS_VERSION: bool = false;
 
-    fn changed_keys(&self) -> &ChangedKeys {
-        &self.changed_keys
+    fn table(&self) -> &ReplicatedTable<Modes> {
+        &self.table
     }
 
-    fn keys(&self) -> Vec<String> {
-        self.table.read().message_request_mode_map.keys().cloned().collect()
+    fn to_entry(modes: &Modes) -> Modes {
+        modes.clone()
     }
 
-    fn entry(&self, topic: &str) -> Option<Self::Entry> {
-        self.table.read().message_request_mode_map.get(topic).cloned()
-    }
-
-    fn set_entry(&self, topic: &str, modes: Option<Self::Entry>) {
-        let by_topic = &mut self.table.write().message_request_mode_map;
-        if by_topic.get(topic) != modes.as_ref() {
-            match modes {
-                Some(modes) => by_topic.insert(topic.to_owned(), modes),
-                None => by_topic.remove(topic),
-            };
-            self.file.changed();
-        }
+    fn to_value(&self, _: &str, modes: Modes, _: Option<Modes>, _: Change) -> Modes {
+        modes
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        if self.file.is_behind() { self.persist() } else { Ok(()) }
+        if self.table.file().is_behind() { self.persist() } else { Ok(()) }
     }
 }
 

@@ -18,10 +18,10 @@ use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use remoting::body::topic::{DataVersion, TopicConfig, TopicConfigTable};
 use store::lmq::is_lmq;
 use store::{AppendError, Queue, Store, StoreError};
@@ -34,7 +34,7 @@ use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
-use crate::tables::replicated::{ChangedKeys, VERSION_KEY};
+use crate::tables::replicated::{ReplicatedTable, Writer};
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 pub use create::CreateError;
@@ -70,6 +70,14 @@ impl Topic {
     fn new(config: TopicConfig, stats: Arc<TopicStats>, system: &SystemTopics) -> Topic {
         let (send_cache, made) = (SendCache::new(&config, system), Change::default());
         Topic { send_cache, config, made, stats, pull_cache: PullCache::default() }
+    }
+
+    /// A topic of the table. It keeps the statistics of the one that it replaces.
+    fn replacing(old: Option<Arc<Topic>>, mut config: TopicConfig, system: &SystemTopics, made: Change) -> Arc<Topic> {
+        queue_limit::clamp(&mut config.read_queue_nums, &config.topic_name);
+        queue_limit::clamp(&mut config.write_queue_nums, &config.topic_name);
+        let (stats, made) = old.map_or_else(|| (Arc::default(), made), |old| (old.stats.clone(), old.made));
+        Arc::new(Topic { made, ..Topic::new(config, stats, system) })
     }
 
     /// The settings.
@@ -125,10 +133,7 @@ pub struct TopicTable {
     config: Arc<Live<BrokerConfig>>,
     /// System topics.
     pub system: Arc<SystemTopics>,
-    topics: RwLock<Topics>,
-    file: SavedTable,
-    /// The number of changes.
-    generation: AtomicU64,
+    topics: ReplicatedTable<Arc<Topic>>,
     /// All topics by name, and the generation that they are from. Sorting very many takes long.
     sorted: Mutex<(Option<u64>, Vec<Arc<Topic>>)>,
     listener: OnceLock<Box<Listener>>,
@@ -141,7 +146,6 @@ pub struct TopicTable {
     pub(crate) retry_owners: Arc<RetryOwners>,
     pub(crate) deletion_lock: DeletionLock,
     pub(crate) deletion_log: DeletionLog,
-    changed_keys: ChangedKeys,
     /// See [`TopicTable::set_write_ahead`].
     write_ahead: OnceLock<Box<WriteAhead>>,
     /// Whether the last call of `write_ahead` has failed. Changed under `writing_ahead`.
@@ -154,10 +158,7 @@ pub struct TopicTable {
 
 type WriteAhead = dyn Fn() -> Result<(), AppendError> + Send + Sync;
 
-struct Topics {
-    by_name: HashMap<String, Arc<Topic>>,
-    version: DataVersion,
-}
+type Topics<'a> = Writer<'a, Arc<Topic>>;
 
 impl TopicTable {
     /// Creates the system topics and loads the others from `dir` (`config/` of the store).
@@ -183,19 +184,17 @@ impl TopicTable {
                 file.changed();
             }
             system.add(&topic.topic_name);
-            insert(&mut by_name, topic, &system, Change::default());
+            by_name.insert(topic.topic_name.clone(), Topic::replacing(None, topic, &system, Change::default()));
         }
-        for (name, mut topic) in shape.topic_config_table {
-            topic.topic_name = name;
-            insert(&mut by_name, topic, &system, Change::default());
+        for (name, topic) in shape.topic_config_table {
+            let topic = TopicConfig { topic_name: name.clone(), ..topic };
+            by_name.insert(name, Topic::replacing(None, topic, &system, Change::default()));
         }
         let retry_owners = RetryOwners::load(dir, |topic| by_name.contains_key(topic))?;
         Ok(TopicTable {
             config,
             system,
-            topics: RwLock::new(Topics { by_name, version: shape.data_version }),
-            file,
-            generation: AtomicU64::new(0),
+            topics: ReplicatedTable::new(file, by_name, shape.data_version),
             sorted: Mutex::default(),
             listener: OnceLock::new(),
             settings_listener: OnceLock::new(),
@@ -204,7 +203,6 @@ impl TopicTable {
             retry_owners: Arc::new(retry_owners),
             deletion_lock: DeletionLock::default(),
             deletion_log: DeletionLog::default(),
-            changed_keys: ChangedKeys::default(),
             write_ahead: OnceLock::new(),
             is_log_behind: AtomicBool::new(false),
             writing_ahead: Mutex::default(),
@@ -224,7 +222,7 @@ impl TopicTable {
 
     /// The path of `topics.json`.
     pub(crate) fn path(&self) -> &Path {
-        self.file.path()
+        self.topics.file().path()
     }
 
     /// The latest deletion of a topic.
@@ -266,12 +264,12 @@ impl TopicTable {
         if let Some(light) = self.light(name) {
             return Some(light);
         }
-        self.topics.read().by_name.get(name).cloned()
+        self.topics.read().get(name).cloned()
     }
 
     /// Whether the topic exists.
     pub fn contains(&self, name: &str) -> bool {
-        self.light.is_some() && is_lmq(name) || self.topics.read().by_name.contains_key(name)
+        self.light.is_some() && is_lmq(name) || self.topics.read().contains_key(name)
     }
 
     /// The settings of a light queue's topic: one queue, readable and writable.
@@ -283,12 +281,12 @@ impl TopicTable {
 
     /// Fails if a new topic with this name would share its directory with another one.
     pub(crate) fn check_case(&self, name: &str) -> Result<(), CaseConflict> {
-        self.case_rule.check(name, self.topics.read().by_name.keys().map(String::as_str))
+        self.case_rule.check(name, self.topics.read().keys().map(String::as_str))
     }
 
     /// Whether the topic exists and is ordered.
     pub fn is_ordered(&self, name: &str) -> bool {
-        self.topics.read().by_name.get(name).is_some_and(|topic| topic.order)
+        self.topics.read().get(name).is_some_and(|topic| topic.order)
     }
 
     /// All topics, sorted by name.
@@ -300,9 +298,9 @@ impl TopicTable {
     pub fn snapshot_with_version(&self) -> (Vec<Arc<Topic>>, DataVersion) {
         let mut sorted = self.sorted.lock();
         let topics = self.topics.read();
-        let (generation, version) = (self.generation(), topics.version);
+        let (generation, version) = (self.generation(), topics.version());
         if sorted.0 != Some(generation) {
-            let mut all: Vec<_> = topics.by_name.values().cloned().collect();
+            let mut all: Vec<_> = topics.values().cloned().collect();
             drop(topics);
             all.sort_by(|a, b| a.topic_name.cmp(&b.topic_name));
             *sorted = (Some(generation), all);
@@ -312,7 +310,7 @@ impl TopicTable {
 
     /// The number of topics.
     pub fn len(&self) -> usize {
-        self.topics.read().by_name.len()
+        self.topics.read().len()
     }
 
     /// Whether the table is empty. It never is, because system topics always exist.
@@ -322,12 +320,12 @@ impl TopicTable {
 
     /// The number of changes. Cached results are valid as long as it stays the same.
     pub fn generation(&self) -> u64 {
-        self.generation.load(Ordering::SeqCst)
+        self.topics.generation()
     }
 
     /// Returns the topic once the file contains it. Another thread may be creating it at this moment.
     pub fn on_disk(&self, topic: Arc<Topic>) -> Arc<Topic> {
-        if !self.file.has(topic.made) {
+        if !self.topics.file().has(topic.made) {
             self.persist();
         }
         topic
@@ -335,14 +333,14 @@ impl TopicTable {
 
     /// As [`TopicTable::persist`], but does not create the file of an unchanged table.
     pub(crate) fn persist_if_changed(&self) {
-        if self.file.is_behind() {
+        if self.topics.file().is_behind() {
             self.persist();
         }
     }
 
     /// The version of the table; every change increments it.
     pub fn data_version(&self) -> DataVersion {
-        self.topics.read().version
+        self.topics.read().version()
     }
 
     /// Creates or replaces topics for an administrator. Attributes of a request carry a sign, see
@@ -356,9 +354,9 @@ impl TopicTable {
             let mut topics = self.topics.write();
             let mut ready: Vec<TopicConfig> = Vec::with_capacity(requested.len());
             for mut topic in requested {
-                let current = topics.by_name.get(&topic.topic_name).map(|topic| topic.attributes.clone());
+                let current = topics.get(&topic.topic_name).map(|topic| topic.attributes.clone());
                 if current.is_none() {
-                    let known = topics.by_name.keys().chain(ready.iter().map(|topic| &topic.topic_name));
+                    let known = topics.keys().chain(ready.iter().map(|topic| &topic.topic_name));
                     self.case_rule.check(&topic.topic_name, known.map(String::as_str))?;
                 }
                 let request = std::mem::take(&mut topic.attributes);
@@ -383,24 +381,21 @@ impl TopicTable {
     /// Replaces the table by a copy of the master's, and saves it. Does nothing if both have the same version.
     /// Returns the removed topics.
     pub fn take_over(&self, of_master: BTreeMap<String, TopicConfig>, version: DataVersion) -> Vec<String> {
-        let (changed, gone) = {
+        let mut changed = Vec::new();
+        let gone = {
             let mut topics = self.topics.write();
-            if topics.version == version {
+            if topics.version() == version {
                 return Vec::new();
             }
-            let names = topics.by_name.values().map(|topic| &topic.topic_name);
-            let gone: Vec<_> = names.filter(|name| !of_master.contains_key(*name)).cloned().collect();
-            gone.iter().for_each(|name| _ = topics.by_name.remove(name));
-            let (change, mut changed) = (self.count(), Vec::new());
-            for (name, mut topic) in of_master {
-                topic.topic_name = name;
-                let same = topics.by_name.get(&topic.topic_name).is_some_and(|known| known.config == topic);
-                if !same && self.light(&topic.topic_name).is_none() {
-                    changed.push(insert(&mut topics.by_name, topic, &self.system, change));
-                }
-            }
-            topics.version = version;
-            (changed, gone)
+            let of_master = of_master.into_iter().filter(|(name, _)| self.light(name).is_none());
+            topics.replace_all(of_master, version, |name, config, old, change| {
+                let config = TopicConfig { topic_name: name.to_owned(), ..config };
+                old.clone().filter(|old| old.config == config).unwrap_or_else(|| {
+                    let topic = Topic::replacing(old, config, &self.system, change);
+                    changed.push(topic.clone());
+                    topic
+                })
+            })
         };
         gone.iter().for_each(|name| self.retry_owners.remove(name));
         self.persist();
@@ -417,16 +412,10 @@ impl TopicTable {
         {
             let mut topics = self.topics.write();
             for name in names {
-                let Some(topic) = topics.by_name.get(name).filter(|topic| !topic.order) else { continue };
-                let mut ordered = topic.config.clone();
-                ordered.order = true;
-                insert(&mut topics.by_name, ordered, &self.system, Change::default());
-                self.changed_keys.insert(name);
+                let Some(topic) = topics.get(name).filter(|topic| !topic.order) else { continue };
+                let ordered = TopicConfig { order: true, ..topic.config.clone() };
+                self.put(&mut topics, ordered);
                 any = true;
-            }
-            if any {
-                topics.version = topics.version.next(topics.version.state_version);
-                self.count();
             }
         }
         if any {
@@ -438,17 +427,12 @@ impl TopicTable {
     /// registered.
     pub fn touch(&self) {
         let mut topics = self.topics.write();
-        topics.version = topics.version.next(topics.version.state_version);
-        self.changed_keys.insert(VERSION_KEY);
-        self.count();
+        topics.touch(topics.version().state_version);
     }
 
     /// Sets the epoch in which this broker is the master. Name servers prefer the master with the highest one.
     pub fn set_epoch(&self, epoch: i32) {
-        let mut topics = self.topics.write();
-        topics.version = topics.version.next(epoch.into());
-        self.changed_keys.insert(VERSION_KEY);
-        self.count();
+        self.topics.write().touch(epoch.into());
     }
 
     /// Deletes a topic; false when it did not exist.
@@ -461,20 +445,14 @@ impl TopicTable {
     /// Deletes topics with one write of the file.
     pub(crate) fn delete_all(&self, names: &BTreeSet<String>) -> Result<(), StoreError> {
         names.iter().for_each(|name| _ = self.remove(name));
-        self.file.save(|| self.encode_file())?;
+        self.topics.file().save(|| self.encode_file())?;
         self.retry_owners.persist()
     }
 
     fn remove(&self, name: &str) -> bool {
         self.retry_owners.remove(name);
-        {
-            let mut topics = self.topics.write();
-            if topics.by_name.remove(name).is_none() {
-                return false;
-            }
-            self.changed_keys.insert(name);
-            topics.version = topics.version.next(topics.version.state_version);
-            self.count();
+        if self.topics.write().remove(name).is_none() {
+            return false;
         }
         tracing::info!(topic = name, "a topic was deleted");
         true
@@ -482,12 +460,12 @@ impl TopicTable {
 
     /// Saves the table if it has changed. An error is logged, and the save is retried.
     pub fn persist(&self) {
-        self.file.save_or_log(|| self.encode_file());
+        self.topics.file().save_or_log(|| self.encode_file());
     }
 
     /// Repeats a save that has failed.
     pub(crate) fn retry_save(&self) {
-        if self.file.needs_retry() {
+        if self.topics.file().needs_retry() {
             self.persist();
         }
     }
@@ -506,19 +484,13 @@ impl TopicTable {
         self.encode(true)
     }
 
-    /// Counts a change, under the lock of the topics.
-    fn count(&self) -> Change {
-        self.generation.fetch_add(1, Ordering::SeqCst);
-        self.file.changed()
-    }
-
-    fn put(&self, topics: &mut Topics, topic: TopicConfig) -> Arc<Topic> {
-        if let Some(light) = self.light(&topic.topic_name) {
+    fn put(&self, topics: &mut Topics<'_>, config: TopicConfig) -> Arc<Topic> {
+        let name = config.topic_name.clone();
+        if let Some(light) = self.light(&name) {
             return light;
         }
-        topics.version = topics.version.next(topics.version.state_version);
-        self.changed_keys.insert(&topic.topic_name);
-        insert(&mut topics.by_name, topic, &self.system, self.count())
+        topics.update(&name, |old, change| Some(Topic::replacing(old, config, &self.system, change)));
+        topics[&name].clone()
     }
 
     fn changed(&self, topics: &[Arc<Topic>]) {
@@ -527,24 +499,6 @@ impl TopicTable {
             listener(topics);
         }
     }
-}
-
-/// Inserts a topic. It keeps the statistics of the one that it replaces.
-fn insert(
-    topics: &mut HashMap<String, Arc<Topic>>,
-    mut config: TopicConfig,
-    system: &SystemTopics,
-    made: Change,
-) -> Arc<Topic> {
-    queue_limit::clamp(&mut config.read_queue_nums, &config.topic_name);
-    queue_limit::clamp(&mut config.write_queue_nums, &config.topic_name);
-    let (stats, made) = match topics.get(&config.topic_name) {
-        Some(before) => (before.stats.clone(), before.made),
-        None => (Arc::default(), made),
-    };
-    let topic = Arc::new(Topic { made, ..Topic::new(config, stats, system) });
-    topics.insert(topic.topic_name.clone(), topic.clone());
-    topic
 }
 
 #[cfg(test)]

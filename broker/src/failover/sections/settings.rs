@@ -9,7 +9,7 @@ use store::{Store, StoreError, TopicPolicy};
 use crate::send::is_batch;
 use crate::state_log::{ApplyError, Collected, Entries, Section, Value};
 use crate::tables::attributes;
-use crate::tables::replicated::{Replicated, VERSION_KEY};
+use crate::tables::replicated::{Replicated, VERSION_KEY, replay_entry, replay_version};
 use crate::tables::topics::TopicTable;
 
 /// A table of settings. Its data version is an entry that follows the others, so a replica never has a version without
@@ -18,22 +18,25 @@ pub(crate) struct SettingsSection<T>(Arc<T>);
 
 impl<T: Replicated> SettingsSection<T> {
     pub(crate) fn new(table: Arc<T>) -> SettingsSection<T> {
-        table.changed_keys().enable();
+        table.table().changed_keys().enable();
         SettingsSection(table)
     }
 
     fn put<K: IntoIterator<Item = String>>(&self, keys: impl FnOnce() -> K, out: &mut Entries<'_>) {
-        let version = self.0.version();
+        let table = self.0.table();
+        let current_version = || T::HAS_VERSION.then(|| table.read().version());
+        let version = current_version();
         let mut is_empty = true;
         for key in keys() {
             is_empty = false;
             if key != VERSION_KEY {
-                out.put(&key, &self.0.entry(&key));
+                let entry = table.read().get(&key).map(T::to_entry);
+                out.put(&key, &entry);
             }
         }
         // If the version has changed meanwhile, the keys may or may not include that change. The next flush decides.
-        if version != self.0.version() {
-            self.0.changed_keys().insert(VERSION_KEY);
+        if version != current_version() {
+            table.changed_keys().insert(VERSION_KEY);
         } else if let Some(version) = version.filter(|_| !is_empty) {
             out.put(VERSION_KEY, &version);
         }
@@ -42,23 +45,23 @@ impl<T: Replicated> SettingsSection<T> {
 
 impl<T: Replicated> Section for SettingsSection<T> {
     fn changes(&self, out: &mut Entries<'_>) {
-        self.put(|| self.0.changed_keys().take(), out);
+        self.put(|| self.0.table().changed_keys().take(), out);
     }
 
     fn snapshot(&self, out: &mut Entries<'_>) {
-        self.put(|| self.0.keys().into_iter().chain([VERSION_KEY.to_owned()]), out);
+        self.put(|| self.keys().into_iter().chain([VERSION_KEY.to_owned()]), out);
     }
 
     fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
         match (key, value) {
-            (VERSION_KEY, Some(version)) => self.0.set_version(version.parse()?),
-            _ => self.0.set_entry(key, value.map(Value::parse).transpose()?),
+            (VERSION_KEY, Some(version)) => replay_version(&*self.0, version.parse()?),
+            _ => replay_entry(&*self.0, key, value.map(Value::parse).transpose()?),
         }
         Ok(())
     }
 
     fn keys(&self) -> Vec<String> {
-        self.0.keys()
+        self.0.table().read().keys().cloned().collect()
     }
 
     fn save(&self) -> Result<(), StoreError> {

@@ -17,27 +17,19 @@ use store::StoreError;
 
 use super::mapping::Mapping;
 use super::rules::{self, MappingError};
-use crate::tables::replicated::{ChangedKeys, Replicated};
-use crate::tables::saved_table::{SavedTable, encode};
+use crate::tables::replicated::{Contents, Replicated, ReplicatedTable, Writer};
+use crate::tables::saved_table::{Change, SavedTable, encode};
 
 /// The static topics of this broker.
 pub struct StaticTopics {
-    file: SavedTable,
-    /// Whether there is a static topic.
+    table: ReplicatedTable<Arc<Mapping>>,
+    /// What requests see: the table as of its last save or replay.
+    published: ArcSwap<Contents<Arc<Mapping>>>,
+    /// Whether that has a static topic.
     any: AtomicBool,
-    table: ArcSwap<Table>,
     generation: AtomicU64,
-    /// Held during a change, until it is on disk.
+    /// Held during a change, until it is published.
     writing: Mutex<()>,
-    changed_keys: ChangedKeys,
-}
-
-#[derive(Clone)]
-struct Table {
-    by_topic: HashMap<String, Arc<Mapping>>,
-    version: DataVersion,
-    /// The version after the current change, if it is not the next one.
-    copied: Option<DataVersion>,
 }
 
 /// The format of the file.
@@ -60,14 +52,10 @@ impl StaticTopics {
             .unwrap_or_else(|| Shape { data_version: DataVersion::new(), ..Shape::default() });
         let mappings = shape.topic_queue_mapping_info_map.into_iter();
         let by_topic: HashMap<_, _> = mappings.map(|(topic, detail)| (topic, Arc::new(Mapping::new(detail)))).collect();
-        Ok(StaticTopics {
-            file,
-            any: AtomicBool::new(!by_topic.is_empty()),
-            table: ArcSwap::from_pointee(Table { by_topic, version: shape.data_version, copied: None }),
-            generation: AtomicU64::new(0),
-            writing: Mutex::new(()),
-            changed_keys: ChangedKeys::default(),
-        })
+        let any = AtomicBool::new(!by_topic.is_empty());
+        let table = ReplicatedTable::new(file, by_topic, shape.data_version);
+        let published = ArcSwap::from_pointee(table.read().clone());
+        Ok(StaticTopics { table, published, any, generation: AtomicU64::new(0), writing: Mutex::new(()) })
     }
 
     /// The mapping for a request about a topic. `logical` is the request's field `lo`: a request with `false`
@@ -81,7 +69,7 @@ impl StaticTopics {
 
     /// The mapping of a topic.
     pub fn get(&self, topic: &str) -> Option<Arc<Mapping>> {
-        self.table.load().by_topic.get(topic).cloned()
+        self.published.load().get(topic).cloned()
     }
 
     /// The number of changes.
@@ -91,14 +79,14 @@ impl StaticTopics {
 
     /// All mappings by topic, with the version of the table.
     pub fn snapshot(&self) -> (BTreeMap<String, Arc<Mapping>>, DataVersion) {
-        let table = self.table.load();
-        (table.by_topic.iter().map(|(topic, mapping)| (topic.clone(), mapping.clone())).collect(), table.version)
+        let table = self.published.load();
+        (table.iter().map(|(topic, mapping)| (topic.clone(), mapping.clone())).collect(), table.version())
     }
 
     /// The part of all mappings that routes contain.
     pub fn infos(&self) -> BTreeMap<String, TopicQueueMappingInfo> {
-        let table = self.table.load();
-        table.by_topic.iter().map(|(topic, mapping)| (topic.clone(), mapping.info())).collect()
+        let table = self.published.load();
+        table.iter().map(|(topic, mapping)| (topic.clone(), mapping.info())).collect()
     }
 
     /// Sets the mapping that a tool sends. `force` skips the comparison with the current one.
@@ -109,140 +97,104 @@ impl StaticTopics {
         let topic = detail.topic.clone().ok_or(MappingError::NoTopic)?;
         detail.hosted_queues.values().try_for_each(|items| rules::check_items(items))?;
         self.change(|table| {
-            let detail = match table.by_topic.get(&topic) {
+            let detail = match table.get(&topic) {
                 Some(old) => rules::succeed(old.detail(), detail, force)?,
                 None => detail,
             };
             tracing::info!(topic, force, mapping = ?detail, "the queue mapping of a static topic was set");
-            table.by_topic.insert(topic.clone(), Arc::new(Mapping::new(detail)));
-            Ok(true)
+            table.update(&topic, |_, _| Some(Arc::new(Mapping::new(detail))));
+            Ok(())
         })
-        .map(|_| self.changed_keys.insert(&topic))
     }
 
     /// Replaces a mapping if it is still the current one; false when another change came first.
     pub fn replace(&self, from: &Arc<Mapping>, detail: TopicQueueMappingDetail) -> bool {
         self.change(|table| {
-            let current = table.by_topic.get_mut(from.topic()).filter(|current| Arc::ptr_eq(current, from));
-            Ok(current.map(|current| *current = Arc::new(Mapping::new(detail))).is_some())
+            let is_current = table.get(from.topic()).is_some_and(|current| Arc::ptr_eq(current, from));
+            if is_current {
+                table.update(from.topic(), |_, _| Some(Arc::new(Mapping::new(detail))));
+            }
+            is_current
         })
-        .is_ok_and(|changed| self.note(from.topic(), changed))
     }
 
     /// Deletes the mapping of a topic; false when there was none.
     pub fn delete(&self, topic: &str) -> bool {
-        self.change(|table| Ok(table.by_topic.remove(topic).is_some())).is_ok_and(|changed| self.note(topic, changed))
-    }
-
-    /// Notes the topic for the state log if it has `changed`, and returns that.
-    fn note(&self, topic: &str, changed: bool) -> bool {
-        if changed {
-            self.changed_keys.insert(topic);
-        }
-        changed
+        self.change(|table| table.remove(topic).is_some())
     }
 
     /// Replaces the table by a copy of the master's, and saves it. Does nothing if both have the same version.
     pub fn take_over(&self, of_master: BTreeMap<String, TopicQueueMappingDetail>, version: DataVersion) {
-        // This cannot fail because no rule is checked.
-        let _ = self.change(|table| {
-            if table.version == version {
-                return Ok(false);
+        self.change(|table| {
+            if table.version() != version {
+                table.replace_all(of_master, version, |_, detail, _, _| Arc::new(Mapping::new(detail)));
             }
-            let mappings = of_master.into_iter().map(|(topic, detail)| (topic, Arc::new(Mapping::new(detail))));
-            table.by_topic = mappings.collect();
-            table.copied = Some(version);
-            Ok(true)
         });
     }
 
     /// Repeats a save that has failed.
     pub(crate) fn retry_save(&self) {
-        if self.file.needs_retry() {
-            off_worker(|| {
-                let _writing = self.writing.lock();
-                self.file.save_or_log(|| encode_table(&self.table.load(), true));
-            });
+        if self.table.file().needs_retry() {
+            self.table.file().save_or_log(|| self.encode_file());
         }
     }
 
-    /// Changes the table and saves it if `edit` returns true. Requests see the change after the save, so that
-    /// no message is acknowledged with an offset that a crash would change. After a failed save they see it as
-    /// well.
-    fn change(&self, edit: impl FnOnce(&mut Table) -> Result<bool, MappingError>) -> Result<bool, MappingError> {
+    /// Saves the table if `edit` changes it. Requests see the change after the save, so that no message is acknowledged
+    /// with an offset that a crash would change. After a failed save they see it as well.
+    fn change<T>(&self, edit: impl FnOnce(&mut Writer<'_, Arc<Mapping>>) -> T) -> T {
         off_worker(|| {
-            let _writing = self.writing.lock();
-            let mut table = Table::clone(&self.table.load());
-            if !edit(&mut table)? {
-                return Ok(false);
+            let (_writing, before) = (self.writing.lock(), self.table.generation());
+            let result = edit(&mut self.table.write());
+            if self.table.generation() != before {
+                self.table.file().save_or_log(|| self.encode_file());
+                self.publish();
             }
-            table.version = table.copied.take().unwrap_or_else(|| table.version.next(0));
-            self.file.changed();
-            self.file.save_or_log(|| encode_table(&table, true));
-            self.publish(table);
-            Ok(true)
+            result
         })
     }
 
-    fn publish(&self, table: Table) {
-        self.any.store(!table.by_topic.is_empty(), Ordering::Release);
-        self.table.store(Arc::new(table));
-        self.generation.fetch_add(1, Ordering::SeqCst);
+    /// The caller holds `writing`.
+    fn publish(&self) {
+        let table = self.table.read();
+        if self.generation() != self.table.generation() {
+            self.any.store(!table.is_empty(), Ordering::Release);
+            self.published.store(Arc::new(table.clone()));
+            self.generation.store(self.table.generation(), Ordering::SeqCst);
+        }
     }
 
-    /// Changes the table in memory only, as the state log says.
-    fn replay(&self, edit: impl FnOnce(&mut Table)) {
-        let _writing = self.writing.lock();
-        let mut table = Table::clone(&self.table.load());
-        edit(&mut table);
-        self.publish(table);
-        self.file.changed();
+    fn encode_file(&self) -> Vec<u8> {
+        let table = self.table.read();
+        let mappings = table.iter().map(|(topic, mapping)| (topic.clone(), mapping.detail().clone()));
+        encode(&Shape { data_version: table.version(), topic_queue_mapping_info_map: mappings.collect() }, true)
     }
 }
 
 impl Replicated for StaticTopics {
+    type Value = Arc<Mapping>;
     type Entry = TopicQueueMappingDetail;
+    const HAS_VERSION: bool = true;
 
-    fn changed_keys(&self) -> &ChangedKeys {
-        &self.changed_keys
+    fn table(&self) -> &ReplicatedTable<Arc<Mapping>> {
+        &self.table
     }
 
-    fn keys(&self) -> Vec<String> {
-        self.table.load().by_topic.keys().cloned().collect()
+    fn to_entry(mapping: &Arc<Mapping>) -> TopicQueueMappingDetail {
+        mapping.detail().clone()
     }
 
-    fn entry(&self, topic: &str) -> Option<TopicQueueMappingDetail> {
-        self.get(topic).map(|mapping| mapping.detail().clone())
-    }
-
-    fn set_entry(&self, topic: &str, detail: Option<TopicQueueMappingDetail>) {
-        if self.entry(topic) != detail {
-            self.replay(|table| match detail {
-                Some(detail) => _ = table.by_topic.insert(topic.to_owned(), Arc::new(Mapping::new(detail))),
-                None => _ = table.by_topic.remove(topic),
-            });
-        }
-    }
-
-    fn version(&self) -> Option<DataVersion> {
-        Some(self.table.load().version)
-    }
-
-    fn set_version(&self, version: DataVersion) {
-        if self.version() != Some(version) {
-            self.replay(|table| table.version = version);
-        }
+    fn to_value(&self, _: &str, detail: TopicQueueMappingDetail, _: Option<Arc<Mapping>>, _: Change) -> Arc<Mapping> {
+        Arc::new(Mapping::new(detail))
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        let _writing = self.writing.lock();
-        if self.file.is_behind() { self.file.save(|| encode_table(&self.table.load(), true)) } else { Ok(()) }
+        if self.table.file().is_behind() { self.table.file().save(|| self.encode_file()) } else { Ok(()) }
     }
-}
 
-fn encode_table(table: &Table, pretty: bool) -> Vec<u8> {
-    let mappings = table.by_topic.iter().map(|(topic, mapping)| (topic.clone(), mapping.detail().clone()));
-    encode(&Shape { data_version: table.version, topic_queue_mapping_info_map: mappings.collect() }, pretty)
+    fn replayed(&self, _: &str) {
+        let _writing = self.writing.lock();
+        self.publish();
+    }
 }
 
 #[cfg(test)]
@@ -293,7 +245,7 @@ mod tests {
         std::fs::write(dir.path().join("topicQueueMapping.json"), java).unwrap();
         let table = StaticTopics::load(dir.path()).unwrap();
         assert_eq!(table.find("CliStatic", None).unwrap().info().curr_id_map, [(0, 0), (1, 1)].into());
-        assert_eq!(String::from_utf8(encode_table(&table.table.load(), true)).unwrap(), java);
+        assert_eq!(String::from_utf8(table.encode_file()).unwrap(), java);
     }
 
     #[test]

@@ -48,15 +48,15 @@ impl TopicTable {
         let _no_deletion = self.deletion_lock.shared([name]);
         let created = {
             let mut topics = self.topics.write();
-            if let Some(topic) = topics.by_name.get(name).cloned() {
+            if let Some(topic) = topics.get(name).cloned() {
                 drop(topics);
                 return Ok(self.on_disk(topic));
             }
-            if topics.by_name.len() >= self.most_created || limits::check_new_topic(topics.by_name.len()).is_err() {
-                tracing::warn!(topic = name, topics = topics.by_name.len(), %remote, "the topic was not created: there are too many; delete unused ones, or create this one with mqadmin");
-                return Err(CreateError::TooMany(topics.by_name.len()));
+            if topics.len() >= self.most_created || limits::check_new_topic(topics.len()).is_err() {
+                tracing::warn!(topic = name, topics = topics.len(), %remote, "the topic was not created: there are too many; delete unused ones, or create this one with mqadmin");
+                return Err(CreateError::TooMany(topics.len()));
             }
-            let Some(default) = topics.by_name.get(default_topic) else {
+            let Some(default) = topics.get(default_topic) else {
                 tracing::warn!(topic = name, default_topic, %remote, "the topic was not created: its default topic does not exist");
                 return Err(CreateError::NoDefault(default_topic.to_owned()));
             };
@@ -112,8 +112,8 @@ impl TopicTable {
     }
 
     /// Also returns whether the topic was created or changed.
-    fn create_or_adjust(&self, topics: &mut Topics, wanted: TopicConfig) -> (Arc<Topic>, bool) {
-        let topic = match topics.by_name.get(&wanted.topic_name) {
+    fn create_or_adjust(&self, topics: &mut Topics<'_>, wanted: TopicConfig) -> (Arc<Topic>, bool) {
+        let topic = match topics.get(&wanted.topic_name) {
             Some(topic) if topic.order == wanted.order => return (topic.clone(), false),
             Some(topic) => TopicConfig { order: wanted.order, ..topic.config.clone() },
             None => wanted,
@@ -129,7 +129,7 @@ impl TopicTable {
         let _no_deletion = self.deletion_lock.shared([name]);
         let changed = {
             let mut topics = self.topics.write();
-            let wanted = match topics.by_name.get(name) {
+            let wanted = match topics.get(name) {
                 Some(topic) if topic.write_queue_nums.min(topic.read_queue_nums) >= queues => {
                     let topic = topic.clone();
                     drop(topics);
@@ -153,7 +153,7 @@ impl TopicTable {
     pub fn create_if_absent(&self, topic: TopicConfig) -> Arc<Topic> {
         let created = {
             let mut topics = self.topics.write();
-            if let Some(topic) = topics.by_name.get(&topic.topic_name).cloned() {
+            if let Some(topic) = topics.get(&topic.topic_name).cloned() {
                 drop(topics);
                 return self.on_disk(topic);
             }

@@ -8,13 +8,14 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
+use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 
 use super::TopicTable;
 use crate::names;
-use crate::tables::replicated::{ChangedKeys, Replicated};
+use crate::tables::replicated::{Replicated, ReplicatedTable};
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 /// The group whose retries a pop retry topic holds, and the topic from which it popped them.
@@ -33,15 +34,13 @@ pub(crate) enum Ownership {
 }
 
 pub(crate) struct RetryOwners {
-    table: RwLock<HashMap<String, (Ownership, Change)>>,
+    table: ReplicatedTable<(Ownership, Change)>,
     /// Entries without a topic. They stay in the file until recovery, which in controller mode follows an election.
     orphans: Mutex<HashMap<String, (Ownership, Change)>>,
-    file: SavedTable,
-    changed_keys: ChangedKeys,
 }
 
 /// An entry of the file; a shared topic has no group and no topic.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Saved {
     group: Option<String>,
     topic: Option<String>,
@@ -91,10 +90,13 @@ impl TopicTable {
             let mut table = owners.table.write();
             let is_free = table.get(&v1).map_or(!v1_exists, |(known, _)| *known == wanted);
             let name = if allows_v1 && is_free { v1 } else { names::pop_retry_topic_v2(topic, group) };
-            let change = table.entry(name.clone()).or_insert_with(|| (wanted, owners.changed(&name))).1;
+            if !table.contains_key(&name) {
+                table.update(&name, |_, change| Some((wanted, change)));
+            }
+            let change = table.get(&name).map(|(_, change)| *change);
             (name, change)
         };
-        if !owners.file.has(change) {
+        if change.is_some_and(|change| !owners.table.file().has(change)) {
             owners.write_file()?;
         }
         Ok(name)
@@ -116,8 +118,10 @@ impl RetryOwners {
             let entries = if exists(&name) { &mut table } else { &mut orphans };
             entries.insert(name, (saved.into(), Change::default()));
         }
-        let (table, orphans) = (RwLock::new(table), Mutex::new(orphans));
-        Ok(RetryOwners { table, orphans, file, changed_keys: ChangedKeys::default() })
+        Ok(RetryOwners {
+            table: ReplicatedTable::new(file, table, DataVersion::default()),
+            orphans: Mutex::new(orphans),
+        })
     }
 
     /// The topics with one owner, including those that did not exist at startup.
@@ -132,7 +136,7 @@ impl RetryOwners {
     /// Forgets the entries that had no topic at startup.
     pub(crate) fn drop_orphans(&self) {
         if !std::mem::take(&mut *self.orphans.lock()).is_empty() {
-            self.file.changed();
+            self.table.file().changed();
         }
     }
 
@@ -156,28 +160,20 @@ impl RetryOwners {
     }
 
     pub(crate) fn set(&self, topic: &str, ownership: Ownership) {
-        let mut table = self.table.write();
-        table.insert(topic.to_owned(), (ownership, self.changed(topic)));
+        self.table.write().update(topic, |_, change| Some((ownership, change)));
     }
 
     pub(super) fn remove(&self, topic: &str) {
-        if self.table.write().remove(topic).is_some() {
-            self.changed(topic);
-        }
-    }
-
-    fn changed(&self, topic: &str) -> Change {
-        self.changed_keys.insert(topic);
-        self.file.changed()
+        self.table.write().remove(topic);
     }
 
     /// Saves the table if it has changed. A broker without pop retries has no file.
     pub(crate) fn persist(&self) -> Result<(), StoreError> {
-        if self.file.is_behind() { self.write_file() } else { Ok(()) }
+        if self.table.file().is_behind() { self.write_file() } else { Ok(()) }
     }
 
     fn write_file(&self) -> Result<(), StoreError> {
-        self.file.save(|| {
+        self.table.file().save(|| {
             let entries: HashMap<_, Saved> =
                 self.all().into_iter().map(|(name, ownership)| (name, ownership.into())).collect();
             encode(&entries, true)
@@ -186,34 +182,29 @@ impl RetryOwners {
 }
 
 impl Replicated for RetryOwners {
+    type Value = (Ownership, Change);
     type Entry = Saved;
+    const HAS_VERSION: bool = false;
 
-    fn changed_keys(&self) -> &ChangedKeys {
-        &self.changed_keys
+    fn table(&self) -> &ReplicatedTable<Self::Value> {
+        &self.table
     }
 
-    fn keys(&self) -> Vec<String> {
-        self.find(|_| true)
+    fn to_entry((ownership, _): &Self::Value) -> Saved {
+        ownership.clone().into()
     }
 
-    fn entry(&self, topic: &str) -> Option<Saved> {
-        self.get(topic).map(Saved::from)
-    }
-
-    fn set_entry(&self, topic: &str, saved: Option<Saved>) {
-        let ownership = saved.map(Ownership::from);
-        let was_orphan = self.orphans.lock().remove(topic).is_some();
-        let mut table = self.table.write();
-        if was_orphan || table.get(topic).map(|(known, _)| known) != ownership.as_ref() {
-            let change = self.file.changed();
-            match ownership {
-                Some(ownership) => table.insert(topic.to_owned(), (ownership, change)),
-                None => table.remove(topic),
-            };
-        }
+    fn to_value(&self, _: &str, saved: Saved, _: Option<Self::Value>, change: Change) -> Self::Value {
+        (saved.into(), change)
     }
 
     fn save(&self) -> Result<(), StoreError> {
         self.persist()
+    }
+
+    fn replayed(&self, topic: &str) {
+        if self.orphans.lock().remove(topic).is_some() {
+            self.table.file().changed();
+        }
     }
 }
