@@ -224,7 +224,7 @@ impl NamesrvLink {
             mappings,
             version: *sent,
         };
-        let command = requests::register(&self.who, &self.address(), &self.config.load(), changed);
+        let command = self.registration(&self.address(), &self.config.load(), changed);
         self.register(&addresses, &command).await;
     }
 
@@ -407,7 +407,7 @@ impl NamesrvLink {
             // With very many topics this takes up to a second.
             let command = program::off_worker(|| {
                 let configs = part.iter().map(|topic| topic.config().clone()).collect();
-                requests::register(&self.who, &own, &config, requests::Topics { configs, mappings, version })
+                self.registration(&own, &config, requests::Topics { configs, mappings, version })
             });
             self.register(addresses, &command).await;
         }

@@ -166,7 +166,7 @@ impl Parts {
         let identity = Arc::new(Identity { signer, brokers, tls: Some(tls), ..identity });
         let dir = Path::new(&setup.store.store_path_root_dir).join("config");
         let levels = Arc::new(DelayLevels::parse(&setup.store.message_delay_level)?);
-        let address_server = setup.address_server();
+        let (address_server, group_address) = (setup.address_server(), setup.replica_group_address());
         let config = Arc::new(Live::new(setup.broker));
         let store_config = Arc::new(Live::new(setup.store));
         let quotas = Arc::new(Live::new(setup.quotas));
@@ -195,6 +195,7 @@ impl Parts {
             topics.clone(),
             static_topics.clone(),
         ));
+        group_address.iter().for_each(|address| link.set_group_address(address));
         let other_masters = Arc::new(OtherMasters::new(&identity, config.clone(), link.clone()));
         let told = Arc::downgrade(&link);
         topics.set_listener(Box::new(move |changed| {

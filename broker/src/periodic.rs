@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::clients::ScanClock;
 use crate::failover::{CopiedCounter, LogRepair};
+use crate::handlers::restore_subscriptions;
 use crate::parts::Parts;
 use crate::pull::cold_limits;
 use crate::stats::{Stats, now_millis};
@@ -83,8 +84,8 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
         workers.spawn(async move { controller_link.run(token).await });
     }
     if let Some(relay) = parts.send_relay.clone() {
-        let token = stop.clone();
-        workers.spawn(async move { _ = token.run_until_cancelled(relay.run()).await });
+        let (token, restore) = (stop.clone(), restore_subscriptions(parts, relay.clone()));
+        workers.spawn(async move { _ = token.run_until_cancelled(async { tokio::join!(relay.run(), restore) }).await });
     }
     if let Some(state_log) = parts.state_log().cloned() {
         workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));

@@ -39,6 +39,13 @@ pub struct Authorizer {
     topics: Arc<TopicTable>,
 }
 
+fn resources_of<'a>(operation: &Operation<'a>) -> &'a [Resource<'a>] {
+    match operation.scope {
+        Scope::Resources(resources) => resources,
+        Scope::SuperUser | Scope::Malformed => &[],
+    }
+}
+
 impl Authorizer {
     /// An authorizer for a broker of `cluster`.
     pub fn new(cluster: &str, quotas: Arc<Quotas>, topics: Arc<TopicTable>) -> Authorizer {
@@ -50,10 +57,14 @@ impl Authorizer {
     /// # Errors
     /// See [`Rejection`]. A rejected request uses no quota.
     pub fn check(&self, principal: &Principal, operation: &Operation<'_>) -> Result<(), Rejection> {
-        let resources = match operation.scope {
-            Scope::Resources(resources) => resources,
-            Scope::SuperUser | Scope::Malformed => &[],
-        };
+        self.authorize(principal, operation)?;
+        self.count(principal, operation, resources_of(operation)).map_err(Rejection::Throttled)
+    }
+
+    /// As [`Authorizer::check`], without quotas.
+    #[inline]
+    pub(crate) fn authorize(&self, principal: &Principal, operation: &Operation<'_>) -> Result<(), Rejection> {
+        let resources = resources_of(operation);
         let needs = || resources.iter().map(|resource| self.need(resource));
         let authorized = match (operation.scope, principal.user()) {
             (Scope::SuperUser, Some(user)) if principal.is_restricted() => {
@@ -68,7 +79,7 @@ impl Authorizer {
         {
             audit::change(user, principal.address, principal.code, needs(), operation.subject);
         }
-        self.count(principal, operation, resources).map_err(Rejection::Throttled)
+        Ok(())
     }
 
     /// Counts a topic that a request creates as a side effect, such as the retry topic for a heartbeat. An existing

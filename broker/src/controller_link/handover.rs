@@ -1,11 +1,13 @@
 //! The controllers' part in a handover.
 //!
-//! For `electMaster` a FerroMQ controller sends a notice (1008), asks the master to hand over in the response to its
+//! To replace a living master, a FerroMQ controller sends a notice (1008), asks the master to hand over in the response to its
 //! next 1004, and elects when another 1004 says that the master is ready. A stopping master ends its heartbeats
 //! instead, after which every controller elects at once.
 
+use std::collections::BTreeSet;
+
 use remoting::Command;
-use remoting::header::{HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REQUESTED};
+use remoting::header::{DEAD_REPLICAS, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REPLICAS, HANDOVER_REQUESTED};
 
 use super::registration::{Answer, Stage};
 use super::{ControllerLink, StepError, requests};
@@ -32,17 +34,26 @@ impl ControllerLink {
         if response.get(HANDOVER_REQUESTED) == Some("true") {
             self.handover_request.notify_one();
         }
+        *self.dead_replicas.lock() = response.get(DEAD_REPLICAS).map(str::to_owned);
         Ok(response)
     }
 
-    /// Waits until an administrator's election waits for this master.
+    /// On a master: the replicas that the controllers know and consider dead, as [`DEAD_REPLICAS`] lists them.
+    pub(crate) fn dead_replicas(&self) -> Option<String> {
+        self.dead_replicas.lock().clone().filter(|_| !self.parts.identity.role.is_slave())
+    }
+
+    /// Waits until an election waits for this master.
     pub(crate) async fn handover_requested(&self) {
         self.handover_request.notified().await;
     }
 
     /// Tells the controllers that the master of `epoch` is ready, and waits for the result of the election.
-    pub(crate) async fn report_ready(&self, epoch: i32) -> Mastership {
-        self.ask_mastership(epoch, |request| request.field(HANDOVER_READY, epoch)).await
+    /// `replicas` have its whole log.
+    pub(crate) async fn report_ready(&self, epoch: i32, replicas: &BTreeSet<i64>) -> Mastership {
+        let replicas = replicas.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
+        self.ask_mastership(epoch, |request| request.field(HANDOVER_READY, epoch).field(HANDOVER_REPLICAS, replicas))
+            .await
     }
 
     /// Asks the controllers about the master of `epoch`.

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use remoting::Command;
 use remoting::client::Client;
+use remoting::header::{DISK_FULL, LOG_START, REQUIRED_REPLICAS};
+use remoting::{Command, Reply};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -95,7 +96,24 @@ impl ControllerLink {
             false if !parts.role_switch.has_all_tables() => LogState { epoch: 0, end: range.end, confirmed },
             false => LogState { epoch: self.last_epoch(), end: range.end, confirmed },
         };
-        requests::heartbeat(&parts.identity, &parts.config.load(), id, log).field(requests::LOG_COMPLETE, is_complete)
+        let mut heartbeat = requests::heartbeat(&parts.identity, &parts.config.load(), id, log);
+        if parts.store.health().disk_full {
+            heartbeat = heartbeat.field(DISK_FULL, true);
+        }
+        let config = parts.store_config.load();
+        if config.all_ack_in_sync_state_set
+            && !parts.identity.role.is_slave()
+            && !parts.controller_mode.has_enough_in_sync()
+        {
+            heartbeat = heartbeat.field(REQUIRED_REPLICAS, config.min_in_sync_replicas);
+        }
+        heartbeat.field(requests::LOG_COMPLETE, is_complete)
+    }
+
+    /// The response to GET_REPLICA_STATE; `None` unless this broker sends heartbeats.
+    pub(crate) fn replica_state(&self) -> Option<Reply> {
+        let fields = self.heartbeat(self.heartbeats.id()?).fields;
+        Some(Reply { fields, ..Reply::ok() }.field(LOG_START, self.parts.store.log_range().start))
     }
 
     /// Stops the heartbeats of a broker whose store takes no messages until its restart, so that the controllers do not

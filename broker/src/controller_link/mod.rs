@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::Command;
+use remoting::header::LOG_END;
 use store::Store;
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -86,6 +87,8 @@ pub struct ControllerLink {
     membership: parking_lot::Mutex<readiness::Membership>,
     /// See [`ControllerLink::handover_requested`].
     handover_request: Notify,
+    /// See [`ControllerLink::dead_replicas`].
+    dead_replicas: parking_lot::Mutex<Option<String>>,
 }
 
 /// Why a step of the registration has failed.
@@ -129,6 +132,7 @@ impl ControllerLink {
             role_changed: Notify::new(),
             membership: parking_lot::Mutex::default(),
             handover_request: Notify::new(),
+            dead_replicas: parking_lot::Mutex::default(),
             parts,
         })
     }
@@ -320,8 +324,8 @@ impl ControllerLink {
             };
             number += 1;
             // After an answer the same proposal may be made again, for another set.
-            let result =
-                self.alter_set(requests::alter_set(&self.parts.identity, id, epoch, &set, number), id, epoch).await;
+            let proposal = requests::alter_set(&self.parts.identity, id, epoch, &set, number);
+            let result = self.alter_set(proposal.field(LOG_END, self.parts.store.log_range().end), id, epoch).await;
             let was_failing = std::mem::replace(&mut is_failing, result.is_err());
             if let Err(error) = result {
                 if !was_failing {

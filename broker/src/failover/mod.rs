@@ -2,6 +2,7 @@
 //! [`crate::replication`] copies the log.
 
 mod acting_master;
+mod compacted_copy;
 mod copied_counter;
 mod deleted_queues;
 mod lock_quorum;
@@ -9,6 +10,7 @@ mod log_repair;
 mod master_client;
 pub mod master_services;
 mod metadata;
+mod prerequisite;
 mod relay;
 mod role_switch;
 pub(crate) mod sections;
@@ -21,13 +23,14 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use acting_master::{ActingMaster, ActingMasterParts, MinBrokerChanged};
+pub(crate) use compacted_copy::CompactedQueue;
 pub use copied_counter::CopiedCounter;
 pub(crate) use lock_quorum::{LockQuorum, LockQuorumParts};
 pub(crate) use log_repair::{CORRUPT_FIELDS, LogRepair, OFFSET_FIELD, REPAIR_TIMEOUT};
 pub(crate) use master_client::STATE_LOG_FIELD;
 pub use master_client::{HaInfo, MasterClient, SyncError};
 pub use metadata::{MetadataSync, SyncParts};
-pub(crate) use relay::{LocalHandler, LongPolls, is_not_master};
+pub(crate) use relay::{LocalHandler, LongPolls, is_not_master, no_master};
 pub use relay::{Relay, SendRelay, is_passed_on};
 pub use role_switch::{ChangeError, NewRole, RoleSwitch, RoleSwitchParts};
 pub(crate) use users::UserMarkers;

@@ -4,7 +4,6 @@
 //! a marker, so one that has confirmed the log has every change before it on disk. One that cannot fetch them closes
 //! its connection, and leaves the in-sync set.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,9 +12,9 @@ use program::off_worker;
 use remoting::ResponseCode;
 use store::StoreError;
 
+use super::prerequisite::explain;
 use super::{MetadataSync, SyncError};
-use crate::replication::Prerequisite;
-use crate::state_log::{self, ApplyError, Collected, Entries, Section, SectionId, Value};
+use crate::state_log::{ApplyError, Collected, Entries, Section, Value};
 use crate::users::NO_DIRECTORY;
 
 /// The advice to the operator when the master has denied a request of this replica.
@@ -100,7 +99,7 @@ impl MetadataSync {
         }
     }
 
-    async fn fetch_users(&self) -> Result<(), String> {
+    pub(super) async fn fetch_users(&self) -> Result<(), String> {
         let Some(directory) = &self.parts.users.directory else { return Ok(()) };
         let master = self.master().ok_or("the master is unknown")?;
         let _turn = self.copying_users.lock().await;
@@ -108,29 +107,7 @@ impl MetadataSync {
             // A master without pages writes no markers: these are older than its term, and its users are polled.
             Ok(Fetched::Pages | Fetched::List(_)) => Ok(()),
             Err(SyncError::Refused { remark, .. }) if remark == NO_DIRECTORY => Ok(()),
-            Err(error) if is_denied(&error) => {
-                Err(format!("the master rejects this replica, {CREDENTIALS_HINT}: {error}"))
-            }
-            Err(error) => Err(format!("cannot fetch the users from the master: {error}")),
+            Err(error) => Err(explain("fetch the users from the master", &error)),
         }
-    }
-}
-
-impl Prerequisite for MetadataSync {
-    fn connected(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>> {
-        Box::pin(async {
-            self.copy_from_failed_master().await.map_err(|error| match is_denied(&error) {
-                true => format!("the master rejects this replica, {CREDENTIALS_HINT}: {error}"),
-                false => format!("cannot query the master: {error}"),
-            })
-        })
-    }
-
-    fn is_needed_for(&self, records: &[u8]) -> bool {
-        self.parts.users.directory.is_some() && state_log::has_section(records, SectionId::Users)
-    }
-
-    fn fetch(&self) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send + '_>> {
-        Box::pin(self.fetch_users())
     }
 }

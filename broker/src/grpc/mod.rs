@@ -11,6 +11,7 @@
 
 mod backend;
 mod consume;
+mod failover_connection;
 mod forwarding;
 mod guard;
 mod local;

@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use grpc::backend::{Broker, Connection, Delivery, Inbox, Lease, Pending, ReceiptHandle, Receive, Redelivery, Sent};
+use grpc::proto::Code;
+use grpc::remote::is_connect_error;
 use grpc::{Caller, Error};
 use parking_lot::Mutex;
 use remoting::Command;
 use remoting::header::SendRequest;
 use tokio::time::{Instant, timeout_at};
 
+use super::failover_connection::FailoverConnection;
 use super::forwarding::OtherBrokers;
 use super::local::LocalBroker;
 use crate::failover::{LongPolls, Slave, is_not_master};
@@ -23,12 +26,15 @@ use crate::message::refusal::Refusal;
 use crate::parts::Parts;
 use crate::role::{Destination, HOLD_TIMEOUT, WritePermit};
 
+/// The pause after the master was unreachable.
+const RETRY_DELAY: Duration = Duration::from_millis(20);
+
 /// Finds the master of this broker's replica group.
 pub(super) struct Master {
-    identity: Arc<Identity>,
+    pub(super) identity: Arc<Identity>,
     slave: Arc<Slave>,
     others: Arc<OtherBrokers>,
-    has_controller: bool,
+    pub(super) has_controller: bool,
     long_polls: LongPolls,
     /// The last master, by address.
     known: Mutex<Option<(String, Arc<dyn Broker>)>>,
@@ -37,7 +43,17 @@ pub(super) struct Master {
 /// Who serves a call in controller mode.
 enum Server<'a> {
     Local(WritePermit<'a>),
-    Master(Arc<dyn Broker>),
+    Master(Arc<str>),
+}
+
+/// The wait of one call for a master. It begins when the call first has to wait.
+#[derive(Default)]
+struct Hold(Option<Instant>);
+
+impl Hold {
+    fn deadline(&mut self) -> Instant {
+        *self.0.get_or_insert_with(|| Instant::now() + HOLD_TIMEOUT)
+    }
 }
 
 impl Master {
@@ -60,7 +76,7 @@ impl Master {
     }
 
     /// `None` also while an elected master has not taken its role.
-    fn broker(&self) -> Option<Arc<dyn Broker>> {
+    pub(super) fn broker(&self) -> Option<Arc<dyn Broker>> {
         match self.has_controller.then(|| self.identity.role.writes().destination()) {
             None => Some(self.broker_at(&self.address()?)),
             Some(Destination::Master(address)) => Some(self.broker_at(&address)),
@@ -75,18 +91,56 @@ impl Master {
         known.get_or_insert_with(connect).1.clone()
     }
 
+    /// Waits for a call to the master at `address`. `None`: nothing was sent, and the call is to be repeated.
+    async fn forward<T>(&self, address: &str, hold: &mut Hold, call: Pending<'_, T>) -> Option<Result<T, Error>> {
+        let result = self.identity.role.writes().unless_replaced(address, call).await.unwrap_or_else(|| {
+            Err(Error::new(Code::InternalServerError, format!("the former master {address} does not respond")))
+        });
+        if result.as_ref().is_err_and(is_connect_error) && Instant::now() + RETRY_DELAY < hold.deadline() {
+            tokio::time::sleep(RETRY_DELAY).await;
+            return None;
+        }
+        Some(result)
+    }
+
+    /// Sends a request on the connection to the broker that serves now. The router holds it during a handover, and then
+    /// rejects it if this broker has become a replica.
+    pub(super) async fn call(
+        &self,
+        connection: impl Fn() -> Arc<dyn Connection> + Sync,
+        caller: &Caller,
+        request: Command,
+        timeout: Duration,
+    ) -> Result<Command, Error> {
+        let mut hold = Hold::default();
+        loop {
+            let call = async { connection().call(caller, request.clone(), timeout).await };
+            let result = match self.has_controller.then(|| self.identity.role.writes().destination()) {
+                Some(Destination::Master(address)) => self.forward(&address, &mut hold, Box::pin(call)).await,
+                _ => Some(call.await),
+            };
+            match result {
+                Some(Ok(response)) if is_not_master(&response) && Instant::now() < hold.deadline() => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                Some(result) => return result,
+                None => {}
+            }
+        }
+    }
+
     /// Holds a call until the group has a master.
-    async fn server(&self) -> Result<Server<'_>, Error> {
+    async fn server(&self, hold: &mut Hold) -> Result<Server<'_>, Error> {
         let writes = self.identity.role.writes();
         if let Some(permit) = writes.enter() {
             return Ok(Server::Local(permit));
         }
         let wait = async {
-            let (mut changes, end) = (writes.subscribe(), Instant::now() + HOLD_TIMEOUT);
+            let (mut changes, end) = (writes.subscribe(), hold.deadline());
             loop {
                 let destination = changes.borrow_and_update().clone();
                 let deadline = match destination {
-                    Destination::Master(address) => return Ok(Server::Master(self.broker_at(&address))),
+                    Destination::Master(address) => return Ok(Server::Master(address)),
                     Destination::Local if let Some(permit) = writes.enter() => return Ok(Server::Local(permit)),
                     Destination::Local => end,
                     Destination::Unknown { deadline } => deadline.min(end),
@@ -113,9 +167,17 @@ macro_rules! on_master {
     ($group:ident.$method:ident | $local:ident($($argument:ident),*)) => {
         if $group.master.has_controller {
             Box::pin(async move {
-                match $group.master.server().await? {
-                    Server::Local(permit) => permit.run(pin!($group.local.$local($($argument),*))).await,
-                    Server::Master(master) => master.$method($($argument),*).await,
+                let mut hold = Hold::default();
+                loop {
+                    let address = match $group.master.server(&mut hold).await? {
+                        Server::Local(permit) => return permit.run(pin!($group.local.$local($($argument),*))).await,
+                        Server::Master(address) => address,
+                    };
+                    let master = $group.master.broker_at(&address);
+                    let call = Box::pin($group.master.forward(&address, &mut hold, master.$method($($argument),*)));
+                    if let Some(result) = call.await {
+                        return result;
+                    }
                 }
             })
         } else {
@@ -127,22 +189,10 @@ macro_rules! on_master {
     };
 }
 
-/// Sends a request to the broker that serves now. The router holds it during a handover, and then rejects it if this
-/// broker has become a replica.
-async fn call_master(
-    connection: impl Fn() -> Arc<dyn Connection>,
-    caller: &Caller,
-    request: Command,
-    timeout: Duration,
-) -> Result<Command, Error> {
-    let response = connection().call(caller, request.clone(), timeout).await?;
-    if is_not_master(&response) { connection().call(caller, request, timeout).await } else { Ok(response) }
-}
-
 impl Connection for ReplicaGroup {
     fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
         let connection = || -> Arc<dyn Connection> { self.master.broker().unwrap_or_else(|| self.local.clone()) };
-        Box::pin(call_master(connection, caller, request, timeout))
+        Box::pin(self.master.call(connection, caller, request, timeout))
     }
 }
 
@@ -178,36 +228,6 @@ impl Broker for ReplicaGroup {
     }
 
     fn connect(&self, _: &Caller, inbox: Arc<dyn Inbox>) -> Arc<dyn Connection> {
-        let (local, master) = (self.local.clone(), self.master.clone());
-        Arc::new(FailoverConnection { local, master, inbox, current: Mutex::default() })
-    }
-}
-
-/// The connection of one client to the broker that serves now.
-struct FailoverConnection {
-    local: Arc<LocalBroker>,
-    master: Arc<Master>,
-    inbox: Arc<dyn Inbox>,
-    current: Mutex<Option<Link>>,
-}
-
-struct Link {
-    broker: Arc<dyn Broker>,
-    connection: Arc<dyn Connection>,
-}
-
-impl FailoverConnection {
-    fn connection(&self, caller: &Caller) -> Arc<dyn Connection> {
-        let broker = self.master.broker().unwrap_or_else(|| self.local.clone());
-        let mut current = self.current.lock();
-        current.take_if(|link| !Arc::ptr_eq(&link.broker, &broker));
-        let connect = || Link { connection: broker.connect(caller, self.inbox.clone()), broker };
-        current.get_or_insert_with(connect).connection.clone()
-    }
-}
-
-impl Connection for FailoverConnection {
-    fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
-        Box::pin(call_master(|| self.connection(caller), caller, request, timeout))
+        Arc::new(FailoverConnection::new(self.local.clone(), self.master.clone(), inbox))
     }
 }

@@ -222,7 +222,9 @@ impl Routes {
     /// The part of this broker's replica group. `registered` is what the name servers have of it.
     fn own_route(&self, topic: &Topic, registered: Option<&BrokerRoute>) -> BrokerRoute {
         let (id, address) = (self.identity.role.id(), self.link.address());
-        let master = if id == MASTER_ID { Some(address.clone()) } else { self.master.address() };
+        let group_address = self.link.group_address().map(str::to_owned);
+        let real_master = if id == MASTER_ID { Some(address.clone()) } else { self.master.address() };
+        let master = group_address.clone().or(real_master.clone());
         let registered_master = registered.and_then(|broker| broker.addresses.get(&MASTER_ID));
         if let Some(registered) = registered
             && id != MASTER_ID
@@ -233,7 +235,7 @@ impl Routes {
         }
         let replicas = registered.into_iter().flat_map(|broker| broker.addresses.clone());
         let is_other_slave =
-            |(id, it): &(i64, String)| *id != MASTER_ID && *it != address && Some(it) != master.as_ref();
+            |(id, it): &(i64, String)| *id != MASTER_ID && *it != address && Some(it) != real_master.as_ref();
         let mut addresses: BTreeMap<_, _> = replicas.filter(is_other_slave).collect();
         addresses.extend((id > MASTER_ID).then_some((id, address)));
         addresses.extend(master.clone().map(|master| (MASTER_ID, master)));
@@ -245,8 +247,8 @@ impl Routes {
         BrokerRoute {
             name: self.identity.name.as_str().into(),
             grpc_port: match id {
-                MASTER_ID => Some(self.link.grpc_port()),
-                // The name servers do not know this master yet. Every FerroMQ broker serves gRPC on its own port.
+                MASTER_ID if group_address.is_none() => Some(self.link.grpc_port()),
+                // Every FerroMQ broker serves gRPC on its own port.
                 _ => master.and_then(|master| master.rsplit_once(':')?.1.parse().ok()),
             },
             addresses,

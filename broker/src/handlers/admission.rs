@@ -17,6 +17,8 @@ use crate::quotas::Exceeded;
 /// The maximum delay of a refusal. Java's producers try three times within three seconds.
 const LONGEST_WAIT: Duration = Duration::from_millis(900);
 
+const CONTROLLER_REQUESTS: [RequestCode; 2] = [RequestCode::NOTIFY_BROKER_ROLE_CHANGED, RequestCode::GET_REPLICA_STATE];
+
 /// Decides which requests reach their handlers.
 pub(super) struct Admission {
     protection: ProtectionConfig,
@@ -38,8 +40,8 @@ impl Admission {
     /// Returns the answer to a request that is refused.
     pub(super) fn check(&self, conn: &ConnHandle, request: &Request<'_>) -> Option<Outcome> {
         let address = conn.peer().ip();
-        // Controllers have no users. The handler believes nothing in this request.
-        if request.code == RequestCode::NOTIFY_BROKER_ROLE_CHANGED.0 && self.protection.ha_addresses.allow(address) {
+        // Controllers have no users. The handlers read nothing of these requests.
+        if CONTROLLER_REQUESTS.contains(&RequestCode(request.code)) && self.protection.ha_addresses.allow(address) {
             return None;
         }
         if !self.admin_codes.is_empty()
@@ -48,15 +50,19 @@ impl Admission {
         {
             return Some(refuse_administrator(address, request.code).into());
         }
-        Some(match self.gate.check(conn, request).err()? {
-            // The gRPC back end passes the service's own code on.
-            rejection if conn.is_in_process() => {
-                let grpc::Error { code, message } = rejection.into();
-                Reply::error(ResponseCode(code.into()), message).into()
-            }
-            Rejection::Denied(refusal) => Reply::error(ResponseCode::NO_PERMISSION, refusal.to_string()).into(),
-            Rejection::Throttled(exceeded) => throttle(RequestCode(request.code), exceeded),
-        })
+        self.gate.check(conn, request).err().map(|rejection| respond_to_rejection(conn, request, rejection))
+    }
+}
+
+pub(super) fn respond_to_rejection(conn: &ConnHandle, request: &Request<'_>, rejection: Rejection) -> Outcome {
+    match rejection {
+        // The gRPC back end passes the service's own code on.
+        rejection if conn.is_in_process() => {
+            let grpc::Error { code, message } = rejection.into();
+            Reply::error(ResponseCode(code.into()), message).into()
+        }
+        Rejection::Denied(refusal) => Reply::error(ResponseCode::NO_PERMISSION, refusal.to_string()).into(),
+        Rejection::Throttled(exceeded) => throttle(RequestCode(request.code), exceeded),
     }
 }
 

@@ -8,9 +8,10 @@ use remoting::server::{AnyHandler, Cx, Lane, Outcome};
 use remoting::{Reply, ResponseCode};
 use store::Store;
 
+use super::message_rights::{IfMissing, MessageRights};
 use super::route::{Commit, Condition, OnReplica, Route};
-use crate::failover::{LocalHandler, Relay};
-use crate::message::refusal::Refusal;
+use crate::controller_link::ControllerLink;
+use crate::failover::{LocalHandler, Relay, no_master};
 use crate::parts::Parts;
 use crate::role::WritePermit;
 use crate::send;
@@ -19,18 +20,22 @@ use crate::state_log::StateLog;
 /// Creates the handler of a route. Outside controller mode it is the route's own.
 pub(super) fn create(route: &'static Route, parts: &Parts) -> Arc<dyn AnyHandler> {
     let handler = (route.create)(parts);
-    let Some(relay) = parts.send_relay.clone() else { return handler };
+    let (Some(relay), Some(link)) = (parts.send_relay.clone(), parts.controller_link.clone()) else { return handler };
     let condition = match route.replica {
         OnReplica::Serve => return handler,
-        OnReplica::ForwardIf(condition) | OnReplica::PreferMasterIf(condition) => Some(condition(parts)),
-        OnReplica::Mirror | OnReplica::Forward | OnReplica::PreferMaster | OnReplica::Reject => None,
+        OnReplica::ForwardIf(condition)
+        | OnReplica::PreferMasterIf(condition)
+        | OnReplica::QueryMasterIf(condition) => Some(condition(parts)),
+        OnReplica::Mirror
+        | OnReplica::Forward
+        | OnReplica::PreferMaster
+        | OnReplica::QueryMaster
+        | OnReplica::Reject => None,
     };
     let state_log = parts.state_log().filter(|_| route.commit == Commit::Wait).cloned();
-    Arc::new(ByRole {
-        relay,
-        condition,
-        local: Arc::new(Local { route, handler, state_log, store: parts.store.clone() }),
-    })
+    let rights = MessageRights::of(route, parts);
+    let local = Arc::new(Local { route, handler, rights, state_log, link, store: parts.store.clone() });
+    Arc::new(ByRole { relay, condition, local })
 }
 
 struct ByRole {
@@ -45,20 +50,26 @@ impl AnyHandler for ByRole {
     }
 
     fn serve(&self, cx: &mut Cx<'_>) -> Outcome {
-        let Local { route, handler, .. } = &*self.local;
-        self.relay.track(cx.conn());
+        let (local, route) = (&*self.local, self.local.route);
+        if !route.replica.is_query() {
+            self.relay.track(cx.conn());
+        }
         if matches!(route.replica, OnReplica::Mirror) {
             self.relay.mirror(cx);
-            return handler.serve(cx);
+            return local.serve(cx);
         }
         if let Some(_permit) = self.relay.gate().enter() {
-            return self.local.serve_and_commit(cx);
-        }
-        if matches!(route.replica, OnReplica::Reject) {
+            if local.is_repeatable() || !self.relay.has_pending_writes(cx.conn()) {
+                return local.serve_and_commit(cx);
+            }
+        } else if matches!(route.replica, OnReplica::Reject) {
             return Reply::error(ResponseCode::SLAVE_NOT_AVAILABLE, "only the master serves this request").into();
-        }
-        if self.condition.as_ref().is_some_and(|is_for_master| !is_for_master(cx.request())) {
-            return handler.serve(cx);
+        } else if self.condition.as_ref().is_some_and(|is_for_master| !is_for_master(cx.request()))
+            && local.is_up_to_date()
+        {
+            return local.serve(cx);
+        } else if let Some(denial) = local.check_rights(cx, IfMissing::LeaveToMaster) {
+            return denial;
         }
         self.relay.defer(cx, Some(self.local.clone()))
     }
@@ -68,17 +79,35 @@ impl AnyHandler for ByRole {
 struct Local {
     route: &'static Route,
     handler: Arc<dyn AnyHandler>,
+    rights: Option<MessageRights>,
+    link: Arc<ControllerLink>,
     /// `None` if the response waits for no commit.
     state_log: Option<Arc<StateLog>>,
     store: Arc<Store>,
 }
 
 impl Local {
+    fn check_rights(&self, cx: &Cx<'_>, if_missing: IfMissing) -> Option<Outcome> {
+        self.rights.as_ref()?.check(cx, if_missing)
+    }
+
+    fn serve(&self, cx: &mut Cx<'_>) -> Outcome {
+        self.check_rights(cx, IfMissing::NeedsAllTopics).unwrap_or_else(|| self.handler.serve(cx))
+    }
+
+    /// Whether this replica's state is recent enough for the request.
+    fn is_up_to_date(&self) -> bool {
+        !self.route.replica.is_query() || self.link.is_in_sync() && self.link.is_complete()
+    }
+
     /// The caller holds a permit.
     fn serve_and_commit(&self, cx: &mut Cx<'_>) -> Outcome {
         let Some(state_log) = self.state_log.as_ref().filter(|_| !cx.request().is_oneway()) else {
-            return self.handler.serve(cx);
+            return self.serve(cx);
         };
+        if let Some(denial) = self.check_rights(cx, IfMissing::NeedsAllTopics) {
+            return denial;
+        }
         match cx.capture(&*self.handler) {
             Outcome::Reply(reply) if reply.code == ResponseCode::SUCCESS.0 => {
                 Outcome::Later(Box::pin(commit(state_log, reply)))
@@ -125,10 +154,14 @@ impl LocalHandler for Local {
     }
 
     fn serve_without_master(&self, cx: &mut Cx<'_>) -> Outcome {
-        if self.is_repeatable() { self.serve_held(|| self.handler.serve(cx)) } else { Refusal::busy().into() }
+        match self.is_repeatable() && self.is_up_to_date() {
+            true => self.serve_held(|| self.serve(cx)),
+            false => no_master(cx.request()).into(),
+        }
     }
 
     fn is_repeatable(&self) -> bool {
-        matches!(self.route.replica, OnReplica::PreferMaster | OnReplica::PreferMasterIf(_))
+        let replica = self.route.replica;
+        replica.is_query() || matches!(replica, OnReplica::PreferMaster | OnReplica::PreferMasterIf(_))
     }
 }

@@ -13,6 +13,7 @@ use remoting::{Request, RequestCode, Text};
 use store::Store;
 
 use super::access::{Access, Action, Resource, ResourceKind, Resources, Unreadable, needs};
+use super::message_rights::MessageRights;
 use super::router::routes;
 use super::topic_route;
 use crate::authorization::{
@@ -77,7 +78,10 @@ impl Gate {
             brokers: parts.protection.ha_addresses.clone(),
             rights: routes()
                 .chain([&topic_route::ROUTE])
-                .map(|route| (route.code.0, route.access.iter().filter(is_needed).copied().collect()))
+                .map(|route| {
+                    let access = route.access.iter().filter(|access| !MessageRights::covers(route, access, parts));
+                    (route.code.0, access.filter(is_needed).copied().collect())
+                })
                 .collect(),
         }
     }

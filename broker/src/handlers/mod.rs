@@ -10,11 +10,13 @@ mod clients;
 mod gate;
 pub(crate) mod light_queues;
 mod lite;
+mod message_rights;
 mod messages;
 mod route;
 mod router;
 mod topic_route;
 
+pub(crate) use lite::restore_subscriptions;
 pub use route::{Commit, Condition, OnReplica, Route};
 pub(crate) use router::add_route_queries;
 pub use router::{router, routes};

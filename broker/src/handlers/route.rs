@@ -54,8 +54,22 @@ pub enum OnReplica {
     PreferMaster,
     /// As [`OnReplica::PreferMaster`] for the requests that meet the condition. It serves the others.
     PreferMasterIf(fn(&Parts) -> Condition),
+    /// It forwards the query. Without a master it responds only while it is in sync. Tools send such queries too, so a
+    /// shutdown does not wait for the sender.
+    QueryMaster,
+    /// As [`OnReplica::QueryMaster`] for the requests that meet the condition, and for all while it is not in sync.
+    QueryMasterIf(fn(&Parts) -> Condition),
     /// It rejects the request, which only a master can carry out for itself.
     Reject,
+}
+
+impl OnReplica {
+    /// It serves the query while it is in sync, and otherwise as [`OnReplica::QueryMaster`].
+    pub(super) const SERVE_IN_SYNC: OnReplica = OnReplica::QueryMasterIf(|_| Box::new(|_| false));
+
+    pub(super) fn is_query(self) -> bool {
+        matches!(self, OnReplica::QueryMaster | OnReplica::QueryMasterIf(_))
+    }
 }
 
 /// Whether a request is for the master.
@@ -76,8 +90,9 @@ impl fmt::Display for OnReplica {
             OnReplica::Serve => "serve",
             OnReplica::Mirror => "mirror",
             OnReplica::Forward => "forward",
-            OnReplica::ForwardIf(_) | OnReplica::PreferMasterIf(_) => "serve or forward",
+            OnReplica::ForwardIf(_) | OnReplica::PreferMasterIf(_) | OnReplica::QueryMasterIf(_) => "serve or forward",
             OnReplica::PreferMaster => "prefer master",
+            OnReplica::QueryMaster => "query master",
             OnReplica::Reject => "reject",
         })
     }

@@ -25,6 +25,9 @@ pub fn router(parts: &Parts) -> Router {
     let mut router = Router::new();
     // The histogram costs two reads of the clock for each request.
     router.set_timed(metrics::is_on(parts));
+    if parts.send_relay.is_some() {
+        router.reset_connections_on_crash();
+    }
     for route in routes() {
         router.on(route.code, route.lane, by_role::create(route, parts));
     }

@@ -1,10 +1,11 @@
-//! The handover of a master in controller mode, for `electMaster` and for a shutdown.
+//! The handover of a master in controller mode, at the controllers' request and for a shutdown.
 //!
 //! 1. New writes are held, those in progress finish, and long polls end.
 //! 2. The master's services stop, and all state goes into the log, which then takes no more records.
 //! 3. The replicas confirm the whole log.
 //! 4. The controllers elect. This broker becomes a replica and forwards what it has held.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -20,6 +21,8 @@ use crate::stats::now_millis;
 
 /// How long a master waits for its successor. It allows for controllers in other regions.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long after the controllers' request a master waits for its replicas. The controllers wait for two seconds.
+const REPLICA_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The pause between two requests for the result of an election.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -48,19 +51,23 @@ impl Handover {
     pub(super) async fn serve_requests(&self) {
         loop {
             self.link.handover_requested().await;
+            let deadline = Instant::now() + REPLICA_TIMEOUT;
             if !self.is_stopping.load(Ordering::SeqCst)
-                && let Some(prepared) = self.prepare().await
-                && self.await_election(prepared.epoch).await != Mastership::Lost
+                && let Some(prepared) = self.fence().await
             {
-                self.resume(prepared).await;
+                let replicas = self.controller_mode.replicas_at_end(deadline).await;
+                tracing::info!(epoch = prepared.epoch, ?replicas, "the master is ready to hand over");
+                if self.await_election(prepared.epoch, &replicas).await != Mastership::Lost {
+                    self.resume(prepared).await;
+                }
             }
         }
     }
 
-    async fn await_election(&self, epoch: i32) -> Mastership {
+    async fn await_election(&self, epoch: i32, replicas: &BTreeSet<i64>) -> Mastership {
         let decided = async {
             loop {
-                match self.link.report_ready(epoch).await {
+                match self.link.report_ready(epoch, replicas).await {
                     Mastership::Unknown => sleep(POLL_INTERVAL).await,
                     known => return known,
                 }
@@ -115,13 +122,24 @@ impl Handover {
 
     /// Steps 1 to 3. `None` on a replica.
     pub(super) async fn prepare(&self) -> Option<Prepared> {
-        let (parts, started) = (&self.parts, Instant::now());
+        let started = Instant::now();
+        let prepared = self.fence().await?;
+        self.controller_mode.hand_over().await;
+        tracing::info!(epoch = prepared.epoch, took = ?started.elapsed(), "the master is ready to hand over");
+        Some(prepared)
+    }
+
+    /// Steps 1 and 2.
+    async fn fence(&self) -> Option<Prepared> {
+        let parts = &self.parts;
         let turn = parts.role_switch.lock().await;
         let role = &parts.identity.role;
         if role.is_slave() {
             return None;
         }
         let prepared = Prepared { epoch: role.epoch(), closure: role.writes().close().await };
+        // No client writes now, so the last records of pops and transactions may use the disk above its warning level.
+        let was_full = parts.store.log().set_disk_full(false);
         let settled = off_worker(|| -> Result<(), Box<dyn std::error::Error>> {
             parts.popper.end_long_polls();
             parts.lite().end_long_polls();
@@ -138,16 +156,17 @@ impl Handover {
             Ok(())
         })
         .map_err(|error| error.to_string());
+        if was_full {
+            parts.store.log().set_disk_full(true);
+        }
         drop(turn);
         if let Err(error) = settled {
             tracing::error!(error, "the handover goes on without the master's latest state");
         }
-        self.controller_mode.hand_over().await;
-        tracing::info!(epoch = prepared.epoch, took = ?started.elapsed(), "the master is ready to hand over");
         Some(prepared)
     }
 
-    /// Undoes [`Handover::prepare`], unless the role has changed or another handover has begun.
+    /// Undoes [`Handover::fence`], unless the role has changed or another handover has begun.
     async fn resume(&self, prepared: Prepared) {
         let parts = &self.parts;
         let _turn = parts.role_switch.lock().await;

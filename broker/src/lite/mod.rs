@@ -43,6 +43,7 @@ use self::long_poll::Waiter;
 pub(crate) use self::long_poll::{Completion, Responder};
 pub(crate) use self::receive::{Consumer, Pop};
 use self::state::{RoleState, State};
+pub(crate) use self::subscriptions::Origin;
 use crate::identity::Identity;
 use crate::long_polling::LongPolling;
 use crate::namesrv_link::routes::TopicRoutes;

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use remoting::ResponseCode;
 use remoting::body::lite::{LiteAction, LiteSubscription, OffsetKind, OffsetOption};
 use remoting::server::ConnHandle;
+use remoting::{Command, ResponseCode};
 use store::lmq::{QUEUE_ID, lite_queue, split_lite};
 
 use super::binding::Binding;
@@ -17,6 +17,14 @@ use crate::limits::{self, LITE_SUBSCRIPTIONS, Priority};
 use crate::message::refusal::Refusal;
 use crate::names::INVALID_LITE_TOPIC;
 use crate::push::unsubscribe_lite;
+
+/// Where a change of a subscription comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Client,
+    /// An earlier master has applied it, so it moves no offset and evicts nobody again.
+    Failover,
+}
 
 /// A client that must drop a lite topic.
 struct Eviction {
@@ -49,8 +57,15 @@ pub(super) fn check_client_id(id: &str) -> Result<(), Refusal> {
 }
 
 impl LiteTopics {
-    /// Changes a client's subscription. Evictions are pushed to `conn`. The caller has authorized the request.
-    pub(crate) async fn subscribe(&self, request: &LiteSubscription, conn: &ConnHandle) -> Result<(), Refusal> {
+    /// Changes a client's subscription. `notify` gets the notices for evicted clients. The caller has authorized the
+    /// request.
+    pub(crate) async fn subscribe(
+        &self,
+        request: &LiteSubscription,
+        conn: &ConnHandle,
+        origin: Origin,
+        notify: impl Fn(&ConnHandle, &Command),
+    ) -> Result<(), Refusal> {
         let LiteSubscription { client_id, group, topic: parent, .. } = request;
         let illegal = |remark: &'static str| Refusal::new(ResponseCode::ILLEGAL_OPERATION, remark);
         let action = request.action.ok_or_else(|| illegal("the subscription has no action"))?;
@@ -89,14 +104,15 @@ impl LiteTopics {
             }
             let (binding, evictions) = (&binding, &mut evictions);
             let mut change = Change { lite: self, state, binding, group: name, client: id, now, evictions };
-            match action {
-                LiteAction::PartialAdd => change.add(&names, request.offset_option),
-                LiteAction::CompleteAdd => change.replace(&names),
-                _ => change.remove(&names),
+            match (action, origin) {
+                (LiteAction::PartialAdd, Origin::Client) => change.add(&names, request.offset_option),
+                (LiteAction::PartialAdd, Origin::Failover) => change.add_free(names.iter()),
+                (LiteAction::CompleteAdd, _) => change.replace(&names),
+                _ => change.remove(&names, origin),
             }
         });
         for Eviction { conn, client, name } in evictions {
-            unsubscribe_lite::push(&conn, group, &client, split_lite(&name).map_or("", |(_, name)| name));
+            notify(&conn, &unsubscribe_lite::notice(group, &client, split_lite(&name).map_or("", |(_, name)| name)));
         }
         // For a seek. After a failure the next flush writes it.
         let _ = self.parts.popper.journal().commit();
@@ -138,9 +154,9 @@ impl Change<'_> {
         Ok(())
     }
 
-    fn remove(&mut self, names: &[String]) -> Result<(), Refusal> {
+    fn remove(&mut self, names: &[String], origin: Origin) -> Result<(), Refusal> {
         for name in names {
-            if self.is_subscribed(name) && self.binding.resets_on_unsubscribe() {
+            if origin == Origin::Client && self.is_subscribed(name) && self.binding.resets_on_unsubscribe() {
                 self.seek(name, OffsetOption::MIN)?;
             }
             self.state.remove_subscriber(name, &self.group, &self.client, self.now);
@@ -163,9 +179,13 @@ impl Change<'_> {
             let repeat = |name: &Name| Eviction { conn: conn.clone(), client: self.client.clone(), name: name.clone() };
             self.evictions.extend(evicted.iter().map(repeat));
         }
+        self.add_free(names.iter().filter(|name| !evicted.contains(name.as_str())))
+    }
+
+    /// Adds the lite topics that no other client has exclusively.
+    fn add_free<'n>(&mut self, names: impl Iterator<Item = &'n String>) -> Result<(), Refusal> {
         let is_free = |name: &str| !self.binding.is_exclusive() || self.others(name).is_empty();
-        let is_new = |name: &&String| !self.is_subscribed(name) && !evicted.contains(name.as_str()) && is_free(name);
-        let added: Vec<_> = names.iter().filter(is_new).collect();
+        let added: Vec<_> = names.filter(|name| !self.is_subscribed(name) && is_free(name)).collect();
         self.check_quota(added.len())?;
         added.iter().for_each(|name| self.state.add_subscriber(name, &self.group, &self.client, self.now));
         Ok(())

@@ -37,6 +37,10 @@ impl Exported for Source {
         super::readiness::why_not_ready(&self.parts)
     }
 
+    fn why_not_master(&self) -> Vec<&'static str> {
+        self.parts.identity.role.is_slave().then_some("this broker is a replica").into_iter().collect()
+    }
+
     fn collect(self: Arc<Self>, out: &mut Output<'_>) -> fmt::Result {
         self.collect_with(None, out)
     }
@@ -59,6 +63,10 @@ impl Exported for Exporter {
 
     fn why_not_ready(&self) -> Vec<&'static str> {
         self.source.why_not_ready()
+    }
+
+    fn why_not_master(&self) -> Vec<&'static str> {
+        self.source.why_not_master()
     }
 
     fn collect(self: Arc<Self>, out: &mut Output<'_>) -> fmt::Result {

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use config::{LiveFile, NettyServerConfig};
+use config::{BrokerConfig, LiveFile, NettyServerConfig};
 use parking_lot::Mutex;
 use remoting::Command;
+use remoting::header::REPLICA_GROUP_ADDRESS;
 
 use super::servers::SHORT_TIMEOUT;
 use super::{NamesrvLink, requests};
@@ -25,11 +26,18 @@ pub(super) struct Advertised {
     registered: Mutex<BTreeMap<String, String>>,
     /// `grpcServerPort`, if the embedded proxy runs.
     proxy_port: OnceLock<u16>,
+    /// `replicaGroupAddress`.
+    of_group: OnceLock<String>,
 }
 
 impl Advertised {
     pub(super) fn new(who: &Identity) -> Advertised {
-        Advertised { current: Mutex::new(who.addr.clone()), registered: Mutex::default(), proxy_port: OnceLock::new() }
+        Advertised {
+            current: Mutex::new(who.addr.clone()),
+            registered: Mutex::default(),
+            proxy_port: OnceLock::new(),
+            of_group: OnceLock::new(),
+        }
     }
 }
 
@@ -37,6 +45,22 @@ impl NamesrvLink {
     /// The advertised address.
     pub(crate) fn address(&self) -> String {
         self.advertised.current.lock().clone()
+    }
+
+    /// The address that clients get in place of the master's.
+    pub(crate) fn group_address(&self) -> Option<&str> {
+        self.advertised.of_group.get().map(String::as_str)
+    }
+
+    /// Sets it before the first registration; later calls have no effect.
+    pub(crate) fn set_group_address(&self, address: &str) {
+        self.advertised.of_group.get_or_init(|| address.to_owned());
+    }
+
+    /// REGISTER_BROKER with these topics, for the advertised `address`.
+    pub(super) fn registration(&self, address: &str, config: &BrokerConfig, topics: requests::Topics) -> Command {
+        let request = requests::register(&self.who, address, config, topics);
+        self.group_address().into_iter().fold(request, |request, address| request.field(REPLICA_GROUP_ADDRESS, address))
     }
 
     /// The port that routes name for gRPC clients: that of the embedded proxy, or else the advertised one.

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use remoting::body::fastjson::{self, JsonError};
 use remoting::body::route::TopicRouteData;
 use remoting::client::ClientError;
+use remoting::header::REAL_ADDRESSES;
 use remoting::{Command, RequestCode, ResponseCode};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -38,7 +39,7 @@ impl NamesrvLink {
     /// See [`RouteError`].
     pub async fn route(&self, topic: &str) -> Result<Option<TopicRouteData>, RouteError> {
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
-        let answer = self.servers.ask(&request).await?;
+        let answer = self.servers.ask(&request.field(REAL_ADDRESSES, true)).await?;
         match answer.code == ResponseCode::SUCCESS.0 {
             true => Ok(fastjson::from_slice(&answer.body)?),
             false => Ok(None),

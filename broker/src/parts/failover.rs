@@ -86,7 +86,6 @@ pub(super) fn register_sections(parts: &Parts) {
     if let Some(directory) = &parts.users.directory {
         state_log.register(SectionId::Users, Arc::new(UserMarkers::new(directory)));
     }
-    parts.ha.set_prerequisite(Arc::<MetadataSync>::downgrade(&parts.slave.sync));
     state_log
         .register(SectionId::Offsets, Arc::new(OffsetsSection::new(parts.offsets.clone(), parts.identity.clone())));
     state_log.register(SectionId::DelayOffsets, Arc::new(DelayOffsetsSection::new(parts.schedule.clone())));
@@ -94,9 +93,9 @@ pub(super) fn register_sections(parts: &Parts) {
         state_log.register(SectionId::Timer, Arc::new(TimerSection::new(timer.clone())));
     }
     state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone())));
-    state_log.catch_up();
+    state_log.recover();
     let weak = Arc::downgrade(state_log);
-    parts.store.hold_retention("state log", move || weak.upgrade()?.first_unapplied());
+    parts.store.hold_retention("state log", move || weak.upgrade()?.first_unsaved());
 }
 
 /// Creates them. `sync` has the tables that a slave copies.
@@ -112,6 +111,8 @@ pub(super) fn create(
     let SyncParts { identity, config, store_config, store, topics, offsets, schedule, timer, ha, .. } = sync.clone();
     let slave =
         Arc::new(Slave::new(identity.clone(), Arc::new(MetadataSync::new(sync).with_state_log(state_log)), ha.clone()));
+    ha.set_prerequisite(Arc::<MetadataSync>::downgrade(&slave.sync));
+    let has_group_address = link.group_address().is_some();
     let weak_slave = Arc::downgrade(&slave);
     link.set_registered(Box::new(move |master| {
         if let Some(slave) = weak_slave.upgrade() {
@@ -159,6 +160,7 @@ pub(super) fn create(
         })
     });
     let controller_link = controller_link.transpose()?.map(Arc::new);
-    let send_relay = controller_link.is_some().then(|| Arc::new(SendRelay::new(identity, slave.clone())));
+    let new_relay = if has_group_address { SendRelay::behind_group_address } else { SendRelay::new };
+    let send_relay = controller_link.is_some().then(|| Arc::new(new_relay(identity, slave.clone())));
     Ok(Failover { slave, acting_master, role_switch, controller_link, send_relay })
 }

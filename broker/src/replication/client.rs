@@ -213,7 +213,8 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
     let Err(ended) = run(ha, stream, &mut follower, master_end, &mut log).await;
     ha.client.lock().transferred_byte_in_second = 0;
     if let (Ended::Close(close), Some(master_log)) = (&ended, ha.master_log.get().and_then(Weak::upgrade)) {
-        match log.corruption.explain(close, &*master_log, &mut log.sink).await {
+        let prerequisite = ha.prerequisite.get().and_then(Weak::upgrade);
+        match log.corruption.explain(close, &*master_log, prerequisite.as_deref(), &mut log.sink).await {
             Ok(Some(range)) => return Ended::MasterCorrupt(range),
             Ok(None) => {}
             Err(why) => return io::Error::other(format!("{close}; cannot ask the master about it: {why}")).into(),
@@ -287,7 +288,8 @@ async fn run(
             client.last_read_timestamp = now_millis();
             client.transferred_byte_in_second = flow.per_second(now) as i64;
         }
-        let mut gated = Gated::new(log, prerequisite.as_ref());
+        let range = log.sink.range();
+        let mut gated = Gated::new(log, prerequisite.as_ref(), range);
         let received = follower.received(buffer.get(..len).unwrap_or_default(), &mut gated, now);
         let released = gated.release().await.map_err(|why| Close::Refused(log.sink.range().end, why));
         let received = released.and(received);

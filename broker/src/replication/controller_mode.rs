@@ -20,6 +20,7 @@ use remoting::body::sync_state::SyncStateSet;
 use store::epochs::{Epoch, EpochFile, Epochs};
 use store::{Store, StoreError, Watermark};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::acks::Slave;
@@ -38,6 +39,7 @@ use crate::inherited_tail::InheritedTail;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a master that stops waits for its replicas.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(3);
+const POSITION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// See the module documentation.
 pub struct ControllerMode {
@@ -331,6 +333,22 @@ impl ControllerMode {
         let is_done = !self.has_enough_in_sync() || self.is_alone();
         if !is_done && tokio::time::timeout(HAND_OVER_LIMIT, self.confirmed_by(0, end)).await.is_err() {
             tracing::warn!("the replicas have not copied the last messages of this master");
+        }
+    }
+
+    /// On a master that takes no messages any more: waits until its connected in-sync replicas have the whole log, at
+    /// most until `deadline`. Returns the replicas that have it.
+    pub(crate) async fn replicas_at_end(&self, deadline: Instant) -> BTreeSet<i64> {
+        let end = self.store.log_range().end;
+        loop {
+            {
+                let replicas = self.replicas.lock();
+                let is_awaited = |(id, position)| position < end && replicas.known_set().sync_state_set.contains(&id);
+                if !replicas.positions().any(is_awaited) || Instant::now() >= deadline {
+                    return replicas.positions().filter(|(_, position)| *position >= end).map(|(id, _)| id).collect();
+                }
+            }
+            tokio::time::sleep(POSITION_POLL_INTERVAL).await;
         }
     }
 

@@ -9,6 +9,7 @@ use std::pin::Pin;
 use store::replicate::Sink;
 
 use super::follower::Close;
+use super::prerequisite::Prerequisite;
 
 /// The log of the current master.
 pub(crate) trait MasterLog: Send + Sync {
@@ -43,6 +44,7 @@ impl MasterCorruption {
         &mut self,
         close: &Close,
         master: &dyn MasterLog,
+        prerequisite: Option<&dyn Prerequisite>,
         sink: &mut Sink,
     ) -> Result<Option<Range<u64>>, String> {
         let offset = match (close, self.malformed.take()) {
@@ -55,6 +57,9 @@ impl MasterCorruption {
         if range.end > own.end && (own.is_empty() || range.start <= own.end) {
             // The store repairs it from another replica if it can.
             let from = range.start.max(own.end);
+            if let Some(prerequisite) = prerequisite.filter(|_| own.is_empty() && from > 0) {
+                prerequisite.before_log(from).await?;
+            }
             program::off_worker(|| sink.append_corrupt(from..range.end)).map_err(|error| error.to_string())?;
             sink.dispatch();
         }

@@ -40,7 +40,7 @@ use tokio_util::sync::CancellationToken;
 use acks::{Acks, is_near};
 pub use controller_mode::ControllerMode;
 use encryption::Encrypted;
-pub(crate) use prerequisite::Prerequisite;
+pub(crate) use prerequisite::{Fetch, Prerequisite};
 use server::Slaves;
 pub(crate) use snapshots::Snapshots;
 

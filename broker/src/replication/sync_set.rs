@@ -336,6 +336,11 @@ impl Replicas {
         })
     }
 
+    /// The connected replicas, each with the offset up to which it has the log.
+    pub(super) fn positions(&self) -> impl Iterator<Item = (i64, u64)> {
+        self.connected.iter().map(|(id, replica)| (*id, replica.position))
+    }
+
     /// The set that the controller has confirmed.
     pub fn known_set(&self) -> &SyncStateSet {
         &self.known_set

@@ -16,6 +16,8 @@ use tokio::time::Instant;
 
 /// How long a request waits for a master. Java's producers give up after three seconds.
 pub(crate) const HOLD_TIMEOUT: Duration = Duration::from_millis(2500);
+/// How long a former master may take for its responses. One that has handed over needs far less.
+const FORMER_MASTER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long closing waits for the requests in progress. A slower one fails when it commits its change.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const DRAIN_INTERVAL: Duration = Duration::from_millis(1);
@@ -98,6 +100,25 @@ impl WriteGate {
     /// Reports each change of the destination, and each closing.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Destination> {
         self.destination.subscribe()
+    }
+
+    /// Waits for a request to `master`. `None`: it has a successor and does not respond, so it may be frozen or cut off.
+    pub(crate) async fn unless_replaced<T>(&self, master: &str, request: impl Future<Output = T>) -> Option<T> {
+        let replaced = async {
+            let is_successor = |destination: &Destination| match destination {
+                Destination::Local => true,
+                Destination::Master(other) => **other != *master,
+                Destination::Unknown { .. } => false,
+            };
+            // The sender lives as long as the gate.
+            let _ = self.subscribe().wait_for(is_successor).await.map(drop);
+            tokio::time::sleep(FORMER_MASTER_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            response = request => Some(response),
+            () = replaced => None,
+        }
     }
 
     /// The latest closing.

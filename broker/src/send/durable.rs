@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerRole, FlushDiskType, MessageStoreConfig};
-use remoting::ResponseCode;
-use remoting::server::Barrier;
+use remoting::server::{Barrier, Outcome};
+use remoting::{Reply, ResponseCode};
 use store::Store;
 
 use super::Sender;
@@ -154,6 +154,17 @@ impl Barrier for Durable {
     fn passed(self: Box<Durable>) -> Pin<Box<dyn Future<Output = ResponseCode> + Send>> {
         Box::pin(self.reached())
     }
+}
+
+/// Responds with `reply` once the request's records are as durable as a send, or with an error after the timeout.
+pub(crate) fn respond_when_durable(durable: Option<Durable>, reply: Reply) -> Outcome {
+    let Some(durable) = durable else { return reply.into() };
+    Outcome::Later(Box::pin(async move {
+        match durable.reached().await {
+            ResponseCode::SUCCESS => reply,
+            code => Reply::error(ResponseCode::SYSTEM_ERROR, code.name().unwrap_or("UNKNOWN_ERROR")),
+        }
+    }))
 }
 
 impl Durable {

@@ -32,6 +32,7 @@ use store::{Appended, Store};
 
 pub(crate) use check::random_queue;
 pub use durable::Durable;
+pub(crate) use durable::respond_when_durable;
 pub use put::Message;
 pub use request::{Request, Sent};
 pub(crate) use retry::{DLQ_QUEUES, MAX_RECONSUME_VERSION};

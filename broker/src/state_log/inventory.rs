@@ -90,6 +90,18 @@ impl Inventory {
         self.needs_snapshot.load(Ordering::SeqCst)
     }
 
+    /// The tables lack changes for another reason than a lost file.
+    pub(super) fn require_snapshot(&self, reason: &str) {
+        tracing::warn!(
+            "{reason}: this broker is the last choice in elections until it has copied the tables of a master"
+        );
+        self.needs_snapshot.store(true, Ordering::SeqCst);
+        let saved = self.saved.lock().clone();
+        if let Err(error) = self.write(Saved { needs_snapshot: true, ..saved }) {
+            tracing::error!(%error, "cannot save that the tables are incomplete, trying again");
+        }
+    }
+
     /// The tables in memory are those of the replica group again.
     pub(super) fn set_restored(&self) {
         self.needs_snapshot.store(false, Ordering::SeqCst);

@@ -157,7 +157,7 @@ impl StateLog {
         }
     }
 
-    /// Adds a section, before the first [`StateLog::catch_up`].
+    /// Adds a section, before [`StateLog::recover`].
     pub(crate) fn register(&self, id: SectionId, section: Arc<dyn Section>) {
         let mut sections = Sections::clone(&self.sections.load());
         sections.insert(id, Arc::new(Registered { section, unwritten: Mutex::default() }));
@@ -229,10 +229,19 @@ impl StateLog {
         }
     }
 
-    /// The log offset of the first readable record that is not applied yet. Retention must keep it.
-    pub(crate) fn first_unapplied(&self) -> Option<u64> {
-        let Mode::Apply(replay) = &*self.mode.lock() else { return None };
-        replay.next_record(&*self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE)?)
+    /// Replays the records that the files lack, once all sections are registered.
+    pub(crate) fn recover(&self) {
+        let has_gap = self.position.lock().is_before_log();
+        let mut mode = self.mode.lock();
+        self.catch_up_in(&mut mode);
+        if has_gap && matches!(&*mode, Mode::Apply(replay) if replay.last_snapshot(&self.sections.load()).is_none()) {
+            self.inventory.require_snapshot("the commit log lacks changes of the tables that were not saved");
+        }
+    }
+
+    /// The log offset of the first readable record whose change is not in the files yet. Retention must keep it.
+    pub(crate) fn first_unsaved(&self) -> Option<u64> {
+        self.position.lock().first_record()
     }
 
     /// False from a startup that finds files of tables lost, until a master has replaced the tables.
@@ -432,7 +441,7 @@ impl StateLog {
             properties: &[],
             body,
         };
-        let appended = self.store.append_again(&self.store.queue_or_create(SELF_TEST_TOPIC, STATE_QUEUE), &message)?;
+        let appended = self.store.append_state(&self.store.queue_or_create(SELF_TEST_TOPIC, STATE_QUEUE), &message)?;
         self.written.fetch_max(appended.end, Ordering::SeqCst);
         Ok(())
     }

@@ -10,18 +10,24 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 
+use crate::names::{SELF_TEST_TOPIC, STATE_QUEUE};
+use crate::queue_search::{first_offset_from, log_offset};
 use crate::tables::saved_table::{SavedTable, encode};
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Saved {
     log_offset: u64,
+    /// The offset of the next record in the queue of state records. FerroMQ 0.3.0 saves none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    queue_offset: Option<i64>,
 }
 
 pub(super) struct PositionFile {
     file: SavedTable,
     store: Arc<Store>,
     saved: Option<u64>,
+    queue_offset: Option<i64>,
 }
 
 impl PositionFile {
@@ -32,7 +38,21 @@ impl PositionFile {
             tracing::warn!(%error, "cannot read the position of the state log; no records are replayed");
             None
         });
-        PositionFile { file, store, saved: saved.map(|saved| saved.log_offset) }
+        let queue_offset = saved.as_ref().and_then(|saved| saved.queue_offset);
+        PositionFile { file, store, saved: saved.map(|saved| saved.log_offset), queue_offset }
+    }
+
+    /// The log offset of the first record that a recovery would replay.
+    pub(super) fn first_record(&self) -> Option<u64> {
+        let queue = self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE)?;
+        log_offset(&queue, first_offset_from(&queue, self.saved?))
+    }
+
+    /// Whether the log lacks records that a recovery must replay.
+    pub(super) fn is_before_log(&self) -> bool {
+        let first = self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE).map_or(0, |queue| queue.min_offset());
+        self.saved.is_some_and(|saved| saved < self.store.log_range().start)
+            && self.queue_offset.is_some_and(|next| next < first)
     }
 
     pub(super) fn get(&self) -> Option<u64> {
@@ -41,8 +61,11 @@ impl PositionFile {
 
     pub(super) fn set(&mut self, position: Option<u64>) -> Result<(), StoreError> {
         if let Some(log_offset) = position.filter(|_| position != self.saved) {
+            let queue = self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE);
+            let queue_offset = Some(queue.map_or(0, |queue| first_offset_from(&queue, log_offset)));
             self.file.changed();
-            self.file.save(|| encode(&Saved { log_offset }, false))?;
+            self.file.save(|| encode(&Saved { log_offset, queue_offset }, false))?;
+            self.queue_offset = queue_offset;
         }
         self.store.set_marked(position.is_some())?;
         self.saved = position;

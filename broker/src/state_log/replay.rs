@@ -9,7 +9,7 @@ use store::{Queue, Store};
 use super::Sections;
 use super::record::{self, Header};
 use super::section::{Collected, Section, SectionId};
-use crate::queue_search::{first_offset_from, log_offset, replayed_record};
+use crate::queue_search::{first_offset_from, replayed_record};
 
 /// The progress of a replica or a recovery.
 pub(super) struct Replay {
@@ -48,18 +48,12 @@ impl Replay {
         (first <= last).then_some(first)
     }
 
-    /// The log offset of the first record of `queue` that is not applied yet.
-    pub(super) fn next_record(&self, queue: &Queue) -> Option<u64> {
-        log_offset(queue, first_offset_from(queue, self.applied))
-    }
-
     /// Applies the records that `queue` has now.
     pub(super) fn run(&mut self, store: &Store, queue: &Queue, sections: &Sections) {
         let Some(log_end) = u64::try_from(queue.max_phys()).ok().filter(|end| *end > self.applied) else { return };
         let mut touched = BTreeSet::new();
         let end = queue.max_offset();
         for offset in first_offset_from(queue, self.applied)..end {
-            // Retention may have removed it before a restart. The snapshot that follows each connection replaces it.
             let Some(bytes) = replayed_record(store, queue, offset) else { continue };
             let Ok(view) = RecordView::parse(&bytes) else { continue };
             let start = bytes.offset();

@@ -93,7 +93,7 @@ impl Node {
         let section = Arc::new(MapSection { map, file, ..MapSection::default() });
         section.changed.enable();
         log.register(SectionId::Topics, section.clone());
-        log.catch_up();
+        log.recover();
         Node { log, section, dir }
     }
 
@@ -327,6 +327,17 @@ fn a_snapshot_replaces_expired_records() {
 }
 
 #[test]
+fn tables_are_incomplete_if_the_log_lacks_their_unsaved_changes() {
+    let (master, mut replica) = (Node::master(), Node::replica());
+    master.fill(0..150);
+    replica.copy(&master, usize::MAX);
+    replica.crash();
+    assert!(replica.log.has_all_tables());
+    replica.reopen(|config| std::fs::remove_file(config.root_dir().join(format!("commitlog/{:020}", 0))).unwrap());
+    assert!(!replica.log.has_all_tables());
+}
+
+#[test]
 fn unknown_and_invalid_parts_of_records_are_skipped() {
     let (master, replica) = (Node::master(), Node::replica());
     replica.set("kept", Some("v".into()));
@@ -345,7 +356,7 @@ fn unknown_and_invalid_parts_of_records_are_skipped() {
 }
 
 #[test]
-fn retention_keeps_the_records_that_are_not_applied() {
+fn retention_keeps_the_records_whose_changes_are_not_saved() {
     let (master, replica) = (Node::master(), Arc::new(Node::replica()));
     master.fill(0..150);
     let (store, source) = (&replica.log.store, master.log.store.source());
@@ -356,18 +367,20 @@ fn retention_keeps_the_records_that_are_not_applied() {
     }
     sink.dispatch();
     store.catch_up();
-    assert_eq!((master.log.first_unapplied(), replica.log.first_unapplied()), (None, Some(0)));
+    replica.log.catch_up();
+    assert_eq!((replica.map(), replica.log.first_unsaved()), (master.map(), Some(0)));
 
     let (weak, (asked, rounds)) = (Arc::downgrade(&replica), std::sync::mpsc::channel());
-    store.limit_retention(move || weak.upgrade()?.log.first_unapplied().inspect(|_| _ = asked.send(())));
+    store.limit_retention(move || weak.upgrade()?.log.first_unsaved().inspect(|_| _ = asked.send(())));
     replica.log.config.update(&[("fileReservedTime", "0")]).unwrap();
     // The third round begins after the end of one that was asked to delete.
     for _ in 0..3 {
         store.delete_expired_files();
         rounds.recv_timeout(Duration::from_secs(60)).unwrap();
     }
-    replica.log.catch_up();
-    assert_eq!((replica.map(), replica.log.first_unapplied()), (master.map(), None));
+    assert_eq!(store.log_range().start, 0);
+    replica.log.checkpoint().unwrap();
+    assert_eq!(replica.log.first_unsaved(), None);
     test_support::wait_for("the expiry", || {
         store.delete_expired_files();
         store.log_range().start > 0

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use remoting::{Command, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -36,21 +35,5 @@ impl LongPolls {
         self.ended.cancel();
         self.running.close();
         let _ = tokio::time::timeout(END_TIMEOUT, self.running.wait()).await;
-    }
-}
-
-/// The response to a long poll that has found nothing.
-pub(super) fn empty_response(request: &Command) -> Reply {
-    match RequestCode(request.code) {
-        RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE => {
-            let offset = request.get("queueOffset").unwrap_or("0");
-            let reply = Reply::code(ResponseCode::PULL_NOT_FOUND).field("nextBeginOffset", offset);
-            reply.field("minOffset", 0).field("maxOffset", offset).field("suggestWhichBrokerId", 0)
-        }
-        RequestCode::NOTIFICATION => Reply::ok().field("hasMsg", false),
-        _ => {
-            let reply = Reply::code(ResponseCode::POLLING_TIMEOUT).field("popTime", 0).field("invisibleTime", 0);
-            reply.field("reviveQid", 0).field("restNum", 0)
-        }
     }
 }

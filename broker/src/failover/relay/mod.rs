@@ -5,7 +5,7 @@
 //!
 //! | | |
 //! | --- | --- |
-//! | `session` | a client's connection, with the heartbeat that introduces it to a master |
+//! | `session` | a client's connection, with the requests that introduce it to a master |
 //! | `upstream` | the connection to the master on behalf of one client |
 //! | `queue` | the requests of a session that wait or are in flight |
 //! | `long_polls` | the end of forwarded long polls at shutdown |
@@ -17,14 +17,15 @@ mod upstream;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use remoting::body::register::V5_0_0;
 use remoting::client::Client;
 use remoting::server::{ConnHandle, Cx, Outcome};
-use remoting::{Command, Reply, Request, ResponseCode};
-use tokio::sync::Semaphore;
+use remoting::{Command, Introduction, Reply, Request, RequestCode, ResponseCode};
 
 pub(crate) use self::long_polls::LongPolls;
 pub(crate) use self::queue::LocalHandler;
@@ -38,8 +39,6 @@ use crate::role::{Destination, WriteGate};
 const FORWARDED: &str = "passed on by a slave";
 /// The remark with which a replica rejects a forwarded request. Its sender tries again.
 const NOT_MASTER: &str = "this broker is not the master";
-/// The memory for the heartbeats of all sessions. Beyond it, a master knows a client from its next heartbeat on.
-const MAX_HEARTBEAT_BYTES: usize = 64 << 20;
 /// How long forwarding waits until a new master knows the clients of the old one.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often unused connections to the master are closed.
@@ -59,6 +58,15 @@ fn not_master() -> Reply {
     Reply::error(ResponseCode::SYSTEM_BUSY, NOT_MASTER)
 }
 
+/// The response to a request that has waited for a master in vain. Producers before 5.0 do not retry after "busy".
+pub(crate) fn no_master(request: &Request<'_>) -> Reply {
+    let sends = [RequestCode::SEND_MESSAGE, RequestCode::SEND_MESSAGE_V2, RequestCode::SEND_BATCH_MESSAGE];
+    match request.version < V5_0_0 && sends.contains(&RequestCode(request.code)) {
+        true => Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the replica group has no master"),
+        false => Refusal::busy().into(),
+    }
+}
+
 /// See the module documentation.
 pub struct Relay {
     identity: Arc<Identity>,
@@ -67,7 +75,10 @@ pub struct Relay {
     client: Client,
     /// By the id of the connection.
     sessions: Mutex<HashMap<u64, Arc<Session>>>,
-    heartbeat_bytes: Arc<Semaphore>,
+    /// The number of writes that are held or forwarded.
+    pending_writes: Arc<AtomicUsize>,
+    /// Whether clients take any broker of the group for the master.
+    has_group_address: bool,
     pub(crate) long_polls: LongPolls,
 }
 
@@ -77,15 +88,20 @@ pub type SendRelay = Relay;
 impl Relay {
     /// Creates it; the first forwarded request opens a connection.
     pub fn new(identity: Arc<Identity>, slave: Arc<Slave>) -> Relay {
-        let heartbeat_bytes = Arc::new(Semaphore::new(MAX_HEARTBEAT_BYTES));
         Relay {
             client: identity.client_for_passing_on(),
             identity,
             slave,
             sessions: Mutex::default(),
             long_polls: LongPolls::default(),
-            heartbeat_bytes,
+            pending_writes: Arc::default(),
+            has_group_address: false,
         }
+    }
+
+    /// As [`Relay::new`], for a broker with `replicaGroupAddress`.
+    pub(crate) fn behind_group_address(identity: Arc<Identity>, slave: Arc<Slave>) -> Relay {
+        Relay { has_group_address: true, ..Relay::new(identity, slave) }
     }
 
     /// Forwards a request if this broker is a replica that knows its master. `None`: this broker responds.
@@ -105,6 +121,13 @@ impl Relay {
         }
     }
 
+    /// Whether a write must queue behind earlier ones of its connection. It takes a lock only after a role change.
+    #[inline]
+    pub(crate) fn has_pending_writes(&self, conn: &ConnHandle) -> bool {
+        self.pending_writes.load(Ordering::Acquire) > 0
+            && self.sessions.lock().get(&conn.id()).is_some_and(|session| session.has_pending_writes())
+    }
+
     /// Whether a client is connected by a socket.
     pub(crate) fn has_clients(&self) -> bool {
         self.sessions.lock().values().any(|session| !session.conn.is_in_process())
@@ -112,16 +135,46 @@ impl Relay {
 
     /// Takes a request that this broker cannot serve now. `local` serves it if this broker becomes the master.
     pub(crate) fn defer(&self, cx: &Cx<'_>, local: Option<Arc<dyn LocalHandler>>) -> Outcome {
-        let Some(job) = queue::Job::new(cx, local) else { return Refusal::busy().into() };
-        self.session(cx.conn()).enqueue(job, &self.long_polls);
+        let session = self.session(cx.conn());
+        let pending_writes = [&self.pending_writes, &session.pending_writes];
+        let Some(job) = queue::Job::new(cx, local, pending_writes) else { return Refusal::busy().into() };
+        session.enqueue(job, &self.long_polls);
         Outcome::Parked
     }
 
     /// Takes a copy of a heartbeat or an unregistration, for the present master and for later ones.
     pub(crate) fn mirror(&self, cx: &Cx<'_>) {
         if !cx.conn().is_in_process() && !is_passed_on(cx.request()) {
-            self.session(cx.conn()).mirror(cx.request(), &self.heartbeat_bytes);
+            let (session, request) = (self.session(cx.conn()), cx.request());
+            session.mirror(request);
+            // Such a producer may send its heartbeats to no other broker, and has to get the master's transaction checks.
+            if self.has_group_address
+                && request.code == RequestCode::HEART_BEAT.0
+                && Introduction::has_producer(request.body)
+            {
+                session.stay_connected(self.gate().destination());
+            }
         }
+    }
+
+    /// Keeps a change of lite subscriptions that this broker has made as the master, for later masters.
+    pub(crate) fn keep_lite_change(&self, conn: &ConnHandle, request: &Command) {
+        if !conn.is_in_process() && request.remark.as_deref() != Some(FORWARDED) {
+            self.session(conn).introduction.keep_lite_change(&upstream::forwarded(request));
+        }
+    }
+
+    /// Takes note of this broker's request to a client.
+    pub(crate) fn note(&self, conn: &ConnHandle, request: &Command) {
+        let session = self.sessions.lock().get(&conn.id()).cloned();
+        session.inspect(|session| session.introduction.note(request));
+    }
+
+    /// The requests that restore the lite subscriptions of each client.
+    pub(crate) fn lite_changes(&self) -> Vec<(ConnHandle, Vec<Arc<Command>>)> {
+        let sessions = self.all_sessions().into_iter();
+        let changes = sessions.map(|session| (session.conn.clone(), session.introduction.lite_changes()));
+        changes.filter(|(_, changes)| !changes.is_empty()).collect()
     }
 
     /// A connection has closed.
@@ -184,7 +237,7 @@ impl Relay {
         std::future::pending().await
     }
 
-    /// Repeats the heartbeats of the clients that take this broker for the master, so that the first rebalance at the
+    /// Introduces the clients that take this broker for the master, so that the first rebalance at the
     /// new one sees all members of a group.
     async fn introduce_clients(&self, master: &Arc<str>) {
         let last_local = self.gate().last_local();

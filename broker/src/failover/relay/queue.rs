@@ -1,27 +1,27 @@
 //! The requests of one connection that this broker could not serve when they arrived.
 //!
 //! One task holds them until there is a master, and then serves or forwards them in their order. A forwarded request
-//! is repeated only if it is known not to have been carried out.
+//! is repeated only if it is known not to have been carried out. No write overtakes one that may be repeated.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use remoting::client::ClientError;
 use remoting::server::{Cx, Detached, Outcome};
-use remoting::{Command, Reply, RequestCode, ResponseCode};
+use remoting::{Command, LongPoll, Reply, RequestCode, ResponseCode};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::long_polls::{LongPolls, empty_response};
+use super::long_polls::LongPolls;
 use super::session::Session;
 use super::upstream::Upstream;
-use super::{is_not_master, is_passed_on, not_master};
-use crate::message::refusal::Refusal;
+use super::{is_not_master, is_passed_on, no_master, not_master};
 use crate::role::{Destination, HOLD_TIMEOUT, WritePermit};
 
 /// How long the master may take, besides the wait that a long poll asks for.
@@ -48,21 +48,46 @@ pub(super) struct Job {
     request: Detached,
     local: Option<Arc<dyn LocalHandler>>,
     /// `None` unless it is a long poll.
-    poll_time: Option<Duration>,
+    poll: Option<LongPoll>,
+    /// `None` unless its order matters.
+    write: Option<PendingWrite>,
     /// A request from another replica or from the gRPC service is not forwarded: its sender finds the master.
     is_forwardable: bool,
     /// The end of its wait for a master.
     deadline: Instant,
 }
 
+/// Counts a write for its session and for the relay.
+struct PendingWrite([Arc<AtomicUsize>; 2]);
+
+impl PendingWrite {
+    fn new(counters: [&Arc<AtomicUsize>; 2]) -> PendingWrite {
+        counters.iter().for_each(|counter| _ = counter.fetch_add(1, Ordering::AcqRel));
+        PendingWrite(counters.map(Arc::clone))
+    }
+}
+
+impl Drop for PendingWrite {
+    fn drop(&mut self) {
+        self.0.iter().for_each(|counter| _ = counter.fetch_sub(1, Ordering::AcqRel));
+    }
+}
+
 impl Job {
-    /// `None` if a limit is reached.
-    pub(super) fn new(cx: &Cx<'_>, local: Option<Arc<dyn LocalHandler>>) -> Option<Job> {
-        let poll_time = poll_time(cx);
+    /// `None` if a limit is reached. A write is counted in `pending_writes` until it is done.
+    pub(super) fn new(
+        cx: &Cx<'_>,
+        local: Option<Arc<dyn LocalHandler>>,
+        pending_writes: [&Arc<AtomicUsize>; 2],
+    ) -> Option<Job> {
+        let is_poll = is_long_poll(cx);
+        let request = if is_poll { cx.detach_long_poll() } else { cx.detach() }?;
+        let is_write = !is_poll && !local.as_ref().is_some_and(|local| local.is_repeatable());
         Some(Job {
-            request: if poll_time.is_some() { cx.detach_long_poll() } else { cx.detach() }?,
+            poll: LongPoll::of(request.request()),
+            write: is_write.then(|| PendingWrite::new(pending_writes)),
+            request,
             local,
-            poll_time,
             is_forwardable: !is_passed_on(cx.request()) && !cx.conn().is_in_process(),
             deadline: Instant::now() + HOLD_TIMEOUT,
         })
@@ -71,23 +96,26 @@ impl Job {
     fn give_up(self) {
         match self.local {
             Some(local) => self.request.serve(|cx| local.serve_without_master(cx)),
-            None => self.request.respond(&Refusal::busy().into()),
+            None => self.request.serve(|cx| no_master(cx.request()).into()),
         }
     }
 }
 
-fn poll_time(cx: &Cx<'_>) -> Option<Duration> {
-    let field = match RequestCode(cx.request().code) {
-        RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE => "suspendTimeoutMillis",
-        RequestCode::POP_MESSAGE | RequestCode::POP_LITE_MESSAGE | RequestCode::NOTIFICATION => "pollTime",
-        _ => return None,
-    };
-    let millis = cx.request().fields.get(field)?.to_cow().parse().ok().filter(|millis| *millis > 0)?;
-    Some(Duration::from_millis(millis).min(MAX_POLL_TIME))
+fn is_long_poll(cx: &Cx<'_>) -> bool {
+    let request = cx.request();
+    let time = LongPoll::time_field(RequestCode(request.code)).and_then(|field| request.fields.get(field));
+    time.and_then(|millis| millis.to_cow().parse::<u64>().ok()).is_some_and(|millis| millis > 0)
 }
 
-/// Ends with the job, under its number, if it has to be repeated.
-type Call = Pin<Box<dyn Future<Output = Option<(u64, Job)>> + Send>>;
+type Call = Pin<Box<dyn Future<Output = Ended> + Send>>;
+
+/// The end of a [`Call`].
+struct Ended {
+    number: u64,
+    was_write: bool,
+    /// The job, if it has to be repeated.
+    repeat: Option<Job>,
+}
 
 /// See the module documentation.
 pub(super) struct Queue {
@@ -98,6 +126,10 @@ pub(super) struct Queue {
     arrived: u64,
     /// Calls are first polled, and so sent, in the order in which they were added.
     in_flight: FuturesUnordered<Call>,
+    /// The number of writes among them.
+    writes_in_flight: usize,
+    /// Where those went; `None` after one has come back for another attempt.
+    writes_went_to: Option<Arc<str>>,
     /// Nothing is forwarded before this time.
     paused_until: Instant,
     /// Cancelled when the client has disconnected, which ends its long polls.
@@ -112,6 +144,8 @@ impl Queue {
             waiting: BTreeMap::new(),
             arrived: 0,
             in_flight: FuturesUnordered::new(),
+            writes_in_flight: 0,
+            writes_went_to: None,
             paused_until: Instant::now(),
             disconnected: CancellationToken::new(),
         }
@@ -135,10 +169,7 @@ impl Queue {
                     }
                     None => self.disconnected.cancel(),
                 },
-                Some(ended) = self.in_flight.next() => if let Some((number, job)) = ended {
-                    self.waiting.insert(number, job);
-                    self.paused_until = Instant::now() + RETRY_DELAY;
-                },
+                Some(ended) = self.in_flight.next() => self.ended(ended),
                 // The sender lives as long as the session.
                 _ = changes.changed() => {}
                 () = tokio::time::sleep_until(retry_at.unwrap_or(self.paused_until)), if retry_at.is_some() => {}
@@ -146,11 +177,28 @@ impl Queue {
         }
     }
 
+    fn ended(&mut self, Ended { number, was_write, repeat }: Ended) {
+        self.writes_in_flight -= usize::from(was_write);
+        if let Some(job) = repeat {
+            self.writes_went_to.take_if(|_| was_write);
+            self.waiting.insert(number, job);
+            self.paused_until = Instant::now() + RETRY_DELAY;
+        }
+    }
+
+    /// Whether a write to `destination` could overtake one in flight.
+    fn would_overtake(&self, destination: &Destination) -> bool {
+        let is_same =
+            matches!(destination, Destination::Master(master) if self.writes_went_to.as_ref() == Some(master));
+        self.writes_in_flight > 0 && !is_same
+    }
+
     /// Serves, forwards or rejects the waiting requests. Returns when to look again at those that are left.
     async fn dispatch(&mut self, destination: &Destination) -> Option<Instant> {
         while let Some((number, job)) = self.waiting.pop_first() {
             let now = Instant::now();
             let retry_at = match destination {
+                _ if job.write.is_some() && self.would_overtake(destination) => job.deadline,
                 Destination::Local => match (self.session.identity.role.writes().enter(), job.local.clone()) {
                     (Some(permit), Some(local)) => {
                         job.request.serve(|cx| local.serve_as_master(cx, permit));
@@ -165,13 +213,12 @@ impl Queue {
                 }
                 Destination::Master(_) if now >= job.deadline => now,
                 Destination::Master(_) if now < self.paused_until => self.paused_until,
-                Destination::Master(master) => match self.session.upstream(master).await {
-                    Ok(upstream) => {
+                Destination::Master(master) => match self.connect(master).await {
+                    Some(upstream) => {
                         self.forward(number, job, upstream);
                         continue;
                     }
-                    Err(error) => {
-                        tracing::debug!(%master, %error, "the master does not respond to a forwarded heartbeat");
+                    None => {
                         self.paused_until = Instant::now() + RETRY_DELAY;
                         self.paused_until
                     }
@@ -187,22 +234,41 @@ impl Queue {
         None
     }
 
+    async fn connect(&mut self, master: &Arc<str>) -> Option<Arc<Upstream>> {
+        let upstream =
+            self.session.identity.role.writes().unless_replaced(master, self.session.upstream(master)).await?;
+        upstream.inspect_err(|error| tracing::debug!(%master, %error, "cannot forward to the master")).ok()
+    }
+
     fn forward(&mut self, number: u64, job: Job, upstream: Arc<Upstream>) {
-        let (disconnected, long_polls) = (self.disconnected.clone(), self.long_polls.clone());
-        self.in_flight.push(Box::pin(async move {
-            let _running = job.poll_time.map(|_| long_polls.track());
-            let call = upstream.call(job.request.request(), RESPONSE_TIMEOUT + job.poll_time.unwrap_or_default());
-            let result = match job.poll_time {
-                Some(_) => disconnected.run_until_cancelled(long_polls.run(call)).await?,
-                None => Some(call.await),
+        let was_write = job.write.is_some();
+        if was_write {
+            self.writes_in_flight += 1;
+            self.writes_went_to = Some(upstream.master.clone());
+        }
+        let (identity, disconnected) = (self.session.identity.clone(), self.disconnected.clone());
+        let long_polls = self.long_polls.clone();
+        let call = async move {
+            let _running = job.poll.map(|_| long_polls.track());
+            let timeout = RESPONSE_TIMEOUT + job.poll.map_or(Duration::ZERO, |poll| poll.time().min(MAX_POLL_TIME));
+            let call = async {
+                let (call, master) = (upstream.call(job.request.request(), timeout), &upstream.master);
+                let result = identity.role.writes().unless_replaced(master, call).await;
+                result.unwrap_or_else(|| Err(ClientError::Broken(master.to_string())))
             };
-            let Some(result) = result else {
-                let reply = empty_response(job.request.request());
-                job.request.respond(&reply);
-                return None;
+            let Some(poll) = job.poll else {
+                let result = call.await;
+                return finish(job, result);
             };
-            Some((number, finish(job, result)?))
-        }));
+            match disconnected.run_until_cancelled(long_polls.run(call)).await? {
+                None | Some(Err(ClientError::Broken(_))) => {
+                    job.request.respond(&poll.empty_response());
+                    None
+                }
+                Some(result) => finish(job, result),
+            }
+        };
+        self.in_flight.push(Box::pin(async move { Ended { number, was_write, repeat: call.await } }));
     }
 }
 

@@ -10,55 +10,69 @@ use futures_util::FutureExt;
 use remoting::client::{Client, ClientError};
 use remoting::server::{ConnHandle, Outcome, Router};
 use remoting::wire::FLAG_ONEWAY;
-use remoting::{Command, Reply, Request, ResponseCode};
-use tokio_util::sync::CancellationToken;
+use remoting::{Command, Introduction, Reply, RequestCode, ResponseCode};
 
 use super::FORWARDED;
 
 /// How long the master's request waits for the client.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a connection may take to open, with the client's introduction.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Closes when it is dropped.
 pub(super) struct Upstream {
-    master: Arc<str>,
+    pub(super) master: Arc<str>,
     client: Client,
-    /// Cancelled when the connection has closed; the master has then forgotten the client.
-    closed: CancellationToken,
+    introduction: Arc<Introduction>,
 }
 
 impl Upstream {
-    /// The first request opens the connection.
-    pub(super) fn new(template: &Client, master: Arc<str>, downstream: ConnHandle) -> Upstream {
-        let (mut router, closed) = (Router::new(), CancellationToken::new());
-        router.set_gate(move |_, request| Some(pass_to_client(&downstream, request)));
-        let token = closed.clone();
-        router.set_closed(move |_| token.cancel());
-        Upstream { master, client: template.fork(Some(Arc::new(router))), closed }
+    pub(super) fn new(
+        template: &Client,
+        master: Arc<str>,
+        downstream: ConnHandle,
+        introduction: Arc<Introduction>,
+    ) -> Upstream {
+        let (mut router, noted) = (Router::new(), introduction.clone());
+        router.set_gate(move |_, request| {
+            let request = Command::from(request);
+            noted.note(&request);
+            Some(pass_to_client(&downstream, request))
+        });
+        Upstream { master, client: template.fork_for(Some(Arc::new(router)), introduction.clone()), introduction }
     }
 
-    /// Whether this is a usable connection to `master`.
     pub(super) fn leads_to(&self, master: &str) -> bool {
-        *self.master == *master && !self.closed.is_cancelled()
+        *self.master == *master
+    }
+
+    /// Opens the connection unless it is open.
+    pub(super) async fn connect(&self) -> Result<(), ClientError> {
+        self.client.connect(&self.master, CONNECT_TIMEOUT).await
     }
 
     /// Forwards a request. A one-way request gets a response too, so that it can be repeated at another master.
     pub(super) async fn call(&self, request: &Command, timeout: Duration) -> Result<Command, ClientError> {
-        self.client.call(&self.master, forwarded(request), timeout).await
+        let response = self.client.call(&self.master, forwarded(request), timeout).await?;
+        if response.code == ResponseCode::SUCCESS.0 && Introduction::is_lite_change(RequestCode(request.code)) {
+            self.introduction.keep_lite_change(&forwarded(request));
+        }
+        Ok(response)
     }
 
-    /// Forwards a request if the connection is open, in order with the others.
-    pub(super) fn push(&self, request: &Command) {
-        let _ = self.client.oneway(&self.master, forwarded(request), CLIENT_TIMEOUT).now_or_never();
+    /// Sends a [`forwarded`] request if the connection is open, in order with the others.
+    pub(super) fn push(&self, request: Command) {
+        let _ = self.client.oneway(&self.master, request, CLIENT_TIMEOUT).now_or_never();
     }
 }
 
 /// Neither the flag nor the remark is signed.
-fn forwarded(request: &Command) -> Command {
+pub(super) fn forwarded(request: &Command) -> Command {
     Command { flag: request.flag & !FLAG_ONEWAY, remark: Some(FORWARDED.to_owned()), ..request.clone() }
 }
 
-fn pass_to_client(client: &ConnHandle, request: &Request<'_>) -> Outcome {
-    let (client, command) = (client.clone(), Command::from(request));
+fn pass_to_client(client: &ConnHandle, command: Command) -> Outcome {
+    let client = client.clone();
     if command.is_oneway() {
         client.push(&command);
         return Outcome::Done;

@@ -18,7 +18,7 @@ impl Section for QueueEndsSection {
         let start = i64::try_from(self.0.retained_start()).unwrap_or(i64::MAX);
         // A lite topic is deleted with its last message.
         for topic in self.0.topics().iter().filter(|topic| split_lite(topic).is_none()) {
-            for queue in self.0.queues_of(topic).iter().filter(|queue| !queue.is_batch() && !queue.is_compacted()) {
+            for queue in self.0.queues_of(topic) {
                 let end = queue.max_offset();
                 if end > 0 && queue.max_phys() <= start {
                     out.put(&format!("{}@{topic}", queue.id()), &end);

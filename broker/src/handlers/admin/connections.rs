@@ -16,7 +16,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 pub(super) const CONSUMERS: Route = Route {
     code: RequestCode::GET_CONSUMER_CONNECTION_LIST,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Get])],
     create: |parts| Arc::new(ConsumerConnections { consumers: parts.clients.consumers.clone() }),
@@ -25,7 +25,7 @@ pub(super) const CONSUMERS: Route = Route {
 pub(super) const PRODUCERS: Route = Route {
     code: RequestCode::GET_PRODUCER_CONNECTION_LIST,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Cluster(&[Action::Get])],
     create: |parts| Arc::new(ProducerConnections { producers: parts.clients.producers.clone() }),

@@ -22,7 +22,7 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::CONSUME_MESSAGE_DIRECTLY,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::Forward,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),

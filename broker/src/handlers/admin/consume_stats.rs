@@ -24,7 +24,7 @@ use crate::tables::topics::{Topic, TopicTable};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUME_STATS,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Get]),

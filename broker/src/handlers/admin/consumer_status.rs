@@ -17,7 +17,7 @@ use crate::push;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::INVOKE_BROKER_TO_GET_CONSUMER_STATUS,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Get]),

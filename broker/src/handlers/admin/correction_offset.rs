@@ -17,7 +17,7 @@ use crate::tables::offsets::Offsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CORRECTION_OFFSET,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Read(groups), &[Action::Get]), Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| Arc::new(CorrectionOffset { offsets: parts.offsets.clone(), store: parts.store.clone() }),

@@ -14,7 +14,7 @@ use crate::tables::groups::Groups;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::SERVE_IN_SYNC,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupConfig { groups: parts.groups.clone() }),

@@ -16,7 +16,7 @@ use crate::tables::offsets::Offsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_TOPICS_BY_CONSUMER,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupTopics { link: parts.link.clone(), offsets: parts.offsets.clone() }),

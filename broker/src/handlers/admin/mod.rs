@@ -8,6 +8,7 @@ mod clean_expired_consume_queue;
 mod clean_unused_topic;
 mod clone_group_offset;
 mod cold_data;
+mod compacted_log;
 mod connections;
 mod consume_directly;
 mod consume_queue;
@@ -35,6 +36,7 @@ mod min_broker_id_change;
 mod page;
 mod pop_rollback;
 mod read_ahead;
+mod replica_state;
 mod request_mode;
 mod reset_offset;
 mod rocksdb;
@@ -117,6 +119,8 @@ pub(super) const ROUTES: &[Route] = &[
     runtime_info::ROUTE,
     diagnostics::ROUTE,
     log_copy::ROUTE,
+    compacted_log::ROUTE,
+    replica_state::ROUTE,
     timer_check_point::ROUTE,
     timer_metrics::ROUTE,
     timer_engine::ROUTE,

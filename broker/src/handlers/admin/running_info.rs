@@ -15,7 +15,7 @@ use crate::push;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_CONSUMER_RUNNING_INFO,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Get])],
     create: |parts| Arc::new(RunningInfo { consumers: parts.clients.consumers.clone() }),

@@ -9,11 +9,12 @@ use remoting::RequestCode;
 use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
-use remoting::header::Empty;
+use remoting::header::{DEAD_REPLICAS, Empty, REPLICA_GROUP_ADDRESS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use store::record::RecordView;
 use store::{FileKind, Repair, Store, disk};
 
+use crate::controller_link::ControllerLink;
 use crate::failover::master_services::MasterServices;
 use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
@@ -41,6 +42,7 @@ pub(super) const ROUTE: Route = Route {
             timer: parts.timer.clone(),
             master_services: parts.master_services.clone(),
             link: parts.link.clone(),
+            controllers: parts.controller_link.clone(),
         })
     },
 };
@@ -55,6 +57,7 @@ struct RuntimeInfo {
     timer: Option<Arc<Timer>>,
     master_services: Arc<MasterServices>,
     link: Arc<NamesrvLink>,
+    controllers: Option<Arc<ControllerLink>>,
 }
 
 impl Handler for RuntimeInfo {
@@ -68,6 +71,12 @@ impl Handler for RuntimeInfo {
         self.queues(&mut table);
         // Other brokers name this port in their routes for gRPC clients.
         table.add("grpcPort", self.link.grpc_port());
+        if let Some(address) = self.link.group_address() {
+            table.add(REPLICA_GROUP_ADDRESS, address);
+        }
+        if let Some(dead) = self.controllers.as_ref().and_then(|controllers| controllers.dead_replicas()) {
+            table.add(DEAD_REPLICAS, dead);
+        }
         json(&KvTable { table: table.0 }).into()
     }
 }

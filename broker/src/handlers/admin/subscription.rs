@@ -15,7 +15,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_SUBSCRIPTION_BY_CONSUMER,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Get]),

@@ -21,7 +21,7 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CONSUME_TIME_SPAN,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Topic(Names::Field("topic"), &[Action::Get]),

@@ -16,7 +16,7 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TOPIC_CONFIG,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::SERVE_IN_SYNC,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {

@@ -16,7 +16,7 @@ use crate::tables::offsets::Offsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_TOPIC_CONSUME_BY_WHO,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {

@@ -20,7 +20,7 @@ use crate::tables::topics::TopicTable;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TOPIC_STATS_INFO,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| {

@@ -27,7 +27,7 @@ pub(super) const BROKER_INFO: Route = Route {
 pub(super) const PARENT_INFO: Route = Route {
     code: RequestCode::GET_PARENT_TOPIC_INFO,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Get])],
     create: |parts| Arc::new(ParentInfo(parts.lite().clone())),
@@ -36,7 +36,7 @@ pub(super) const PARENT_INFO: Route = Route {
 pub(super) const TOPIC_INFO: Route = Route {
     code: RequestCode::GET_LITE_TOPIC_INFO,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("parentTopic"), &[Action::Get])],
     create: |parts| Arc::new(TopicInfo(parts.lite().clone())),
@@ -45,7 +45,7 @@ pub(super) const TOPIC_INFO: Route = Route {
 pub(super) const CLIENT_INFO: Route = Route {
     code: RequestCode::GET_LITE_CLIENT_INFO,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Get]),
@@ -57,7 +57,7 @@ pub(super) const CLIENT_INFO: Route = Route {
 pub(super) const GROUP_INFO: Route = Route {
     code: RequestCode::GET_LITE_GROUP_INFO,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("group"), &[Action::Get])],
     create: |parts| Arc::new(GroupInfo(parts.lite().clone())),

@@ -1,17 +1,22 @@
 //! LITE_SUBSCRIPTION_CTL (200071): clients subscribe to lite topics, or unsubscribe.
+//! RESTORE_LITE_SUBSCRIPTION (900005): a replica or a proxy repeats such a request to a new master.
 
 use std::sync::Arc;
 
 use remoting::body::lite::{LiteSubscription, LiteSubscriptionCtlBody};
 use remoting::header::LiteSubscriptionCtl;
-use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{Reply, Request, RequestCode, ResponseCode};
+use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome};
+use remoting::{Command, Reply, Request, RequestCode, ResponseCode};
 
+use crate::failover::Relay;
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::decode_body;
-use crate::lite::LiteTopics;
+use crate::lite::{LiteTopics, Origin};
+use crate::message::refusal::Refusal;
+use crate::parts::Parts;
+use crate::role::Destination;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::LITE_SUBSCRIPTION_CTL,
@@ -22,7 +27,13 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Read(|request| names(request, |entry| entry.group)), &[Action::Sub]),
         Access::Topic(Names::Read(|request| names(request, |entry| entry.topic)), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Subscribe { lite: parts.lite().clone() }),
+    create: |parts| Arc::new(Subscribe::new(parts, Origin::Client)),
+};
+
+pub(super) const RESTORE: Route = Route {
+    code: RequestCode::RESTORE_LITE_SUBSCRIPTION,
+    create: |parts| Arc::new(Subscribe::new(parts, Origin::Failover)),
+    ..ROUTE
 };
 
 fn names(request: &Request<'_>, name: fn(LiteSubscription) -> String) -> Result<Vec<String>, Unreadable> {
@@ -35,8 +46,49 @@ fn is_complete(entry: &LiteSubscription) -> bool {
     [&entry.client_id, &entry.group, &entry.topic].iter().all(|name| !name.trim().is_empty())
 }
 
+#[derive(Clone)]
 struct Subscribe {
     lite: Arc<LiteTopics>,
+    relay: Option<Arc<Relay>>,
+    origin: Origin,
+}
+
+impl Subscribe {
+    fn new(parts: &Parts, origin: Origin) -> Subscribe {
+        Subscribe { lite: parts.lite().clone(), relay: parts.send_relay.clone(), origin }
+    }
+
+    async fn apply(&self, body: LiteSubscriptionCtlBody, conn: &ConnHandle) -> Result<(), Refusal> {
+        let notify = |evicted: &ConnHandle, notice: &Command| {
+            self.relay.iter().for_each(|relay| relay.note(evicted, notice));
+            evicted.push(notice);
+        };
+        for entry in body.subscription_set.into_iter().filter(is_complete) {
+            self.lite.subscribe(&entry, conn, self.origin, notify).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Restores the subscriptions of this broker's own clients whenever it becomes the master. Never returns.
+pub(crate) fn restore_subscriptions(parts: &Parts, relay: Arc<Relay>) -> impl Future<Output = ()> + use<> {
+    let subscribe = Subscribe::new(parts, Origin::Failover);
+    async move {
+        let mut destination = relay.gate().subscribe();
+        // The sender lives as long as the relay.
+        while destination.changed().await.is_ok() {
+            if *destination.borrow_and_update() != Destination::Local {
+                continue;
+            }
+            for (conn, changes) in relay.lite_changes() {
+                for (body, _memory) in changes.iter().filter_map(|change| decode_body(&change.body).ok()) {
+                    if let Err(refusal) = subscribe.apply(body, &conn).await {
+                        tracing::debug!(remark = %refusal.remark, "a lite subscription is not restored");
+                    }
+                }
+            }
+        }
+    }
 }
 
 impl Handler for Subscribe {
@@ -50,13 +102,15 @@ impl Handler for Subscribe {
             Err(_) if cx.body().is_empty() => return empty(),
             Err(error) => return bad_body(&error).into(),
         };
-        let (lite, conn) = (self.lite.clone(), cx.conn().clone());
+        let (subscribe, conn) = (self.clone(), cx.conn().clone());
+        let request = self.relay.as_ref().map(|_| Command::from(cx.request()));
         Outcome::Later(Box::pin(async move {
             let _memory = memory;
-            for entry in body.subscription_set.into_iter().filter(is_complete) {
-                if let Err(refusal) = lite.subscribe(&entry, &conn).await {
-                    return refusal.into();
-                }
+            if let Err(refusal) = subscribe.apply(body, &conn).await {
+                return refusal.into();
+            }
+            if let Some((relay, request)) = subscribe.relay.zip(request) {
+                relay.keep_lite_change(&conn, &request);
             }
             Reply::ok()
         }))

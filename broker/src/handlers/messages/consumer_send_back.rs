@@ -21,7 +21,7 @@ use crate::message::has_id;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
-use crate::send::{DLQ_QUEUES, MAX_RECONSUME_VERSION, Message, Sender, random_queue};
+use crate::send::{DLQ_QUEUES, MAX_RECONSUME_VERSION, Message, Sender, random_queue, respond_when_durable};
 use crate::state_log::message_at;
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
@@ -183,13 +183,7 @@ impl Handler for SendBack {
         self.store.dispatch();
         // The consumer commits past the original next, so the copy must be as safe as a sent message.
         match stored.and_then(|()| self.sender.durable_at_end()) {
-            Ok(None) => Reply::ok().into(),
-            Ok(Some(durable)) => Outcome::Later(Box::pin(async move {
-                match durable.reached().await {
-                    ResponseCode::SUCCESS => Reply::ok(),
-                    code => Reply::error(ResponseCode::SYSTEM_ERROR, code.name().unwrap_or("UNKNOWN_ERROR")),
-                }
-            })),
+            Ok(durable) => respond_when_durable(durable, Reply::ok()),
             Err(refusal) => refusal.into(),
         }
     }

@@ -14,7 +14,7 @@ use crate::static_topics::LogicalOffsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_EARLIEST_MSG_STORETIME,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(EarliestStoreTime { store: parts.store.clone(), logical: parts.logical.clone() }),

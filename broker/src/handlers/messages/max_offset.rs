@@ -15,7 +15,7 @@ use crate::static_topics::LogicalOffsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_MAX_OFFSET,
     lane: Lane::Inline,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| {

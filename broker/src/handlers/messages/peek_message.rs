@@ -14,7 +14,7 @@ use crate::pop::Popper;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PEEK_MESSAGE,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::SERVE_IN_SYNC,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),

@@ -16,7 +16,7 @@ use crate::tables::offsets::Offsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_CONSUMER_OFFSET,
     lane: Lane::Inline,
-    replica: OnReplica::PreferMaster,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub, Action::Get]),

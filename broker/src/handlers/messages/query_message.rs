@@ -14,7 +14,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::QUERY_MESSAGE,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::SERVE_IN_SYNC,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(QueryMessage { config: parts.store_config.clone(), store: parts.store.clone() }),

@@ -16,7 +16,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::Refusal;
-use crate::send::{Durable, Message, Sender};
+use crate::send::{Durable, Message, Sender, respond_when_durable};
 use crate::stats::now_millis;
 use crate::tables::topics::{PERM_WRITE, TopicTable};
 use crate::timer::RecallHandle;
@@ -62,13 +62,7 @@ impl Handler for Recall {
             Err(refusal) => return region(Reply::error(refusal.code, refusal.remark)).into(),
         };
         let header = RecallMessageResponse { msg_id: unique_key.into() };
-        let reply = region(Reply::ok().remark(NOT_SET).header(&header));
-        let Some(durable) = durable else { return reply.into() };
-        Outcome::Later(Box::pin(async move {
-            // Java answers with success even if the recall is too late.
-            let _ = durable.reached().await;
-            reply
-        }))
+        respond_when_durable(durable, region(Reply::ok().remark(NOT_SET).header(&header)))
     }
 }
 

@@ -12,7 +12,9 @@ use crate::forward::{Destination, Forwarded, Forwarder};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::properties::{Known, Properties};
+use crate::message::refusal::Refusal;
 use crate::names;
+use crate::send::{Sender, respond_when_durable};
 use crate::transaction::Half;
 
 pub(super) const ROUTE: Route = Route {
@@ -21,7 +23,10 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Update])],
-    create: |parts| Arc::new(ResumeCheckHalfMessage { store: parts.store.clone(), forwarder: parts.forwarder.clone() }),
+    create: |parts| {
+        let (store, forwarder, sender) = (parts.store.clone(), parts.forwarder.clone(), parts.sender.clone());
+        Arc::new(ResumeCheckHalfMessage { store, forwarder, sender })
+    },
 };
 
 fn position(request: &Request<'_>) -> Option<u64> {
@@ -33,6 +38,7 @@ fn position(request: &Request<'_>) -> Option<u64> {
 struct ResumeCheckHalfMessage {
     store: Arc<Store>,
     forwarder: Arc<Forwarder>,
+    sender: Arc<Sender>,
 }
 
 impl ResumeCheckHalfMessage {
@@ -63,9 +69,11 @@ impl Handler for ResumeCheckHalfMessage {
     type Request<'a> = header::ResumeCheckHalfMessage<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        match self.resume(request.msg_id.as_deref()) {
-            Ok(()) => Reply::ok().into(),
-            Err(remark) => Reply::error(ResponseCode::SYSTEM_ERROR, remark).into(),
+        let resumed =
+            self.resume(request.msg_id.as_deref()).map_err(|why| Refusal::new(ResponseCode::SYSTEM_ERROR, why));
+        match resumed.and_then(|()| self.sender.durable_at_end()) {
+            Ok(durable) => respond_when_durable(durable, Reply::ok()),
+            Err(refusal) => refusal.into(),
         }
     }
 }

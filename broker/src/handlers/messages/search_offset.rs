@@ -14,7 +14,7 @@ use crate::static_topics::LogicalOffsets;
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::SEARCH_OFFSET_BY_TIMESTAMP,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(SearchOffset { store: parts.store.clone(), logical: parts.logical.clone() }),

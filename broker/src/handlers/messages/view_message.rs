@@ -9,20 +9,26 @@ use store::record::RecordView;
 use store::{Store, lmq};
 
 use crate::handlers::access::{Access, Action, Names};
-use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::handlers::route::{Commit, Condition, OnReplica, Route};
 use crate::message::properties::Known;
 use crate::message::refusal::Refusal;
 use crate::names;
+use crate::parts::Parts;
 use crate::state_log::message_at;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::VIEW_MESSAGE_BY_ID,
     lane: Lane::Blocking,
-    replica: OnReplica::Serve,
+    replica: OnReplica::QueryMasterIf(is_unreadable_here),
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::OfMessage(position), &[Action::Sub, Action::Get])],
     create: |parts| Arc::new(ViewMessage { store: parts.store.clone() }),
 };
+
+fn is_unreadable_here(parts: &Parts) -> Condition {
+    let store = parts.store.clone();
+    Box::new(move |request| position(request).is_some_and(|position| position >= store.dispatched()))
+}
 
 fn position(request: &Request<'_>) -> Option<u64> {
     let header = header::ViewMessage::read(&request.fields).ok()?;

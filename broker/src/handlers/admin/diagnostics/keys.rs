@@ -6,7 +6,7 @@ use std::sync::Arc;
 use config::properties::Properties;
 use config::{
     AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, LiveFile, MessageStoreConfig, NettyClientConfig,
-    NettyServerConfig, ProtectionConfig, QuotaConfig, TlsConfig, secret,
+    NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig, secret,
 };
 use remoting::body::diagnostics::KeyReport;
 
@@ -77,6 +77,7 @@ fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
         settings::<ProtectionConfig>(live, &file),
         settings::<TlsConfig>(live, &file),
         settings::<ConsoleConfig>(live, &file),
+        settings::<ReplicaGroupConfig>(live, &file),
     ];
     let mut by_name = BTreeMap::<_, Setting>::new();
     for setting in all.into_iter().flatten() {
