@@ -81,6 +81,13 @@ const REPLICA_GROUP_BASIC: [Kind; 2] = [
     }),
 ];
 
+/// Added to a fourth of the operations of a replica group.
+const SIDE_FLOWS: [Kind; 3] = [
+    ("SendKeyed", 2, |g| Op::SendKeyed(g.below(4))),
+    ("SendBack", 1, |_| Op::SendBack),
+    ("Recall", 2, |g| Op::Recall(g.below(3))),
+];
+
 /// For cases with owners.
 const RENEWAL: [Kind; 3] = [
     ("Join", 10, |g| Op::Join(g.consumer().0, g.owner())),
@@ -118,7 +125,30 @@ pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     let basic = basic.iter().filter(|(name, ..)| !skipped.contains(name)).chain(&BASIC);
     let kinds = optional.copied().chain(renewal).chain(basic.copied());
     let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; weight]).collect();
-    Case { settings, ops: (0..OPS_PER_CASE).map(|_| g.choose(&weighted)(&mut g)).collect() }
+    let ops = (0..OPS_PER_CASE).map(|_| g.choose(&weighted)(&mut g)).collect();
+    match topology {
+        Topology::SingleBroker => Case { settings, ops },
+        Topology::ReplicaGroup => Case { settings, ops: with_side_flows(ops, &mut g, skipped) },
+    }
+}
+
+/// A second pass, so that the other operations of a seed do not depend on these.
+fn with_side_flows(ops: Vec<Op>, g: &mut Generator, skipped: &[&str]) -> Vec<Op> {
+    let kinds = SIDE_FLOWS.iter().filter(|(name, ..)| !skipped.contains(name));
+    let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; *weight]).collect();
+    let mut all = Vec::new();
+    for op in ops {
+        all.push(match op {
+            Op::FailOver(Failover::Elect(replica, Target::Master))
+                if g.below(2) == 0 && !skipped.contains(&"DiskFull") =>
+            {
+                Op::FailOver(Failover::DiskFull(replica))
+            }
+            op => op,
+        });
+        all.extend(weighted.get(g.below(4 * weighted.len() + 1)).map(|make| make(g)));
+    }
+    all
 }
 
 struct Generator {

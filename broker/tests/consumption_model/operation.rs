@@ -172,6 +172,8 @@ pub enum Disk {
 pub enum Failover {
     /// `mqadmin electMaster` for one of the replicas.
     Elect(usize, Target),
+    /// The same while the master's disk is above its warning level.
+    DiskFull(usize),
     /// A graceful shutdown.
     Stop,
     /// As `kill -9`.
@@ -270,6 +272,12 @@ pub enum Op {
     /// A stopped replica starts first.
     StopReplica(usize, Stop),
     StartReplica(Disk),
+    /// Sends a new value of this key to the compacted topic.
+    SendKeyed(usize),
+    /// A push consumer of a spare topic returns a new message.
+    SendBack,
+    /// Recalls one of the timed messages that are not due.
+    Recall(usize),
 }
 
 impl Delay {

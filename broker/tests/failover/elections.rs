@@ -58,7 +58,7 @@ fn log_files(store: &Path) -> Vec<PathBuf> {
 }
 
 /// Zeroes the commit log from a message's body on.
-fn lose_tail(store: &Path, body: &str) {
+pub(crate) fn lose_tail(store: &Path, body: &str) {
     for path in log_files(store) {
         let bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(body.len()).position(|part| part == body.as_bytes()) {

@@ -22,25 +22,30 @@ async fn produce(client: TestClient, queue_id: i32, stop: CancellationToken) -> 
     sent
 }
 
-/// As [`produce`] over gRPC, to the only queue of `G`.
+/// Sends to the only queue of `G`.
+pub(crate) async fn send_grpc(client: &grpc_client::Client, body: &str) {
+    let message_type = proto::MessageType::Normal.into();
+    let messages = vec![proto::Message {
+        topic: Some(proto::Resource { name: "G".into(), ..Default::default() }),
+        system_properties: Some(proto::SystemProperties {
+            message_id: body.to_owned(),
+            message_type,
+            ..Default::default()
+        }),
+        body: body.as_bytes().to_vec().into(),
+        ..Default::default()
+    }];
+    let response: proto::SendMessageResponse =
+        client.unary("SendMessage", &proto::SendMessageRequest { messages }).await.unwrap();
+    assert_eq!(response.status.as_ref().unwrap().code(), proto::Code::Ok, "{response:?}");
+}
+
+/// As [`produce`] over gRPC.
 async fn produce_grpc(client: grpc_client::Client, stop: CancellationToken) -> Vec<String> {
     let mut sent = Vec::new();
     while !stop.is_cancelled() {
         let body = format!("grpc-{}", sent.len());
-        let message_type = proto::MessageType::Normal.into();
-        let messages = vec![proto::Message {
-            topic: Some(proto::Resource { name: "G".into(), ..Default::default() }),
-            system_properties: Some(proto::SystemProperties {
-                message_id: body.clone(),
-                message_type,
-                ..Default::default()
-            }),
-            body: body.clone().into_bytes().into(),
-            ..Default::default()
-        }];
-        let response: proto::SendMessageResponse =
-            client.unary("SendMessage", &proto::SendMessageRequest { messages }).await.unwrap();
-        assert_eq!(response.status.as_ref().unwrap().code(), proto::Code::Ok, "{response:?}");
+        send_grpc(&client, &body).await;
         sent.push(body);
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -225,7 +230,7 @@ async fn the_new_master_knows_what_the_old_one_confirms() {
     let mut peer = TestClient::connect(cluster.addr(old)).await;
     let pull = set(set(pull("PUSH", "U", 0, 0, "*"), "sysFlag", 4 | 2 | 1), "suspendTimeoutMillis", 600_000);
     let pop = set(requests::pop("POP", "U", 0), "pollTime", 600_000);
-    assert_eq!(peer.call(requests::query_offset("PUSH", "T", 0)).await.code, 0);
+    peer.heartbeat("last", "PUSH", &["U"]).await;
     cluster.broker(old).terminate();
     let is_master = async |peer: &TestClient| peer.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == 0;
     cluster.wait("the handover", async || (!is_master(&mut peer).await).then_some(())).await;
@@ -260,20 +265,14 @@ async fn forwarding_grants_nothing_and_a_master_resumes_after_a_failed_election(
         assert_eq!(allowed.call(request).await.code, ResponseCode::NO_PERMISSION.0);
     }
 
-    // The frozen replica keeps the master from becoming ready until the candidate is dead.
-    cluster.broker(replica).freeze();
+    // The frozen candidate never gets the master's last state.
+    cluster.broker(candidate).freeze();
     admin.commit_offset("CG", "T", 0, 1).await;
-    let election = cluster.election_request(candidate).await;
-    let controller = cluster.controller_client().await;
-    let election = tokio::spawn(async move { controller.call(election).await });
+    assert_eq!(cluster.request_election(candidate).await.code, ResponseCode::CONTROLLER_ELECT_MASTER_FAILED.0);
+    cluster.broker(candidate).kill();
     let is_holding = async || {
         admin.call(Command::request(RequestCode::POP_ROLLBACK)).await.code == ResponseCode::SLAVE_NOT_AVAILABLE.0
     };
-    cluster.wait("the handover", async || is_holding().await.then_some(())).await;
-    cluster.broker(candidate).kill();
-    cluster.wait("the candidate's death", async || (!cluster.in_sync().await.contains(&candidate)).then_some(())).await;
-    cluster.broker(replica).resume();
-    assert_eq!(election.await.unwrap().code, ResponseCode::CONTROLLER_ELECT_MASTER_FAILED.0);
     cluster.wait("the master to resume", async || (!is_holding().await).then_some(())).await;
     assert_eq!(cluster.wait_until_all_in_sync().await, master);
     admin.send("T", 0, "", "resumed").await;

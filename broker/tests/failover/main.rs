@@ -4,8 +4,14 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod acknowledgements;
 mod backup;
+mod candidates;
+mod completeness;
+mod consumers;
 mod elections;
+mod forwarding;
+mod group_address;
 mod handover;
 mod locks;
 mod messages;

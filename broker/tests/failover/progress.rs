@@ -1,12 +1,12 @@
 //! Consumer offsets, delayed and scheduled messages, and transactions across failovers and crashes.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::{RecordView, sys_flag};
 use test_cluster::{Cluster, Fault, Half, TestClient, requests};
 
-use crate::common::{LIMIT, TestBroker, message, number, pull, records, set};
+use crate::common::{LIMIT, TestBroker, message, number, pull, records};
 
 const COMMIT: i32 = sys_flag::TRANSACTION_COMMIT;
 const ROLLBACK: i32 = sys_flag::TRANSACTION_ROLLBACK;
@@ -102,12 +102,6 @@ async fn check_offsets(master: &TestClient, round: i64, fault: Fault) {
     assert_eq!(redirect, (ResponseCode::PULL_OFFSET_MOVED, round % 3), "the pending reset after {fault:?}");
 }
 
-fn half_message(body: &str) -> Command {
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
-    let request = message("Committed", 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY={body};"), body);
-    set(set(request, "bornTimestamp", now), "sysFlag", sys_flag::TRANSACTION_PREPARED)
-}
-
 async fn join_producer_group(producer: &TestClient) {
     let body = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     assert_eq!(producer.call(Command::request(RequestCode::HEART_BEAT).body(body.as_bytes().to_vec())).await.code, 0);
@@ -132,7 +126,9 @@ struct Transactions {
 impl Transactions {
     async fn begin(cluster: &Cluster, master: usize, round: i64) -> Transactions {
         let (producer, master) = (TestClient::connect(cluster.addr(master)).await, cluster.client(master));
-        let prepare = async |name: &str| Half::of_response(&master.ok(half_message(&format!("{name}{round}"))).await);
+        let prepare = async |name: &str| {
+            Half::of_response(&master.ok(requests::half_message("Committed", &format!("{name}{round}"))).await)
+        };
         join_producer_group(&producer).await;
         let original = prepare("checked").await;
         let (_, copy) = next_check(&producer).await;
@@ -194,8 +190,8 @@ async fn a_single_broker_finds_deliveries_and_commits_in_its_log_after_a_crash()
     peer.call(twin.clone()).await;
     peer.wait_for_offset("Delayed", 0, 2).await;
     assert_eq!(peer.call(requests::delete_topic("Deleted")).await.code, 0);
-    let committed = Half::of_response(&peer.call(half_message("committed")).await);
-    peer.call(half_message("open")).await;
+    let committed = Half::of_response(&peer.call(requests::half_message("Committed", "committed")).await);
+    peer.call(requests::half_message("Committed", "open")).await;
     assert_eq!(peer.call(committed.end(COMMIT)).await.code, 0);
 
     let (root, image) = (broker.running().parts().store_config.load().root_dir(), tempfile::tempdir().unwrap());

@@ -161,10 +161,12 @@ async fn replicas_enforce_a_change_at_once_or_leave_the_in_sync_set() {
     let heartbeat = br#"{"clientID":"c1","consumerDataSet":[{"groupName":"G","subscriptionDataSet":[]}]}"#;
     let reader = as_user(&cluster, first, "reader");
     reader.ok(Command::request(RequestCode::HEART_BEAT).body(heartbeat.to_vec())).await;
-    let connections = Command::request(RequestCode::GET_CONSUMER_CONNECTION_LIST).field("consumerGroup", "G");
-    cluster.client(first).ok(connections.clone()).await;
+    let pull = test_cluster::requests::set(test_cluster::requests::pull("G", "T", 0, 0, "*"), "sysFlag", 0);
+    let has_group =
+        async || !cluster.client(first).call(pull.clone()).await.remark.unwrap().contains("group info not exist");
+    assert!(has_group().await);
     admin.ok(delete_user("reader")).await;
-    assert_ne!(cluster.client(first).call(connections).await.code, 0);
+    assert!(!has_group().await);
 
     // The user of the replicas is replaced, not changed.
     let response = admin.call(set_password("inner", "other")).await;

@@ -78,6 +78,8 @@ async fn an_election_is_reported_from_listed_addresses() {
         .await;
         let notice = Command::request(RequestCode::NOTIFY_BROKER_ROLE_CHANGED);
         assert_eq!(broker.connect().await.call(notice).await.code, code, "{list}");
+        let state = broker.connect().await.call(Command::request(RequestCode::GET_REPLICA_STATE)).await;
+        assert_eq!(state.code == ResponseCode::NO_PERMISSION.0, code != 0, "{list}");
         broker.stop().await;
     }
 }

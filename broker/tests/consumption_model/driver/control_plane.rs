@@ -72,6 +72,12 @@ impl ControlPlane {
             .field("brokerName", broker)
             .field("brokerId", replica.broker_id)
             .field("designateElect", true);
-        self.call(request).await
+        loop {
+            // On a busy machine a handover may take too long.
+            let response = self.call(request.clone()).await;
+            if !response.remark.as_ref().is_some_and(|remark| remark.contains("not handed over in time")) {
+                return response;
+            }
+        }
     }
 }

@@ -35,8 +35,23 @@ impl Transactions {
 impl Runner {
     pub(super) async fn send_later(&mut self, topic: Topic, queue: i32, color: Color, delay: Delay) -> Checked {
         let (queue, message, now) = (self.model.wrap_queue(topic, queue), self.model.message(color), self.server.now());
-        self.client.send_later(topic, queue, message, delay, now).await?;
+        let handle = self.client.send_later(topic, queue, message, delay, now).await?;
+        self.recall_handles.extend(handle.map(|handle| (message.id, handle)));
         self.model.deferred.push(Deferred { topic, queue, message, due: Some(now + delay.millis()) });
+        Ok(())
+    }
+
+    /// The clock stands still, and a message that is still deferred is not due.
+    pub(super) async fn recall(&mut self, index: usize) -> Checked {
+        let has_handle = |(_, deferred): &(usize, &Deferred)| self.recall_handles.contains_key(&deferred.message.id);
+        let recallable: Vec<_> = self.model.deferred.iter().enumerate().filter(has_handle).map(|(at, _)| at).collect();
+        let Some(index) = index.checked_rem(recallable.len()) else { return Ok(()) };
+        let Deferred { topic, message, .. } = self.model.deferred.remove(recallable[index]);
+        self.trace.push(format!("    recall of #{}", message.id));
+        self.client.recall(topic, &self.recall_handles[&message.id]).await?;
+        self.server.await_dispatch().await;
+        // Retention must not overtake the timer.
+        self.side_flows.has_delayed = true;
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use crate::violation::{Checked, Invariant};
 impl Runner {
     pub(super) async fn fail_over(&mut self, failover: Failover) -> Checked {
         self.server.start_replica(Disk::Kept).await?;
-        if matches!(failover, Failover::Elect(..) | Failover::Stop) {
+        if matches!(failover, Failover::Elect(..) | Failover::DiskFull(_) | Failover::Stop) {
             // A demoted master passes its members on, and the model could not tell when they arrive or leave.
             for (group, ClientId(owner, _)) in self.model.members.clone() {
                 self.leave(group, owner, Departure::Disconnect).await?;
@@ -33,6 +33,7 @@ impl Runner {
                 let demoted = self.server.elect(replica).await?;
                 stale_route = Some(demoted).filter(|_| target == Target::Demoted);
             }
+            Failover::DiskFull(replica) => self.server.elect_with_full_disk(replica).await?,
             Failover::Stop => self.server.stop_master(Stop::Graceful).await?,
             Failover::Crash | Failover::IdleCrash => self.server.stop_master(Stop::Crash).await?,
         }
@@ -41,8 +42,9 @@ impl Runner {
         self.client.write_to_replica(stale_route).await;
         let after = self.metadata(stop).await?;
         let differences = before.iter().filter(|entry| !after.contains(entry));
-        let (lost, new): (Vec<_>, Vec<_>) =
-            (differences.collect(), after.iter().filter(|entry| !before.contains(entry)).collect());
+        // The repeated heartbeat of a client creates the retry topic of a recreated group.
+        let is_new = |entry: &&(String, Value)| !before.contains(entry) && !entry.0.contains("%RETRY%");
+        let (lost, new): (Vec<_>, Vec<_>) = (differences.collect(), after.iter().filter(is_new).collect());
         Invariant::Metadata.require(lost.is_empty() && new.is_empty(), || format!("{lost:?} became {new:?}"))?;
         match stop {
             Stop::Graceful => self.transactions.flush(),

@@ -6,6 +6,7 @@ mod failover;
 mod offsets;
 mod owners;
 mod pops;
+mod side_flows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,6 +15,7 @@ use parking_lot::Mutex;
 
 use self::acks::Receipt;
 use self::deferred::Transactions;
+use self::side_flows::SideFlows;
 use crate::driver::{Client, Server};
 use crate::model::{ClientId, Model, QueueId};
 use crate::operation::{
@@ -40,6 +42,9 @@ struct Runner {
     /// Every handle so far, by lease id.
     receipts: Vec<Receipt>,
     transactions: Transactions,
+    /// By the id of the message.
+    recall_handles: BTreeMap<u64, String>,
+    side_flows: SideFlows,
     /// Every client that has been a member of a group.
     known_clients: BTreeSet<(Group, ClientId)>,
     executed: usize,
@@ -58,9 +63,20 @@ pub fn run(case: &Case) -> Result<(), Failure> {
         let server = Server::start(settings).await;
         let client = Client::connect(server.addr(), server.broker, settings).await;
         let model = Model::new(settings);
-        let (receipts, transactions, known_clients, trace) = Default::default();
-        let mut runner =
-            Runner { settings, server, client, model, receipts, transactions, known_clients, executed: 0, trace };
+        let (receipts, transactions, recall_handles, side_flows, known_clients, trace) = Default::default();
+        let mut runner = Runner {
+            settings,
+            server,
+            client,
+            model,
+            receipts,
+            transactions,
+            recall_handles,
+            side_flows,
+            known_clients,
+            executed: 0,
+            trace,
+        };
         let result = runner.run(&case.ops).await;
         drop(runner.client);
         runner.server.stop().await;
@@ -93,6 +109,8 @@ impl Runner {
             self.drain(by).await?;
         }
         self.advance(ALL_TIMEOUTS).await?;
+        self.check_send_backs().await?;
+        self.check_compacted_topic().await?;
         self.check_lag().await
     }
 
@@ -171,7 +189,13 @@ impl Runner {
             Op::EndTransaction(index, outcome) => self.end_transaction(index, outcome).await?,
             Op::CheckTransactions(outcome) => self.check_transactions(outcome).await?,
             Op::Admin(change) => self.change(change).await?,
-            Op::FailOver(failover) => self.fail_over(failover).await?,
+            Op::SendKeyed(key) => self.send_keyed(key).await?,
+            Op::SendBack => self.send_back().await?,
+            Op::Recall(index) => self.recall(index).await?,
+            Op::FailOver(failover) => {
+                self.fail_over(failover).await?;
+                self.check_compacted_topic().await?;
+            }
             Op::StopReplica(replica, stop) => {
                 self.client.write_to_replica(None).await;
                 self.server.stop_replica(replica, stop).await?;
@@ -237,7 +261,9 @@ impl Runner {
         // Retention takes hours, so no replica is stopped or behind, no message waits, and the periodic work has run.
         self.server.start_replica(Disk::Kept).await?;
         self.end_all_transactions(Outcome::Commit).await?;
-        self.advance(if self.model.deferred.is_empty() { 0 } else { ALL_TIMEOUTS }).await?;
+        let has_waiting = !self.model.deferred.is_empty() || self.side_flows.has_delayed;
+        self.advance(if has_waiting { ALL_TIMEOUTS } else { 0 }).await?;
+        self.check_send_backs().await?;
         self.save_offsets().await?;
         self.await_replicas().await?;
         self.server.expire_log().await;

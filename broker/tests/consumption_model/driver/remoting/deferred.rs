@@ -48,6 +48,7 @@ impl Producer {
 }
 
 impl RemotingClient {
+    /// Returns the recall handle of a timed message.
     pub async fn send_later(
         &mut self,
         topic: Topic,
@@ -55,12 +56,16 @@ impl RemotingClient {
         message: Message,
         delay: Delay,
         now: Millis,
-    ) -> Checked {
+    ) -> Checked<Option<String>> {
         let property = match delay {
             Delay::Level(level) => format!("DELAY={level};"),
-            Delay::Timer(millis) => format!("TIMER_DELIVER_MS={};", now + millis),
+            Delay::Timer(millis) => format!("TIMER_DELIVER_MS={};UNIQ_KEY=K{};", now + millis, message.id),
         };
-        self.write(send_request(topic, queue, message, &property)).await.map(drop)
+        Ok(self.write(send_request(topic, queue, message, &property)).await?.get("recallHandle").map(str::to_owned))
+    }
+
+    pub async fn recall(&mut self, topic: Topic, handle: &str) -> Checked {
+        self.write(test_cluster::requests::recall(&format!("{topic:?}"), handle)).await.map(drop)
     }
 
     pub async fn prepare(&mut self, topic: Topic, queue: i32, message: Message, now: Millis) -> Checked<Half> {

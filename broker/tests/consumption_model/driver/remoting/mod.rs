@@ -2,6 +2,7 @@
 
 mod admin;
 mod deferred;
+mod side_flows;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -74,6 +74,7 @@ impl Server {
             broker.enable_retry_topic_v2 = self.settings.retry_topic_v2;
             broker.init_pop_offset_by_check_msg_in_mem = self.settings.start != Start::Last;
             broker.enable_property_filter = true;
+            broker.recall_message_enable = true;
             broker.subscription_expired_timeout = i64::from(i32::MAX);
             broker.channel_expired_timeout = i64::from(i32::MAX);
             broker.revive_interval = 10;
@@ -88,6 +89,7 @@ impl Server {
             store.mapped_file_size_commit_log = LOG_FILE_SIZE as i32;
             store.mapped_file_size_timer_log = 52 * 1024;
             store.mapped_file_size_consume_queue = 6000;
+            (store.compaction_mapped_file_size, store.compaction_cq_mapped_file_size) = (1 << 16, 46_000);
             store.clean_resource_interval = 1000;
             store.delete_commit_log_files_interval = 0;
             store.delete_consume_queue_files_interval = 0;

@@ -52,6 +52,15 @@ impl Server {
         Ok(demoted)
     }
 
+    /// The store measures its disk each second, and then finds space again.
+    pub async fn elect_with_full_disk(&mut self, number: usize) -> Checked {
+        let store = self.parts().store.clone();
+        store.log().set_disk_full(true);
+        let elected = self.elect(number).await;
+        store.log().set_disk_full(false);
+        elected.map(drop)
+    }
+
     /// The master stays stopped, and a replica takes over.
     pub async fn stop_master(&mut self, stop: Stop) -> Checked {
         if stop == Stop::Crash {
