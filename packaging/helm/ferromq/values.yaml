@@ -27,6 +27,8 @@ broker:
   names: [broker-a]
   # Brokers of each replica group, in replicated mode.
   replicas: 3
+  # In replicated mode, routes name the Service of a replica group in place of its master (replicaGroupAddress).
+  groupService: true
   # Further keys of broker.conf, such as `flushDiskType: SYNC_FLUSH`.
   config: {}
   persistence:

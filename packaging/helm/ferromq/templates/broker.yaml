@@ -43,7 +43,11 @@
 {{- end }}
 
 {{- range $name := $values.names }}
-{{- $conf := include "ferromq.properties" (dict "path" "broker.config" "user" $config "chart" (merge (dict "brokerName" $name) $keys) "reserved" $reserved) }}
+{{- $own := dict "brokerName" $name }}
+{{- if and $isReplicated $values.groupService }}
+{{- $_ := set $own "replicaGroupAddress" (printf "%s-%s-group.%s:10911" (include "ferromq.name" $) $name (include "ferromq.domain" $)) }}
+{{- end }}
+{{- $conf := include "ferromq.properties" (dict "path" "broker.config" "user" $config "chart" (merge $own $keys) "reserved" $reserved) }}
 {{- /*
 The claim has the name of the mode, so Kubernetes rejects a change of it. Otherwise an empty replica could be elected
 before the broker that has the messages.

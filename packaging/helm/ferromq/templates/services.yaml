@@ -36,3 +36,22 @@ spec:
     app.kubernetes.io/component: broker
   ports:
     - {name: grpc, port: 8081, targetPort: broker}
+{{- if eq .Values.mode "replicated" }}
+{{- range $name := .Values.broker.names }}
+---
+# The address of a replica group in routes. Replicas are needed just when they are not ready: after an election.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "ferromq.metadata" (list $ (printf "%s-group" $name)) | nindent 2 }}
+spec:
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "ferromq.selector" $ | nindent 4 }}
+    app.kubernetes.io/component: broker
+    ferromq/set: {{ quote $name }}
+  ports:
+    - {name: broker, port: 10911, targetPort: broker}
+    - {name: vip, port: 10909, targetPort: vip}
+{{- end }}
+{{- end }}
