@@ -6,10 +6,12 @@ mod cargo;
 mod child;
 mod conda;
 mod cpu_time;
+mod debian;
 mod dist;
 mod docs;
 mod file_systems;
 mod go;
+mod haproxy;
 mod java;
 mod level;
 mod licences;
@@ -66,6 +68,9 @@ fn main() -> ExitCode {
         Some("record-api") => record_api(&rest),
         Some("compat") => compat(&rest),
         Some("crash") => Ok(task::program("rmq-crash", &rest)),
+        Some("soak") if rest.iter().any(|argument| argument == "--replica-group") => {
+            haproxy::provide(&[]).map(|()| task::program("rmq-soak", &rest))
+        }
         Some("soak") => Ok(task::program("rmq-soak", &rest)),
         Some("dist") => dist::build(&rest),
         Some("packages") => dist::check(&rest),

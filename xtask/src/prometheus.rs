@@ -1,12 +1,10 @@
 //! Provides Prometheus and `promtool`, for the test of the dashboard and the alert rules.
-//!
-//! Installing Debian's package would start and enable a service, so it is only unpacked, into `target/prometheus`.
 
-use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::cargo::{output, run, target};
+use crate::cargo::{output, target};
+use crate::debian::{Unpacker, has_apt};
 use crate::packages::Tools;
 
 /// For the package managers that start no service.
@@ -22,38 +20,18 @@ const TOOLS: Tools = Tools {
 
 /// Provides what is missing.
 pub(crate) fn provide(_: &[String]) -> Result<(), String> {
-    if missing().is_empty() || !runs("apt-get".as_ref()) {
+    if missing().is_empty() || !has_apt() {
         return TOOLS.provide();
     }
-    let downloads = target().join("prometheus-downloads");
-    let unpacked = unpack(&downloads).map_err(|why| format!("{}: {why}.\n{}", TOOLS.need, TOOLS.advice));
-    let _ = fs::remove_dir_all(downloads);
-    unpacked
+    unpack().map_err(|why| format!("{}: {why}.\n{}", TOOLS.need, TOOLS.advice))
 }
 
-/// Needs no root: apt keeps its package lists in `downloads`.
-fn unpack(downloads: &Path) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("{}: {error}", downloads.display());
-    fs::create_dir_all(downloads.join("lists/partial")).map_err(failed)?;
-    let apt = || {
-        let mut apt = Command::new("apt-get");
-        apt.arg(format!("-oDir::State::Lists={}/lists", downloads.display()));
-        apt.arg(format!("-oDir::Cache={}", downloads.display())).current_dir(downloads);
-        apt
-    };
-    // The system's lists may be absent or outdated.
-    run(apt().arg("update"))?;
+fn unpack() -> Result<(), String> {
+    let unpacker = Unpacker::new("prometheus")?;
     for package in ["prometheus", "promtool"] {
-        if !missing().contains(&package) {
-            continue;
-        }
-        // Older releases have both programs in one package.
-        run(apt().args(["download", package])).or_else(|_| run(apt().args(["download", "prometheus"])))?;
-        for file in fs::read_dir(downloads).map_err(failed)?.flatten().map(|entry| entry.path()) {
-            if file.extension() == Some("deb".as_ref()) {
-                run(Command::new("dpkg-deb").arg("--extract").arg(&file).arg(target().join("prometheus")))?;
-                fs::remove_file(file).map_err(failed)?;
-            }
+        if missing().contains(&package) {
+            // Older releases have both programs in one package.
+            unpacker.unpack(package).or_else(|_| unpacker.unpack("prometheus"))?;
         }
     }
     match missing().as_slice() {

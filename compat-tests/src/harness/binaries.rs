@@ -4,11 +4,20 @@ use std::path::PathBuf;
 
 pub use test_support::{binary, target, workspace};
 
-/// Returns the path of a program of an earlier release.
+use super::revisions::{self, Profile};
+
+/// The commit of the last release, 0.3.0.
+const LAST_RELEASE: &str = "dd5ded4";
+
+/// Returns the path of `mqbroker` or `mqcontroller` of an earlier release: from `FERROMQ_RELEASE_BIN_DIR`, or else of the
+/// last one, which is built once.
 ///
 /// # Panics
-/// `FERROMQ_RELEASE_BIN_DIR` is not set.
+/// The build fails.
 pub fn released(name: &str) -> PathBuf {
-    let directory = std::env::var_os("FERROMQ_RELEASE_BIN_DIR").expect("FERROMQ_RELEASE_BIN_DIR is set");
-    workspace().join(directory).join(name)
+    let directory = match std::env::var_os("FERROMQ_RELEASE_BIN_DIR") {
+        Some(directory) => workspace().join(directory),
+        None => revisions::build(LAST_RELEASE, Profile::Dev, &["mqbroker", "mqcontroller"]).expect("the last release"),
+    };
+    directory.join(name)
 }

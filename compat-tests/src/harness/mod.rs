@@ -5,7 +5,7 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `FERROMQ_BIN_DIR` | directory with `mqnamesrv` and `mqbroker`; by default `cargo build --workspace` builds them |
-//! | `FERROMQ_RELEASE_BIN_DIR` | directory with `mqbroker` and `mqcontroller` of an earlier release, for the rolling upgrade |
+//! | `FERROMQ_RELEASE_BIN_DIR` | directory with `mqbroker` and `mqcontroller` of an earlier release, for the rolling upgrade; by default the last release is built |
 //! | `COMPAT_SERVER=java` | the same tests against the Java servers (5.5.0, downloaded from Maven Central) |
 //! | `COMPAT_SDKS=all` | every gRPC SDK against every front end, instead of a selection |
 //! | `COMPAT_KEEP=1` | keeps the temporary directories and prints their paths |
@@ -22,6 +22,7 @@ mod driver;
 mod duration;
 pub mod frame;
 pub mod go;
+mod haproxy;
 pub mod java;
 mod jvms;
 pub mod load;
@@ -30,6 +31,7 @@ pub mod mqadmin;
 pub mod ports;
 pub mod process;
 pub mod proxy;
+pub mod revisions;
 pub mod scratch;
 pub mod sdk;
 pub mod servers;
@@ -41,6 +43,7 @@ pub use clients::{ClientVersion, Running, Scenarios, Verdict};
 pub use controllers::Controller;
 pub use frame::{Connection, Frame};
 pub use go::GoScenarios;
+pub use haproxy::HaProxy;
 pub use jvms::java_servers;
 pub use mqadmin::Mqadmin;
 pub use proxy::{Proxy, ProxyOptions};

@@ -31,7 +31,7 @@ const SMALL_JVM: [&str; 3] = ["-Xms256m", "-Xmx512m", "-Dtls.server.mode=disable
 pub enum ServerKind {
     /// The programs of this workspace.
     FerroMq,
-    /// The programs of an earlier release, from `FERROMQ_RELEASE_BIN_DIR`.
+    /// The programs of an earlier release, see [`super::binaries::released`].
     Release,
     /// Apache RocketMQ 5.5.0.
     Java,

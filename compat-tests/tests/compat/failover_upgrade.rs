@@ -195,7 +195,7 @@ impl ReplicaGroup {
 }
 
 #[test]
-#[ignore = "needs the programs of an earlier release in FERROMQ_RELEASE_BIN_DIR"]
+#[ignore = "slow"]
 fn a_rolling_upgrade_loses_nothing() {
     let mut group = ReplicaGroup::start(Release, 3, 3);
     let leads = |controller: &Controller| controller.leader() == Some(controller.address());

@@ -23,6 +23,7 @@ const LOAD: Settings = Settings {
     route_interval: None,
     send_timeout: Some(Duration::from_secs(30)),
     user: None,
+    version: None,
 };
 
 #[test]

@@ -11,6 +11,7 @@ mod flows;
 mod growth;
 mod memory_limit;
 mod message;
+mod replica_group;
 mod report;
 mod run;
 mod schedule;
@@ -31,7 +32,7 @@ struct Options {
     /// Messages that are sent per second
     #[structopt(long, default_value = "200")]
     rate: NonZeroU32,
-    /// Memory limit of the broker in MiB
+    /// Memory limit of each broker in MiB
     #[structopt(long, default_value = "256")]
     memory: NonZeroU64,
     /// Mean seconds between two faults
@@ -43,6 +44,9 @@ struct Options {
     /// A further line for the broker's configuration, such as flushDiskType=SYNC_FLUSH
     #[structopt(long, number_of_values = 1)]
     set: Vec<String>,
+    /// Runs three brokers behind HAProxy, with a least-privilege user; the faults hit the master
+    #[structopt(long)]
+    replica_group: bool,
     /// Leaves out the official Java clients, which need a JDK and Maven
     #[structopt(long)]
     no_java: bool,

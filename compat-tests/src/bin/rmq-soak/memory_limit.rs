@@ -13,8 +13,8 @@ pub enum MemoryLimit {
 }
 
 impl MemoryLimit {
-    /// Prefers a cgroup.
-    pub fn new(mib: u64) -> MemoryLimit {
+    /// Prefers a cgroup, of which each broker has its own.
+    pub fn new(mib: u64, broker: usize) -> MemoryLimit {
         let membership = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let cgroup = |line: &str| {
             let (controller, own) = line.split_once(':')?.1.split_once(":/")?;
@@ -25,7 +25,7 @@ impl MemoryLimit {
             };
             let parent = Path::new("/sys/fs/cgroup").join(controller).join(own);
             parent.join("cgroup.procs").exists().then_some(())?;
-            let directory = parent.join(format!("rmq-soak-{}", std::process::id()));
+            let directory = parent.join(format!("rmq-soak-{}-{broker}", std::process::id()));
             fs::create_dir(&directory).ok()?;
             let path = directory.join(file);
             let limit = MemoryLimit::Cgroup { directory, mib };

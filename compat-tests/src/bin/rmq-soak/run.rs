@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
 use compat_tests::harness::{Namesrv, ServerKind};
 
-use crate::broker::Broker;
-use crate::clients::{self, Context};
+use crate::broker::{Addresses, Broker};
+use crate::clients::{self, Context, Users};
 use crate::disk::Disk;
 use crate::flows::FLOWS;
 use crate::growth::{Sample, Trend};
 use crate::memory_limit::MemoryLimit;
+use crate::replica_group::{self, ReplicaGroup};
 use crate::schedule::{Fault, Schedule};
 use crate::violations::Violation;
 use crate::{Options, report};
@@ -31,17 +33,24 @@ const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_mins(30);
 const DISK_BYTES_PER_RATE: u64 = 4 << 20;
 const MIN_DISK_BYTES: u64 = 1 << 30;
 
-struct Run {
-    context: &'static Context,
+struct Machine {
     // The broker is dropped before its disk.
     broker: Broker,
-    name_server: Namesrv,
     disk: Option<Disk>,
+}
+
+struct Run {
+    context: &'static Context,
+    machines: Vec<Machine>,
+    /// The machine that the faults hit: that of the master.
+    target: usize,
+    group: Option<ReplicaGroup>,
+    name_server: Namesrv,
     schedule: Schedule,
     start: Instant,
     next_sample: Duration,
     next_progress: Duration,
-    /// Of the broker and the name server, during the steady phase.
+    /// Of the first broker and the name server, during the steady phase.
     samples: [Vec<Sample>; 2],
     faults: BTreeMap<Fault, u32>,
     expired_files: u64,
@@ -51,29 +60,37 @@ struct Run {
 pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
     let seed = options.seed.unwrap_or_else(|| fastrand::u64(..));
     let length = Duration::from_mins(options.minutes.get().into());
-    let limit = MemoryLimit::new(options.memory.get());
-    println!("seed: {seed}; {} minutes; {} messages/s; memory limit: {limit}", options.minutes, options.rate);
-    let mount = home.join("disk");
-    std::fs::create_dir(&mount)?;
-    let disk = Disk::mount(&mount, MIN_DISK_BYTES.max(DISK_BYTES_PER_RATE * u64::from(options.rate.get())));
-    let disk = disk.inspect_err(|error| println!("the disk will not be filled: {error}")).ok();
+    println!("seed: {seed}; {} minutes; {} messages/s", options.minutes, options.rate);
     let name_server = Namesrv::start_with(ServerKind::FerroMq, "JSON", &[("bindAddress", "127.0.0.1")]);
     let address = name_server.address().parse().map_err(io::Error::other)?;
-    let mut broker = Broker::new(home, &mount.join("store"), address, limit, &options.set)?;
-    broker.start()?;
+    let mut group = options.replica_group.then(ReplicaGroup::start);
+    let settings: Vec<_> = group.iter().map(ReplicaGroup::settings).chain(options.set.clone()).collect();
+    let mut machines = Vec::new();
+    for number in 0..if group.is_some() { replica_group::BROKERS } else { 1 } {
+        let (limit, home) = (MemoryLimit::new(options.memory.get(), number), home.join(format!("broker-{number}")));
+        println!("broker {number}: {limit}");
+        machines.push(Machine::start(options, &home, limit, address, &settings)?);
+    }
+    let mut addresses = machines[0].broker.addresses;
+    if let Some(group) = &mut group {
+        group.wait_until_in_sync()?;
+        group.start_load_balancer(machines.iter().map(|machine| machine.broker.addresses));
+        addresses = Addresses { broker: group.address, ..addresses };
+    }
 
     let flows = &FLOWS[..FLOWS.partition_point(|flow| !(options.no_java && flow.needs_java()))];
-    let context = Box::leak(Box::new(Context::new(flows, broker.addresses, options.rate, seed)));
-    let _java = clients::start(context)?;
+    let context = Box::leak(Box::new(Context::new(flows, addresses, options.rate, seed)));
+    let _java = clients::start(context, if group.is_some() { Users::Checked } else { Users::Ignored })?;
     let schedule = Schedule::new(seed, length, Duration::from_secs(options.fault_interval.get()));
     println!("no restart from {} s to {} s", schedule.steady.start.as_secs(), schedule.steady.end.as_secs());
     let (next_sample, next_progress, samples, faults, expired_files) = Default::default();
     let start = Instant::now();
     let mut run = Run {
         context,
-        broker,
+        machines,
+        target: 0,
+        group,
         name_server,
-        disk,
         schedule,
         start,
         next_sample,
@@ -97,9 +114,29 @@ pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
     } else {
         println!("the run is too short to judge growth");
     }
-    run.broker.panics()?.into_iter().for_each(|line| run.failure(line));
+    for machine in &run.machines {
+        machine.broker.panics()?.into_iter().for_each(|line| run.failure(line));
+    }
     report::summary(context, &trends, &run.faults, run.expired_files);
     Ok(context.checker().violations.total())
+}
+
+impl Machine {
+    fn start(
+        options: &Options,
+        home: &Path,
+        limit: MemoryLimit,
+        name_server: SocketAddr,
+        settings: &[String],
+    ) -> io::Result<Machine> {
+        let mount = home.join("disk");
+        std::fs::create_dir_all(&mount)?;
+        let disk = Disk::mount(&mount, MIN_DISK_BYTES.max(DISK_BYTES_PER_RATE * u64::from(options.rate.get())));
+        let disk = disk.inspect_err(|error| println!("the disk will not be filled: {error}")).ok();
+        let mut broker = Broker::new(home, &mount.join("store"), name_server, limit, settings)?;
+        broker.start()?;
+        Ok(Machine { broker, disk })
+    }
 }
 
 impl Run {
@@ -122,8 +159,11 @@ impl Run {
             self.tick()?;
         }
         self.context.fault_begins();
-        self.stop_broker();
-        self.broker.check_store()
+        for machine in 0..self.machines.len() {
+            self.target = machine;
+            self.stop_broker();
+        }
+        self.machines.iter().try_for_each(|machine| machine.broker.check_store())
     }
 
     /// Only ticks count as uptime, so a stall of the whole machine brings no deadline closer.
@@ -132,7 +172,7 @@ impl Run {
         if self.context.interrupted.load(Ordering::Relaxed) {
             return Err(io::Error::new(ErrorKind::Interrupted, "the run was interrupted"));
         }
-        self.revive_broker()?;
+        self.revive_brokers()?;
         self.context.checker().advance(TICK);
         let now = self.start.elapsed();
         if now < self.next_sample {
@@ -140,8 +180,11 @@ impl Run {
         }
         self.next_sample = now + SAMPLE_INTERVAL;
         let oldest = self.context.checker().oldest_open().map(|(_, sent_at)| sent_at.elapsed());
-        self.expired_files = self.broker.expire_files(SystemTime::now() - oldest.unwrap_or_default() - RETENTION)?;
-        let samples = [self.broker.pid().and_then(Sample::of), Sample::of(self.name_server.pid())];
+        for machine in &self.machines {
+            self.expired_files =
+                machine.broker.expire_files(SystemTime::now() - oldest.unwrap_or_default() - RETENTION)?;
+        }
+        let samples = [self.machines[0].broker.pid().and_then(Sample::of), Sample::of(self.name_server.pid())];
         if self.schedule.steady.contains(&now) {
             self.samples.iter_mut().zip(samples).for_each(|(series, sample)| series.extend(sample));
         }
@@ -153,7 +196,12 @@ impl Run {
     }
 
     fn inject(&mut self, fault: Fault) -> io::Result<()> {
-        if self.disk.is_none() && fault.fills_disk() {
+        if let Some(group) = &self.group {
+            let master = group.wait_until_in_sync()?;
+            self.target =
+                self.machines.iter().position(|it| it.broker.addresses.broker.to_string() == master).unwrap_or(0);
+        }
+        if self.disk().is_none() && fault.fills_disk() {
             return Ok(());
         }
         self.log(&format!("fault: {fault:?}"));
@@ -162,19 +210,23 @@ impl Run {
         match fault {
             Fault::Restart => {
                 self.stop_broker();
-                self.broker.start()?;
+                self.broker().start()?;
             }
             Fault::Kill => {
                 self.context.checker().crashed();
-                self.broker.kill();
-                self.broker.start()?;
+                self.broker().kill();
+                self.broker().start()?;
             }
-            Fault::FullDisk => self.keep_disk_full(FULL_DISK_TIME)?,
+            Fault::FullDisk => {
+                // A master without a free block cannot hand over its offsets and acks.
+                self.group.iter().for_each(|_| self.context.checker().crashed());
+                self.keep_disk_full(FULL_DISK_TIME)?;
+            }
             Fault::RestartOnFullDisk => {
                 self.keep_disk_full(FULL_DISK_TIME / 2)?;
                 // The broker cannot save offsets and acks, and may report that with its exit code.
                 self.context.checker().crashed();
-                if let Err(error) = self.broker.stop().and_then(|_| self.broker.start()) {
+                if let Err(error) = self.broker().stop().and_then(|_| self.broker().start()) {
                     self.failure(format!("on a full disk: {error}"));
                 }
                 self.keep_disk_full(FULL_DISK_TIME / 2)?;
@@ -182,24 +234,32 @@ impl Run {
             Fault::KillOnFullDisk => {
                 self.keep_disk_full(FULL_DISK_TIME / 2)?;
                 self.context.checker().crashed();
-                self.broker.kill();
+                self.broker().kill();
             }
             Fault::NameServerKill => {
                 self.name_server.kill();
                 self.name_server.start_again();
             }
         }
-        if let Some(disk) = self.disk.as_ref().filter(|_| fault.fills_disk()) {
+        if let Some(disk) = self.disk().filter(|_| fault.fills_disk()) {
             disk.free()?;
         }
-        self.revive_broker()?;
+        self.revive_brokers()?;
         self.context.fault_ends();
         Ok(())
     }
 
+    fn broker(&mut self) -> &mut Broker {
+        &mut self.machines[self.target].broker
+    }
+
+    fn disk(&self) -> Option<&Disk> {
+        self.machines[self.target].disk.as_ref()
+    }
+
     fn keep_disk_full(&self, time: Duration) -> io::Result<()> {
         let end = Instant::now() + time;
-        while let Some(disk) = self.disk.as_ref().filter(|_| Instant::now() < end) {
+        while let Some(disk) = self.disk().filter(|_| Instant::now() < end) {
             // Retention frees space meanwhile.
             disk.fill()?;
             std::thread::sleep(TICK / 4);
@@ -208,7 +268,7 @@ impl Run {
     }
 
     fn stop_broker(&mut self) {
-        match self.broker.stop() {
+        match self.broker().stop() {
             Ok(status) if status.success() => return,
             Ok(status) => self.failure(format!("the broker's shutdown ended with {status}")),
             Err(error) => self.failure(error),
@@ -216,13 +276,19 @@ impl Run {
         self.context.checker().crashed();
     }
 
-    /// Starts the broker if it does not run.
-    fn revive_broker(&mut self) -> io::Result<()> {
-        if let Some(status) = self.broker.exit_status() {
-            self.failure(format!("the broker exited: {status}"));
-            self.context.checker().crashed();
+    /// Starts the brokers that do not run.
+    fn revive_brokers(&mut self) -> io::Result<()> {
+        for number in 0..self.machines.len() {
+            if let Some(status) = self.machines[number].broker.exit_status() {
+                self.failure(format!("the broker {number} exited: {status}"));
+                self.context.checker().crashed();
+            }
+            let broker = &mut self.machines[number].broker;
+            if broker.pid().is_none() {
+                broker.start()?;
+            }
         }
-        if self.broker.pid().is_none() { self.broker.start() } else { Ok(()) }
+        Ok(())
     }
 
     fn failure(&self, text: impl ToString) {

@@ -9,7 +9,7 @@ pub use events::Observed;
 use events::{Events, now};
 use grpc::GrpcLoad;
 
-use super::{Running, Scenarios, Scratch, until};
+use super::{ClientVersion, Running, Scenarios, Scratch, until};
 
 /// The topic of the remoting clients.
 pub const TOPIC: &str = "Remoting";
@@ -38,12 +38,16 @@ pub struct Settings {
     pub send_timeout: Option<Duration>,
     /// The clients' user name and password.
     pub user: Option<(&'static str, &'static str)>,
+    /// An older version of the remoting clients. They have no pop consumer then.
+    pub version: Option<ClientVersion>,
 }
 
 /// Running clients.
 pub struct Load {
     remoting: Running,
     grpc: Option<GrpcLoad>,
+    /// Those of [`GROUPS`] that run.
+    groups: Vec<&'static str>,
     /// The end of the warm-up.
     since: u64,
     scratch: Scratch,
@@ -64,9 +68,11 @@ impl Load {
         if let Some((name, password)) = settings.user {
             scenario = scenario.option("user", name).option("password", password);
         }
+        let groups: Vec<_> = GROUPS.into_iter().filter(|group| *group != "pop" || settings.version.is_none()).collect();
+        scenario = settings.version.into_iter().fold(scenario, Scenarios::version).option("groups", groups.join(","));
         let remoting = scenario.limit(Duration::from_secs(1800)).start("failover-load");
         let grpc = grpc_endpoint.map(|endpoint| GrpcLoad::start(endpoint, settings));
-        let mut load = Self { remoting, grpc, since: 0, scratch };
+        let mut load = Self { remoting, grpc, groups, since: 0, scratch };
         // Each round is shorter than the one before, which has left a backlog.
         for least in [MIN_SENDS, 2 * MIN_SENDS, 3 * MIN_SENDS] {
             until("the first sends", || load.holds(|events, _| events.sent_since(0) >= least));
@@ -108,7 +114,7 @@ impl Load {
         while !self.holds(is_done) && Instant::now() < deadline {}
         let events = self.events();
         let mut observed = vec![("producer", events.producer(self.since))];
-        observed.extend(GROUPS.map(|group| (group, events.consumer(group, self.since))));
+        observed.extend(self.groups.iter().map(|group| (*group, events.consumer(group, self.since))));
         if let Some(events) = self.grpc.as_ref().map(GrpcLoad::events) {
             observed.push(("gRPC producer", events.producer(self.since)));
             observed.push(("gRPC push", events.consumer(GRPC_GROUP, self.since)));
@@ -128,7 +134,7 @@ impl Load {
         std::thread::sleep(POLL_INTERVAL);
         assert!(!self.remoting.log().contains("VERDICT "), "the remoting clients have stopped");
         let events = self.events();
-        GROUPS.iter().all(|group| condition(&events, group))
+        self.groups.iter().all(|group| condition(&events, group))
             && self.grpc.iter().all(|grpc| condition(&grpc.events(), GRPC_GROUP))
     }
 }

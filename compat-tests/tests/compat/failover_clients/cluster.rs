@@ -1,10 +1,13 @@
 //! Replica groups on three machines, with a controller and a name server.
 
-use compat_tests::harness::{Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, until};
+use compat_tests::harness::{
+    Broker, BrokerOptions, Connection, Controller, Frame, HaProxy, Namesrv, ServerKind, ports, until,
+};
 use serde_json::json;
 
 const UPDATE_CONSUMER_OFFSET: i32 = 15;
 const CREATE_TOPIC: i32 = 17;
+const UPDATE_CONFIG: i32 = 25;
 const GET_ROUTE: i32 = 105;
 const CREATE_GROUP: i32 = 200;
 const SET_REQUEST_MODE: i32 = 401;
@@ -18,6 +21,8 @@ pub struct Cluster {
     groups: Vec<Vec<Broker>>,
     controller: Controller,
     pub namesrv: Namesrv,
+    /// With its address.
+    load_balancer: Option<(HaProxy, String)>,
 }
 
 fn name(group: usize) -> String {
@@ -27,8 +32,31 @@ fn name(group: usize) -> String {
 impl Cluster {
     /// Starts the servers with the settings of the manual.
     pub fn start(kind: ServerKind, groups: usize) -> Self {
-        let (controller, namesrv) = (Controller::start(kind, &[]), Namesrv::start_with(kind, "JSON", &[]));
-        let mut cluster = Self { groups: Vec::new(), controller, namesrv };
+        Self::start_with(kind, groups, |_, options| options)
+    }
+
+    /// Starts one replica group with `replicaGroupAddress`, behind HAProxy.
+    pub fn behind_haproxy() -> Self {
+        let address = format!("127.0.0.1:{}", ports::broker_port());
+        let metrics_ports = [(); MACHINES].map(|()| ports::broker_port());
+        let mut cluster = Self::start_with(ServerKind::FerroMq, 1, |machine, options| {
+            options.settings(&[
+                ("replicaGroupAddress", &address),
+                ("metricsExporterType", "PROM"),
+                ("metricsPromExporterPort", &metrics_ports[machine].to_string()),
+            ])
+        });
+        let brokers: Vec<_> = cluster.groups[0].iter().map(Broker::address).zip(metrics_ports).collect();
+        cluster.load_balancer = Some((HaProxy::start(&address, &brokers), address));
+        cluster
+    }
+
+    fn start_with(kind: ServerKind, groups: usize, adjust: impl Fn(usize, BrokerOptions) -> BrokerOptions) -> Self {
+        let (controller, namesrv) = (
+            Controller::start(kind, &[]),
+            Namesrv::start_with(if kind == ServerKind::Release { ServerKind::FerroMq } else { kind }, "JSON", &[]),
+        );
+        let mut cluster = Self { groups: Vec::new(), controller, namesrv, load_balancer: None };
         for group in 0..groups {
             let options = BrokerOptions::new(&name(group)).kind(kind).settings(&[
                 ("enableControllerMode", "true"),
@@ -38,7 +66,8 @@ impl Cluster {
                 // A broker that gets no CPU time for ten seconds must stay the master.
                 ("controllerHeartBeatTimeoutMills", "30000"),
             ]);
-            let mut brokers: Vec<_> = (0..MACHINES).map(|_| Broker::start(&options, &[&cluster.namesrv])).collect();
+            let start = |machine| Broker::start(&adjust(machine, options.clone()), &[&cluster.namesrv]);
+            let mut brokers: Vec<_> = (0..MACHINES).map(start).collect();
             brokers.rotate_right(group);
             cluster.groups.push(brokers);
         }
@@ -50,8 +79,11 @@ impl Cluster {
         self.groups[0][0].kind()
     }
 
-    /// The addresses of all brokers, as an endpoint of the gRPC SDK.
+    /// The load balancer or all brokers, as an endpoint of the gRPC SDK.
     pub fn endpoint(&self) -> String {
+        if let Some((_, address)) = &self.load_balancer {
+            return address.clone();
+        }
         self.groups.iter().flatten().map(Broker::address).collect::<Vec<_>>().join(";")
     }
 
@@ -105,12 +137,24 @@ impl Cluster {
 
     /// Restarts the first replica group: each broker when it is the master, which is the worst order.
     pub fn restart_in_turn(&mut self) {
+        self.restart_in_turn_as(self.kind());
+    }
+
+    /// Upgrades the controller, and then the brokers as in [`Cluster::restart_in_turn`].
+    pub fn upgrade(&mut self) {
+        self.controller.stop();
+        self.controller.start_again_as(ServerKind::FerroMq);
+        until("the controller's return", || self.controller.leader().is_some());
+        self.restart_in_turn_as(ServerKind::FerroMq);
+    }
+
+    fn restart_in_turn_as(&mut self, kind: ServerKind) {
         let mut waiting: Vec<_> = (0..MACHINES).collect();
         while !waiting.is_empty() {
             let master = self.master(0);
             let next = waiting.remove(waiting.iter().position(|machine| *machine == master).unwrap_or(0));
             self.groups[0][next].stop();
-            self.groups[0][next].start_again(&[&self.namesrv]);
+            self.groups[0][next].start_again_as(kind, &[&self.namesrv]);
             self.wait_until_in_sync();
         }
     }
@@ -122,7 +166,19 @@ impl Cluster {
         let request = Frame::request(ELECT_MASTER).field("clusterName", "DefaultCluster").field("brokerName", name(0));
         let successor = replicas.in_sync.iter().find(|id| **id != master).unwrap();
         let request = request.field("brokerId", successor).field("designateElect", true).field("invokeTime", 0);
-        assert_eq!(self.controller.call(&request).code, 0);
+        // On a busy machine a handover may take too long.
+        until("the election", || self.controller.call(&request).code == 0);
+        self.wait_until_in_sync();
+    }
+
+    /// Stops the process of the first replica group's master, with the default heartbeat timeout.
+    pub fn freeze_master(&mut self) {
+        let master = &self.groups[0][self.master(0)];
+        let update = Frame::request(UPDATE_CONFIG).body("controllerHeartBeatTimeoutMills=10000");
+        assert_eq!(Connection::open(&master.address()).call(&update).code, 0);
+        // The next heartbeat has the value.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        master.pause();
     }
 
     /// Kills all brokers on the machine of the first replica group's master.

@@ -4,8 +4,8 @@ mod cluster;
 
 use std::time::Duration;
 
-use compat_tests::harness::ServerKind;
 use compat_tests::harness::load::{GROUPS, GRPC_GROUP, GRPC_TOPIC, Load, Observed, Settings, TOPIC};
+use compat_tests::harness::{ClientVersion, ServerKind};
 
 use cluster::Cluster;
 
@@ -15,13 +15,14 @@ const LONG_SEND_TIMEOUT: Settings = Settings {
     route_interval: None,
     send_timeout: Some(Duration::from_secs(30)),
     user: None,
+    version: None,
 };
 
 /// Causes a fault under load, and returns what each client has seen. Java's brokers have no gRPC clients.
 fn observe(cluster: &mut Cluster, settings: Settings, fault: impl Fn(&mut Cluster)) -> Vec<(&'static str, Observed)> {
     cluster.create_topic(TOPIC, &GROUPS);
     cluster.create_topic(GRPC_TOPIC, &[GRPC_GROUP]);
-    let endpoint = (cluster.kind() == ServerKind::FerroMq).then(|| cluster.endpoint());
+    let endpoint = (cluster.kind() != ServerKind::Java && settings.version.is_none()).then(|| cluster.endpoint());
     let load = Load::start(&cluster.namesrv.address(), endpoint.as_deref(), settings);
     fault(cluster);
     load.await_sends();
@@ -46,13 +47,45 @@ fn with_two_replica_groups_a_crash_fails_no_send_and_loses_no_message() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn behind_haproxy_a_crash_fails_no_send_and_loses_no_message() {
+    let observed = observe(&mut Cluster::behind_haproxy(), LONG_SEND_TIMEOUT, |cluster| {
+        cluster.elect_another();
+        cluster.kill_machine();
+    });
+    println!("{observed:#?}");
+    for (client, seen) in &observed {
+        assert_eq!((seen.failed, seen.lost), (0, 0), "{client}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upgrade_from_the_last_release_fails_no_send_and_loses_no_message() {
+    let observed = observe(&mut Cluster::start(ServerKind::Release, 1), LONG_SEND_TIMEOUT, Cluster::upgrade);
+    println!("{observed:#?}");
+    for (client, seen) in &observed {
+        assert_eq!((seen.failed, seen.lost), (0, 0), "{client}");
+    }
+}
+
 /// Prints the rows of the table in docs/performance.md. `COMPAT_SERVER=java` measures Java's servers.
 mod pauses {
     use super::*;
 
     fn measure(name: &str, groups: usize, route_interval: Option<Duration>, fault: fn(&mut Cluster)) {
-        let settings = Settings { send_interval: Duration::from_millis(20), route_interval, ..Settings::default() };
-        let observed = observe(&mut Cluster::start(ServerKind::chosen(), groups), settings, |cluster| {
+        measure_in(
+            name,
+            Cluster::start(ServerKind::chosen(), groups),
+            Settings { route_interval, ..Settings::default() },
+            fault,
+        );
+    }
+
+    fn measure_in(name: &str, mut cluster: Cluster, settings: Settings, fault: fn(&mut Cluster)) {
+        let settings = Settings { send_interval: Duration::from_millis(20), ..settings };
+        let observed = observe(&mut cluster, settings, |cluster| {
             fault(cluster);
             // The clients refresh their routes once more.
             std::thread::sleep(Duration::from_secs(35));
@@ -81,6 +114,25 @@ mod pauses {
     #[ignore = "a measurement"]
     fn crash() {
         measure("kill -9", 1, None, Cluster::kill_machine);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn haproxy_crash() {
+        measure_in("kill -9 behind HAProxy", Cluster::behind_haproxy(), Settings::default(), Cluster::kill_machine);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn haproxy_crash_with_old_clients() {
+        let settings = Settings { version: Some(ClientVersion::V4_9_8), ..Settings::default() };
+        measure_in("kill -9 behind HAProxy, 4.9.8", Cluster::behind_haproxy(), settings, Cluster::kill_machine);
+    }
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn haproxy_hang() {
+        measure_in("SIGSTOP behind HAProxy", Cluster::behind_haproxy(), Settings::default(), Cluster::freeze_master);
     }
 
     #[test]

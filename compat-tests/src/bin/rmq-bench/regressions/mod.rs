@@ -6,13 +6,13 @@
 mod broker;
 mod cpu_time;
 mod instructions;
-mod revision;
 
 use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use compat_tests::harness::binaries;
+use compat_tests::harness::revisions::{self, Profile};
 use structopt::StructOpt;
 
 use self::broker::{HOT_PATHS, HotPath};
@@ -64,7 +64,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
     }
     let baseline = match Path::new(&options.against).canonicalize() {
         Ok(program) if program.is_file() => program,
-        _ => revision::broker(&options.against)?,
+        _ => revisions::build(&options.against, Profile::Release, &["mqbroker"])?.join("mqbroker"),
     };
     if baseline.metadata()?.permissions().mode() & 0o111 == 0 {
         return Err(format!("{} is not executable", baseline.display()).into());

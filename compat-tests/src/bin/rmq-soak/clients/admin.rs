@@ -1,4 +1,4 @@
-//! Creates topics and groups.
+//! Creates topics, groups and the clients' user.
 
 use std::io;
 
@@ -6,13 +6,16 @@ use remoting::{Command, RequestCode};
 use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
-use super::Context;
 use super::connection::Connection;
+use super::{APPLICATION, Context, Users, nuisance};
 use crate::flows::{Consumer, Flow, Kind, Producer, QUEUES_PER_TOPIC};
 
-pub async fn create_all(context: &Context) -> io::Result<()> {
+pub async fn create_all(context: &Context, users: Users) -> io::Result<()> {
     let create = async {
-        let connection = Connection::open(context.addresses.broker).await?;
+        let connection = Connection::open_as_admin(context.addresses.broker).await?;
+        for request in create_user(context.flows).into_iter().filter(|_| users == Users::Checked) {
+            connection.require(request).await?;
+        }
         for flow in context.flows.iter().filter(|flow| flow.producer != Producer::Churn) {
             let mut topics: Vec<String> = (0..flow.topics).map(|index| flow.topic(index)).collect();
             topics.extend((flow.producer == Producer::JavaRelay).then(|| flow.destination(0)));
@@ -24,6 +27,28 @@ pub async fn create_all(context: &Context) -> io::Result<()> {
         Ok(())
     };
     LocalSet::new().run_until(create).await
+}
+
+/// It may only publish to the flows' topics, and subscribe with their groups.
+fn create_user(flows: &[Flow]) -> [Command; 2] {
+    let (name, password) = APPLICATION;
+    let allow =
+        |resource: String, actions: &[&str]| json!({"resource": resource, "actions": actions, "decision": "Allow"});
+    let of_flows = flows.iter().flat_map(|Flow { name, .. }| {
+        [
+            allow(format!("Topic:{name}*"), &["Pub", "Sub"]),
+            allow(format!("Topic:%DLQ%{name}*"), &["Sub"]),
+            allow(format!("Group:{name}*"), &["Sub"]),
+        ]
+    });
+    let groups =
+        [nuisance::GROUP, nuisance::GRPC_GROUP, "G-relay-*"].map(|group| allow(format!("Group:{group}"), &["Sub"]));
+    let acl = json!({"policies": [{"policyType": "Custom", "entries": of_flows.chain(groups).collect::<Vec<_>>()}]});
+    let user = json!({"username": name, "password": password});
+    [
+        Command::request(RequestCode::AUTH_CREATE_USER).field("username", name).body(user.to_string()),
+        Command::request(RequestCode::AUTH_CREATE_ACL).field("subject", format!("User:{name}")).body(acl.to_string()),
+    ]
 }
 
 pub fn create_topics(names: &[String], kind: Kind) -> Command {

@@ -73,7 +73,7 @@ async fn exchange(context: &Context, flow: usize, name: &str) -> io::Result<()> 
 
 /// Repeats a request until it succeeds.
 async fn insist(context: &Context, server: SocketAddr, request: Command) {
-    while let Err(error) = async { Connection::open(server).await?.require(request.clone()).await }.await {
+    while let Err(error) = async { Connection::open_as_admin(server).await?.require(request.clone()).await }.await {
         context.error("the administrator", &error);
         sleep(RECONNECT_DELAY).await;
     }

@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use bytes::{Buf, Bytes, BytesMut};
+use compat_tests::harness::servers::ADMIN;
 use remoting::frame::{self, Split};
 use remoting::wire::FLAG_ONEWAY;
 use remoting::{Command, RequestCode, SerializeType};
@@ -20,7 +22,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use super::HEARTBEAT_INTERVAL;
+use super::{APPLICATION, Credentials, HEARTBEAT_INTERVAL};
 
 /// Includes the time of a long poll.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
@@ -36,10 +38,19 @@ pub struct Connection {
     checks: Mutex<mpsc::Receiver<Command>>,
     opaque: Cell<i32>,
     reader: AbortHandle,
+    user: Credentials,
 }
 
 impl Connection {
     pub async fn open(address: SocketAddr) -> io::Result<Connection> {
+        Connection::open_as(APPLICATION, address).await
+    }
+
+    pub async fn open_as_admin(address: SocketAddr) -> io::Result<Connection> {
+        Connection::open_as(ADMIN, address).await
+    }
+
+    async fn open_as(user: Credentials, address: SocketAddr) -> io::Result<Connection> {
         let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         let (reader, writer) = socket.into_split();
@@ -52,7 +63,7 @@ impl Connection {
             waiting.0.take();
         });
         let reader = reader.abort_handle();
-        Ok(Connection { writer: writer.into(), calls, checks: checks.into(), opaque: Cell::new(0), reader })
+        Ok(Connection { writer: writer.into(), calls, checks: checks.into(), opaque: Cell::new(0), reader, user })
     }
 
     /// Returns the response, whatever its code.
@@ -93,7 +104,7 @@ impl Connection {
     }
 
     async fn write(&self, request: &Command) -> io::Result<()> {
-        let bytes = encode(request);
+        let bytes = encode(self.user, request.clone());
         timeout(REQUEST_TIMEOUT, async { self.writer.lock().await.write_all(&bytes).await }).await?
     }
 }
@@ -104,9 +115,14 @@ impl Drop for Connection {
     }
 }
 
-pub fn encode(request: &Command) -> Vec<u8> {
+/// Returns the frame of a signed request.
+pub fn encode((name, password): Credentials, request: Command) -> Vec<u8> {
+    let request = request.field(ACCESS_KEY, name);
+    let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
+    let content = Signed { version: request.version, body: &request.body };
+    let signature = Signer::new(name, &Password::new(password)).sign(fields, content);
     let mut bytes = Vec::new();
-    request.encode(SerializeType::Json, &mut bytes);
+    request.field(SIGNATURE, signature).encode(SerializeType::Json, &mut bytes);
     bytes
 }
 

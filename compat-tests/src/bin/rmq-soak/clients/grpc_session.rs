@@ -39,7 +39,8 @@ impl Session {
         let client = Client::connect(context.addresses.broker)
             .await
             .map_err(io::Error::other)?
-            .with_id(&context.new_client_id());
+            .with_id(&context.new_client_id())
+            .with_credentials(super::APPLICATION.0, super::APPLICATION.1);
         let (kind, expression) = subscription.map_or(Filter::All, |(_, filter)| filter).expression();
         let kind = if kind == "TAG" { proto::FilterType::Tag } else { proto::FilterType::Sql };
         let filter = proto::FilterExpression { r#type: kind.into(), expression: expression.to_owned() };

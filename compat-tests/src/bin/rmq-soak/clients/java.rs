@@ -6,21 +6,27 @@ use std::time::{Duration, Instant};
 use compat_tests::harness::sdk::{self, Client, Sdk};
 use compat_tests::harness::{Running, Scenarios};
 
-use super::Context;
+use super::{APPLICATION, Context};
 use crate::checker::{Delivery, GroupId, Outcome};
 use crate::flows::{Consumer, Producer};
 
 /// Starts the Java clients of the flows that have some, and returns the process of the remoting clients.
 pub fn start(context: &'static Context) -> io::Result<Option<Running>> {
-    let mut relay = None;
+    let (mut relay, (user, password)) = (None, APPLICATION);
     for (index, flow) in context.flows.iter().enumerate() {
         if flow.producer == Producer::JavaRelay {
             let scenario =
                 Scenarios::new(&context.addresses.name_server.to_string()).jvm("-Xmx256m").option("limit", i32::MAX);
+            let scenario = scenario.option("user", user).option("password", password);
             relay = Some(scenario.option("from", flow.destination(0)).option("to", flow.topic(0)).start("relay"));
         }
         let client = |kind, group: &str| {
-            let fields = [("endpoint", &*context.addresses.broker.to_string()), ("group", group)];
+            let fields = [
+                ("endpoint", &*context.addresses.broker.to_string()),
+                ("group", group),
+                ("user", user),
+                ("password", password),
+            ];
             Client::start(Sdk::Java, kind, &flow.topic(0), &fields).map_err(io::Error::other)
         };
         if let Some(group) = flow.groups.iter().position(|group| group.consumer == Consumer::JavaSdk) {

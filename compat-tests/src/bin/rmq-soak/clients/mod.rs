@@ -37,10 +37,22 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The lifetime of a consumer's session.
 const SESSION_SECONDS: std::ops::Range<u64> = 60..300;
 
+/// A user's name and password.
+type Credentials = (&'static str, &'static str);
+/// The user of all producers and consumers.
+const APPLICATION: Credentials = ("application", "application-secret");
+
+/// What the brokers do with the signatures of the clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Users {
+    Checked,
+    Ignored,
+}
+
 /// Creates topics and groups, and starts all clients. Dropping the result ends Java's remoting clients.
-pub fn start(context: &'static Context) -> io::Result<Option<Running>> {
+pub fn start(context: &'static Context, users: Users) -> io::Result<Option<Running>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(admin::create_all(context))?;
+    runtime.block_on(admin::create_all(context, users))?;
     let relay = java::start(context)?;
     std::thread::spawn(move || {
         LocalSet::new().block_on(&runtime, async {

@@ -19,7 +19,7 @@ pub async fn run(context: &Context) -> io::Result<()> {
     socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
     timeout(REQUEST_TIMEOUT, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await??;
 
-    let connection = Connection::open(context.addresses.broker).await?;
+    let connection = Connection::open_as_admin(context.addresses.broker).await?;
     connection.require(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await?;
     let flow = &context.flows[context.random(0..context.flows.len() as u64) as usize];
     let lag = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", flow.group_name(0));

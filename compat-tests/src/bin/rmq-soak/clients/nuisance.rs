@@ -11,11 +11,11 @@ use tokio::time::sleep;
 
 use super::connection::{Connection, encode, number};
 use super::grpc_session::Session;
-use super::{Context, pull, spawn};
+use super::{APPLICATION, Context, pull, spawn};
 use crate::flows::{Filter, Kind};
 
-const GROUP: &str = "Nuisance";
-const GRPC_GROUP: &str = "GrpcNuisance";
+pub(super) const GROUP: &str = "Nuisance";
+pub(super) const GRPC_GROUP: &str = "GrpcNuisance";
 /// Their responses are more than the sockets and the broker's limit for unread responses hold.
 const UNREAD_PULLS: usize = 200;
 
@@ -31,7 +31,7 @@ async fn stop_reading(context: &Context) -> io::Result<()> {
     let offset =
         queue_offset(&Connection::open(context.addresses.broker).await?, RequestCode::GET_MIN_OFFSET, &topic).await?;
     let mut socket = TcpStream::connect(context.addresses.broker).await?;
-    let pull = encode(&pull::request(GROUP, &topic, 0, offset, Filter::All, Duration::ZERO));
+    let pull = encode(APPLICATION, pull::request(GROUP, &topic, 0, offset, Filter::All, Duration::ZERO));
     socket.write_all(&pull.repeat(UNREAD_PULLS)).await?;
     pause(context, 40).await;
     Ok(())
@@ -39,7 +39,7 @@ async fn stop_reading(context: &Context) -> io::Result<()> {
 
 async fn stop_writing(context: &Context) -> io::Result<()> {
     let mut socket = TcpStream::connect(context.addresses.broker).await?;
-    let frame = encode(&Command::request(RequestCode::SEND_MESSAGE_V2).body(vec![0; 256 << 10]));
+    let frame = encode(APPLICATION, Command::request(RequestCode::SEND_MESSAGE_V2).body(vec![0; 256 << 10]));
     socket.write_all(&frame[..context.random(1..frame.len() as u64) as usize]).await?;
     pause(context, 20).await;
     Ok(())

@@ -30,15 +30,15 @@ final class FailoverScenarios {
     }
 
     /**
-     * {@code --topic --directory --interval [--poll --timeout --user --password]}: sends until the file {@code stop-sending} exists,
-     * and consumes with the groups {@code push}, {@code pop} and {@code orderly} until {@code stop} does. Each line of {@code events}
+     * {@code --topic --directory --interval --groups [--poll --timeout --user --password]}: sends until the file {@code stop-sending} exists,
+     * and consumes with those of the groups {@code push}, {@code pop} and {@code orderly} until {@code stop} does. Each line of {@code events}
      * is {@code sending|sent|failed|GROUP NUMBER MILLIS}.
      */
     private static String load(Context context) throws Exception {
         Path directory = Path.of(context.option("directory"));
         PrintStream events = new PrintStream(Files.newOutputStream(directory.resolve("events")), true, StandardCharsets.UTF_8);
         context.closing(events::close);
-        for (String group : List.of("push", "pop", "orderly")) {
+        for (String group : context.option("groups").split(",")) {
             consume(context, group, events);
         }
         DefaultMQProducer producer = new DefaultMQProducer("producer", context.signer());

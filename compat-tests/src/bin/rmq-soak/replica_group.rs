@@ -1,0 +1,70 @@
+//! What `--replica-group` adds to three brokers: a controller, HAProxy, and users.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::{Duration, Instant};
+
+use compat_tests::harness::servers::ADMIN;
+use compat_tests::harness::{Controller, HaProxy, ServerKind, ports};
+
+use crate::broker::{Addresses, NAME};
+
+pub const BROKERS: usize = 3;
+const SYNC_TIMEOUT: Duration = Duration::from_mins(3);
+
+const SETTINGS: &str = "\
+brokerIP2=127.0.0.1
+enableControllerMode=true
+allAckInSyncStateSet=true
+minInSyncReplicas=2
+shutdownWaitTimeSeconds=3
+authenticationEnabled=true
+authorizationEnabled=true
+authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider
+authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider
+authorizationProvider=org.apache.rocketmq.auth.authorization.provider.DefaultAuthorizationProvider
+authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
+
+pub struct ReplicaGroup {
+    controller: Controller,
+    pub address: SocketAddr,
+    load_balancer: Option<HaProxy>,
+}
+
+impl ReplicaGroup {
+    /// Starts the controller.
+    pub fn start() -> ReplicaGroup {
+        let controller = Controller::start(ServerKind::FerroMq, &[("bindAddress", "127.0.0.1")]);
+        ReplicaGroup { controller, address: (Ipv4Addr::LOCALHOST, ports::broker_port()).into(), load_balancer: None }
+    }
+
+    /// The lines for the configuration of each broker.
+    pub fn settings(&self) -> String {
+        let (name, password) = ADMIN;
+        [
+            SETTINGS.to_owned(),
+            format!("controllerAddr={}\nreplicaGroupAddress={}", self.controller.address(), self.address),
+            format!(r#"initAuthenticationUser={{"username":"{name}","password":"{password}"}}"#),
+            format!(r#"innerClientAuthenticationCredentials={{"accessKey":"{name}","secretKey":"{password}"}}"#),
+        ]
+        .join("\n")
+    }
+
+    pub fn start_load_balancer(&mut self, brokers: impl Iterator<Item = Addresses>) {
+        let brokers: Vec<_> = brokers.map(|it| (it.broker.to_string(), it.metrics.port())).collect();
+        self.load_balancer = Some(HaProxy::start(&self.address.to_string(), &brokers));
+    }
+
+    /// Waits until all brokers are in sync, and returns the master's address.
+    pub fn wait_until_in_sync(&self) -> io::Result<String> {
+        let start = Instant::now();
+        loop {
+            let replicas = self.controller.replicas(NAME).filter(|replicas| replicas.in_sync.len() == BROKERS);
+            match replicas.and_then(|replicas| replicas.master) {
+                Some((_, address)) => return Ok(address),
+                None if start.elapsed() > SYNC_TIMEOUT => return Err(io::Error::other("the replicas are not in sync")),
+                None => std::thread::sleep(Duration::from_millis(100)),
+            }
+        }
+    }
+}
