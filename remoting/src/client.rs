@@ -22,6 +22,7 @@ use crate::server::handle::{CallError, Clock, ConnHandle, ConnShared};
 use crate::server::{Budget, Held, QUEUE_LIMIT_FACTOR, Router, ServerOptions};
 use crate::tls::Tls;
 use crate::wire::SerializeType;
+use crate::{RequestCode, ResponseCode};
 
 /// A connection is closed when the server's machine accepts no data for so long (`TCP_USER_TIMEOUT`). TCP would
 /// retransmit with a backoff of up to two minutes, so heartbeats would be missing long after a network is repaired.
@@ -29,6 +30,7 @@ const DEFAULT_USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a server may take for the membership of an [`Introduction`], and again for its lite subscriptions.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
+const INTRODUCTION_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Why a call to a server failed.
 #[derive(Debug, Error)]
@@ -269,14 +271,19 @@ impl Client {
         Ok(conn)
     }
 
-    /// A rejection is no error: the client's own requests will get it too.
+    /// A rejection is no error: the client's own requests will get it too. But a broker that is becoming the master is
+    /// busy for a moment, and no request would restore a lite subscription later.
     async fn introduce(&self, conn: &ConnHandle, introduction: &Introduction) -> Result<(), CallError> {
         let send = async |requests: Vec<Arc<Command>>| {
             let deadline = Instant::now() + INTRODUCTION_TIMEOUT;
             for request in requests {
                 let mut request = Command::clone(&request);
                 self.sign(&mut request);
-                conn.call(request, deadline.saturating_duration_since(Instant::now())).await?;
+                let call = || conn.call(request.clone(), deadline.saturating_duration_since(Instant::now()));
+                let is_lite_change = Introduction::is_lite_change(RequestCode(request.code));
+                while call().await?.code == ResponseCode::SYSTEM_BUSY.0 && is_lite_change && Instant::now() < deadline {
+                    tokio::time::sleep(INTRODUCTION_RETRY_DELAY).await;
+                }
             }
             Ok(())
         };

@@ -211,6 +211,9 @@ fn has_subscriptions(heartbeat: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Client;
+    use crate::server::{Router, Server, ServerOptions};
+    use crate::{Reply, ResponseCode};
 
     fn change(action: &str, group: &str) -> Command {
         let body = format!(r#"{{"subscriptionSet":[{{"action":"{action}","group":"{group}","clientId":"c"}}]}}"#);
@@ -235,6 +238,26 @@ mod tests {
         assert_eq!(bodies(&introduction.lite_changes()), bodies(&changes[1..2]));
         introduction.keep_lite_change(&change("COMPLETE_REMOVE", "b"));
         assert!(introduction.is_empty());
+    }
+
+    #[tokio::test]
+    async fn lite_changes_are_repeated_in_order_while_the_server_is_busy() {
+        let (introduction, received) = (Arc::new(Introduction::default()), Arc::new(Mutex::new(Vec::new())));
+        let changes = [change("PARTIAL_ADD", "a"), change("PARTIAL_REMOVE", "a")];
+        changes.iter().for_each(|request| introduction.keep_lite_change(request));
+        let (mut router, noted) = (Router::new(), received.clone());
+        router.set_gate(move |_, request| {
+            let mut noted = noted.lock();
+            noted.push(request.body.to_vec());
+            Some(if noted.len() < 3 { Reply::error(ResponseCode::SYSTEM_BUSY, "busy") } else { Reply::ok() }.into())
+        });
+        let options = ServerOptions { listen: ([127, 0, 0, 1], 0).into(), ..ServerOptions::default() };
+        let server = Server::bind(options, Arc::new(router)).unwrap();
+        let addr = server.local_addr().to_string();
+        tokio::spawn(server.run(tokio_util::sync::CancellationToken::new()));
+        let client = Client::new(None).fork_for(None, introduction);
+        client.connect(&addr, Duration::from_secs(60)).await.unwrap();
+        assert_eq!(*received.lock(), [0, 0, 0, 1].map(|index| changes[index].body.to_vec()));
     }
 
     #[test]
