@@ -106,6 +106,9 @@ fn every_request_code_is_javas() {
     // Only FerroMQ has these.
     javas.insert("GET_DIAGNOSTICS".to_owned(), 900_001);
     javas.insert("GET_COMMIT_LOG_COPY".to_owned(), 900_002);
+    javas.insert("GET_COMPACTED_LOG".to_owned(), 900_003);
+    javas.insert("GET_REPLICA_STATE".to_owned(), 900_004);
+    javas.insert("RESTORE_LITE_SUBSCRIPTION".to_owned(), 900_005);
     assert_eq!(ours, javas);
 }
 

@@ -55,24 +55,33 @@ fn print_group(out: &mut Out, name: &str, group: &ReplicasInfo) {
     }
 }
 
-pub(super) const ELECT_MASTER: Command =
-    Command::new("electMaster", "Makes a replica the master of its group", |context| Box::pin(elect(context))).options(
-        &[
-            CONTROLLER,
-            Opt::value("b", "brokerId", "the replica's id, as getSyncStateSet shows it").required(),
-            BROKER_NAME,
-            CLUSTER.required(),
-            Opt::flag("f", "force", "also elects a replica that is behind; the messages that it lacks are lost"),
-        ],
-    );
+pub(super) const ELECT_MASTER: Command = Command::new(
+    "electMaster",
+    "Makes a replica the master of its group",
+    |context| Box::pin(elect(context)),
+)
+.options(&[
+    CONTROLLER,
+    Opt::value("b", "brokerId", "the replica's id, as getSyncStateSet shows it").required(),
+    BROKER_NAME,
+    CLUSTER.required(),
+    Opt::added_flag("force", "also elects an in-sync replica that is behind; the messages that it lacks are lost"),
+]);
 
 async fn elect(context: &Context) -> Result<(), Failure> {
     let (cluster, name, id) = (context.required("c")?, context.required("bn")?, context.parse_required("b")?);
     let (admin, controller) = (context.admin()?, context.required("a")?);
-    let election = match context.has("f") {
-        true => admin.force_elect_master(controller, cluster, name, id).await?,
-        false => admin.elect_master(controller, cluster, name, id).await?,
+    let election = match context.has("force") {
+        true => admin.force_elect_master(controller, cluster, name, id).await,
+        false => admin.elect_master(controller, cluster, name, id).await,
     };
+    let election = election.map_err(|error| match &error {
+        // The response has Java's remark, which gives no reason.
+        admin::Error::Rejected { remark, .. } if remark == "Failed to elect a new master" => {
+            Failure::new(format!("{error}: {id} is not a running, in-sync replica of {name}; see getSyncStateSet"))
+        }
+        _ => error.into(),
+    })?;
     context.emit(&election, |out| {
         outln!(out, "\n#ClusterName\t{cluster}\n#BrokerName\t{name}");
         outln!(out, "#BrokerMasterAddr\t{}", nullable(election.master_address.as_ref()));
