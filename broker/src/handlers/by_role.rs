@@ -156,7 +156,7 @@ impl LocalHandler for Local {
     fn serve_without_master(&self, cx: &mut Cx<'_>) -> Outcome {
         match self.is_repeatable() && self.is_up_to_date() {
             true => self.serve_held(|| self.serve(cx)),
-            false => no_master(cx.request()).into(),
+            false => no_master(cx.request()),
         }
     }
 

@@ -74,6 +74,10 @@ async fn offsets_come_from_the_master_or_from_a_replica_in_sync() {
     let at_in_sync = cluster.client(in_sync);
     let (served, rejected) = tokio::join!(at_in_sync.ok(queries[0].clone()), at_wiped.call(queries[0].clone()));
     assert_eq!((number(&served, "offset"), rejected.code), (20, ResponseCode::SYSTEM_BUSY.0));
+    // Consumers of 4.9 get no response, which is in order with the next one.
+    let old_query = at_wiped.write(Command { version: 401, ..requests::query_offset("G", "T", 0) }).await;
+    let next = at_wiped.write(queries[0].clone()).await;
+    assert_eq!(at_wiped.next(LIMIT).await.map(|response| response.opaque), Some(next), "not {old_query}");
     // Producers of 4.9 retry after this code only.
     let old_send = Command { version: 401, ..message("T", 0, "", "x") };
     assert_eq!(at_in_sync.call(old_send).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);

@@ -58,12 +58,17 @@ fn not_master() -> Reply {
     Reply::error(ResponseCode::SYSTEM_BUSY, NOT_MASTER)
 }
 
-/// The response to a request that has waited for a master in vain. Producers before 5.0 do not retry after "busy".
-pub(crate) fn no_master(request: &Request<'_>) -> Reply {
-    let sends = [RequestCode::SEND_MESSAGE, RequestCode::SEND_MESSAGE_V2, RequestCode::SEND_BATCH_MESSAGE];
-    match request.version < V5_0_0 && sends.contains(&RequestCode(request.code)) {
-        true => Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the replica group has no master"),
-        false => Refusal::busy().into(),
+/// The response to a request that has waited for a master in vain.
+pub(crate) fn no_master(request: &Request<'_>) -> Outcome {
+    match RequestCode(request.code) {
+        _ if request.version >= V5_0_0 => Refusal::busy().into(),
+        // Older producers do not retry after "busy".
+        RequestCode::SEND_MESSAGE | RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE => {
+            Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the replica group has no master").into()
+        }
+        // Older consumers may take an error for a missing offset, and skip messages. After a timeout they ask again.
+        RequestCode::QUERY_CONSUMER_OFFSET => Outcome::Done,
+        _ => Refusal::busy().into(),
     }
 }
 

@@ -96,7 +96,7 @@ impl Job {
     fn give_up(self) {
         match self.local {
             Some(local) => self.request.serve(|cx| local.serve_without_master(cx)),
-            None => self.request.serve(|cx| no_master(cx.request()).into()),
+            None => self.request.serve(|cx| no_master(cx.request())),
         }
     }
 }
