@@ -80,8 +80,7 @@ struct Last {
     status: Option<LogStatus>,
     /// The epoch of the broker's log and its confirm offset, the highest that it has reported.
     confirmed: (i32, i64),
-    /// With the time of the first heartbeat in a row that has reported it.
-    write_block: Option<(WriteBlock, Instant)>,
+    write_block: Option<WriteBlock>,
 }
 
 impl Last {
@@ -144,22 +143,24 @@ impl Heartbeats {
         );
     }
 
-    /// Adds to the last heartbeat, if that came on `link`.
-    pub(crate) fn set_write_block(&self, broker_name: &str, id: i64, link: u64, block: Option<WriteBlock>) {
+    /// Adds to the last heartbeat, if that came on `link`. Returns what the one before had.
+    pub(crate) fn set_write_block(
+        &self,
+        broker_name: &str,
+        id: i64,
+        link: u64,
+        block: Option<WriteBlock>,
+    ) -> Option<WriteBlock> {
         let mut table = self.table.lock();
-        let last = table.last.get_mut(broker_name).and_then(|brokers| brokers.get_mut(&id));
-        if let Some(last) = last.filter(|last| last.link == Some(link) && last.write_block.map(|it| it.0) != block) {
-            last.write_block = block.map(|block| (block, last.at));
-        }
+        let last = table.last.get_mut(broker_name)?.get_mut(&id).filter(|last| last.link == Some(link))?;
+        std::mem::replace(&mut last.write_block, block)
     }
 
-    /// Returns the brokers of a group that cannot accept writes, and for how long they have reported it.
-    pub(crate) fn write_blocks(&self, broker_name: &str) -> BTreeMap<i64, (WriteBlock, Duration)> {
+    /// Returns the brokers of a group that cannot accept writes.
+    pub(crate) fn write_blocks(&self, broker_name: &str) -> BTreeMap<i64, WriteBlock> {
         let table = self.table.lock();
         let brokers = table.last.get(broker_name).into_iter().flatten();
-        let block =
-            |last: &Last| last.write_block.map(|(block, since)| (block, last.at.saturating_duration_since(since)));
-        brokers.filter_map(|(id, last)| Some((*id, block(last)?))).collect()
+        brokers.filter_map(|(id, last)| Some((*id, last.write_block?))).collect()
     }
 
     /// Returns what the FerroMQ brokers of a group have last reported about their logs.

@@ -1,5 +1,6 @@
 //! Holds elections: when a request asks for one, and when the master of a group dies.
 
+mod blocked;
 mod planned;
 
 use std::collections::BTreeMap;
@@ -136,7 +137,7 @@ impl Elections {
     /// Replaces masters that are dead or cannot accept writes, for as long as this controller leads.
     pub async fn watch(self) {
         let mut leader = self.groups.node().leader();
-        let (mut longest_nap, mut attempts) = (Duration::MAX, planned::Attempts::new());
+        let (mut longest_nap, mut deadlines) = (Duration::MAX, blocked::Deadlines::default());
         loop {
             let before = Instant::now();
             let nap = self.until_next_look(before).min(longest_nap);
@@ -151,9 +152,7 @@ impl Elections {
                 self.heartbeats.listen_again(now);
             }
             let waits = self.groups.is_leader() && self.replace_dead_masters(now).await;
-            if self.groups.is_leader() {
-                self.replace_blocked_masters(&mut attempts, Instant::now());
-            }
+            self.replace_blocked_masters(&mut deadlines, Instant::now());
             longest_nap = if waits { WAIT } else { Duration::MAX };
         }
     }

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use remoting::client::Client;
+use remoting::client::{Client, ClientError};
 use remoting::header::{DISK_FULL, LOG_START};
 use remoting::{Command, RequestCode};
 use tokio::task::JoinSet;
@@ -16,6 +16,7 @@ use crate::groups::Group;
 
 /// How long an election waits for the responses.
 const TIMEOUT: Duration = Duration::from_millis(500);
+const HANG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The responses by broker id. A broker that was not asked, or does not know the request, has no entry.
 #[derive(Debug, Default)]
@@ -47,6 +48,12 @@ impl State {
             is_disk_full: response.get(DISK_FULL) == Some("true"),
         })
     }
+}
+
+/// Whether a broker accepts a connection but does not respond. One that a firewall hides from the controllers is not.
+pub(crate) async fn is_hung(client: &Client, address: &str) -> bool {
+    let call = || client.call(address, Command::request(RequestCode::GET_REPLICA_STATE), HANG_TIMEOUT);
+    client.connect(address, TIMEOUT).await.is_ok() && matches!(call().await, Err(ClientError::Timeout { .. }))
 }
 
 impl Survey {

@@ -83,6 +83,13 @@ async fn elect_master_discards_messages_only_with_force() {
     client.wait_for_offset("T", 0, 11).await;
     assert_eq!(cluster.master().await, master);
 
+    // A frozen replica could not serve, although it has every message.
+    cluster.broker(lagging).resume();
+    cluster.wait_until_all_in_sync().await;
+    cluster.wait_for_equal_logs(&[master, lagging]).await;
+    cluster.broker(lagging).freeze();
+    assert_eq!(cluster.request_election(lagging).await.code, ResponseCode::CONTROLLER_ELECT_MASTER_FAILED.0);
+
     // A frozen master cannot tell who has its messages.
     cluster.broker(lagging).resume();
     cluster.wait_until_all_in_sync().await;

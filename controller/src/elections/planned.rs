@@ -1,26 +1,18 @@
-//! Elections for a chosen replica: by an administrator, or because the master cannot accept writes.
+//! Elections for a chosen replica, which must not lack messages that another broker has.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use remoting::{Reply, ResponseCode};
 
 use super::{Asker, Elections};
-use crate::alive::WriteBlock;
 use crate::elect::Alive;
-use crate::groups::{Answer, Group, Groups, LogStatus};
+use crate::groups::{Answer, Group};
 use crate::handovers::{CandidateLog, Handover};
-use crate::notify;
+use crate::{notify, survey};
 
 /// How long an election waits for the master. `mqadmin` gives up after three seconds.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a master's disk is full before it is replaced.
-const DISK_FULL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a master lacks replicas before it is replaced. They need some seconds to connect to a new one.
-const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time between two attempts to replace a group's blocked master.
-const REPLACEMENT_BACKOFF: Duration = Duration::from_secs(30);
 
 /// What happens if the candidate may lack messages that another broker has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,9 +20,6 @@ pub(crate) enum IfBehind {
     Reject,
     Elect,
 }
-
-/// When the blocked master of each group was last to be replaced.
-pub(super) type Attempts = BTreeMap<String, Instant>;
 
 impl Elections {
     /// Holds an election for the replica `id`, after the master's handover.
@@ -45,8 +34,8 @@ impl Elections {
             tracing::warn!(broker_name, id, risk, ?if_behind, "the chosen replica may lack acknowledged messages");
             if if_behind == IfBehind::Reject {
                 let remark = format!(
-                    "Failed to elect a new master: {risk}, so acknowledged messages could be lost. Try again, or \
-                     accept the loss with `electMaster --force`"
+                    "Failed to elect a new master: {risk}. Try again, or accept a possible loss of acknowledged \
+                     messages with `electMaster --force`"
                 );
                 return Err(Reply::error(ResponseCode::CONTROLLER_ELECT_MASTER_FAILED, remark));
             }
@@ -54,7 +43,7 @@ impl Elections {
         self.hold(broker_name, Asker::Admin(id)).await
     }
 
-    /// The error says why the candidate may be behind. The master stays fenced until `handover` is dropped.
+    /// The error says why the candidate may be behind or unable to serve. The master stays fenced until `handover` is dropped.
     async fn check_candidate(
         &self,
         group: &Group,
@@ -68,6 +57,24 @@ impl Elections {
         if !responds(&alive, id) || !is_allowed || group.master == Some(id) || group.is_outdated(&alive) {
             return Ok(());
         }
+        let is_hung = async {
+            match group.address(id).filter(|_| logs.contains_key(&id)) {
+                Some(address) => survey::is_hung(&self.client, address).await,
+                None => false,
+            }
+        };
+        let (compared, is_hung) = tokio::join!(self.compare_logs(group, id, &alive, handover), is_hung);
+        compared.and_then(|()| if is_hung { Err(format!("the replica {id} does not respond")) } else { Ok(()) })
+    }
+
+    async fn compare_logs(
+        &self,
+        group: &Group,
+        id: i64,
+        alive: &Alive,
+        handover: &mut Option<Arc<Handover>>,
+    ) -> Result<(), String> {
+        let logs = self.heartbeats.logs(&group.name);
         match group.master.filter(|master| alive.may_live(*master)) {
             None if logs.contains_key(&id) => self.check_against_replicas(group, id).await,
             Some(master) if alive.unknown.contains(&master) && logs.contains_key(&id) => {
@@ -76,7 +83,7 @@ impl Elections {
             // The brokers that report the status of their log know the procedure.
             Some(master) if logs.contains_key(&master) => {
                 let handover = handover.insert(self.heartbeats.handovers.begin(group));
-                notify::tell_master(&self.client, group, &alive);
+                notify::tell_master(&self.client, group, alive);
                 match tokio::time::timeout(HANDOVER_TIMEOUT, handover.log_of(id)).await {
                     Ok(CandidateLog::Whole) => Ok(()),
                     Ok(CandidateLog::Behind) => Err(format!("the replica {id} is behind the master")),
@@ -97,48 +104,8 @@ impl Elections {
             None => Ok(()),
         }
     }
-
-    /// Begins to replace the masters that cannot accept writes while another replica could.
-    pub(super) fn replace_blocked_masters(&self, attempts: &mut Attempts, now: Instant) {
-        attempts.retain(|_, at| now.saturating_duration_since(*at) < REPLACEMENT_BACKOFF);
-        let plans: Vec<_> = self.groups.peek(|groups| {
-            let due = groups.iter().filter(|group| !attempts.contains_key(&group.name));
-            due.filter_map(|group| Some((group.name.clone(), self.successor(groups, group, now)?))).collect()
-        });
-        for (broker_name, (id, block)) in plans {
-            tracing::warn!(broker_name, id, ?block, "the master cannot accept writes: electing another replica");
-            attempts.insert(broker_name.clone(), now);
-            let if_behind = match block {
-                WriteBlock::DiskFull => IfBehind::Reject,
-                // Only an all-ack master reports it, so its in-sync replicas have every acknowledged message.
-                WriteBlock::TooFewReplicas { .. } => IfBehind::Elect,
-            };
-            let elections = self.clone();
-            tokio::spawn(async move { elections.hold_for(&broker_name, id, if_behind).await });
-        }
-    }
-
-    fn successor(&self, groups: &Groups, group: &Group, now: Instant) -> Option<(i64, WriteBlock)> {
-        let (master, blocks) = (group.master?, self.heartbeats.write_blocks(&group.name));
-        let &(block, duration) = blocks.get(&master)?;
-        let (timeout, required) = match block {
-            WriteBlock::DiskFull => (DISK_FULL_TIMEOUT, 1),
-            WriteBlock::TooFewReplicas { required } => (ISOLATION_TIMEOUT, required),
-        };
-        let (alive, logs) = (self.heartbeats.of(group, now), self.heartbeats.logs(&group.name));
-        let others: Vec<_> = alive.heard.iter().filter(|(id, _)| **id != master && responds(&alive, **id)).collect();
-        if duration < timeout || others.len() < required || !responds(&alive, master) {
-            return None;
-        }
-        let candidates = others.into_iter().filter(|(id, _)| {
-            groups.is_electable(&group.name, **id)
-                && !blocks.contains_key(id)
-                && logs.get(id) != Some(&LogStatus::Incomplete)
-        });
-        candidates.min_by_key(|(id, log)| (log.priority, **id)).map(|(id, _)| (*id, block))
-    }
 }
 
-fn responds(alive: &Alive, id: i64) -> bool {
+pub(super) fn responds(alive: &Alive, id: i64) -> bool {
     alive.heard.contains_key(&id) && !alive.silent.contains(&id)
 }

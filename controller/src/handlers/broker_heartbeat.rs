@@ -47,8 +47,7 @@ impl Handler for BrokerHeartbeat {
             let log = log_status(cx).map(|status| LogReport { status, confirmed });
             heartbeats.beat_with(name, id, beat, log, Instant::now());
             let block = write_block(cx);
-            heartbeats.set_write_block(name, id, beat.link, block);
-            if block.is_some() {
+            if heartbeats.set_write_block(name, id, beat.link, block).or(block).is_some() {
                 lost.notify_one();
             }
         } else {
