@@ -1,5 +1,7 @@
 //! The table of [`ReplicaGroupConfig`].
 
+use std::net::SocketAddr;
+
 use crate::config_keys;
 use crate::properties::Properties;
 use crate::registry::{BadValue, Config};
@@ -15,7 +17,7 @@ config_keys! {
 #[non_exhaustive]
 pub struct ReplicaGroupConfig {
     "replicaGroupAddress" replica_group_address: HostPort = HostPort::default(), static,
-        "HOST:PORT of a load balancer before all brokers of the replica group. Clients get it in place of the master's address.";
+        "In controller mode: HOST:PORT of a load balancer before all brokers of the replica group. Clients get it in place of the master's address.";
 }}
 
 impl ReplicaGroupConfig {
@@ -40,7 +42,7 @@ impl ReplicaGroupConfig {
 pub struct HostPort(String);
 
 impl Value for HostPort {
-    const EXPECTED: &'static str = "one HOST:PORT";
+    const EXPECTED: &'static str = "one HOST:PORT that clients can connect to";
     const JAVA_TYPE: &'static str = "String";
 
     fn parse(text: &str) -> Option<Self> {
@@ -49,7 +51,8 @@ impl Value for HostPort {
         let has_one_port = text.starts_with('[') || text.matches(':').count() == 1;
         let is_valid =
             is_address(text) && has_one_port && text.len() <= MAX_ADDRESS_BYTES && text.chars().all(is_allowed);
-        (is_valid || text.is_empty()).then(|| HostPort(text.to_owned()))
+        let is_wildcard = text.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified());
+        ((is_valid && !is_wildcard) || text.is_empty()).then(|| HostPort(text.to_owned()))
     }
 
     fn print(&self) -> Option<String> {
@@ -79,7 +82,8 @@ mod tests {
         for valid in ["lb.example:10911", "10.0.0.1:1", "[::1]:10911"] {
             assert_eq!(controlled(valid).unwrap().as_deref(), Some(valid));
         }
-        for invalid in ["lb", "lb:0", ":1", "a:1;b:2", "a:1,b:2", "tcp://lb:1", "lb :1", "a:1:2"] {
+        for invalid in ["lb", "lb:0", ":1", "a:1;b:2", "a:1,b:2", "tcp://lb:1", "lb :1", "a:1:2", "0.0.0.0:1", "[::]:1"]
+        {
             assert!(controlled(invalid).unwrap_err().contains("HOST:PORT"), "{invalid}");
         }
         assert!(read("replicaGroupAddress=lb:1").unwrap_err().contains("enableControllerMode"));

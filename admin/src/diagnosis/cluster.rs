@@ -37,12 +37,14 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
 
 fn dead_replicas(master: &BrokerState) -> Option<Finding> {
     let dead = master.runtime.as_ref()?.table.get(DEAD_REPLICAS)?.split(',').filter_map(|entry| entry.split_once('@'));
-    let dead: Vec<_> = dead.map(|(id, address)| format!("Replica {id} at {address} sends no heartbeats.")).collect();
+    let (ids, dead): (Vec<_>, Vec<_>) =
+        dead.map(|(id, address)| (id, format!("Replica {id} at {address} sends no heartbeats."))).unzip();
+    let clean = CommandLine::new("cleanBrokerMetadata").option("-a", "CONTROLLER").option("-c", &master.cluster);
+    let clean = clean.option("-bn", &master.name).option("-b", ids.join(";"));
     let summary = format!("The controllers miss {} of its group.", counted(dead.len() as u64, "replica"));
-    Some(about(master, Cause::DeadReplica, Severity::Warning, summary).evidence(dead).advice(
-        "Start it. If it was replaced, remove its id with `mqadmin cleanBrokerMetadata`: after a power loss, an \
-         election may wait for it.",
-    ))
+    Some(about(master, Cause::DeadReplica, Severity::Warning, summary).evidence(dead).advice(format!(
+        "Start it. If it was replaced, remove its id with `{clean}`: after a power loss, an election may wait for it."
+    )))
 }
 
 fn name_servers(snapshot: &Snapshot) -> Vec<Finding> {

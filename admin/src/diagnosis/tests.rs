@@ -154,6 +154,7 @@ fn each_state_of_a_cluster_has_its_cause() {
         (|it| it.brokers[0].min_in_sync_replicas = Some(3), &[(NotWritable, Critical)]),
         (|it| it.brokers[0].replication.as_mut().unwrap().in_sync_slave_nums = 2, &[(ReplicaOutOfSync, Warning)]),
         (|it| it.brokers[0].writable = Some(false), &[(NotWritable, Warning)]),
+        (|it| drop(runtime(it).table.insert("deadReplicas".into(), "3@b:3".into())), &[(DeadReplica, Warning)]),
         (|it| corrupt(it, 0), &[(Cause::CorruptData, Warning)]),
         (|it| corrupt(it, 1), &[(Cause::CorruptData, Critical)]),
         (|it| it.gaps.push(denied(Missing::BrokerStatus)), &[(Incomplete, Info)]),
