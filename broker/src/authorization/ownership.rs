@@ -14,6 +14,7 @@ use crate::users::Users;
 
 /// Messages this close to the end of the commit log are taken to be in memory.
 const CACHED_BYTES: u64 = 64 << 20;
+const MAX_INLINE_SCAN_BYTES: u64 = 1 << 20;
 
 /// Makes authorization follow the owners of topics. Called before the first request.
 pub(crate) fn resolve_owners(users: &Users, topics: &Arc<TopicTable>) {
@@ -38,11 +39,7 @@ pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64
     let look_up = || {
         let record = store.record(position).ok()?;
         let view = RecordView::parse(&record).ok()?;
-        // The position may lie inside a message whose bytes look like a record of another topic. Only queues know where
-        // records begin.
-        store.catch_up();
-        let entry = store.queue(view.topic(), view.queue_id())?.entry(view.queue_offset())?;
-        if u64::try_from(entry.unit.phys) != Ok(position) {
+        if !begins_record(store, &view, position) {
             return None;
         }
         if is_shared_retry_topic(topics, view.topic()) {
@@ -54,6 +51,25 @@ pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64
     };
     let is_cached = store.wrote().get().saturating_sub(position) < CACHED_BYTES;
     if is_cached { look_up() } else { off_worker(look_up) }
+}
+
+/// A position may lie inside a message whose bytes look like a record of another topic.
+fn begins_record(store: &Store, view: &RecordView<'_>, position: u64) -> bool {
+    store.catch_up();
+    let dispatched = store.dispatched();
+    let Some(distance) = position.checked_sub(dispatched) else {
+        let entry = store.queue(view.topic(), view.queue_id()).and_then(|queue| queue.entry(view.queue_offset()));
+        return entry.is_some_and(|entry| u64::try_from(entry.unit.phys) == Ok(position));
+    };
+    // No queue has the record until the replicas confirm it, but its producer may already end its transaction.
+    let mut last = None;
+    let mut scan = || _ = store.scan(dispatched..position + 1, |offset, _| last = Some(offset));
+    match distance {
+        0..=MAX_INLINE_SCAN_BYTES => scan(),
+        _ if distance <= CACHED_BYTES => off_worker(scan),
+        _ => {}
+    }
+    last == Some(position)
 }
 
 /// Whether a retry topic holds messages of several owners, because their names collide.

@@ -45,6 +45,28 @@ async fn a_user_commits_a_transaction_at_a_replica_that_lacks_the_half_message()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_user_commits_a_transaction_before_the_replicas_confirm_the_half_message() {
+    let (owner, stranger) = (("owner", "owner-secret"), ("stranger", "stranger-secret"));
+    let builder = Cluster::replica_group().user(owner, &[("Topic:T", "Pub")]).user(stranger, &[("Topic:U", "Pub")]);
+    let builder = builder.key("allAckInSyncStateSet", false).key("inSyncReplicas", 1);
+    let mut cluster = builder.key("haMaxTimeSlaveNotCatchup", 600_000).start().await;
+    let master = cluster.master().await;
+    let (admin, replica) = (cluster.client(master), cluster.others(master)[0]);
+    let [owner, stranger] = [owner, stranger].map(|user| cluster.client(master).signed(user));
+    admin.create_topic("T", 1).await;
+    cluster.broker(replica).freeze();
+    owner.ok(message("T", 0, "", "before")).await;
+    let commit = Half::of_response(&owner.ok(requests::half_message("T", "x")).await).end(sys_flag::TRANSACTION_COMMIT);
+    assert_eq!(stranger.call(commit.clone()).await.code, ResponseCode::NO_PERMISSION.0);
+    let opaque = owner.write(commit).await;
+    // The broker has authorized the commit when it responds to the next request.
+    owner.ok(message("T", 0, "", "after")).await;
+    cluster.broker(replica).resume();
+    assert_ne!(owner.response(opaque).await.code, ResponseCode::NO_PERMISSION.0);
+    admin.wait_for_offset("T", 0, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn offsets_come_from_the_master_or_from_a_replica_in_sync() {
     let mut cluster = Cluster::replica_group().start().await;
     let master = cluster.master().await;
