@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tokio::task::LocalSet;
 
 use super::connection::Connection;
-use super::{APPLICATION, Context, Users, nuisance};
+use super::{APPLICATION, Context, Users, nuisance, pull};
 use crate::flows::{Consumer, Flow, Kind, Producer, QUEUES_PER_TOPIC};
 
 pub async fn create_all(context: &Context, users: Users) -> io::Result<()> {
@@ -41,8 +41,8 @@ fn create_user(flows: &[Flow]) -> [Command; 2] {
             allow(format!("Group:{name}*"), &["Sub"]),
         ]
     });
-    let groups =
-        [nuisance::GROUP, nuisance::GRPC_GROUP, "G-relay-*"].map(|group| allow(format!("Group:{group}"), &["Sub"]));
+    let groups = [nuisance::GROUP, nuisance::GRPC_GROUP, pull::DEAD_LETTER_GROUP, "G-relay-*"]
+        .map(|group| allow(format!("Group:{group}"), &["Sub"]));
     let acl = json!({"policies": [{"policyType": "Custom", "entries": of_flows.chain(groups).collect::<Vec<_>>()}]});
     let user = json!({"username": name, "password": password});
     [

@@ -18,6 +18,7 @@ use crate::broker;
 use crate::checker::{Delivery, GroupId};
 use crate::flows::{Consumer, Filter, QUEUES_PER_TOPIC};
 
+pub const DEAD_LETTER_GROUP: &str = "DeadLetters";
 /// The flags of a pull that waits for messages and carries its subscription.
 const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
 const LONG_POLLING_TIME: Duration = Duration::from_mins(1);
@@ -81,7 +82,7 @@ pub async fn read_dead_letters(context: &Context, group: GroupId) -> io::Result<
     let offsets = LocalOffsets::default();
     let mut session = Session::open(context, group, &offsets).await?;
     let queue = Queue { topic: format!("%DLQ%{}", session.group_name), id: 0, source: Source::DeadLetters };
-    (session.consumer, session.group_name) = (Consumer::Pull, "DeadLetters".to_owned());
+    (session.consumer, session.group_name) = (Consumer::Pull, DEAD_LETTER_GROUP.to_owned());
     session.consume(&queue).await
 }
 
