@@ -19,13 +19,19 @@ impl Store {
     /// Sets whether the log is copied from a master. Such a log refuses messages, any other refuses copied
     /// records. At the start `brokerRole` decides.
     ///
-    /// On return no append of the refused kind is running, and everything before is readable. Blocks until then.
+    /// On return no append of the refused kind is running, and everything before is readable. Blocks until then. A log
+    /// becomes a copy even while its consume queues cannot be written.
     ///
     /// # Errors
-    /// The store is closed or has failed, and accepts nothing. Or the disk has no room for the consume queues, and the
-    /// log stays as it was.
+    /// The store is closed or has failed, and accepts nothing. Or a new master's disk has no room for the consume
+    /// queues, and the log stays as it was.
     pub fn set_copied(&self, copied: bool) -> Result<(), AppendError> {
         self.set_copied_after(copied, || Ok(()))
+    }
+
+    /// Rejects all appends until the next [`Store::set_copied`]. On return none is running.
+    pub fn pause_appends(&self) {
+        self.core().log.accept(Accepts::Nothing);
     }
 
     /// As [`Store::set_copied`]. `step` runs between the last append of the one kind and the first of the other. If the
@@ -41,7 +47,7 @@ impl Store {
         let core = self.core();
         let accepts = |copied| if copied { Accepts::Copies } else { Accepts::Messages };
         if core.dispatcher.has_copied_log() == copied {
-            return step();
+            return step().inspect(|()| core.log.accept(accepts(copied)));
         }
         let start = Instant::now();
         core.log.accept(Accepts::Nothing);
@@ -66,8 +72,10 @@ impl Store {
                 core.flusher.request();
                 core.flusher.flushed().wait(end, FLUSH_WAIT);
             }
-            if core.dispatch() == Some(Drained::Done) && core.readable_end() >= end {
-                break;
+            match core.dispatch() {
+                Some(Drained::Done) if core.readable_end() >= end => break,
+                None if copied => break,
+                _ => {}
             }
             if core.dispatcher.position() < end {
                 // Another thread dispatches, or there is no room for the consume queues.

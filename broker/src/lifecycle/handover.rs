@@ -150,12 +150,14 @@ impl Handover {
             if let Some(state_log) = parts.state_log() {
                 state_log.flush()?;
             }
-            // A record that the successor lacks would have to be truncated, which restarts this broker.
-            parts.store.set_copied(true)?;
-            parts.store.dispatch();
             Ok(())
         })
         .map_err(|error| error.to_string());
+        off_worker(|| {
+            // A record that the successor lacks would have to be truncated, which restarts this broker.
+            parts.store.pause_appends();
+            parts.store.dispatch();
+        });
         if was_full {
             parts.store.log().set_disk_full(true);
         }

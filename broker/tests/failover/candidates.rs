@@ -128,6 +128,22 @@ async fn a_master_with_a_full_disk_hands_over_its_state_to_a_replica_with_space(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_without_space_for_its_consume_queues_becomes_a_replica_and_forwards() {
+    let Some((cluster, disks)) = on_small_disks().await else { return };
+    let [master, ..] = roles(&cluster).await;
+    let client = cluster.client(master);
+    client.update_config("cleanResourceInterval", 600_000).await;
+    client.create_topic("New", 1).await;
+    send_ten(&cluster, master).await;
+    disks[master].fill_to(100);
+    let is_stored = client.call(message("New", 0, "", "first")).await.code == 0;
+    let successor = cluster.client(wait_for_successor(&cluster, master).await);
+    cluster.wait("forwarding", async || (client.call(message("T", 0, "", "x")).await.code == 0).then_some(())).await;
+    successor.wait_for_offset("T", 0, 11).await;
+    assert_eq!(successor.bodies("New", 0).await.len(), usize::from(is_stored));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_master_that_its_replicas_cannot_reach_is_replaced() {
     let mut cluster = Cluster::replica_group().start().await;
     let [master, isolated, _] = roles(&cluster).await;

@@ -150,7 +150,7 @@ impl Dispatcher {
     }
 
     /// Sets whether the log is copied from a master, which assigns the queue offsets. All records must be
-    /// dispatched before a change.
+    /// dispatched before it stops being a copy.
     pub fn set_copied_log(&self, copied: bool) {
         self.copied.store(copied, Ordering::Release);
     }
