@@ -76,12 +76,16 @@ impl Backend for BrokerBackend {
     }
 
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {
+        // The master may have just created it, with other settings than the defaults.
+        if self.own.master.has_controller && self.is_slave() && self.groups.get(group).is_none() {
+            return Box::pin(self.others.group(group, topic));
+        }
         let Some(topic) = topic.filter(|topic| !self.topics.contains(topic)) else {
             return Box::pin(ready(self.local_group(group)));
         };
         Box::pin(async move {
             match self.routes.find(topic).await {
-                Ok(_) => self.others.group(group, topic).await,
+                Ok(_) => self.others.group(group, Some(topic)).await,
                 // A consumer may start before its topic is created.
                 Err(_) => self.local_group(group),
             }

@@ -49,10 +49,10 @@ impl OtherBrokers {
     }
 
     /// The settings of a group on a broker of `topic`. The lookup may create the group there.
-    pub(super) async fn group(&self, group: &str, topic: &str) -> Result<Arc<SubscriptionGroupConfig>, Error> {
+    pub(super) async fn group(&self, group: &str, topic: Option<&str>) -> Result<Arc<SubscriptionGroupConfig>, Error> {
         let consumer_calls = [Rpc::Telemetry, Rpc::Heartbeat, Rpc::QueryAssignment, Rpc::ReceiveMessage];
         let is_authorized = consumer_calls.into_iter().all(|rpc| self.guard.level(rpc) == Level::Permissions);
-        if is_authorized { &self.signed } else { &self.unsigned }.group(group, Some(topic)).await
+        if is_authorized { &self.signed } else { &self.unsigned }.group(group, topic).await
     }
 
     pub(super) async fn broker(&self, name: &str, topic: &str) -> Result<Arc<dyn Broker>, Error> {
