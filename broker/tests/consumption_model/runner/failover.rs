@@ -11,10 +11,15 @@ use crate::violation::{Checked, Invariant};
 impl Runner {
     pub(super) async fn fail_over(&mut self, failover: Failover) -> Checked {
         self.server.start_replica(Disk::Kept).await?;
-        if matches!(failover, Failover::Elect(..) | Failover::DiskFull(_) | Failover::Stop) {
-            // A demoted master passes its members on, and the model could not tell when they arrive or leave.
-            for (group, ClientId(owner, _)) in self.model.members.clone() {
-                self.leave(group, owner, Departure::Disconnect).await?;
+        // A broker that survives passes its members on, and the model could not tell when they arrive or leave.
+        let is_planned = matches!(failover, Failover::Elect(..) | Failover::DiskFull(_) | Failover::Stop);
+        for (group, ClientId(owner, _)) in self.model.members.clone() {
+            match self.client.has_session(owner) {
+                true if is_planned || self.client.calls_replica_over_grpc() => {
+                    self.leave(group, owner, Departure::Unregister).await?;
+                }
+                false if is_planned => self.leave(group, owner, Departure::Disconnect).await?,
+                _ => {}
             }
         }
         // An election takes time, in which nothing is flushed.
