@@ -105,7 +105,8 @@ pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
     }
     let trends = [("broker", Trend::of(&run.samples[0])), ("name server", Trend::of(&run.samples[1]))];
     if length >= MIN_LENGTH_FOR_GROWTH {
-        for (server, trends) in &trends {
+        // In a replica group, each full disk changes the roles, and with them what a broker uses.
+        for (server, trends) in trends.iter().skip(usize::from(run.group.is_some())) {
             for Trend { resource, early, late, .. } in trends.iter().filter(|trend| trend.is_leak()) {
                 let text = format!("{resource} of the {server} grew from {early} to {late}");
                 context.checker().violations.report(Violation::Leak, text);
