@@ -104,7 +104,7 @@ fn every_configuration_file_is_valid() {
                 "conf/controller/controller-standalone.conf" => "bin/mqcontroller -c",
                 "conf/rmq-proxy.json" => "bin/mqproxy -pc",
                 "conf/console.conf" => "ferromq/mqconsole -c",
-                "conf/tools.yml" => continue,
+                "conf/tools.yml" | "conf/controller/haproxy.cfg" => continue,
                 _ => "bin/mqbroker -c",
             };
             let mut check = installation.sh("-c");
