@@ -19,7 +19,7 @@ pub(crate) use planned::IfBehind;
 use crate::alive::Heartbeats;
 use crate::consensus::Consensus;
 use crate::elect::Alive;
-use crate::groups::{Answer, ElectMaster, Group};
+use crate::groups::{Answer, ElectMaster, Group, LogStatus};
 use crate::notify;
 use crate::survey::Survey;
 
@@ -69,9 +69,9 @@ impl Elections {
     /// # Errors
     /// The answer to the request, as for [`Consensus::submit`].
     pub async fn hold(&self, broker_name: &str, asker: Asker) -> Result<Answer, Reply> {
-        let alive = match self.groups.read(|groups| groups.get(broker_name).cloned()).await? {
-            Some(group) => self.candidates(&group).await,
-            None => Alive::default(),
+        let (alive, logs) = match self.groups.read(|groups| groups.get(broker_name).cloned()).await? {
+            Some(group) => self.candidates(&group, asker).await,
+            None => Default::default(),
         };
         let config = self.config.load_full();
         let command = ElectMaster {
@@ -84,7 +84,6 @@ impl Elections {
             unclean: config.enable_elect_unclean_master,
             alive: alive.clone(),
         };
-        let logs = self.heartbeats.logs(broker_name);
         let answer = match self.groups.peek(|groups| groups.plan_election(command, &logs)) {
             Ok(entry) => self.groups.submit_entry(&entry).await?,
             Err(answer) => *answer,
@@ -104,17 +103,22 @@ impl Elections {
         Ok(answer)
     }
 
-    /// Returns which replicas are alive, with their current state if the group needs a master.
-    async fn candidates(&self, group: &Group) -> Alive {
-        let alive = self.heartbeats.of(group, Instant::now());
-        if group.master.is_some_and(|master| alive.may_live(master)) {
-            return alive;
-        }
-        let survey = self.survey(group, &alive).await;
+    /// Returns which replicas are alive and the status of their logs, up to date where the election depends on it.
+    async fn candidates(&self, group: &Group, asker: Asker) -> (Alive, BTreeMap<i64, LogStatus>) {
+        let (alive, logs) = (self.heartbeats.of(group, Instant::now()), self.heartbeats.logs(&group.name));
+        let survey = match asker {
+            _ if group.master.is_none_or(|master| !alive.may_live(master)) => self.survey(group, &alive).await,
+            // It may have caught up since its last heartbeat.
+            Asker::Admin(id) if logs.get(&id) == Some(&LogStatus::Incomplete) => {
+                Survey::of(&self.client, group, [id].into_iter()).await
+            }
+            _ => return (alive, logs),
+        };
         // Brokers may have died or come back meanwhile.
-        let mut alive = self.heartbeats.of(group, Instant::now());
+        let (mut alive, mut logs) = (self.heartbeats.of(group, Instant::now()), self.heartbeats.logs(&group.name));
         survey.apply(&mut alive);
-        alive
+        survey.update_statuses(&mut logs);
+        (alive, logs)
     }
 
     /// Asks the FerroMQ brokers, unless there is no choice.

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use remoting::client::{Client, ClientError};
-use remoting::header::{DISK_FULL, LOG_START};
+use remoting::header::{DISK_FULL, LOG_COMPLETE, LOG_START};
 use remoting::{Command, RequestCode};
 use tokio::task::JoinSet;
 
 use crate::elect::Alive;
-use crate::groups::Group;
+use crate::groups::{Group, LogStatus};
 
 /// How long an election waits for the responses.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -34,6 +34,7 @@ struct State {
     start: i64,
     end: i64,
     is_disk_full: bool,
+    log: LogStatus,
 }
 
 impl State {
@@ -46,6 +47,7 @@ impl State {
             start: number(LOG_START)?,
             end: number("maxOffset")?,
             is_disk_full: response.get(DISK_FULL) == Some("true"),
+            log: if response.get(LOG_COMPLETE)? == "true" { LogStatus::Complete } else { LogStatus::Incomplete },
         })
     }
 }
@@ -73,6 +75,15 @@ impl Survey {
             });
         }
         Survey(requests.join_all().await.into_iter().flatten().collect())
+    }
+
+    /// Replaces the statuses from the last heartbeats.
+    pub(crate) fn update_statuses(&self, logs: &mut BTreeMap<i64, LogStatus>) {
+        for (id, response) in &self.0 {
+            if let Response::State(state) = response {
+                logs.insert(*id, state.log);
+            }
+        }
     }
 
     /// Updates the logs, and replaces each priority by the replica's rank among those with equal logs.
@@ -108,7 +119,7 @@ mod tests {
     use crate::elect::{Ballot, Outcome, Progress, elect};
 
     fn state(start: i64, end: i64, is_disk_full: bool) -> Option<Response> {
-        Some(Response::State(State { epoch: 1, start, end, is_disk_full }))
+        Some(Response::State(State { epoch: 1, start, end, is_disk_full, log: LogStatus::Complete }))
     }
 
     /// By their heartbeats both logs end at 10, and 1 has the better priority.

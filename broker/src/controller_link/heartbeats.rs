@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use remoting::client::Client;
-use remoting::header::{DISK_FULL, LOG_START, REQUIRED_REPLICAS};
+use remoting::header::{DISK_FULL, LOG_COMPLETE, LOG_START, REQUIRED_REPLICAS};
 use remoting::{Command, Reply};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -107,7 +107,7 @@ impl ControllerLink {
         {
             heartbeat = heartbeat.field(REQUIRED_REPLICAS, config.min_in_sync_replicas);
         }
-        heartbeat.field(requests::LOG_COMPLETE, is_complete)
+        heartbeat.field(LOG_COMPLETE, is_complete)
     }
 
     /// The response to GET_REPLICA_STATE; `None` unless this broker sends heartbeats.

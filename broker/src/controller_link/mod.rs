@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::Command;
-use remoting::header::LOG_END;
+use remoting::header::{LOG_COMPLETE, LOG_END};
 use store::Store;
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -214,7 +214,7 @@ impl ControllerLink {
         }
         let mut request = requests::request(who, stage);
         if let Stage::Joining(_) = stage {
-            request = request.field(requests::LOG_COMPLETE, self.is_complete());
+            request = request.field(LOG_COMPLETE, self.is_complete());
         }
         let renewal = Renewal::begin(self.lease_time());
         let answer = self.ask_with_handover(stage, request).await?;

@@ -17,10 +17,6 @@ use super::registration::{Answer, Group, Master, Stage};
 use crate::identity::Identity;
 use crate::stats::now_millis;
 
-/// A field of heartbeats and registrations that Java does not have: whether the log has all that the broker has
-/// acknowledged. Its presence also promises that the broker begins as a provisional master.
-pub(super) const LOG_COMPLETE: &str = "logComplete";
-
 /// An answer that refuses the request, or cannot be read.
 #[derive(Debug, Error)]
 pub enum BadAnswer {

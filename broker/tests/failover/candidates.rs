@@ -68,6 +68,18 @@ async fn the_longest_log_wins_although_its_heartbeat_is_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_has_caught_up_since_its_heartbeat_can_be_elected() {
+    let mut cluster = patient().start().await;
+    let [master, replica, _] = roles(&cluster).await;
+    cluster.client(master).send("T", 0, "", "newest").await;
+    cluster.broker(replica).kill();
+    lose_tail(&cluster.store(replica), "newest");
+    cluster.broker(replica).set_key("brokerHeartbeatInterval", 100_000);
+    cluster.recover(replica).await;
+    cluster.elect(replica).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn elect_master_discards_messages_only_with_force() {
     let mut cluster = patient().key("allAckInSyncStateSet", false).key("inSyncReplicas", 1).start().await;
     let [master, lagging, _] = roles(&cluster).await;

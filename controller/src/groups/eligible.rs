@@ -163,7 +163,10 @@ impl Groups {
                 let awaited = |id: &&i64| is_missing(id) && (alive.heard.contains_key(id) || !is_covered(id));
                 let missing: Vec<_> = group.replicas.keys().filter(awaited).collect();
                 if !election.unclean && designated.is_some() {
-                    return Err(failed("the broker is not an in-sync replica with a complete log".to_owned()));
+                    return Err(failed(
+                        "the broker is not an in-sync replica with a complete log. Try again when it has caught up"
+                            .to_owned(),
+                    ));
                 }
                 if !election.unclean && !missing.is_empty() {
                     return Err(failed(format!(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use remoting::header::{self, DISK_FULL, Empty, REQUIRED_REPLICAS};
+use remoting::header::{self, DISK_FULL, Empty, LOG_COMPLETE, REQUIRED_REPLICAS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{FieldError, Reply, RequestCode, ResponseCode};
 
@@ -13,9 +13,6 @@ use crate::elect::Progress;
 use crate::elections::Elections;
 use crate::groups::LogStatus;
 use crate::unregistered::Broker;
-
-/// A field of heartbeats and registrations that only FerroMQ brokers send.
-const LOG_COMPLETE: &str = "logComplete";
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::BROKER_HEARTBEAT,

@@ -25,6 +25,8 @@ pub const FORCE_ELECTION: &str = "force";
 pub const LOG_END: &str = "maxOffset";
 /// A field of the response to GET_REPLICA_STATE, which also has those of a heartbeat: the start of the log.
 pub const LOG_START: &str = "minOffset";
+/// A field of heartbeats and registrations that Java does not have: whether the broker has all that it has acknowledged.
+pub const LOG_COMPLETE: &str = "logComplete";
 /// A field of a heartbeat that Java does not have: `true` while the disk is too full for sends.
 pub const DISK_FULL: &str = "diskFull";
 /// A field of a heartbeat that Java does not have. An all-ack master sends `minInSyncReplicas` while it has fewer.
