@@ -12,6 +12,7 @@ const GET_ROUTE: i32 = 105;
 const CREATE_GROUP: i32 = 200;
 const SET_REQUEST_MODE: i32 = 401;
 const ELECT_MASTER: i32 = 1002;
+const GET_SYNC_STATE_DATA: i32 = 1006;
 
 pub const MACHINES: usize = 3;
 const QUEUES: usize = 4;
@@ -145,6 +146,10 @@ impl Cluster {
         self.controller.stop();
         self.controller.start_again_as(ServerKind::FerroMq);
         until("the controller's return", || self.controller.leader().is_some());
+        // It elects nobody before it has heard the brokers.
+        let request = Frame::request(GET_SYNC_STATE_DATA).body(json!([name(0)]).to_string());
+        let alive = || String::from_utf8_lossy(&self.controller.call(&request).body).matches(r#""alive":true"#).count();
+        until("the brokers' heartbeats", || alive() == MACHINES);
         self.restart_in_turn_as(ServerKind::FerroMq);
     }
 
