@@ -354,6 +354,44 @@ mod tests {
     }
 
     #[test]
+    fn a_repair_that_overlaps_with_the_dispatch_of_later_records_restores_every_entry() {
+        let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let one_file = |config: &mut MessageStoreConfig| config.mapped_file_size_commit_log = 1 << 20;
+        let (master, copied) = (open(&a, one_file), open(&b, one_file));
+        copied.set_copied(true).unwrap();
+        let append = |count| {
+            let start = master.log_range().end;
+            (0..count).for_each(|_| send(&master, 0));
+            start..master.log_range().end
+        };
+        for round in 0..20 {
+            append(1);
+            copy(&master, &copied);
+            let (corrupt, next) = (append(20), append(1));
+            copied.sink().append_corrupt(corrupt.clone()).unwrap();
+            copied.set_confirm_offset(corrupt.end, true);
+            copy(&master, &copied);
+            let (queue, dispatched) = (copied.queue("T", 0).unwrap(), round * 22 + 1);
+            std::thread::scope(|scope| {
+                let repair = scope.spawn(|| {
+                    while let Some((request, _)) = copied.copy_requests().pop() {
+                        copied.repair(&request, &master.copy_for(&request).unwrap()).unwrap();
+                    }
+                });
+                while queue.max_offset() == dispatched && !repair.is_finished() {}
+                copied.set_confirm_offset(next.end, true);
+                while !repair.is_finished() {
+                    copied.dispatch_confirmed();
+                }
+            });
+            copied.set_confirm_offset(u64::MAX, false);
+            copied.dispatch();
+            let fillers = (0..queue.max_offset()).filter(|at| queue.entry(*at).is_none_or(|it| it.unit.is_filler()));
+            assert_eq!(fillers.collect::<Vec<_>>(), [0; 0], "round {round}");
+        }
+    }
+
+    #[test]
     fn whoever_copies_is_told_of_growth() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(&dir, |_| ());

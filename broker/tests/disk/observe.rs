@@ -37,6 +37,13 @@ pub async fn bodies(cluster: &Cluster, broker: usize, topic: &str, queue_id: i32
     consume(cluster, &cluster.client(broker), topic, queue_id).await.into_iter().map(|message| message.body).collect()
 }
 
+/// Describes briefly how two long lists of bodies differ.
+pub fn difference(found: &[String], expected: &[String]) -> Option<String> {
+    let missing = expected.iter().filter(|body| !found.contains(body));
+    let missing: Vec<_> = missing.map(|body| body.trim_end_matches('x')).take(20).collect();
+    (found != expected).then(|| format!("{} of {} messages; missing: {missing:?}", found.len(), expected.len()))
+}
+
 /// The sum of the series of a metric whose labels contain `label`.
 pub async fn metric(cluster: &Cluster, broker: usize, name: &str, label: &str) -> u64 {
     let values = async || {

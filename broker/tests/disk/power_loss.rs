@@ -14,7 +14,7 @@ use test_support::by_level;
 
 use crate::damage;
 use crate::loop_device::LoopDevice;
-use crate::observe::{bodies, body, findings, metric, monitored, unrepaired};
+use crate::observe::{bodies, body, difference, findings, metric, monitored, unrepaired};
 
 const TOPICS: [&str; 4] = ["Plain", "Timer", "Half", "Pop"];
 const RETRIES: &str = "%RETRY%Back";
@@ -263,7 +263,7 @@ async fn a_full_disk_does_not_stop_a_repair() {
     let (file, _, at) = damage::find(&store, &sent[10]);
     damage::Damage::FlippedByte.apply(&file, at);
     damage::Damage::FlippedByte.apply(&damage::files(&store.join("consumequeue/T"))[0], 20 * 50 + 10);
-    assert!(bodies(&cluster, 0, "T", 0).await == sent);
+    assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
     assert_eq!((findings(&cluster, 0, "").await, unrepaired(&cluster, 0).await), (2, 0));
     cluster.broker(0).kill();
 }

@@ -10,7 +10,7 @@ use test_cluster::{Cluster, Fault};
 use test_support::by_level;
 
 use crate::damage::{self, Damage};
-use crate::observe::{bodies, body, consume, findings, monitored, unrepaired};
+use crate::observe::{bodies, body, consume, difference, findings, monitored, unrepaired};
 
 const MESSAGES: usize = 600;
 const FILE_BYTES: usize = 128 << 10;
@@ -62,7 +62,7 @@ async fn a_master_and_its_slave_repair_each_other() {
         let at = start + if random.bool() { random.usize(..40) } else { random.usize(..400) };
         let (changed, what) = (damage.apply(&file, at), format!("seed {seed}: {damage:?} at {at} of {file:?}"));
         cluster.broker(broker).start().await;
-        assert!(bodies(&cluster, broker, "T", 0).await == sent, "{what}");
+        assert_eq!(difference(&bodies(&cluster, broker, "T", 0).await, &sent), None, "{what}");
         assert!(fs::read(&file).unwrap()[changed.clone()] == intact[changed], "{what}");
         assert!(findings(&cluster, broker, "commitlog").await > 0 && unrepaired(&cluster, broker).await == 0, "{what}");
         sent.push(body("after", seed as usize));
@@ -90,9 +90,9 @@ async fn a_new_replica_gets_past_the_masters_corruption_and_a_third_one_repairs_
     Damage::ZeroedPage.apply(&found[3].0, found[3].1);
     cluster.broker(new).start().await;
     cluster.wait_until_all_in_sync().await;
-    assert!(bodies(&cluster, master, "T", 0).await == sent);
+    assert_eq!(difference(&bodies(&cluster, master, "T", 0).await, &sent), None);
     cluster.elect(new).await;
-    assert!(bodies(&cluster, new, "T", 0).await == sent);
+    assert_eq!(difference(&bodies(&cluster, new, "T", 0).await, &sent), None);
     assert_eq!((findings(&cluster, master, "commitlog").await, unrepaired(&cluster, master).await), (4, 0));
     cluster.stop().await;
 }
@@ -112,9 +112,9 @@ async fn replication_continues_without_any_intact_copy() {
     let (file, start, _) = damage::find(&cluster.store(master), &sent.remove(100));
     Damage::FlippedByte.apply(&file, start + 5);
     cluster.broker(1 - master).start().await;
-    cluster.client(1 - master).wait_for_offset("T", 0, MESSAGES as i64).await;
+    cluster.client(1 - master).wait_for_own_offset("T", 0, MESSAGES as i64).await;
     for broker in cluster.all() {
-        assert!(bodies(&cluster, broker, "T", 0).await == sent);
+        assert_eq!(difference(&bodies(&cluster, broker, "T", 0).await, &sent), None);
         assert_eq!(unrepaired(&cluster, broker).await, 1);
     }
 }
@@ -164,7 +164,7 @@ async fn only_what_is_corrupt_on_both_brokers_is_lost() {
     cluster.wait("a rejected pull", is_busy).await;
     cluster.broker(1).start().await;
     sent.remove(101);
-    assert!(bodies(&cluster, 0, "T", 0).await == sent);
+    assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
     let names_only_the_lost_one = async || {
         let status = json(&cluster.client(0).ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
         let report: CorruptionReport = serde_json::from_str(status["table"][CORRUPTION_ENTRY].as_str()?).unwrap();

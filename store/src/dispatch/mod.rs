@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
 
 use config::{Live, MessageStoreConfig};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use delay::DelayLevels;
 pub(crate) use entry::{entry_in, tags_code_of};
@@ -89,6 +89,16 @@ pub enum Drained {
     More,
     /// Another thread is at it and will go on to the end.
     Elsewhere,
+}
+
+/// No other thread dispatches while this lives.
+pub(crate) struct Paused<'a>(MutexGuard<'a, State>);
+
+impl Paused<'_> {
+    /// Dispatches a record that was corrupt when the dispatch passed it.
+    pub(crate) fn record_again(&mut self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
+        self.0.record(phys, record, true).map(drop)
+    }
 }
 
 /// The state that only the dispatching thread uses.
@@ -228,12 +238,6 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Dispatches a record that was corrupt when the dispatch passed it. The caller must call
-    /// [`drain`](Dispatcher::drain) afterwards.
-    pub(crate) fn record_again(&self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
-        self.state.lock().record(phys, record, true).map(drop)
-    }
-
     /// Adds one record to the index only, in recovery: the queues have it already, or their topic was deleted.
     pub fn index_record(&self, phys: u64, record: &RecordView<'_>) {
         self.state.lock().index.put(phys, record, || Hashes::of_record(record));
@@ -242,8 +246,13 @@ impl Dispatcher {
     /// Runs `work` while no record is dispatched. The caller must call [`drain`](Dispatcher::drain) afterwards,
     /// because other threads do not wait for the dispatch.
     pub(crate) fn paused<R>(&self, work: impl FnOnce() -> R) -> R {
-        let _state = self.state.lock();
+        let _paused = self.pause();
         work()
+    }
+
+    /// As [`Dispatcher::paused`], until the guard is dropped.
+    pub(crate) fn pause(&self) -> Paused<'_> {
+        Paused(self.state.lock())
     }
 
     /// Waits for the thread that dispatches. Later calls of [`drain`](Dispatcher::drain) do nothing.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::background::Core;
 use crate::corruption::{FileKind, Finding, MAX_NAMED_QUEUES, QueueRange, Repair};
-use crate::dispatch::{DelayLevels, SCHEDULE_TOPIC, entry_in, is_in_queue, tags_code_of};
+use crate::dispatch::{DelayLevels, Paused, SCHEDULE_TOPIC, entry_in, is_in_queue, tags_code_of};
 use crate::error::StoreError;
 use crate::lmq;
 use crate::queue::{Queue, is_address};
@@ -145,19 +145,26 @@ impl Core {
     }
 
     /// Writes the entries of a repaired record that the queues lack. They got fillers while it was corrupt.
-    pub(super) fn restore_entries(&self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
+    /// Returns the overwritten entries, which are not fsynced yet.
+    pub(super) fn restore_entries(
+        &self,
+        paused: &mut Paused<'_>,
+        phys: u64,
+        record: &RecordView<'_>,
+    ) -> Result<Vec<(Arc<Queue>, i64)>, StoreError> {
+        let mut overwritten = Vec::new();
         for (queue, right) in self.entries_of(phys, record).filter(|(queue, _)| !queue.is_batch()) {
             let found = queue.stored_entry(right.offset)?;
             if found.is_some_and(|found| self.source().intact_record(&queue, &found).is_none()) {
                 queue.overwrite(right.offset, &right)?;
-                queue.sync_overwritten(right.offset..right.offset + 1)?;
+                overwritten.push((queue, right.offset));
             }
         }
         // It may be the last one of its queue. A master may have assigned its offset again.
         if self.dispatcher.has_copied_log() && phys < self.dispatcher.position() {
-            self.dispatcher.record_again(phys, record)?;
+            paused.record_again(phys, record)?;
         }
-        Ok(())
+        Ok(overwritten)
     }
 
     /// The existing queues that list a record, each with the entry that it should have.

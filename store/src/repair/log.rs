@@ -169,10 +169,15 @@ impl Store {
             return Err(RepairError::Same);
         }
         core.log_corrupt_ranges();
-        log.segments().overwrite(start, copy).map_err(|source| io_error(segment.path(), source))?;
-        let restored = records.iter().try_for_each(|(offset, record)| core.restore_entries(*offset, record));
+        // A dispatch in between could skip the range, or put fillers where an entry is being restored.
+        let mut paused = core.dispatcher.pause();
+        let written = log.segments().overwrite(start, copy).map_err(|source| io_error(segment.path(), source));
+        let restored: Result<Vec<_>, _> = written.and_then(|()| {
+            records.iter().map(|(offset, record)| core.restore_entries(&mut paused, *offset, record)).collect()
+        });
+        drop(paused);
         core.dispatch();
-        restored?;
+        restored?.iter().flatten().try_for_each(|(queue, offset)| queue.sync_overwritten(*offset..offset + 1))?;
         let part = start..end;
         core.forget_resolved_entries();
         log.corruption.repaired(part.clone(), core.messages_in(&[part]).concat());

@@ -81,7 +81,16 @@ impl TestClient {
         )
     }
 
-    /// Waits until the maximum offset of a queue is at least `offset`.
+    /// Waits until this broker's own copy of a queue is readable up to `offset`.
+    #[track_caller]
+    pub fn wait_for_own_offset(&self, topic: &str, queue_id: i32, offset: i64) -> impl Future<Output = ()> {
+        eventually(async move || {
+            let response = self.call(pull("TOOLS_CONSUMER", topic, queue_id, 0, "*")).await;
+            response.get("maxOffset").is_some() && number(&response, "maxOffset") >= offset
+        })
+    }
+
+    /// Waits until the maximum offset of a queue is at least `offset`. A replica in controller mode asks its master.
     #[track_caller]
     pub fn wait_for_offset(&self, topic: &str, queue_id: i32, offset: i64) -> impl Future<Output = ()> {
         eventually(async move || self.max_offset(topic, queue_id).await >= offset)
