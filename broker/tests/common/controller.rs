@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use remoting::body::fastjson;
 use remoting::body::replicas_info::{BrokerReplicasInfo, ReplicaIdentity, ReplicasInfo};
 use remoting::body::sync_state::SyncStateSet;
-use remoting::header::FieldSpec;
+use remoting::header::{FieldSpec, HANDOVER_REPLICAS, HANDOVER_REQUESTED};
 use remoting::server::{AnyHandler, Cx, Lane, Outcome, Router, Server, ServerOptions};
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
@@ -45,6 +45,8 @@ pub struct Group {
     /// Their ids by connection.
     heartbeats: BTreeMap<u64, i64>,
     master: Option<i64>,
+    /// The broker to elect when the master has handed over.
+    pub successor: Option<i64>,
     epoch: i32,
     set: SyncStateSet,
 }
@@ -155,7 +157,13 @@ impl Group {
                 }
                 self.state()
             }
-            RequestCode::CONTROLLER_GET_REPLICA_INFO => self.state(),
+            RequestCode::CONTROLLER_GET_REPLICA_INFO => {
+                let complete = request.get(HANDOVER_REPLICAS).unwrap_or_default();
+                if let Some(id) = self.successor.take_if(|id| complete.split(',').any(|it| it == id.to_string())) {
+                    self.elect(Some(id));
+                }
+                self.state().field(HANDOVER_REQUESTED, self.successor.is_some())
+            }
             RequestCode::CONTROLLER_ALTER_SYNC_STATE_SET => {
                 let wanted: SyncStateSet = fastjson::from_slice(&request.body).unwrap();
                 if (id("masterBrokerId"), id("masterEpoch")) != (self.master.unwrap_or(0), self.epoch.into()) {

@@ -151,7 +151,7 @@ async fn a_broker_that_has_lost_tables_is_the_last_choice_until_it_has_copied_th
 async fn pulls_wait_until_the_inherited_messages_of_a_new_master_are_confirmed() {
     let (mut cluster, first) = cluster_with_message().await;
     let [second, third] = cluster.others(first)[..] else { unreachable!() };
-    wait_for_bodies(&cluster, second, &["first"]).await;
+    cluster.client(second).wait_for_own_offset("T", 0, 1).await;
     cluster.broker(third).freeze();
     let client = cluster.client(first);
     let unconfirmed = tokio::spawn(async move { client.try_call(message("T", 0, "", "inherited")).await });

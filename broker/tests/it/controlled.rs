@@ -68,6 +68,13 @@ impl Group {
         until(|| self.route() == expected).await;
     }
 
+    /// Elects a replica after a handover. Without one, the former master may have a longer log. It restarts to
+    /// truncate that, which closes its connections.
+    pub async fn hand_over(&self, id: i64) {
+        self.controller.group(|group| group.successor = Some(id));
+        until(|| self.controller.group(|group| group.successor.is_none())).await;
+    }
+
     pub async fn stop(self, members: Vec<Member>) {
         for member in members {
             member.stop().await;
@@ -84,19 +91,6 @@ impl Member {
 
     pub async fn peer(&self) -> TestClient {
         TestClient::connect(self.addr).await
-    }
-
-    async fn log_end(&self) -> u64 {
-        let epochs = self.peer().await.call(Command::request(RequestCode::GET_BROKER_EPOCH_CACHE)).await;
-        serde_json::from_slice::<serde_json::Value>(&epochs.body).unwrap()["maxOffset"].as_u64().unwrap()
-    }
-
-    /// Waits until `replica` has the whole log of this idle master. The test controller elects without a handover, and
-    /// a former master with a longer log restarts to truncate it, which closes its connections.
-    pub async fn until_replicated_to(&self, replica: &Member) {
-        // Its response follows all pending state records.
-        self.peer().await.create_group("Barrier").await;
-        eventually(async || replica.log_end().await == self.log_end().await).await;
     }
 
     pub async fn until_it_has(&self, topic: &str, expected: &[&str]) {
@@ -185,8 +179,7 @@ async fn an_elected_slave_takes_over_and_the_old_master_passes_sends_on() {
     })
     .await;
 
-    first.until_replicated_to(&second).await;
-    group.controller.elect(2);
+    group.hand_over(2).await;
     notify(&second).await;
     notify(&first).await;
     group.until_routed(&[(0, &second), (1, &first)]).await;

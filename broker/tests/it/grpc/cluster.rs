@@ -146,9 +146,8 @@ async fn clients_of_a_demoted_master_reach_its_successor() {
     send(&client, message("T", "before")).await;
     let second = group.member("b").await;
     until(|| group.controller.set() == [1, 2].into()).await;
-    first.until_replicated_to(&second).await;
 
-    group.controller.elect(2);
+    group.hand_over(2).await;
     notify(&second).await;
     notify(&first).await;
     group.until_routed(&[(0, &second), (1, &first)]).await;
