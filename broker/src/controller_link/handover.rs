@@ -75,6 +75,16 @@ impl ControllerLink {
         }
     }
 
+    /// Sends a heartbeat to the leader now. A leader that has just started learns only from an open connection that
+    /// this broker retires.
+    pub(crate) async fn announce(&self) {
+        if let (Some(id), Ok(leader)) = (self.heartbeats.id(), self.controllers.leader().await)
+            && let Err(error) = self.heartbeats.call(&leader, self.heartbeat(id)).await
+        {
+            tracing::warn!(%error, "the last heartbeat before the handover failed");
+        }
+    }
+
     /// From now on the controllers consider this broker dead, so they replace it and never elect it. It still follows
     /// their decisions.
     pub(crate) fn retire(&self) {

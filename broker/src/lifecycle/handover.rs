@@ -85,6 +85,7 @@ impl Handover {
             if !has_candidate || self.link.mastership(role.epoch()).await == Mastership::Unknown {
                 return tracing::warn!(has_candidate, "no handover: it needs an in-sync replica and the controllers");
             }
+            self.link.announce().await;
         }
         // It goes on replicating, for its pulls and permissions, but no send waits for it.
         if let Err(error) = self.parts.store_config.update(&[("asyncLearner", "true")]) {

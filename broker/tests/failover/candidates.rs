@@ -80,6 +80,21 @@ async fn a_replica_that_has_caught_up_since_its_heartbeat_can_be_elected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_master_hands_over_to_a_controller_that_has_had_no_heartbeat_from_it() {
+    let mut cluster = patient().start().await;
+    let [master, replica, _] = roles(&cluster).await;
+    cluster.broker(replica).set_key("brokerHeartbeatInterval", 100_000);
+    cluster.broker(replica).restart().await;
+    cluster.wait_until_all_in_sync().await;
+    cluster.elect(replica).await;
+    cluster.controller(0).restart().await;
+    cluster.wait("the other brokers", async || (cluster.in_sync().await.contains(&master)).then_some(())).await;
+    cluster.broker(replica).stop().await;
+    assert!(!cluster.log(replica).contains("no successor was elected"), "{}", cluster.log(replica));
+    wait_for_successor(&cluster, replica).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn elect_master_discards_messages_only_with_force() {
     let mut cluster = patient().key("allAckInSyncStateSet", false).key("inSyncReplicas", 1).start().await;
     let [master, lagging, _] = roles(&cluster).await;
