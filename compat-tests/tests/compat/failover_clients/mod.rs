@@ -86,6 +86,8 @@ mod pauses {
     fn measure_in(name: &str, mut cluster: Cluster, settings: Settings, fault: fn(&mut Cluster)) {
         let settings = Settings { send_interval: Duration::from_millis(20), ..settings };
         let observed = observe(&mut cluster, settings, |cluster| {
+            // The delay of a message counts only if it was sent after the warm-up.
+            std::thread::sleep(Duration::from_secs(2));
             fault(cluster);
             // The clients refresh their routes once more.
             std::thread::sleep(Duration::from_secs(35));
