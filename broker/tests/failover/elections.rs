@@ -57,8 +57,10 @@ fn log_files(store: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Zeroes the commit log from a message's body on.
+/// Zeroes the commit log from a message's body on, as a power loss before the flush would.
 pub(crate) fn lose_tail(store: &Path, body: &str) {
+    // It may say that the message was fsynced, which makes the zeros a corrupt range.
+    fs::write(store.join("checkpoint"), []).unwrap();
     for path in log_files(store) {
         let bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(body.len()).position(|part| part == body.as_bytes()) {

@@ -375,7 +375,11 @@ async fn popped_messages_in_rocksdb_are_taken_over() {
     // A check point that is due later waits in the timer's topic.
     let stored = || -> i64 {
         let queues = store.queues_of("rmq_sys_REVIVE_LOG_DefaultCluster").into_iter().chain(store.queues_of(TIMERS));
-        queues.map(|queue| queue.max_offset()).sum()
+        let units = queues.flat_map(|queue| (0..queue.max_offset()).map(move |at| queue.entry(at).unwrap().unit));
+        let records = units.map(|unit| store.record(unit.phys as u64).unwrap());
+        // Other records say that a check point is done.
+        records.filter(|record| RecordView::parse(record).unwrap().properties().get("TAGS") == Some("ck")).count()
+            as i64
     };
     let before = stored();
     assert!(records > 0 && recorded.path("kvStore").exists(), "the keys are not set");

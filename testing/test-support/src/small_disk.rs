@@ -1,6 +1,7 @@
 //! A file system that a test can fill.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -29,7 +30,9 @@ impl SmallDisk {
     /// Uses disk space outside the store, in place of what was taken before. Returns the file.
     pub fn take(&self, bytes: usize) -> PathBuf {
         let path = self.path().join("filler");
-        fs::write(&path, vec![1; bytes]).unwrap();
+        // A server may have taken some of the space since the caller has looked.
+        let error = fs::write(&path, vec![1; bytes]).err().filter(|error| error.kind() != ErrorKind::StorageFull);
+        assert!(error.is_none(), "{error:?}");
         path
     }
 
