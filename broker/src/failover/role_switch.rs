@@ -30,8 +30,9 @@ use program::off_worker;
 /// How long a new master copies the tables of the old one, if that is still connected.
 const LAST_TABLES_LIMIT: Duration = Duration::from_secs(1);
 
-/// How long a new master holds writes until `minInSyncReplicas` are in sync.
-const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a new master holds writes until `minInSyncReplicas` are in sync. Joining takes several fsyncs, and Java's
+/// clients time out after three seconds.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The role that a broker gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
