@@ -58,12 +58,20 @@ impl Notes {
 impl Checker {
     /// Carries out a verdict.
     pub(super) fn carry_out(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
-        if forward::destination_was_deleted(&self.parts.store, view) {
-            // Recorded like a rollback, so that replicas drop it too.
-            let (newest, _) = self.parts.half_states.end(view.queue_offset());
-            self.parts.ops.add(0, newest);
-            return Forwarded::Never;
+        if !forward::destination_was_deleted(&self.parts.store, view) {
+            let forwarded = self.apply(verdict, view, notes);
+            // The topic may have been deleted since.
+            if !matches!(forwarded, Forwarded::Never) || !forward::destination_was_deleted(&self.parts.store, view) {
+                return forwarded;
+            }
         }
+        // Recorded like a rollback, so that replicas drop it too.
+        let (newest, _) = self.parts.half_states.end(view.queue_offset());
+        self.parts.ops.add(0, newest);
+        Forwarded::Never
+    }
+
+    fn apply(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
         let half = Half::of(view);
         if self.parts.forwarder.goes_elsewhere() {
             return self.hand_over(view, &half);
