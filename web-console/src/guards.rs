@@ -21,10 +21,13 @@ pub(crate) fn check(request: &Parts, allowed_hosts: &[String]) -> Result<(), Fai
     if !is_allowed_host(host, allowed_hosts) {
         return Err(Failure::forbidden("This host name is not in consoleAllowedHosts."));
     }
-    // Either scheme counts, because a reverse proxy may terminate TLS.
+    // A reverse proxy may terminate TLS, so either scheme counts. It may drop the port from `Host`, which the browser
+    // has then compared.
+    let is_same_origin = header("sec-fetch-site") == Some("same-origin");
     let is_own = |origin: &str| {
         let authority = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-        authority.is_some_and(|authority| authority.eq_ignore_ascii_case(host))
+        let without_port = authority.filter(|_| is_same_origin).and_then(|it| Some(it.rsplit_once(':')?.0));
+        [authority, without_port].into_iter().flatten().any(|authority| authority.eq_ignore_ascii_case(host))
     };
     let is_get = request.method == Method::GET;
     let is_foreign_origin = header(ORIGIN.as_str()).map_or(!is_get, |origin| !is_own(origin));
@@ -63,6 +66,20 @@ pub(crate) fn add_headers(headers: &mut HeaderMap) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_without_the_port_needs_the_browsers_word() {
+        let is_accepted = |host, origin, site| {
+            let request = http::Request::post("/").header(HOST, host).header(ORIGIN, origin);
+            check(&request.header("sec-fetch-site", site).body(()).unwrap().into_parts().0, &[]).is_ok()
+        };
+        assert!(is_accepted("localhost", "https://localhost:8443", "same-origin"));
+        assert!(is_accepted("[::1]", "http://[::1]:8080", "same-origin"));
+        assert!(!is_accepted("localhost", "https://localhost:8443", "same-site"));
+        assert!(!is_accepted("localhost", "https://localhost:8443", "none"));
+        assert!(!is_accepted("localhost:8180", "https://localhost:8443", "same-origin"));
+        assert!(!is_accepted("localhost", "https://a.example:8443", "same-origin"));
+    }
 
     #[test]
     fn only_addresses_localhost_and_listed_names_are_hosts() {
