@@ -58,7 +58,8 @@ impl Service {
         let lease = Lease { group, topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
         let redelivery = if request.suspend() { Redelivery::Suspended } else { Redelivery::Retry };
         let broker = self.broker_of_lease(caller, lease).await?;
-        let changed = broker.change_visibility(caller, lease, invisible_time, redelivery).await.map_err(lease_error)?;
+        let changed = broker.change_visibility(caller, lease, invisible_time, redelivery).await;
+        let changed = changed.map_err(|error| self.lease_error(&handle, error))?;
         let receipt_handle = ReceiptHandle { log_offset: handle.log_offset, ..changed }.to_string();
         Ok(proto::ChangeInvisibleDurationResponse { status: Some(Status::ok()), receipt_handle })
     }
@@ -73,7 +74,8 @@ impl Service {
         let result = async {
             let handle = entry.receipt_handle.parse()?;
             let lease = Lease { group, topic, lite_topic: non_empty(&entry.lite_topic), handle: &handle };
-            self.broker_of_lease(caller, lease).await?.acknowledge(caller, lease).await.map_err(lease_error)
+            let broker = self.broker_of_lease(caller, lease).await?;
+            broker.acknowledge(caller, lease).await.map_err(|error| self.lease_error(&handle, error))
         };
         let status = Some(result.await.map_or_else(Status::from, |()| Status::ok()));
         AckMessageResultEntry { message_id: entry.message_id, receipt_handle: entry.receipt_handle, status }
@@ -82,7 +84,7 @@ impl Service {
     /// The broker of a message that the caller has finished with.
     ///
     /// # Errors
-    /// The handle has expired or names no known broker.
+    /// The handle has expired, or its broker is absent.
     pub(super) async fn broker_of_lease(&self, caller: &Caller, lease: Lease<'_>) -> Result<Arc<dyn Broker>, Error> {
         let handle = lease.handle;
         if !handle.is_auto_renewed {
@@ -92,18 +94,19 @@ impl Service {
         } else if let Some(session) = lease.lite_topic.and_then(|_| self.sessions.find(caller)) {
             session.remove_unacknowledged(handle);
         }
-        self.backend.broker(&handle.broker, lease.topic).await.map_err(lease_error)
+        self.backend.broker(&handle.broker, lease.topic).await.map_err(|error| self.lease_error(handle, error))
     }
-}
 
-/// Push consumers repeat a call with a handle until it succeeds or the handle is invalid. It is for good if its topic,
-/// group or broker does not exist.
-pub(super) fn lease_error(error: Error) -> Error {
-    match error.code {
-        Code::TopicNotFound | Code::ConsumerGroupNotFound | Code::NotFound => {
-            Error::new(Code::InvalidReceiptHandle, error.message)
-        }
-        _ => error,
+    /// Push consumers repeat a call with a handle until it succeeds or the handle is invalid. It is invalid if its topic
+    /// or group does not exist. An absent broker may return, and would renew the message until `renewMaxTimeMillis`.
+    pub(super) fn lease_error(&self, handle: &ReceiptHandle, error: Error) -> Error {
+        let renewal_end = handle.pop_time.saturating_add(self.config.renew_max_time_millis);
+        let code = match error.code {
+            Code::NotFound if store::clock::now_millis() < renewal_end => Code::InternalServerError,
+            Code::TopicNotFound | Code::ConsumerGroupNotFound | Code::NotFound => Code::InvalidReceiptHandle,
+            code => code,
+        };
+        Error { code, ..error }
     }
 }
 

@@ -126,7 +126,8 @@ impl Service {
         }
         if let Some(local) = self.backend.local() {
             self.link(caller, session, &local)?;
-        } else {
+        }
+        if self.direct_broker().is_none() {
             // A broker that is not found now is linked by a later heartbeat or on first use.
             let _ = tokio::time::timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile)).await;
         }

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use remoting::header::REQUIRE_COPY;
 use remoting::{Command, RequestCode};
 use store::record::{MAGIC_V1, MAGIC_V2, PHYS_OFFSET, RecordView};
 
-use super::ack::{lease_error, non_empty};
+use super::ack::non_empty;
 use super::request::BROKER_TIMEOUT;
 use super::{Service, message, validate};
 use crate::backend::{Broker, Lease, TopicKind};
@@ -28,12 +29,13 @@ impl Service {
             return Err(Error::new(Code::InvalidReceiptHandle, "commit log offset is empty"));
         }
         let broker = self.broker_of_lease(caller, lease).await?;
-        check_log_offset(caller, &broker, lease).await?;
+        check_log_offset(caller, &broker, lease).await.map_err(|error| self.lease_error(&handle, error))?;
+        // For Java's brokers, which ignore `REQUIRE_COPY`.
         if !self.consumer_group(group, Some(topic)).await?.stores_dead_letters() {
             let reason = format!("the group {group} has no dead letter topic, because its retryQueueNums is 0");
             return Err(Error::new(Code::Forbidden, reason));
         }
-        forward(caller, &broker, lease, &request.message_id).await.map_err(lease_error)?;
+        forward(caller, &broker, lease, &request.message_id).await.map_err(|error| self.lease_error(&handle, error))?;
         Ok(proto::ForwardMessageToDeadLetterQueueResponse { status: Some(Status::ok()) })
     }
 }
@@ -52,7 +54,8 @@ pub(super) async fn forward(
         .field("originMsgId", format_args!("{message_id:.256}"))
         .field("originTopic", lease.handle.real_topic(lease.topic, lease.group))
         .field("unitMode", false)
-        .field("maxReconsumeTimes", 0);
+        .field("maxReconsumeTimes", 0)
+        .field(REQUIRE_COPY, true);
     Error::check(broker.call(caller, request, BROKER_TIMEOUT).await?)?;
     broker.acknowledge(caller, lease).await
 }

@@ -13,7 +13,7 @@ use remoting::body::topic::{PERM_READ, PERM_WRITE};
 use super::groups::Group;
 use super::receive::{is_readable, no_readable_queue};
 use super::{Service, validate};
-use crate::backend::{BrokerRoute, TopicRoute, TopicType};
+use crate::backend::{Broker, BrokerRoute, TopicRoute, TopicType};
 use crate::proto::{self, Address, AddressScheme, Code, Endpoints, MessageQueue, MessageType, Permission, Status};
 use crate::{Caller, Error};
 
@@ -78,11 +78,16 @@ impl Service {
         Ok(proto::QueryAssignmentResponse { status: Some(Status::ok()), assignments: assignments.collect() })
     }
 
+    /// The local broker, if clients have the endpoints of the others. `None` if this server stands for all of them.
+    pub(super) fn direct_broker(&self) -> Option<Arc<dyn Broker>> {
+        self.backend.local().filter(|_| !self.config.use_endpoint_port_from_request)
+    }
+
     /// Where the client reaches a broker.
     fn endpoints(&self, route: &TopicRoute, broker: &BrokerRoute, dialled: &Endpoints) -> Endpoints {
-        let is_direct = self.backend.local().is_some_and(|local| {
+        let is_direct = self.direct_broker().is_some_and(|local| {
             let is_only_this = route.brokers.len() == 1 && broker.name == *local.name() && dialled.addresses.len() == 1;
-            (!is_only_this || self.backend.is_slave()) && !self.config.use_endpoint_port_from_request
+            !is_only_this || self.backend.is_slave()
         });
         match broker.addresses.get(&MASTER_ID).and_then(|address| address.rsplit_once(':')) {
             Some((host, _)) if is_direct => endpoints_of(

@@ -111,7 +111,7 @@ impl Service {
         let queue = match first.sharding_key {
             Some(key) => selector::by_sharding_key(key, route),
             None => {
-                let local = has_choice.then(|| self.backend.local()).flatten();
+                let local = has_choice.then(|| self.direct_broker()).flatten();
                 self.queue_selector.next(topic, route, local.as_ref().map(|broker| &**broker.name()))
             }
         };

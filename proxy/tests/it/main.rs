@@ -1,6 +1,7 @@
 //! The proxy in front of a name server and brokers.
 
 mod gateway;
+mod layouts;
 mod process;
 mod renewal;
 mod requests;

@@ -84,6 +84,20 @@ pub async fn ack(client: &Client, group: &str, message: &proto::Message) -> Code
     code(&client.unary::<proto::AckMessageResponse>("AckMessage", &request).await.unwrap().status)
 }
 
+pub async fn forward_to_dead_letter_queue(client: &Client, group: &str, message: &proto::Message) -> Code {
+    let properties = message.system_properties.clone().unwrap();
+    let request = proto::ForwardMessageToDeadLetterQueueRequest {
+        group: resource(group),
+        topic: message.topic.clone(),
+        receipt_handle: properties.receipt_handle.unwrap(),
+        message_id: properties.message_id,
+        ..Default::default()
+    };
+    let response: proto::ForwardMessageToDeadLetterQueueResponse =
+        client.unary("ForwardMessageToDeadLetterQueue", &request).await.unwrap();
+    code(&response.status)
+}
+
 /// Opens the telemetry stream of a push consumer, and waits for the server's settings.
 pub async fn register_push_consumer(client: &Client, group: &str, topic: &str) -> Call {
     let subscriptions = vec![proto::SubscriptionEntry { topic: resource(topic), expression: all_tags() }];
@@ -93,6 +107,21 @@ pub async fn register_push_consumer(client: &Client, group: &str, topic: &str) -
         pub_sub: Some(proto::settings::PubSub::Subscription(subscription)),
         ..Default::default()
     };
+    register(client, settings).await
+}
+
+/// As [`register_push_consumer`], for a producer.
+pub async fn register_producer(client: &Client, topic: &str) -> Call {
+    let publishing = proto::Publishing { topics: resource(topic).into_iter().collect(), ..Default::default() };
+    let settings = proto::Settings {
+        client_type: Some(proto::ClientType::Producer.into()),
+        pub_sub: Some(proto::settings::PubSub::Publishing(publishing)),
+        ..Default::default()
+    };
+    register(client, settings).await
+}
+
+async fn register(client: &Client, settings: proto::Settings) -> Call {
     let mut call = client.open("Telemetry").await.unwrap();
     let command = Some(proto::telemetry_command::Command::Settings(settings));
     call.send(&proto::TelemetryCommand { command, ..Default::default() });

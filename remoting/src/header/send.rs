@@ -78,6 +78,10 @@ header! {
     }
 }
 
+/// A field of [`ConsumerSendMsgBack`] that Java does not have: with `true`, a group without retry queues gets an error
+/// instead of a success without a copy.
+pub const REQUIRE_COPY: &str = "requireCopy";
+
 header! {
     /// CONSUMER_SEND_MSG_BACK (36): a consumer failed and asks for a retry.
     pub struct ConsumerSendMsgBack<'a>: rpc {

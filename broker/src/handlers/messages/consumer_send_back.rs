@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
 use remoting::body::topic::FLAG_UNIT_SUB;
-use remoting::header::{ConsumerSendMsgBack, Header};
+use remoting::header::{ConsumerSendMsgBack, Header, REQUIRE_COPY};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 use store::record::{MessageId, RecordView};
@@ -69,7 +69,7 @@ struct SendBack {
 }
 
 impl SendBack {
-    fn send_back(&self, version: i32, request: &ConsumerSendMsgBack<'_>) -> Result<(), Refusal> {
+    fn send_back(&self, raw: &Request<'_>, request: &ConsumerSendMsgBack<'_>) -> Result<(), Refusal> {
         let config = self.config.load();
         if self.identity.role.is_slave() {
             let remark = format!("no master available along with {}", config.broker_ip1);
@@ -90,6 +90,10 @@ impl SendBack {
             return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
         }
         if group.retry_queue_nums <= 0 {
+            if raw.fields.get(REQUIRE_COPY).is_some_and(|value| value.to_cow() == "true") {
+                let remark = format!("the retryQueueNums of the group {name} is 0 on {}", self.identity.name);
+                return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
+            }
             return Ok(());
         }
         let _no_deletion = self.topics.deletion_lock.shared([topic.as_str()]);
@@ -109,7 +113,7 @@ impl SendBack {
             // After an error the client would send the message to the retry topic itself.
             return Ok(());
         }
-        let own = request.max_reconsume_times.filter(|_| version >= MAX_RECONSUME_VERSION);
+        let own = request.max_reconsume_times.filter(|_| raw.version >= MAX_RECONSUME_VERSION);
         let max = own.unwrap_or(group.retry_max_times);
         let dead = view.reconsume_times() >= max || request.delay_level < 0;
         let level = match request.delay_level {
@@ -178,7 +182,7 @@ impl Handler for SendBack {
         if self.sender.is_closed() {
             return Refusal::busy().into();
         }
-        let stored = self.send_back(cx.request().version, &request);
+        let stored = self.send_back(cx.request(), &request);
         // This runs on the blocking pool, where no read batch dispatches afterwards.
         self.store.dispatch();
         // The consumer commits past the original next, so the copy must be as safe as a sent message.

@@ -42,6 +42,8 @@ pub struct Server {
     process: Option<Process>,
     is_frozen: bool,
     ports: Ports,
+    /// The ports of a broker's `--enable-proxy`.
+    proxy_ports: Option<[FreePort; 2]>,
 }
 
 struct Ports {
@@ -58,7 +60,7 @@ impl Server {
     pub(super) fn new(program: Program, dir: PathBuf) -> Server {
         std::fs::create_dir(&dir).unwrap();
         let (path, keys, ports) = (program.path(), BTreeMap::new(), Ports::reserve());
-        let mut server = Server { program, path, dir, keys, process: None, is_frozen: false, ports };
+        let mut server = Server { program, path, dir, keys, process: None, is_frozen: false, ports, proxy_ports: None };
         let (store, stored_config) = (server.store(), server.dir.join("stored.properties"));
         let paths = match program {
             Program::NameServer => {
@@ -123,6 +125,13 @@ impl Server {
         self.keys.insert(key.to_owned(), value);
     }
 
+    /// Gives a broker `--enable-proxy` from its next startup on. `keys` is an object with keys of `rmq-proxy.json`.
+    pub fn enable_proxy(&mut self, mut keys: Value) {
+        let ports = self.proxy_ports.insert([free_port(), free_port()]);
+        (keys["remotingListenPort"], keys["grpcServerPort"]) = (ports[0].number().into(), ports[1].number().into());
+        std::fs::write(self.dir.join("rmq-proxy.json"), keys.to_string()).unwrap();
+    }
+
     /// Chooses another program for the next startup, such as an earlier release; `None` is the one under test.
     pub fn set_program(&mut self, path: Option<&Path>) {
         self.path = path.map_or_else(|| self.program.path(), Path::to_owned);
@@ -170,6 +179,9 @@ impl Server {
         let log = File::options().create(true).append(true).open(self.dir.join("server.log")).unwrap();
         let mut command = Command::new(&self.path);
         command.arg(flag).arg(self.dir.join(file)).current_dir(&self.dir).env("HOME", &self.dir);
+        if self.proxy_ports.is_some() {
+            command.args(["--enable-proxy", "-pc"]).arg(self.dir.join("rmq-proxy.json"));
+        }
         for variable in ["NAMESRV_ADDR", "FERROMQ_LOG_FILE", "ROCKETMQ_HOME", "JAVA_OPT", "JAVA_OPT_EXT"] {
             command.env_remove(variable);
         }
