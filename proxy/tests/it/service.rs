@@ -91,11 +91,14 @@ async fn a_renewed_message_and_an_open_transaction_outlive_their_proxy() {
     let mut request = proto::ReceiveMessageRequest { auto_renew: true, ..receive_request("bk1", "G", "T") };
     let (_, held) = receive(&client, &request).await;
     assert_eq!(held.len(), 1);
+    // The next receive confirms the response, which starts the renewal.
+    request.long_polling_timeout = Duration::from_millis(100).try_into().ok();
+    assert_eq!(receive(&client, &request).await.0, Code::MessageNotFound);
     proxy.stop().await;
 
     let mut proxy = cluster.start_proxy(settings.clone()).await;
     let client = connect(proxy.grpc_addr(), "c1").await;
-    request.long_polling_timeout = Duration::from_secs(3).try_into().ok();
+    request.long_polling_timeout = Duration::from_secs(5).try_into().ok();
     assert_eq!(receive(&client, &request).await, (Code::MessageNotFound, Vec::new()));
     assert_eq!(ack(&client, "G", &held[0]).await, Code::Ok);
     let committed = queue_request(RequestCode::QUERY_CONSUMER_OFFSET, "G", "T");
