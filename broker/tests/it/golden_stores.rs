@@ -377,7 +377,7 @@ async fn popped_messages_in_rocksdb_are_taken_over() {
         let queues = store.queues_of("rmq_sys_REVIVE_LOG_DefaultCluster").into_iter().chain(store.queues_of(TIMERS));
         let units = queues.flat_map(|queue| (0..queue.max_offset()).map(move |at| queue.entry(at).unwrap().unit));
         let records = units.map(|unit| store.record(unit.phys as u64).unwrap());
-        // Other records say that a check point is done.
+        // Other records say that a checkpoint is done.
         records.filter(|record| RecordView::parse(record).unwrap().properties().get("TAGS") == Some("ck")).count()
             as i64
     };
