@@ -39,7 +39,7 @@ pub enum Outcome {
     Pending,
     /// The broker has acknowledged it, and the producer commits it if it is a transaction.
     Acked,
-    /// There was no response: it may be stored, once.
+    /// There was no response, or a timeout of the flush or of a replica: it may be stored, once.
     Unknown,
     /// It was rejected or rolled back, or its topic is deleted: it must not be delivered.
     Void,

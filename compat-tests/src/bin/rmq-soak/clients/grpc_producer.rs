@@ -38,13 +38,8 @@ async fn produce(context: &Context, flow: usize, session: &Session) -> io::Resul
         let request =
             proto::SendMessageRequest { messages: ids.iter().map(|id| message(settings, session, *id)).collect() };
         let response = session.call::<proto::SendMessageResponse>("SendMessage", &request).await;
-        let outcome = match response.as_ref().map(|response| response.status.as_ref().map(proto::Status::code)) {
-            Ok(Some(Code::Ok)) => Outcome::Acked,
-            Ok(Some(Code::MultipleResults | Code::ProxyTimeout | Code::MasterPersistenceTimeout)) | Err(_) => {
-                Outcome::Unknown
-            }
-            Ok(_) => Outcome::Void,
-        };
+        let status = response.as_ref().ok().and_then(|response| response.status.as_ref());
+        let outcome = status.map_or(Outcome::Unknown, outcome);
         let resolution = context.end_send(&ids, outcome);
         let mut response = response?;
         let mut result = require(response.status);
@@ -53,6 +48,20 @@ async fn produce(context: &Context, flow: usize, session: &Session) -> io::Resul
                 .await;
         }
         result.unwrap_or_else(|error| context.error(settings.name, &error));
+    }
+}
+
+fn outcome(status: &proto::Status) -> Outcome {
+    match status.code() {
+        Code::Ok => Outcome::Acked,
+        Code::MultipleResults
+        | Code::ProxyTimeout
+        | Code::MasterPersistenceTimeout
+        | Code::SlavePersistenceTimeout
+        | Code::HaNotAvailable => Outcome::Unknown,
+        // Without the code of a broker's response, a replica has lost its connection to the master during the call.
+        Code::InternalServerError if !status.message.starts_with("CODE: ") => Outcome::Unknown,
+        _ => Outcome::Void,
     }
 }
 

@@ -41,11 +41,7 @@ pub async fn send(context: &Context, connection: &Connection, ids: &[Id], reques
         return connection.oneway(request).await;
     }
     let response = connection.call(request).await;
-    let outcome = match response.as_ref().map(|response| ResponseCode(response.code)) {
-        Ok(ResponseCode::SUCCESS) => Outcome::Acked,
-        Ok(ResponseCode::FLUSH_DISK_TIMEOUT) | Err(_) => Outcome::Unknown,
-        Ok(_) => Outcome::Void,
-    };
+    let outcome = response.as_ref().map_or(Outcome::Unknown, outcome);
     let resolution = context.end_send(ids, outcome);
     let response = response?;
     if outcome != Outcome::Acked {
@@ -57,6 +53,18 @@ pub async fn send(context: &Context, connection: &Connection, ids: &[Id], reques
         connection.oneway(end.field("tranStateTableOffset", number(&response, "queueOffset")?)).await?;
     }
     Ok(())
+}
+
+fn outcome(response: &Command) -> Outcome {
+    let remark = response.remark.as_deref().unwrap_or_default();
+    match ResponseCode(response.code) {
+        ResponseCode::SUCCESS => Outcome::Acked,
+        ResponseCode::FLUSH_DISK_TIMEOUT | ResponseCode::FLUSH_SLAVE_TIMEOUT | ResponseCode::SLAVE_NOT_AVAILABLE => {
+            Outcome::Unknown
+        }
+        ResponseCode::SYSTEM_ERROR if remark.starts_with("the master may have stored") => Outcome::Unknown,
+        _ => Outcome::Void,
+    }
 }
 
 /// Builds the send of one message, or of a batch.
