@@ -63,8 +63,16 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
     let mut start = files.first().map_or(0, |file| file.base) as i64;
     let mut indexed = HashSet::new();
     let checksums = store.checksums.map_or_else(|| scan::observed_checksums(&files), Ok)?;
+    let confirmed = store.confirm_offset()?.map(|offset| offset.max(known + 1));
+    let mut unconfirmed = 0;
     let Walked { mut corrupt, end, stop } = scan::walk(&files, checksums, known, |offset, record| {
         found.records += 1;
+        // In controller mode a record is dispatched when the replicas have confirmed it.
+        if confirmed.is_some_and(|confirmed| offset >= confirmed) {
+            unconfirmed += 1;
+            indexed.extend(keys(record).into_iter().map(|key| (key, offset as i64)));
+            return Ok(());
+        }
         let mut complain = |what: String| {
             found.errors += 1;
             writeln!(
@@ -100,6 +108,9 @@ pub fn check(store: &StoreDir, out: &mut dyn Write) -> Result<Findings, CtlError
         Ok(())
     })?;
     report_unmatched(&Metadata::read(store.root()), &histories, &mut units, &mut found, out)?;
+    if unconfirmed > 0 {
+        writeln!(out, "the last {unconfirmed} records are not confirmed by the replicas yet")?;
+    }
     let has_unit = |phys: u64| units.values().flat_map(HashMap::values).any(|unit| unit.0 == phys as i64);
     match stop {
         Some(error) if matches!(error, RecordError::Crc | RecordError::Misplaced(_)) || has_unit(end) => {

@@ -97,6 +97,7 @@ pub struct StoreDir {
     log_dirs: Vec<PathBuf>,
     geometry: Geometry,
     queues: TableOptions,
+    epoch_file: PathBuf,
     /// `None` without a configuration file.
     checksums: Option<Checksums>,
 }
@@ -127,7 +128,8 @@ impl StoreDir {
         let geometry = Geometry::new(config.max_hash_slot_num, config.max_index_num);
         let queues = TableOptions::new(root, &config);
         let checksums = conf.map(|_| scan::configured_checksums(&config));
-        Ok(StoreDir { root: root.to_owned(), log_dirs, geometry, queues, checksums })
+        let epoch_file = root.join("epochFileCheckpoint");
+        Ok(StoreDir { root: root.to_owned(), log_dirs, geometry, queues, epoch_file, checksums })
     }
 
     /// The directory.
@@ -147,6 +149,15 @@ impl StoreDir {
 
     fn index_files(&self) -> Result<Vec<IndexDump>, CtlError> {
         IndexDump::all(&self.root.join("index"), self.geometry)
+    }
+
+    /// The end of the log that the replicas have confirmed; `None` unless the store has been in controller mode.
+    fn confirm_offset(&self) -> Result<Option<u64>, CtlError> {
+        if !self.epoch_file.exists() {
+            return Ok(None);
+        }
+        let field = self.checkpoint()?.into_iter().find(|(name, _)| *name == "confirmPhyOffset");
+        Ok(field.and_then(|(_, offset)| offset.try_into().ok()))
     }
 
     /// The six numbers of the checkpoint, by name.

@@ -51,6 +51,26 @@ fn a_sound_store() {
 }
 
 #[test]
+fn records_after_the_confirm_offset_need_no_queue_entry() {
+    let (dir, store) = store(10);
+    let path = dir.path().join("consumequeue/T/1").join("0".repeat(20));
+    let mut units = fs::read(&path).unwrap();
+    let last_record = i64::from_be_bytes(units[80..88].try_into().unwrap());
+    units[80..].fill(0);
+    fs::write(&path, units).unwrap();
+    let errors = |confirm_offset: i64| {
+        let mut checkpoint = [0; 4096];
+        checkpoint[32..40].copy_from_slice(&confirm_offset.to_be_bytes());
+        fs::write(dir.path().join("checkpoint"), checkpoint).unwrap();
+        checked(&store).0.errors
+    };
+    assert_eq!(errors(last_record), 1, "without epochs the confirm offset has no meaning");
+    fs::write(dir.path().join("epochFileCheckpoint"), "").unwrap();
+    assert_eq!([last_record + 1, 0, last_record].map(errors), [1, 0, 0]);
+    assert!(checked(&store).1.contains("the last 1 records are not confirmed"));
+}
+
+#[test]
 fn what_does_not_fit_is_found() {
     let (dir, store) = store(10);
     // A unit that points elsewhere.
