@@ -39,9 +39,11 @@ pub async fn bodies(cluster: &Cluster, broker: usize, topic: &str, queue_id: i32
 
 /// Describes briefly how two long lists of bodies differ.
 pub fn difference(found: &[String], expected: &[String]) -> Option<String> {
-    let missing = expected.iter().filter(|body| !found.contains(body));
-    let missing: Vec<_> = missing.map(|body| body.trim_end_matches('x')).take(20).collect();
-    (found != expected).then(|| format!("{} of {} messages; missing: {missing:?}", found.len(), expected.len()))
+    (found != expected).then(|| {
+        let missing = expected.iter().filter(|body| !found.contains(body));
+        let missing: Vec<_> = missing.map(|body| body.trim_end_matches('x')).take(20).collect();
+        format!("{} of {} messages; missing: {missing:?}", found.len(), expected.len())
+    })
 }
 
 /// The sum of the series of a metric whose labels contain `label`.

@@ -154,6 +154,7 @@ async fn pulls_wait_until_the_inherited_messages_of_a_new_master_are_confirmed()
     let (mut cluster, first) = cluster_with_message().await;
     let [second, third] = cluster.others(first)[..] else { unreachable!() };
     cluster.client(second).wait_for_own_offset("T", 0, 1).await;
+    wait_for_bodies(&cluster, second, &["first"]).await;
     cluster.broker(third).freeze();
     let client = cluster.client(first);
     let unconfirmed = tokio::spawn(async move { client.try_call(message("T", 0, "", "inherited")).await });

@@ -30,18 +30,19 @@ impl SmallDisk {
     /// Uses disk space outside the store, in place of what was taken before. Returns the file.
     pub fn take(&self, bytes: usize) -> PathBuf {
         let path = self.path().join("filler");
-        // A server may have taken some of the space since the caller has looked.
-        let error = fs::write(&path, vec![1; bytes]).err().filter(|error| error.kind() != ErrorKind::StorageFull);
-        assert!(error.is_none(), "{error:?}");
+        fs::write(&path, vec![1; bytes]).unwrap();
         path
     }
 
     /// Takes space until this much of the disk is used. Returns the file.
     pub fn fill_to(&self, percent: u64) -> PathBuf {
-        self.take(0);
+        let path = self.take(0);
         let stat = rustix::fs::statvfs(self.path()).unwrap();
         let blocks = (stat.f_blocks * percent / 100).saturating_sub(stat.f_blocks - stat.f_bfree);
-        self.take((blocks * stat.f_frsize) as usize)
+        let error = fs::write(&path, vec![1; (blocks * stat.f_frsize) as usize]).err();
+        // A server may have taken some of the space meanwhile.
+        assert!(error.as_ref().is_none_or(|error| error.kind() == ErrorKind::StorageFull), "{error:?}");
+        path
     }
 }
 
