@@ -11,10 +11,10 @@ mod dist;
 mod docs;
 mod file_systems;
 mod go;
-mod haproxy;
 mod java;
 mod level;
 mod licences;
+mod load_balancers;
 mod namespaces;
 mod node;
 mod packages;
@@ -69,7 +69,7 @@ fn main() -> ExitCode {
         Some("compat") => compat(&rest),
         Some("crash") => Ok(task::program("rmq-crash", &rest)),
         Some("soak") if rest.iter().any(|argument| argument == "--replica-group") => {
-            haproxy::provide(&[]).map(|()| task::program("rmq-soak", &rest))
+            load_balancers::provide(&[]).map(|()| task::program("rmq-soak", &rest))
         }
         Some("soak") => Ok(task::program("rmq-soak", &rest)),
         Some("dist") => dist::build(&rest),

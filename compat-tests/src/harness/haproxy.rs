@@ -1,9 +1,10 @@
 //! HAProxy with the shipped configuration, before the brokers of a replica group.
 
 use std::fs;
-use std::process::Command;
 
-use super::binaries::{target, workspace};
+use test_support::LoadBalancer;
+
+use super::binaries::workspace;
 use super::process::Process;
 use super::{Connection, Scratch, until};
 
@@ -19,7 +20,7 @@ impl HaProxy {
     /// Starts it on `address`. Each of the three brokers is given by its address and its metrics port.
     ///
     /// # Panics
-    /// It does not start; `cargo xtask test haproxy` provides it.
+    /// It does not start; `cargo xtask test load-balancers` provides it.
     pub fn start(address: &str, brokers: &[(String, u16)]) -> Self {
         let example = fs::read_to_string(workspace().join(EXAMPLE)).expect("the example");
         let mut config = example.replace("10.0.0.10:10911", address);
@@ -30,23 +31,11 @@ impl HaProxy {
         assert!(!config.contains("10.0.0."), "an address of the example is left:\n{config}");
         let scratch = Scratch::new();
         fs::write(scratch.join("haproxy.cfg"), config).expect("a file");
-        let mut command = program();
+        let mut command = LoadBalancer::program("haproxy");
         // Without a limit, it sizes its tables by that of the open files.
         command.args(["-db", "-n", "1000", "-f"]).arg(scratch.join("haproxy.cfg"));
         let process = Process::start("haproxy", command, &scratch.join("haproxy.log"));
         until("HAProxy", || Connection::try_open(address).is_ok());
         Self { _process: process, _scratch: scratch }
     }
-}
-
-/// The unpacked program with its libraries, or else the one on the PATH.
-fn program() -> Command {
-    let unpacked = target().join("haproxy/usr");
-    if !unpacked.exists() {
-        return Command::new("haproxy");
-    }
-    let libraries = fs::read_dir(unpacked.join("lib")).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut command = Command::new(unpacked.join("sbin/haproxy"));
-    command.env("LD_LIBRARY_PATH", std::env::join_paths(libraries).expect("paths without a colon"));
-    command
 }

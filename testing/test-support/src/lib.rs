@@ -4,6 +4,7 @@
 
 mod http;
 mod level;
+mod load_balancer;
 mod permits;
 mod ports;
 mod process;
@@ -14,6 +15,7 @@ mod wait;
 
 pub use http::http_get;
 pub use level::{Level, by_level};
+pub use load_balancer::LoadBalancer;
 pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_port};
 pub use process::Process;
