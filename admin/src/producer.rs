@@ -1,6 +1,7 @@
 //! Sends messages as Java's producer does, but never retries a send that may have been stored.
 
 mod new_message;
+mod ordered;
 mod throttle;
 mod unique_id;
 
@@ -9,11 +10,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 pub use new_message::{MAX_SIZE, NewMessage};
+use ordered::OrderedRoute;
 use parking_lot::Mutex;
 use remoting::header::SendMessageV2;
+use remoting::sharding::queue_of_sharding_key;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
-use store::record::java_hash;
 pub use throttle::Throttle;
 use tokio::time::Instant;
 
@@ -29,6 +31,8 @@ pub struct Producer {
     topic: String,
     /// The queues, and when they were read.
     route: Mutex<(Arc<[QueueRoute]>, Instant)>,
+    /// The same for message groups; `None` until one needs it.
+    ordered_route: tokio::sync::Mutex<Option<(Option<OrderedRoute>, Instant)>>,
     next_queue: AtomicUsize,
 }
 
@@ -81,6 +85,7 @@ impl Admin {
     pub async fn producer(&self, topic: &str) -> Result<Producer, Error> {
         Ok(Producer {
             route: Mutex::new((self.producer_queues(topic).await?.into(), Instant::now())),
+            ordered_route: tokio::sync::Mutex::default(),
             admin: self.clone(),
             topic: topic.to_owned(),
             next_queue: AtomicUsize::new(fastrand::usize(..usize::from(u16::MAX))),
@@ -170,7 +175,7 @@ impl Producer {
     }
 
     /// Sends a message. If it was certainly not stored, the route is read again, and another broker is tried. The
-    /// messages of a message group go to one queue.
+    /// messages of a message group go to the queue that the gRPC service chooses, and fail while its broker is down.
     ///
     /// # Errors
     /// The last failure. After one that [may have had an effect](Error::may_have_effect) the message may be stored.
@@ -178,7 +183,12 @@ impl Producer {
         self.refresh(ROUTE_LIFETIME).await;
         let mut failed = Vec::new();
         loop {
-            let queue = self.select(message, &failed);
+            let queue = match &message.message_group {
+                Some(group) => {
+                    self.queue_of_group(group, if failed.is_empty() { ROUTE_LIFETIME } else { RETRY_DELAY }).await?
+                }
+                None => self.next_queue(&failed),
+            };
             match self.admin.send_to(&queue, message).await {
                 Err(error) if is_transient(&error) && failed.len() < RETRIES => failed.push(queue.address),
                 result => return result,
@@ -188,11 +198,28 @@ impl Producer {
         }
     }
 
-    fn select(&self, message: &NewMessage, failed: &[String]) -> QueueRoute {
-        let queues = self.queues();
-        if let Some(group) = &message.message_group {
-            return queues[java_hash(group).unsigned_abs() as usize % queues.len()].clone();
+    /// Reads a route that is older than `max_age` again. After a failure the old one stays in use.
+    async fn queue_of_group(&self, group: &str, max_age: Duration) -> Result<QueueRoute, Error> {
+        let mut known = self.ordered_route.lock().await;
+        let (route, _) = match known.take() {
+            Some((route, read_at)) if read_at.elapsed() < max_age => known.insert((route, read_at)),
+            old => {
+                let route =
+                    self.admin.ordered_route(&self.topic).await.or_else(|error| old.map(|it| it.0).ok_or(error))?;
+                known.insert((route, Instant::now()))
+            }
+        };
+        match route {
+            Some(route) => route.queue(&self.topic, group).map_err(|reason| Error::Failed(reason.to_string())),
+            None => {
+                let queues = self.queues();
+                Ok(queues[queue_of_sharding_key(group, queues.len())].clone())
+            }
         }
+    }
+
+    fn next_queue(&self, failed: &[String]) -> QueueRoute {
+        let queues = self.queues();
         let first = self.next_queue.fetch_add(1, Ordering::Relaxed) % queues.len();
         let mut in_turn = queues[first..].iter().chain(&queues[..first]);
         in_turn.find(|queue| !failed.contains(&queue.address)).unwrap_or(&queues[first]).clone()

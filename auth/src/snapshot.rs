@@ -87,7 +87,11 @@ impl Snapshot {
         if account.user.password == earlier.user.password { Ok(account) } else { Err(Refusal::WrongSignature) }
     }
 
-    fn enabled_account(&self, name: &str) -> Result<&Arc<Account>, Refusal> {
+    /// Finds a user for whom another server vouches.
+    ///
+    /// # Errors
+    /// The user is unknown or disabled.
+    pub fn enabled_account(&self, name: &str) -> Result<&Arc<Account>, Refusal> {
         let account = self.accounts.get(name).ok_or_else(|| Refusal::UnknownUser(name.to_owned()))?;
         if account.is_enabled() { Ok(account) } else { Err(Refusal::DisabledUser(name.to_owned())) }
     }

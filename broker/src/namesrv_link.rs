@@ -7,6 +7,7 @@
 //! has just become unreachable is retried sooner, see `reconnect.rs`.
 
 mod advertised;
+pub(crate) mod layout_sync;
 mod lookup;
 mod master_first;
 pub mod other_masters;

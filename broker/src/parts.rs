@@ -28,6 +28,7 @@ use crate::lite::{LiteParts, LiteTopics};
 use crate::message::delay_levels::DelayLevels;
 use crate::names;
 use crate::namesrv_link::NamesrvLink;
+use crate::namesrv_link::layout_sync::LayoutSync;
 use crate::namesrv_link::other_masters::OtherMasters;
 use crate::namesrv_link::routes::TopicRoutes;
 use crate::pop::order::OrderedQueues;
@@ -483,6 +484,18 @@ impl Parts {
                 store: self.store.clone(),
                 stats: self.stats.clone(),
             }))
+        })
+    }
+
+    /// Keeps the queue layouts of topics.
+    pub(crate) fn layout_sync(&self) -> &Arc<LayoutSync> {
+        self.routes.layout_sync.get_or_init(|| {
+            Arc::new(LayoutSync::new(
+                self.identity.clone(),
+                self.config.clone(),
+                self.topics.clone(),
+                self.link.clone(),
+            ))
         })
     }
 

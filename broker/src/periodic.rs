@@ -61,6 +61,8 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
             store.correct_store_host(host);
         }
     });
+    let (layout_sync, token) = (parts.layout_sync().clone(), stop.clone());
+    workers.spawn(async move { _ = token.run_until_cancelled(layout_sync.run()).await });
     let (puller, token) = (parts.puller.clone(), stop.clone());
     workers.spawn(async move { puller.serve_waiting(token).await });
     let (popper, token) = (parts.popper.clone(), stop.clone());

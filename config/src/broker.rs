@@ -210,7 +210,7 @@ pub struct BrokerConfig {
     "reviveQueueNum" revive_queue_num: i32 = 8, static,
         "Number of queues of the revive topic, which holds pop checkpoints.";
     "reviveInterval" revive_interval: i64 = 1000, dynamic,
-        "Interval of scans for unacknowledged popped messages, in ms.";
+        "Unacknowledged popped messages are looked for four times in this interval, in ms.";
     "reviveMaxSlow" revive_max_slow: i64 = 3, inert,
         "Empty rounds after which revival pauses for longer; revival here costs nothing when idle.";
     "reviveScanTime" revive_scan_time: i64 = 10000, inert,

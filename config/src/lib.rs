@@ -29,6 +29,7 @@ pub mod load;
 pub mod memory;
 mod message_store;
 mod message_store_paths;
+mod namespaces;
 mod namesrv;
 mod netty_client;
 mod netty_server;
@@ -59,6 +60,7 @@ pub use live::Live;
 pub use live_file::LiveFile;
 pub use load::{LoadError, Warning};
 pub use message_store::{MessageStoreConfig, PAGE_BYTES};
+pub use namespaces::NamespaceConfig;
 pub use namesrv::NamesrvConfig;
 pub use netty_client::NettyClientConfig;
 pub use netty_server::NettyServerConfig;
@@ -86,6 +88,7 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         QuotaConfig::keys(),
         ConsoleConfig::keys(),
         ReplicaGroupConfig::keys(),
+        NamespaceConfig::keys(),
         TlsConfig::keys(),
     ];
     tables.into_iter().flatten()

@@ -69,7 +69,7 @@ pub struct ProxyConfig {
     "maxInvisibleTimeMills" max_invisible_time_mills: i64 = 43_200_000, static,
         "Longest invisible time, in ms.";
     "invisibleTimeMillisWhenClear" invisible_time_millis_when_clear: i64 = 1000, static,
-        "Delay before undelivered messages are visible again, in ms.";
+        "Time within which the messages of an unsent response or a departed client are visible again, in ms.";
     "enableProxyAutoRenew" enable_proxy_auto_renew: bool = true, static,
         "Renews the invisible time of the messages that a push consumer is processing.";
     "renewMaxTimeMillis" renew_max_time_millis: i64 = 10_800_000, static,

@@ -104,7 +104,7 @@ fn is_control(char: char) -> bool {
 fn is_protection(key: &str) -> bool {
     let known =
         [AuthConfig::key(key), ProtectionConfig::key(key), ConsoleConfig::key(key), ReplicaGroupConfig::key(key)];
-    matches!(key, "aclEnable" | "useTLS")
+    matches!(key, "aclEnable" | "useTLS" | "enableResourceNamespace")
         || key.starts_with("tls.")
         || known.into_iter().flatten().any(|key| key.effect == Effect::Static)
 }

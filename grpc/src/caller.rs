@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderMap;
-use remoting::Language;
+use remoting::server::http2::Health;
+use remoting::{Command, Language, RequestCode};
 use tokio::time::Instant;
 
 use crate::proto::Code;
@@ -36,6 +37,10 @@ pub struct Caller {
     /// The value of each [`Key`], separated by line breaks, which HTTP allows in no value. The headers themselves
     /// would keep the connection's read buffer alive.
     metadata: Arc<str>,
+    /// Tells whether the connection has failed. Only a receive has it.
+    pub(crate) connection: Option<Health>,
+    /// The namespace of the call's topics and groups; `None` if it has none, or if namespaces are ignored.
+    pub(crate) namespace: Option<Arc<str>>,
 }
 
 /// The headers that a caller keeps.
@@ -46,6 +51,7 @@ enum Key {
     Language,
     DateTime,
     Authorization,
+    Namespace,
 }
 
 /// The signature of a call, which is not verified yet.
@@ -67,7 +73,7 @@ impl Caller {
 
     /// The sender of a call that begins now. A malformed timeout is none.
     pub(crate) fn of_request(rpc: Rpc, peer: Peer, headers: &HeaderMap) -> Caller {
-        let (mut values, mut timeout) = ([""; 5], "");
+        let (mut values, mut timeout) = ([""; 6], "");
         // One pass costs less than a hash for each name.
         for (name, value) in headers {
             let slot = match name.as_str() {
@@ -76,6 +82,7 @@ impl Caller {
                 "x-mq-language" => &mut values[Key::Language as usize],
                 "x-mq-date-time" => &mut values[Key::DateTime as usize],
                 "authorization" => &mut values[Key::Authorization as usize],
+                "x-mq-namespace" => &mut values[Key::Namespace as usize],
                 "grpc-timeout" => &mut timeout,
                 _ => continue,
             };
@@ -83,7 +90,7 @@ impl Caller {
         }
         let started = Instant::now();
         let deadline = parse_timeout(timeout).and_then(|timeout| started.checked_add(timeout));
-        Caller { rpc, peer, deadline, started, metadata: values.join("\n").into() }
+        Caller { rpc, peer, deadline, started, metadata: values.join("\n").into(), connection: None, namespace: None }
     }
 
     /// Returns the bytes that this keeps on the heap.
@@ -109,6 +116,16 @@ impl Caller {
     /// The version of the SDK, such as `5.0.3`; empty if unknown.
     pub fn client_version(&self) -> &str {
         self.text(Key::ClientVersion)
+    }
+
+    /// The namespace that the metadata names; empty if there is none.
+    pub(crate) fn namespace_header(&self) -> &str {
+        self.text(Key::Namespace)
+    }
+
+    /// Whether the service sends a request for itself. It reads a half message, which a producer may not.
+    pub fn is_request_of_service(&self, request: &Command) -> bool {
+        self.rpc == Rpc::EndTransaction && request.code == RequestCode::VIEW_MESSAGE_BY_ID.0
     }
 
     /// The language of the SDK.

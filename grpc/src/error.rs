@@ -29,6 +29,7 @@ impl Error {
             ResponseCode::SYSTEM_BUSY | ResponseCode::FLOW_CONTROL | ResponseCode::POLLING_FULL => {
                 Code::TooManyRequests
             }
+            ResponseCode::SERVICE_NOT_AVAILABLE if remark.starts_with("[QUOTA]") => Code::TooManyRequests,
             ResponseCode::SUBSCRIPTION_PARSE_FAILED => Code::IllegalFilterExpression,
             ResponseCode::MESSAGE_ILLEGAL | ResponseCode::INVALID_PARAMETER | ResponseCode::ILLEGAL_OPERATION => {
                 Code::BadRequest

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use auth::Level;
+use auth::{Level, Refusal};
 use config::ProxyConfig;
-use grpc::backend::{Access, Backend, Broker, Pending, TopicRoute};
+use grpc::backend::{Access, Backend, Broker, Pending, ShardedRoute, TopicRoute};
 use grpc::proto::Code;
 use grpc::remote::Remote;
 use grpc::{Caller, Error};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 
-use crate::users::{Users, owner_of, rejected};
+use crate::users::{Client, Users, owner_of};
 
 /// See the module documentation.
 pub(crate) struct CheckedBackend {
@@ -28,20 +28,24 @@ impl CheckedBackend {
 
     async fn check(&self, caller: &Caller, access: Access<'_>, level: Level) -> Result<(), Error> {
         let credentials = caller.credentials();
-        let snapshot = self.users.find(credentials.user).await?;
+        let client =
+            Client { user: credentials.user, address: caller.peer.socket.ip(), code: caller.rpc.request_code() };
+        let snapshot = self.users.find(client).await?;
         let account = snapshot
             .authenticate_text(credentials.user, credentials.signature, credentials.content)
-            .map_err(rejected)?;
+            .map_err(|refusal| client.deny(&refusal))?;
         // A telemetry stream is signed once, when it begins.
         let started = SystemTime::now() - caller.started.elapsed();
         if self.max_signature_age.is_some_and(|max_age| !auth::is_recent(credentials.content, started, max_age)) {
+            client.deny(&Refusal::WrongSignature);
             return Err(Error::new(Code::Unauthorized, "x-mq-date-time is too far from the server's clock"));
         }
         if level == Level::Login {
             return Ok(());
         }
         let needs = access.needs.iter().copied();
-        account.authorize_with_owners(caller.peer.socket.ip(), needs, |topic| owner_of(topic, None)).map_err(rejected)
+        let authorized = account.authorize_with_owners(client.address, needs, |topic| owner_of(topic, None));
+        authorized.map_err(|refusal| client.deny(&refusal))
     }
 }
 
@@ -57,6 +61,10 @@ impl Backend for CheckedBackend {
         self.remote.route(topic)
     }
 
+    fn sharded_route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<ShardedRoute>> {
+        self.remote.sharded_route(topic)
+    }
+
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {
         self.remote.group(group, topic)
     }
@@ -67,5 +75,9 @@ impl Backend for CheckedBackend {
 
     fn local(&self) -> Option<Arc<dyn Broker>> {
         None
+    }
+
+    fn is_ready(&self) -> bool {
+        self.remote.is_ready()
     }
 }

@@ -25,9 +25,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Level;
 use config::ProxySetup;
-use grpc::Service;
 use grpc::remote::{Options, Remote};
+use grpc::{Rpc, Service};
 use program::metrics::Export;
 use remoting::client::ClientOptions;
 use remoting::server::{Router, Server, ServerOptions};
@@ -40,6 +41,9 @@ use inputs::Inputs;
 pub use inputs::{StartError, check};
 use metrics::Exporter;
 use users::Users;
+
+/// How often the cached list of brokers is read, which refreshes it when it is due.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A proxy that serves clients.
 pub struct Running {
@@ -83,9 +87,15 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
         broker_client: ClientOptions { sign: inputs.signer.map(users::sign_with), ..client() },
         needs_grpc_ports: false,
     };
-    let remote = Remote::new(config.clone(), options);
+    let checks = inputs.checks.clone();
+    let is_authorized = move |rpc: Rpc| checks.of_method(rpc.full_name()) == Level::Permissions;
+    let remote = match config.enable_acl_rpc_hook_for_cluster_mode {
+        true => Remote::on_behalf_of_clients(config.clone(), options, is_authorized),
+        false => Remote::new(config.clone(), options),
+    };
     let users = Arc::new(Users::new(&config, inputs.checks, remote.clone()));
-    let service = Service::new(config.clone(), Arc::new(CheckedBackend::new(&config, remote.clone(), users.clone())));
+    let backend = Arc::new(CheckedBackend::new(&config, remote.clone(), users.clone()));
+    let service = Service::with_namespaces(config.clone(), &setup.namespaces, backend);
     let gateway = Gateway::new(config.clone(), remote.clone(), users, stop.clone());
 
     let (mut grpc_router, mut remoting_router) = (Router::new(), gateway.router());
@@ -104,8 +114,7 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
     let remoting =
         bind(remoting_key, ServerOptions { listen: remoting_listen, ..ServerOptions::default() }, remoting_router)?;
     if let Some(export) = Export::open(&metrics::settings(&config))? {
-        let exporter = Exporter::new(config.clone(), service.clone(), gateway);
-        tasks.spawn(stop.clone().run_until_cancelled_owned(exporter.watch(remote)));
+        let exporter = Exporter::new(config.clone(), service.clone(), gateway, remote.clone());
         tasks.spawn(export.start(exporter, stop.clone()));
     }
 
@@ -113,10 +122,19 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
     let Running { stop, tasks, .. } = &running;
     tracing::info!(grpc = %running.grpc, remoting = %running.remoting, "the proxy is listening");
     tasks.spawn(stop.clone().run_until_cancelled_owned(lookup));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(watch_brokers(remote)));
     tasks.spawn(inputs.tls.watch(stop.clone()));
     tasks.spawn(service.run(stop.clone()));
     tasks.spawn(grpc.run(stop.clone()));
     tasks.spawn(remoting.run(stop.clone()));
     tasks.close();
     Ok(running)
+}
+
+/// Keeps the list of brokers current while no client needs it. Readiness depends on it, and a change refreshes routes.
+async fn watch_brokers(remote: Remote) {
+    loop {
+        let _ = remote.cluster().await;
+        tokio::time::sleep(WATCH_INTERVAL).await;
+    }
 }

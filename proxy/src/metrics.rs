@@ -2,17 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use config::ProxyConfig;
+use grpc::backend::Backend;
 use grpc::remote::Remote;
 use grpc::{Rpc, Service};
 use program::metrics::{Exported, Metric, Output, PROCESS, Settings, gauge, histogram};
 
 use crate::gateway::Gateway;
-
-const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 
 static METRICS: &[Metric<Arc<Exporter>>] = &[
     gauge("rocketmq_proxy_up", &[], "1 while the proxy runs.", |_, series| series.add(&[], 1)),
@@ -64,23 +61,17 @@ pub(crate) struct Exporter {
     config: Arc<ProxyConfig>,
     service: Arc<Service>,
     gateway: Arc<Gateway>,
-    knows_brokers: Arc<AtomicBool>,
+    remote: Remote,
 }
 
 impl Exporter {
-    pub(crate) fn new(config: Arc<ProxyConfig>, service: Arc<Service>, gateway: Arc<Gateway>) -> Exporter {
-        Exporter { config, service, gateway, knows_brokers: Arc::default() }
-    }
-
-    /// Makes the proxy ready once a name server lists a broker.
-    pub(crate) fn watch(&self, remote: Remote) -> impl Future<Output = ()> + use<> {
-        let knows_brokers = self.knows_brokers.clone();
-        async move {
-            while remote.cluster().await.is_err() {
-                tokio::time::sleep(READINESS_INTERVAL).await;
-            }
-            knows_brokers.store(true, Ordering::Relaxed);
-        }
+    pub(crate) fn new(
+        config: Arc<ProxyConfig>,
+        service: Arc<Service>,
+        gateway: Arc<Gateway>,
+        remote: Remote,
+    ) -> Exporter {
+        Exporter { config, service, gateway, remote }
     }
 }
 
@@ -92,7 +83,7 @@ impl Exported for Exporter {
     }
 
     fn why_not_ready(&self) -> Vec<&'static str> {
-        if self.knows_brokers.load(Ordering::Relaxed) { Vec::new() } else { vec!["no name server has listed a broker"] }
+        if self.remote.is_ready() { Vec::new() } else { vec!["no name server has listed a broker"] }
     }
 
     fn collect(self: Arc<Self>, out: &mut Output<'_>) -> fmt::Result {

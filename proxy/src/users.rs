@@ -1,9 +1,11 @@
 //! The users of the proxy's clients, which are fetched from a broker with their ACLs and cached.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{ACCESS_KEY, Checks, Refusal, SIGNATURE, Signed, Signer, Snapshot, TopicOwner};
+use broker::authorization::audit_rejection;
 use broker::names;
 use config::ProxyConfig;
 use grpc::Error;
@@ -24,15 +26,24 @@ impl Users {
         let seconds = |value: i32| Duration::from_secs(value.try_into().unwrap_or(0));
         let cache =
             Cache::new(config.user_cache_max_num.try_into().unwrap_or(1), seconds(config.user_cache_refresh_seconds));
-        Users { checks, remote, cache: cache.with_max_age(seconds(config.user_cache_expired_seconds)) }
+        Users {
+            checks,
+            remote,
+            cache: cache.without_stale_values().with_max_age(seconds(config.user_cache_expired_seconds)),
+        }
     }
 
-    /// Returns a snapshot that has only this user.
-    pub(crate) async fn find(&self, name: &str) -> Result<Arc<Snapshot>, Error> {
+    /// Returns a snapshot that has only the client's user.
+    pub(crate) async fn find(&self, client: Client<'_>) -> Result<Arc<Snapshot>, Error> {
+        let name = client.user;
         if name.is_empty() {
-            return Err(rejected(Refusal::NoUser));
+            return Err(client.deny(&Refusal::NoUser));
         }
-        self.cache.get(name, || load(self.remote.clone(), name.to_owned())).await
+        let found = self.cache.get(name, || load(self.remote.clone(), name.to_owned())).await;
+        found.map_err(|error| match error.code {
+            Code::Unauthorized => client.deny(&Refusal::UnknownUser(name.to_owned())),
+            _ => error,
+        })
     }
 }
 
@@ -51,16 +62,27 @@ async fn load(remote: Remote, name: String) -> Result<Arc<Snapshot>, LoadError> 
     };
     let user = remote.ask(None, Command::request(RequestCode::AUTH_GET_USER).field("username", &name), body).await?;
     if user.is_empty() {
-        return Err(LoadError::Absent(rejected(Refusal::UnknownUser(name))));
+        return Err(LoadError::Absent(Error::new(Code::Unauthorized, name)));
     }
     let request = Command::request(RequestCode::AUTH_GET_ACL).field("subject", format!("User:{name}"));
     let acl = remote.ask(None, request, body).await?;
     Snapshot::of_user(&user, &acl).map(Arc::new).map_err(failed)
 }
 
-/// SDKs get one code for failures of authentication and of authorization.
-pub(crate) fn rejected(refusal: Refusal) -> Error {
-    Error::new(Code::Unauthorized, refusal.to_string())
+/// Who claims to send a request, and from where.
+#[derive(Clone, Copy)]
+pub(crate) struct Client<'a> {
+    pub(crate) user: &'a str,
+    pub(crate) address: IpAddr,
+    pub(crate) code: RequestCode,
+}
+
+impl Client<'_> {
+    /// Writes the audit log. SDKs get one code for failures of authentication and of authorization.
+    pub(crate) fn deny(self, refusal: &Refusal) -> Error {
+        audit_rejection(self.user, self.address, self.code, refusal);
+        Error::new(Code::Unauthorized, refusal.to_string())
+    }
 }
 
 /// Whose messages a topic holds, as far as its name tells. The name `%RETRY%group_topic` is ambiguous, so it is

@@ -15,8 +15,10 @@ pub mod histogram;
 mod introduction;
 mod json;
 mod long_poll;
+mod origin;
 pub mod reply;
 pub mod server;
+pub mod sharding;
 pub mod tls;
 pub mod wire;
 
@@ -27,5 +29,6 @@ pub use header::{FieldSink, Header, WriteHeader};
 pub use histogram::{Buckets, Histogram};
 pub use introduction::Introduction;
 pub use long_poll::LongPoll;
+pub use origin::Origin;
 pub use reply::Reply;
 pub use wire::{Language, Request, SerializeType, UnknownSerializeType, VERSION};

@@ -109,6 +109,9 @@ fn every_request_code_is_javas() {
     javas.insert("GET_COMPACTED_LOG".to_owned(), 900_003);
     javas.insert("GET_REPLICA_STATE".to_owned(), 900_004);
     javas.insert("RESTORE_LITE_SUBSCRIPTION".to_owned(), 900_005);
+    javas.insert("GET_QUEUE_LAYOUT".to_owned(), 900_006);
+    javas.insert("SYNC_GROUP_CREATION_TIME".to_owned(), 900_007);
+    javas.insert("CANCEL_LONG_POLL".to_owned(), 900_008);
     assert_eq!(ours, javas);
 }
 

@@ -28,7 +28,8 @@ pub(crate) fn recent_denials() -> Vec<Denial> {
     denials.collect()
 }
 
-pub(super) fn rejection(user: &str, address: IpAddr, code: RequestCode, refusal: &Refusal) {
+/// Logs that a request was denied.
+pub fn rejection(user: &str, address: IpAddr, code: RequestCode, refusal: &Refusal) {
     let refusal = refusal.to_string();
     let short = |text: &str| text[..text.floor_char_boundary(MAX_RECENT_BYTES)].to_owned();
     DENIALS.add((short(user), address, code, short(&refusal)));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use auth::{Account, Action, Level, Need, ResourceKind, Snapshot};
-use remoting::{RequestCode, ResponseCode};
+use remoting::{Origin, Request, RequestCode, ResponseCode};
 
 use super::{Rejection, audit};
 use crate::message::refusal::Refusal;
@@ -78,6 +78,17 @@ impl Principal {
     /// A caller that may do everything, such as the broker itself.
     pub fn unchecked() -> Principal {
         Principal { address: Ipv4Addr::UNSPECIFIED.into(), code: RequestCode(0), login: Login::Unchecked }
+    }
+
+    /// The client for which a super user has forwarded a request; otherwise this principal.
+    #[inline]
+    pub(crate) fn or_origin(self, request: &Request<'_>) -> Principal {
+        let Login::Authenticated { users, account, level } = &self.login else { return self };
+        let Some(Origin { user, address, .. }) = account.is_super().then(|| Origin::of(request)).flatten() else {
+            return self;
+        };
+        let Some(user) = user else { return Principal { address, ..self } };
+        users.authenticate_at(*level, &user, address, self.code, |current| current.enabled_account(&user))
     }
 
     /// Checks that the sender may still consume a topic in a group. A rejection goes to the audit log.

@@ -2,10 +2,9 @@
 
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use config::ProxyConfig;
-use grpc::backend::{Access, Backend, Broker, Pending, TopicRoute};
+use grpc::backend::{Access, Backend, Broker, Pending, ShardedRoute, TopicRoute};
 use grpc::proto::Code;
 use grpc::{Caller, Error};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -43,7 +42,6 @@ impl BrokerBackend {
             sender: parts.sender.clone(),
             popper: parts.popper.clone(),
             has_light_queues: parts.store_config.load().enable_lmq,
-            return_delay: Duration::from_millis(config.invisible_time_millis_when_clear.try_into().unwrap_or(0)),
         });
         BrokerBackend {
             routes: Arc::new(Routes::new(parts, master.clone(), others.clone())),
@@ -65,13 +63,20 @@ impl BrokerBackend {
 
 impl Backend for BrokerBackend {
     fn authorize<'a>(&'a self, caller: &'a Caller, access: Access<'a>) -> Pending<'a, ()> {
-        Box::pin(ready(self.guard.check(caller, access)))
+        Box::pin(ready(self.guard.check(caller, access.needs)))
     }
 
     fn route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<TopicRoute>> {
         match self.routes.cached(topic) {
             Some(route) => Box::pin(ready(Ok(route))),
             None => Box::pin(self.routes.find(topic)),
+        }
+    }
+
+    fn sharded_route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<ShardedRoute>> {
+        match self.routes.cached_sharded(topic) {
+            Some(route) => Box::pin(ready(Ok(route))),
+            None => Box::pin(self.routes.find_sharded(topic)),
         }
     }
 

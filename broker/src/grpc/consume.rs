@@ -13,6 +13,7 @@ use store::record::RecordView;
 
 use super::guard::{consume_needs, unauthorized};
 use super::local::LocalBroker;
+use crate::authorization::Traffic;
 use crate::pop::{self, AckError, AutoRenew, Handle, InitialPosition, PopMode, PopRequest, Received, RenewalId};
 
 /// How long an empty result that has come early is held back at most.
@@ -26,12 +27,14 @@ impl LocalBroker {
             ReceiveMode::Ordered { attempt_id } => PopMode::Ordered { attempt_id },
             ReceiveMode::Lite { .. } => {
                 let connection = Arc::new(self.clone());
-                return Box::pin(remote::pop::receive(connection, &self.name, caller, request, self.return_delay))
-                    .await;
+                return Box::pin(remote::pop::receive(connection, &self.name, caller, request, Duration::ZERO)).await;
             }
         };
         let principal = self.guard.principal(caller);
         self.guard.check_consume(&principal, group, topic)?;
+        if self.guard.has_quotas() {
+            Box::pin(self.guard.count(caller, &principal, Traffic::Receive { topic })).await?;
+        }
         let pop = PopRequest {
             group,
             topic,

@@ -1,8 +1,10 @@
 //! Requests for other brokers.
 //!
 //! A gRPC signature is worthless over remoting, so a forwarded request is signed with the broker's inner credentials,
-//! which are those of a super user. That happens only if this broker has authenticated and authorized the caller.
-//! Other requests are forwarded unsigned, and a broker that checks its clients rejects them.
+//! which are those of a super user, and names its client. That happens only if this broker has authenticated and
+//! authorized the caller. Other requests are forwarded unsigned, and a broker that checks its clients rejects them.
+//!
+//! The other broker checks the client again. The checks here are for Java's brokers and earlier releases, which do not.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,18 +36,21 @@ pub(super) struct OtherBrokers {
 
 impl OtherBrokers {
     pub(super) fn new(parts: &Parts, config: &Arc<ProxyConfig>, guard: Arc<Guard>) -> OtherBrokers {
-        let remote = |broker_client| {
+        let options = |broker_client| {
             let link = parts.link.clone();
-            let options = Options {
+            Options {
                 name_servers: Box::new(move || link.servers.addresses()),
                 name_server_client: parts.identity.client_options(),
                 broker_client,
                 needs_grpc_ports: true,
-            };
-            Remote::new(config.clone(), options)
+            }
         };
-        let options = || parts.identity.options_for_brokers();
-        OtherBrokers { guard, signed: remote(options()), unsigned: remote(ClientOptions { sign: None, ..options() }) }
+        let client = || parts.identity.options_for_brokers();
+        OtherBrokers {
+            guard,
+            signed: Remote::on_behalf_of_clients(config.clone(), options(client()), |_| true),
+            unsigned: Remote::new(config.clone(), options(ClientOptions { sign: None, ..client() })),
+        }
     }
 
     /// The settings of a group on a broker of `topic`. The lookup may create the group there.
@@ -96,7 +101,12 @@ impl<T: ?Sized + Connection> Forwarding<T> {
         let offset = request.get(field).unwrap_or_default();
         let view = Command::request(RequestCode::VIEW_MESSAGE_BY_ID).field("offset", offset);
         let response = self.signed.call(caller, view, timeout).await?;
-        self.guard.check_record(&principal, RecordView::parse(&response.body).ok(), action)
+        self.guard.check_record(
+            &principal,
+            RecordView::parse(&response.body).ok(),
+            request.get("group").unwrap_or_default(),
+            action,
+        )
     }
 }
 
@@ -104,13 +114,7 @@ impl<T: ?Sized + Connection> Connection for Forwarding<T> {
     fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
         Box::pin(async move {
             self.check_message(caller, &request, timeout).await?;
-            let is_pull = request.code == RequestCode::PULL_MESSAGE.0;
-            let names = ["consumerGroup", "topic"].map(|name| request.get(name).filter(|_| is_pull).map(str::to_owned));
-            let response = self.for_caller(caller).call(caller, request, timeout).await?;
-            if let [Some(group), Some(topic)] = names {
-                self.guard.check_consume(&self.guard.principal(caller), &group, &topic)?;
-            }
-            Ok(response)
+            self.for_caller(caller).call(caller, request, timeout).await
         })
     }
 }
@@ -129,20 +133,8 @@ impl Broker for Forwarding<dyn Broker> {
 
     fn receive<'a>(&'a self, caller: &'a Caller, request: &'a Receive<'a>) -> Pending<'a, Vec<Delivery>> {
         Box::pin(async move {
-            let (broker, principal) = (self.for_caller(caller), self.guard.principal(caller));
-            self.guard.check_consume(&principal, request.group, request.topic)?;
-            let deliveries = broker.receive(caller, request).await?;
-            // The other broker knows nothing of a revocation during the long poll.
-            let Err(error) = self.guard.check_consume(&principal, request.group, request.topic) else {
-                return Ok(deliveries);
-            };
-            for Delivery { handle, record, .. } in &deliveries {
-                let lite_topic = RecordView::parse(record).ok().and_then(|view| view.properties().get("__LITE_TOPIC"));
-                let lease = Lease { group: request.group, topic: request.topic, lite_topic, handle };
-                // After a failure the message is visible again when its invisible time is over.
-                let _ = broker.change_visibility(caller, lease, Duration::ZERO, Redelivery::Suspended).await;
-            }
-            Err(error)
+            self.guard.check_consume(&self.guard.principal(caller), request.group, request.topic)?;
+            self.for_caller(caller).receive(caller, request).await
         })
     }
 

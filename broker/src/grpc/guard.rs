@@ -5,10 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use auth::{Action, Level, Need, Refusal, ResourceKind};
 use config::ProxyConfig;
-use grpc::backend::{self, Access, Lease};
+use grpc::backend::Lease;
 use grpc::{Caller, Credentials, Error, Rpc};
 use remoting::header::SendRequest;
 use store::record::RecordView;
+use tokio::time::Instant;
 
 use crate::authorization::{Authorizer, Operation, Principal, Rejection, Scope, Traffic, is_shared_retry_topic};
 use crate::handlers::light_queues;
@@ -18,6 +19,9 @@ use crate::parts::Parts;
 use crate::quotas::Quotas;
 use crate::tables::topics::TopicTable;
 use crate::users::Users;
+
+/// A delayed rejection leaves this long before the deadline of its call.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 
 /// Authenticates and authorizes calls, and counts them against the quotas.
 pub(super) struct Guard {
@@ -70,17 +74,30 @@ impl Guard {
     }
 
     /// See [`Backend::authorize`](grpc::backend::Backend::authorize).
-    pub(super) fn check(&self, caller: &Caller, access: Access<'_>) -> Result<(), Error> {
-        if !self.users.checks.are_on() && !self.quotas.are_on() {
+    pub(super) fn check(&self, caller: &Caller, needs: &[Need<'_>]) -> Result<(), Error> {
+        if !self.users.checks.are_on() {
             return Ok(());
         }
-        let principal = self.principal(caller);
-        principal.require(access.needs.iter().copied())?;
-        let traffic = access.traffic.map(|traffic| match traffic {
-            backend::Traffic::Send { topic, bytes } => Traffic::Send { topic, bytes },
-            backend::Traffic::Receive { topic } => Traffic::Receive { topic },
-        });
-        Ok(self.authorizer.check(&principal, &Operation::new(Scope::Resources(&[]), traffic))?)
+        Ok(self.principal(caller).require(needs.iter().copied())?)
+    }
+
+    pub(super) fn has_quotas(&self) -> bool {
+        self.quotas.are_on()
+    }
+
+    /// Counts a call that this broker carries out. A rejection is delayed until a retry would pass.
+    pub(super) async fn count(
+        &self,
+        caller: &Caller,
+        principal: &Principal,
+        traffic: Traffic<'_>,
+    ) -> Result<(), Error> {
+        let counted = self.authorizer.check(principal, &Operation::new(Scope::Resources(&[]), Some(traffic)));
+        if let Err(Rejection::Throttled(exceeded)) = &counted {
+            let remaining = caller.deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
+            tokio::time::sleep(exceeded.rejection_delay().min(remaining.saturating_sub(DEADLINE_MARGIN))).await;
+        }
+        Ok(counted?)
     }
 
     /// Checks the light queues that the properties of a send name.
@@ -115,6 +132,7 @@ impl Guard {
         &self,
         principal: &Principal,
         record: Option<RecordView<'_>>,
+        group: &str,
         actions: &[Action],
     ) -> Result<(), Error> {
         let need = |name| Need { kind: ResourceKind::Topic, name, actions };
@@ -122,7 +140,8 @@ impl Guard {
         // The offset may lie inside a body that imitates a record, so every topic that it names counts.
         let real_topic = record.properties().get(Known::RealTopic.name());
         let topic = Some(record.topic()).filter(|topic| real_topic.is_none() || !names::is_internal_topic(topic));
-        Ok(principal.require([topic, real_topic].into_iter().flatten().map(Some).map(need))?)
+        let topics = [topic, real_topic].into_iter().flatten().map(|topic| self.origin_if_unknown(topic, group));
+        Ok(principal.require(topics.map(Some).map(need))?)
     }
 
     /// Checks the topic that a receipt handle names: the name of a retry topic may belong to another group.
@@ -131,7 +150,15 @@ impl Guard {
             return Ok(());
         }
         let topic = lease.handle.real_topic(lease.topic, lease.group);
-        Ok(self.principal(caller).require(consume_needs(lease.group, Some(&topic)))?)
+        let topic = self.origin_if_unknown(&topic, lease.group);
+        Ok(self.principal(caller).require(consume_needs(lease.group, Some(topic)))?)
+    }
+
+    /// Only a broker that has a pop retry topic knows its owner. Elsewhere its name stands for the topic that `group`
+    /// has subscribed to.
+    fn origin_if_unknown<'a>(&self, topic: &'a str, group: &str) -> &'a str {
+        let origin = || topic.strip_prefix(names::RETRY_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+']);
+        origin().filter(|_| !self.topics.contains(topic)).unwrap_or(topic)
     }
 }
 

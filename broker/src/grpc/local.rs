@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use grpc::backend::{Broker, Connection, Delivery, Inbox, Lease, Pending, ReceiptHandle, Receive, Redelivery, Sent};
 use grpc::proto::Code;
-use grpc::{Caller, Error, Peer, Rpc};
+use grpc::{Caller, Error, Peer};
 use parking_lot::Mutex;
 use remoting::header::SendRequest;
 use remoting::server::CallError;
 use remoting::server::in_process::{Addresses, Callback, InProcessConnection, InProcessServer};
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, ResponseCode};
 
 use super::guard::{Guard, unauthorized};
-use crate::authorization::Principal;
+use crate::authorization::{Principal, Traffic};
 use crate::pop::Popper;
 use crate::send::{self, Sender};
 
@@ -28,13 +28,17 @@ pub(super) struct LocalBroker {
     pub(super) popper: Arc<Popper>,
     /// `enableLmq`.
     pub(super) has_light_queues: bool,
-    /// The invisible time of lite messages whose receive was cancelled.
-    pub(super) return_delay: Duration,
 }
 
 impl LocalBroker {
     /// The transport calls the router's hook after it, which dispatches the message and updates the statistics.
     pub(super) async fn store(&self, caller: &Caller, header: &SendRequest<'_>, body: &[u8]) -> Result<Sent, Error> {
+        if self.guard.has_quotas() {
+            let bytes = body.len() + header.properties.map_or(0, |properties| properties.to_cow().len());
+            let traffic = Traffic::Send { topic: &header.topic, bytes };
+            // Boxed, so that the futures of other sends stay small.
+            Box::pin(self.guard.count(caller, &self.guard.principal(caller), traffic)).await?;
+        }
         if self.has_light_queues {
             self.guard.check_light_queues(caller, header, body)?;
         }
@@ -144,8 +148,7 @@ async fn call(
     request: Command,
     timeout: Duration,
 ) -> Result<Command, Error> {
-    // The service reads the half message for itself, and a producer has no permission to read.
-    let is_own = caller.rpc == Rpc::EndTransaction && request.code == RequestCode::VIEW_MESSAGE_BY_ID.0;
+    let is_own = caller.is_request_of_service(&request);
     let principal = Arc::new(if is_own { Principal::unchecked() } else { guard.principal(caller) });
     let response = connection.call(request, principal.clone(), timeout).await.map_err(|error| match error {
         CallError::Closed => Error::new(Code::InternalServerError, error.to_string()),
@@ -156,9 +159,7 @@ async fn call(
         principal.authorize([]).map_err(unauthorized)?;
     }
     match Code::try_from(response.code) {
-        Ok(code @ (Code::Unauthorized | Code::TooManyRequests)) => {
-            Err(Error::new(code, response.remark.unwrap_or_default()))
-        }
+        Ok(Code::Unauthorized) => Err(Error::new(Code::Unauthorized, response.remark.unwrap_or_default())),
         _ => Ok(response),
     }
 }

@@ -20,7 +20,7 @@ mod routes;
 
 use std::sync::Arc;
 
-use config::ProxyConfig;
+use config::{NamespaceConfig, ProxyConfig};
 use grpc::{Error, Service};
 use remoting::server::in_process::InProcessServer;
 
@@ -28,10 +28,15 @@ use crate::message::refusal::Refusal;
 use crate::parts::Parts;
 
 /// Creates the service. `server` handles its remoting requests.
-pub(crate) fn service(parts: &Parts, config: ProxyConfig, server: Arc<InProcessServer>) -> Arc<Service> {
+pub(crate) fn service(
+    parts: &Parts,
+    config: ProxyConfig,
+    namespaces: &NamespaceConfig,
+    server: Arc<InProcessServer>,
+) -> Arc<Service> {
     let config = Arc::new(config);
     let backend = backend::BrokerBackend::new(parts, &config, server);
-    Service::new(config, Arc::new(backend))
+    Service::with_namespaces(config, namespaces, Arc::new(backend))
 }
 
 impl From<Refusal> for Error {

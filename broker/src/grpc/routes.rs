@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Live};
 use grpc::Error;
-use grpc::backend::{Backend, BrokerRoute, TopicRoute, TopicType};
+use grpc::backend::{Backend, BrokerRoute, ShardedRoute, TopicRoute, TopicType};
 use grpc::proto::Code;
 use parking_lot::RwLock;
 use remoting::ResponseCode;
 use remoting::body::route::TopicRouteData;
+use remoting::sharding::QueueLayout;
 use store::lmq::is_lmq;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use super::forwarding::OtherBrokers;
 use super::replica_group::Master;
 use crate::identity::Identity;
 use crate::namesrv_link::NamesrvLink;
+use crate::namesrv_link::layout_sync::{Announce, LayoutSync};
 use crate::parts::Parts;
 use crate::tables::topics::{PERM_INHERIT, PERM_WRITE, Topic, TopicTable};
 
@@ -30,7 +32,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_STALENESS: Duration = Duration::from_secs(10);
 /// The longest such wait.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
-/// The same for the first lookup of a topic with ordered messages, whose queue depends on the list of all queues.
+/// The same for the first lookup of a topic with ordered messages, which no other broker can take.
 const ORDERED_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The routes of all topics.
@@ -41,6 +43,7 @@ pub(super) struct Routes {
     link: Arc<NamesrvLink>,
     master: Arc<Master>,
     others: Arc<OtherBrokers>,
+    layouts: Arc<LayoutSync>,
     /// Only for topics that this broker has.
     entries: RwLock<HashMap<Box<str>, Entry>>,
 }
@@ -57,10 +60,14 @@ struct Entry {
 struct Registered {
     brokers: Vec<BrokerRoute>,
     order_conf: Option<String>,
+    /// The state of this broker when they were asked.
+    version: Option<Version>,
 }
 
 struct Merged {
     route: Arc<TopicRoute>,
+    /// `None` until an ordered message needs it.
+    sharded: Option<Arc<ShardedRoute>>,
     version: Version,
     expires: Instant,
 }
@@ -95,15 +102,58 @@ impl Routes {
             link: parts.link.clone(),
             master,
             others,
+            layouts: parts.layout_sync().clone(),
             entries: RwLock::default(),
         }
     }
 
     /// The route of one of this broker's topics, if it is current.
     pub(super) fn cached(&self, topic: &str) -> Option<Arc<TopicRoute>> {
+        self.current(topic, |merged| Some(merged.route.clone()))
+    }
+
+    /// As [`Routes::cached`], for ordered messages.
+    pub(super) fn cached_sharded(&self, topic: &str) -> Option<Arc<ShardedRoute>> {
+        self.current(topic, |merged| merged.sharded.clone())
+    }
+
+    fn current<T>(&self, topic: &str, read: impl FnOnce(&Merged) -> Option<T>) -> Option<T> {
         let entries = self.entries.read();
-        let merged = entries.get(topic)?.merged.as_ref()?;
-        (merged.version == self.version() && Instant::now() < merged.expires).then(|| merged.route.clone())
+        let merged = entries.get(topic)?.merged.as_ref();
+        read(merged.filter(|merged| merged.version == self.version() && Instant::now() < merged.expires)?)
+    }
+
+    /// As [`Routes::find`], for ordered messages.
+    pub(super) async fn find_sharded(self: &Arc<Self>, name: &str) -> Result<Arc<ShardedRoute>, Error> {
+        let route = match self.cached(name) {
+            Some(route) => route,
+            None => self.find(name).await?,
+        };
+        let topic = self.topics.get(name).filter(|_| !is_lmq(name));
+        let layout = match topic {
+            Some(topic) if !self.identity.role.is_slave() => {
+                let writable = route.brokers.iter().filter(|broker| broker.permission & PERM_WRITE != 0);
+                let seen = writable.map(|broker| (&*broker.name, broker.write_queues)).collect();
+                self.layouts.for_sender(&topic, &seen, Announce::Yes).await.ok_or_else(|| {
+                    let reason =
+                        format!("the queue layout of the topic {name} is unknown until a name server responds");
+                    Error::new(Code::InternalServerError, reason)
+                })?
+            }
+            _ if self.has_name_servers() => return self.others.signed.sharded_route(name).await,
+            _ => QueueLayout::default(),
+        };
+        let mut entries = self.entries.write();
+        let entry = entries.get_mut(name);
+        let order_conf = entry.as_ref().and_then(|entry| entry.registered.order_conf.as_deref());
+        let sharded = Arc::new(ShardedRoute::new(route.clone(), &layout, order_conf));
+        if let Some(merged) = entry.and_then(|it| it.merged.as_mut()).filter(|it| Arc::ptr_eq(&it.route, &route)) {
+            merged.sharded = Some(sharded.clone());
+        }
+        if sharded.rejects_keys() {
+            self.others.signed.invalidate_route(name);
+        }
+        Ok(sharded)
     }
 
     /// The route of any topic.
@@ -123,7 +173,8 @@ impl Routes {
         }
         let entry = entries.entry(name.into()).or_default();
         let route = Arc::new(self.merge(&topic, &entry.registered));
-        entry.merged = Some(Merged { route: route.clone(), version, expires: Instant::now() + REFRESH_INTERVAL });
+        let expires = Instant::now() + REFRESH_INTERVAL;
+        entry.merged = Some(Merged { route: route.clone(), sharded: None, version, expires });
         Ok(route)
     }
 
@@ -173,7 +224,7 @@ impl Routes {
         let timeout = match &entry.lookup {
             Lookup::Running { done, deadline } => return Some((done.clone(), *deadline)),
             Lookup::Succeeded(at) | Lookup::Failed(at) if now - *at < REFRESH_INTERVAL => return None,
-            Lookup::NotStarted if matches!(type_of(topic), TopicType::Fifo | TopicType::Mixed) => {
+            Lookup::NotStarted if matches!(type_of(topic), TopicType::Fifo | TopicType::Lite | TopicType::Mixed) => {
                 ORDERED_LOOKUP_TIMEOUT
             }
             Lookup::NotStarted => LOOKUP_TIMEOUT,
@@ -204,17 +255,31 @@ impl Routes {
     }
 
     async fn registered(&self, topic: &str) -> Result<Registered, Error> {
-        let mut data = TopicRouteData::clone(&*self.others.signed.route_data(topic).await?);
+        let (remote, version) = (&self.others.signed, self.version());
+        // A change of the list of brokers refreshes all routes.
+        let _ = remote.cluster().await;
+        let mut data = remote.route_data(topic).await?;
+        if data.queue_datas.iter().any(|it| it.broker_name == self.identity.name && it.perm & PERM_WRITE == 0) {
+            // That takes this broker's own queues out of use, so it must be current.
+            remote.invalidate_route(topic);
+            data = remote.route_data(topic).await?;
+        }
+        let mut data = TopicRouteData::clone(&data);
         let mut brokers = BrokerRoute::all(&data);
         // A master need not ask itself for its gRPC port.
         brokers.retain(|broker| self.is_own(broker) && !self.identity.role.is_slave());
         data.queue_datas.retain(|queues| brokers.iter().all(|own| *own.name != queues.broker_name));
-        brokers.extend(self.others.signed.broker_routes(&data).await);
-        Ok(Registered { brokers, order_conf: data.order_topic_conf })
+        brokers.extend(remote.broker_routes(&data).await);
+        Ok(Registered { brokers, order_conf: data.order_topic_conf, version: Some(version) })
     }
 
     fn merge(&self, topic: &Topic, registered: &Registered) -> TopicRoute {
-        let own = self.own_route(topic, registered.brokers.iter().find(|broker| self.is_own(broker)));
+        let own_registered = registered.brokers.iter().find(|broker| self.is_own(broker));
+        let mut own = self.own_route(topic, own_registered);
+        // `wipeWritePerm` holds until this broker registers a change.
+        if let Some(registered) = own_registered.filter(|_| registered.version == Some(self.version())) {
+            own.permission &= registered.permission | !PERM_WRITE;
+        }
         let others = registered.brokers.iter().filter(|broker| !self.is_own(broker)).cloned();
         TopicRoute::with_order_conf(type_of(topic), others.chain([own]).collect(), registered.order_conf.as_deref())
     }

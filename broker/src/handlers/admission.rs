@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 use std::net::IpAddr;
-use std::time::Duration;
 
 use config::ProtectionConfig;
 use remoting::server::{ConnHandle, Outcome};
@@ -13,9 +12,6 @@ use super::gate::{Gate, RECEIVES};
 use crate::authorization::Rejection;
 use crate::parts::Parts;
 use crate::quotas::Exceeded;
-
-/// The maximum delay of a refusal. Java's producers try three times within three seconds.
-const LONGEST_WAIT: Duration = Duration::from_millis(900);
 
 const CONTROLLER_REQUESTS: [RequestCode; 2] = [RequestCode::NOTIFY_BROKER_ROLE_CHANGED, RequestCode::GET_REPLICA_STATE];
 
@@ -57,7 +53,7 @@ impl Admission {
 pub(super) fn respond_to_rejection(conn: &ConnHandle, request: &Request<'_>, rejection: Rejection) -> Outcome {
     match rejection {
         // The gRPC back end passes the service's own code on.
-        rejection if conn.is_in_process() => {
+        rejection @ Rejection::Denied(_) if conn.is_in_process() => {
             let grpc::Error { code, message } = rejection.into();
             Reply::error(ResponseCode(code.into()), message).into()
         }
@@ -66,12 +62,12 @@ pub(super) fn respond_to_rejection(conn: &ConnHandle, request: &Request<'_>, rej
     }
 }
 
-/// Java's clients from 4.9 on retry at once after these codes. So the response is delayed until the request would pass.
+/// Java's clients from 4.9 on retry after these codes.
 fn throttle(request: RequestCode, exceeded: Exceeded) -> Outcome {
     let code =
         if RECEIVES.contains(&request) { ResponseCode::FLOW_CONTROL } else { ResponseCode::SERVICE_NOT_AVAILABLE };
     Outcome::Later(Box::pin(async move {
-        tokio::time::sleep(exceeded.wait.min(LONGEST_WAIT)).await;
+        tokio::time::sleep(exceeded.rejection_delay()).await;
         Reply::error(code, exceeded.to_string())
     }))
 }

@@ -28,8 +28,12 @@ use crate::tables::topics::TopicTable;
 use crate::users::Users;
 
 /// The requests that are [`Traffic::Receive`].
-pub(super) const RECEIVES: [RequestCode; 3] =
-    [RequestCode::PULL_MESSAGE, RequestCode::LITE_PULL_MESSAGE, RequestCode::POP_MESSAGE];
+pub(super) const RECEIVES: [RequestCode; 4] = [
+    RequestCode::PULL_MESSAGE,
+    RequestCode::LITE_PULL_MESSAGE,
+    RequestCode::POP_MESSAGE,
+    RequestCode::POP_LITE_MESSAGE,
+];
 
 /// Requests for which Java needs Get, and Sub is enough here. A denial of Sub does not take them from a user with Get.
 const LOOKUPS: [RequestCode; 5] = [
@@ -115,10 +119,6 @@ impl Gate {
             if self.quotas.are_on() {
                 name = None;
                 operation.traffic = self.traffic(request, &mut name);
-                if conn.is_in_process() {
-                    // The gRPC service has counted its sends and receives.
-                    operation.traffic.take_if(|traffic| !matches!(traffic, Traffic::SendBack { .. }));
-                }
                 operation.is_forwarded =
                     !self.brokers.are_all() && self.brokers.allow(conn.peer().ip()) && is_passed_on(request);
             }
@@ -202,13 +202,14 @@ impl Gate {
 impl Users {
     /// The sender of a remoting request. Each call verifies the signature, so the principal is bound to the password
     /// that signed the request even if that changes between the gate and the handler. An in-process request carries
-    /// the principal of its gRPC call.
+    /// the principal of its gRPC call. A super user may forward a request for a client.
     pub(crate) fn principal(self: &Arc<Self>, conn: &ConnHandle, request: &Request<'_>) -> Principal {
         if let Some(principal) = conn.attachment::<Principal>(request) {
             return Principal::clone(&principal);
         }
         let user = self.sender(request).unwrap_or_default();
-        self.authenticate(&user, conn.peer().ip(), RequestCode(request.code), |current| verify(current, &user, request))
+        let (address, code) = (conn.peer().ip(), RequestCode(request.code));
+        self.authenticate(&user, address, code, |current| verify(current, &user, request)).or_origin(request)
     }
 }
 

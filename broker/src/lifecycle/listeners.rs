@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::{BrokerSetup, ProxyConfig, ProxySetup};
+use config::{BrokerSetup, NamespaceConfig, ProxyConfig, ProxySetup};
 use grpc::Service;
 use program::listen;
 use remoting::RequestCode;
@@ -56,7 +56,12 @@ impl Listeners {
         let in_process = InProcessServer::new(router.clone(), Budget::process());
         let config = proxy.as_ref().map_or_else(|| service_config(setup), |(proxy, _)| proxy.proxy.clone());
         let idle = Duration::from_millis(config.grpc_client_idle_time_mills.try_into().unwrap_or(0));
-        let service = crate::grpc::service(parts, config, in_process.clone());
+        // Either file can enable them.
+        let of_proxy =
+            proxy.as_ref().map(|(proxy, _)| proxy.namespaces.clone()).filter(|it| it.enable_resource_namespace);
+        let namespaces =
+            of_proxy.unwrap_or_else(|| NamespaceConfig::from_properties(&setup.properties).unwrap_or_default());
+        let service = crate::grpc::service(parts, config, &namespaces, in_process.clone());
         service.attach(&mut router);
         servers.push(bind(options(addr), router.clone())?);
 

@@ -70,6 +70,7 @@ pub(super) fn register_sections(parts: &Parts) {
     state_log.register(SectionId::Groups, Arc::new(SettingsSection::new(parts.groups.clone())));
     state_log.register(SectionId::RetryOwners, Arc::new(SettingsSection::new(parts.topics.retry_owners.clone())));
     state_log.register(SectionId::Topics, Arc::new(TopicsSection::new(parts.topics.clone(), parts.store.clone())));
+    state_log.register(SectionId::QueueLayouts, Arc::new(SettingsSection::new(parts.topics.queue_layouts.clone())));
     state_log.register(SectionId::QueueEnds, Arc::new(QueueEndsSection(parts.store.clone())));
     state_log.register(SectionId::StaticTopics, Arc::new(SettingsSection::new(parts.static_topics.clone())));
     state_log.register(SectionId::RequestModes, Arc::new(SettingsSection::new(parts.request_modes.clone())));

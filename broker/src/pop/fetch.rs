@@ -148,7 +148,7 @@ impl Scan<'_> {
         let offset = match from_earliest || source.positions.is_new_queue(queue) || self.starts_in_memory(queue) {
             true => min,
             // As in Java the last message is delivered.
-            false => (queue.max_offset() - 1).max(0),
+            false => (queue.max_offset() - 1).max(0).min(self.first_since_creation(source).unwrap_or(i64::MAX)),
         };
         // After a crash the group must not count as new, or it would skip to the end once more. One record is enough
         // for all queues that it reads from their first message on.
@@ -159,6 +159,13 @@ impl Scan<'_> {
                 _ => Ok(()),
             }
         })
+    }
+
+    /// The offset of the first message that was stored since the group's creation.
+    fn first_since_creation(&self, source: Source<'_>) -> Option<i64> {
+        let parts = &self.popper.parts;
+        let created_at = parts.groups.created_at(&source.queue.group)?;
+        Some(parts.store.offset_by_time(&source.queue.queue, created_at, false))
     }
 
     /// Whether a queue counts as new because its very first message is probably in memory.

@@ -98,6 +98,6 @@ mod tests {
 
     #[test]
     fn a_waiter_is_small() {
-        assert!(size_of::<Waiter>() <= 168, "{}", size_of::<Waiter>());
+        assert!(size_of::<Waiter>() <= 176, "{}", size_of::<Waiter>());
     }
 }

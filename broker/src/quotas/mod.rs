@@ -22,6 +22,8 @@ use crate::recent::Recent;
 
 const SECOND: u64 = 1_000_000_000;
 const MINUTE: u64 = 60 * SECOND;
+/// Java's producers try three times within three seconds.
+const MAX_REJECTION_DELAY: Duration = Duration::from_millis(900);
 
 /// A request, and what it takes from the quotas.
 pub struct Asked<'a> {
@@ -54,6 +56,13 @@ pub struct Exceeded {
     pub key: &'static str,
     /// The time after which the request would pass; [`Duration::MAX`] if it is larger than the whole quota.
     pub wait: Duration,
+}
+
+impl Exceeded {
+    /// Clients retry at once, so a rejection is delayed until the request would pass.
+    pub(crate) fn rejection_delay(&self) -> Duration {
+        self.wait.min(MAX_REJECTION_DELAY)
+    }
 }
 
 impl fmt::Display for Exceeded {

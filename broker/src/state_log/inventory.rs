@@ -19,11 +19,12 @@ use store::StoreError;
 use store::json_file::{JsonFile, Loaded, Source};
 
 /// The tables in `config/` whose changes are acknowledged.
-const JSON_FILES: [&str; 9] = [
+const JSON_FILES: [&str; 10] = [
     "consumerOffset.json",
     "delayOffset.json",
     "deletions.json",
     "messageRequestMode.json",
+    "queueLayouts.json",
     "retryTopics.json",
     "stateLog.json",
     "subscriptionGroup.json",

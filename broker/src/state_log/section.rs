@@ -16,6 +16,7 @@ pub(crate) enum SectionId {
     Groups,
     RetryOwners,
     Topics,
+    QueueLayouts,
     QueueEnds,
     StaticTopics,
     RequestModes,

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use remoting::sharding::FAILOVER_BROKERS;
 use store::TopicPolicy;
 use thiserror::Error;
 
@@ -64,8 +65,9 @@ pub const TOPIC: &[Attribute] = &[
         values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
     },
     Attribute { name: "reserve.time", changeable: true, values: Values::Range(-1, i64::MAX) },
-    // This attribute does not exist in Java, which keeps unknown attributes unchanged.
+    // The next two attributes do not exist in Java, which keeps unknown attributes unchanged.
     Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
+    Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },
     Attribute { name: "lite.topic.expiration", changeable: true, values: Values::Range(-1, 30 * 24 * 60) },
 ];
 

@@ -13,6 +13,7 @@ use config::{BrokerConfig, Live};
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
+use store::clock::now_millis;
 use store::lmq::is_lmq;
 use store::{NameCase, Store, StoreError};
 
@@ -52,6 +53,16 @@ pub(crate) struct Group {
     settings: Option<Arc<SubscriptionGroupConfig>>,
     /// Bits by topic; see [`READ_BIT`].
     forbidden: BTreeMap<String, i32>,
+    /// In ms since the epoch. For a group of Java or of an earlier release, the first start that found it.
+    created_at: Option<i64>,
+}
+
+impl Group {
+    /// The group with new settings, which create it unless it has some.
+    fn with_settings(old: Option<Group>, settings: Arc<SubscriptionGroupConfig>) -> Group {
+        let old = old.unwrap_or_default();
+        Group { settings: Some(settings), created_at: old.created_at.or_else(|| Some(now_millis())), ..old }
+    }
 }
 
 impl Groups {
@@ -66,6 +77,11 @@ impl Groups {
             .unwrap_or_else(|| SubscriptionGroupTable { data_version: DataVersion::new(), ..Default::default() });
         let (version, has_forbidden) = (loaded.data_version, AtomicBool::new(!loaded.forbidden_table.is_empty()));
         let mut groups = groups_of(loaded);
+        let CreationTimes { created_at } = file.load()?.unwrap_or_default();
+        let is_own = |name: &str| !names::INITIAL_GROUPS.contains(&name);
+        for (name, group) in groups.iter_mut().filter(|(name, group)| group.settings.is_some() && is_own(name)) {
+            group.created_at = Some(created_at.get(name).copied().unwrap_or_else(now_millis));
+        }
         for name in names::INITIAL_GROUPS {
             let settings = &mut groups.entry(name.to_owned()).or_default().settings;
             settings.get_or_insert_with(|| Arc::new(SubscriptionGroupConfig::named(name)));
@@ -163,13 +179,26 @@ impl Groups {
                 return None;
             }
             let group = Arc::new(SubscriptionGroupConfig::named(name));
-            table.update(name, |old, _| Some(Group { settings: Some(group.clone()), ..old.unwrap_or_default() }));
+            table.update(name, |old, _| Some(Group::with_settings(old, group.clone())));
             group
         };
         // The periodic save writes it together with other new groups. After a crash the next use creates it
         // again.
         tracing::info!(group = name, "a consumer group was created");
         Some(created)
+    }
+
+    /// When a group was created, in ms since the epoch.
+    pub(crate) fn created_at(&self, name: &str) -> Option<i64> {
+        self.table.read().get(name)?.created_at
+    }
+
+    /// Notes that a group has existed on another broker since `time`.
+    pub(crate) fn backdate(&self, name: &str, time: i64) {
+        let mut table = self.table.write();
+        if table.get(name).is_some_and(|group| group.created_at.is_some_and(|own| time < own)) {
+            table.update(name, |group, _| Some(Group { created_at: Some(time), ..group? }));
+        }
     }
 
     /// Fails if the memory limit is what keeps [`Groups::find_or_create`] from creating groups.
@@ -202,8 +231,8 @@ impl Groups {
             }
             for group in ready.into_iter().filter(|group| !self.is_light(group.name())) {
                 tracing::info!(group = group.name(), settings = ?group, "an administrator has set a consumer group");
-                let (name, settings) = (group.name().to_owned(), Some(Arc::new(group)));
-                table.update(&name, |old, _| Some(Group { settings, ..old.unwrap_or_default() }));
+                let name = group.name().to_owned();
+                table.update(&name, |old, _| Some(Group::with_settings(old, Arc::new(group))));
             }
         }
         self.persist();
@@ -219,7 +248,9 @@ impl Groups {
             }
             self.has_forbidden.fetch_or(!of_master.forbidden_table.is_empty(), Ordering::Relaxed);
             let version = of_master.data_version;
-            table.replace_all(groups_of(of_master), version, |_, group, _, _| group);
+            let keep_time =
+                |_: &str, group, old: Option<Group>, _| Group { created_at: old.and_then(|it| it.created_at), ..group };
+            table.replace_all(groups_of(of_master), version, keep_time);
         }
         self.persist();
         tracing::info!("the consumer groups were replaced by those of the master");
@@ -282,7 +313,7 @@ impl Groups {
         let table = self.table.read();
         let mut snapshot = SubscriptionGroupTable { data_version: table.version(), ..Default::default() };
         for (name, group) in table.iter() {
-            let GroupEntry { settings, forbidden } = Groups::to_entry(group);
+            let GroupEntry { settings, forbidden, .. } = Groups::to_entry(group);
             snapshot.subscription_group_table.extend(settings.map(|settings| (name.clone(), settings)));
             snapshot.forbidden_table.extend(forbidden.map(|topics| (name.clone(), topics)));
         }
@@ -303,12 +334,19 @@ impl Groups {
 
     /// Saves the table if it has changed. An error is logged; the next change or the stop tries again.
     pub fn persist(&self) {
-        self.table.file().save_or_log(|| encode(&self.snapshot(), true));
+        self.table.file().save_or_log(|| self.encode_file());
     }
 
     /// As [`Groups::persist`], but returns the error.
     pub(crate) fn save(&self) -> Result<(), StoreError> {
-        self.table.file().save(|| encode(&self.snapshot(), true))
+        self.table.file().save(|| self.encode_file())
+    }
+
+    fn encode_file(&self) -> Vec<u8> {
+        let table = self.snapshot();
+        let created_at =
+            self.table.read().iter().filter_map(|(name, it)| Some((name.clone(), it.created_at?))).collect();
+        encode(&GroupsFile { table, times: CreationTimes { created_at } }, true)
     }
 
     /// As [`Groups::persist`], but less often for a large table.
@@ -319,14 +357,32 @@ impl Groups {
     }
 }
 
+/// Java's table with a member of its own, which Java ignores.
+#[derive(Serialize)]
+struct GroupsFile {
+    #[serde(flatten)]
+    table: SubscriptionGroupTable,
+    #[serde(flatten)]
+    times: CreationTimes,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct CreationTimes {
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    created_at: BTreeMap<String, i64>,
+}
+
 /// A [`Group`] in a state record.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub(crate) struct GroupEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     settings: Option<SubscriptionGroupConfig>,
     #[serde(skip_serializing_if = "Option::is_none")]
     forbidden: Option<BTreeMap<String, i32>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    created_at: Option<i64>,
 }
 
 impl Replicated for Groups {
@@ -340,13 +396,13 @@ impl Replicated for Groups {
 
     fn to_entry(group: &Group) -> GroupEntry {
         let forbidden = Some(group.forbidden.clone()).filter(|topics| !topics.is_empty());
-        GroupEntry { settings: group.settings.as_deref().cloned(), forbidden }
+        GroupEntry { settings: group.settings.as_deref().cloned(), forbidden, created_at: group.created_at }
     }
 
     fn to_value(&self, name: &str, entry: GroupEntry, _: Option<Group>, _: Change) -> Group {
         self.has_forbidden.fetch_or(entry.forbidden.is_some(), Ordering::Relaxed);
         let settings = entry.settings.map(|settings| known(name.to_owned(), settings));
-        Group { settings, forbidden: entry.forbidden.unwrap_or_default() }
+        Group { settings, forbidden: entry.forbidden.unwrap_or_default(), created_at: entry.created_at }
     }
 
     fn save(&self) -> Result<(), StoreError> {
@@ -407,8 +463,12 @@ mod tests {
         first.set_forbidden("G1", "T1", 0, true);
         let second = groups(dir.path(), BrokerConfig::default());
         assert_eq!(second.get("G1"), first.get("G1"));
+        first.backdate("G1", 5);
+        first.backdate("G1", 9);
+        first.persist();
+        assert_eq!(groups(dir.path(), BrokerConfig::default()).created_at("G1"), Some(5));
         assert!(second.is_forbidden("G1", "T1", 0) && !second.is_forbidden("G1", "T2", 0));
-        assert_eq!(second.data_version().counter, first.data_version().counter);
+        assert_eq!(second.data_version().counter + 1, first.data_version().counter);
         assert!(second.delete("G1") && !second.delete("G1") && !second.is_forbidden("G1", "T1", 0));
     }
 

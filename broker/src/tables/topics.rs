@@ -8,6 +8,7 @@
 mod create;
 mod initial;
 mod pull_cache;
+mod queue_layouts;
 mod replicated;
 mod retry_owners;
 mod send_cache;
@@ -34,11 +35,12 @@ use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
-use crate::tables::replicated::{ReplicatedTable, Writer};
+use crate::tables::replicated::{Replicated, ReplicatedTable, Writer};
 use crate::tables::saved_table::{Change, SavedTable, encode};
 
 pub use create::CreateError;
 pub use pull_cache::{GroupPulls, PullCache};
+pub(crate) use queue_layouts::QueueLayouts;
 pub use remoting::body::topic::{PERM_INHERIT, PERM_READ, PERM_WRITE};
 pub(crate) use retry_owners::{Ownership, RetryOwner, RetryOwners};
 pub use send_cache::{CachedQueue, SendCache};
@@ -144,6 +146,7 @@ pub struct TopicTable {
     /// The number of topics from which on sends create no more.
     most_created: usize,
     pub(crate) retry_owners: Arc<RetryOwners>,
+    pub(crate) queue_layouts: Arc<QueueLayouts>,
     pub(crate) deletion_lock: DeletionLock,
     pub(crate) deletion_log: DeletionLog,
     /// See [`TopicTable::set_write_ahead`].
@@ -191,6 +194,7 @@ impl TopicTable {
             by_name.insert(name, Topic::replacing(None, topic, &system, Change::default()));
         }
         let retry_owners = RetryOwners::load(dir, |topic| by_name.contains_key(topic))?;
+        let queue_layouts = QueueLayouts::load(dir, |topic| by_name.contains_key(topic))?;
         Ok(TopicTable {
             config,
             system,
@@ -201,6 +205,7 @@ impl TopicTable {
             light: store.enable_lmq.then(Arc::default),
             most_created: limits::CREATED_TOPICS,
             retry_owners: Arc::new(retry_owners),
+            queue_layouts: Arc::new(queue_layouts),
             deletion_lock: DeletionLock::default(),
             deletion_log: DeletionLog::default(),
             write_ahead: OnceLock::new(),
@@ -446,7 +451,7 @@ impl TopicTable {
     pub(crate) fn delete_all(&self, names: &BTreeSet<String>) -> Result<(), StoreError> {
         names.iter().for_each(|name| _ = self.remove(name));
         self.topics.file().save(|| self.encode_file())?;
-        self.retry_owners.persist()
+        self.retry_owners.persist().and(self.queue_layouts.save())
     }
 
     fn remove(&self, name: &str) -> bool {
@@ -454,6 +459,7 @@ impl TopicTable {
         if self.topics.write().remove(name).is_none() {
             return false;
         }
+        self.queue_layouts.remove(name);
         tracing::info!(topic = name, "a topic was deleted");
         true
     }

@@ -56,7 +56,7 @@ pub enum Departure {
     Disconnect,
 }
 
-/// Where a new group starts to pop.
+/// Where a new group starts to pop. It skips no message that is newer than the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// `initMode=0`.

@@ -4,8 +4,15 @@ use crate::registry::{BadValue, Config, Effect};
 use crate::{AuthConfig, ProtectionConfig, QuotaConfig, TlsConfig, environment};
 
 /// Security keys besides those of [`AuthConfig`], [`ProtectionConfig`], [`QuotaConfig`] and [`TlsConfig`].
-const SECURITY: &[&str] =
-    &["aclEnable", "useTLS", "bindAddress", "brokerPermission", "configBlackList", "consoleTlsEnabled"];
+const SECURITY: &[&str] = &[
+    "aclEnable",
+    "useTLS",
+    "bindAddress",
+    "brokerPermission",
+    "configBlackList",
+    "consoleTlsEnabled",
+    "enableResourceNamespace",
+];
 
 /// Keys that decide whether an acknowledged message survives a failure.
 const DURABILITY: &[&str] = &[

@@ -9,7 +9,7 @@ use crate::load::{self, LoadError, Reason, Target, Warning};
 use crate::registry::{BadValue, Config, Effect, Key};
 use crate::setup::{self, AddressServer};
 use crate::text::{self, LineError};
-use crate::{AuthConfig, TlsConfig, environment, secret, spelling};
+use crate::{AuthConfig, NamespaceConfig, TlsConfig, environment, secret, spelling};
 
 /// Security keys besides those of [`AuthConfig`] and [`TlsConfig`].
 const SECURITY: [&str; 6] = [
@@ -64,6 +64,8 @@ pub struct ProxySetup {
     pub auth: AuthConfig,
     /// Encryption, with the certificate of `tlsCertPath` if `tlsTestModeEnable` is false.
     pub tls: TlsConfig,
+    /// Namespaces of gRPC clients.
+    pub namespaces: NamespaceConfig,
     /// The file, if there is one.
     pub file: Option<PathBuf>,
 }
@@ -127,8 +129,8 @@ impl ProxySetup {
         }
     }
 
-    fn targets(&mut self) -> [&mut dyn Target; 3] {
-        [&mut self.proxy, &mut self.auth, &mut self.tls]
+    fn targets(&mut self) -> [&mut dyn Target; 4] {
+        [&mut self.proxy, &mut self.auth, &mut self.tls, &mut self.namespaces]
     }
 
     fn parse(&mut self, file: &Path, bytes: &[u8]) -> Result<Vec<Warning>, LineError> {

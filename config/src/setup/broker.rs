@@ -12,8 +12,8 @@ use crate::properties::Properties;
 use crate::registry::Config;
 use crate::unsupported::{self, Unsupported};
 use crate::{
-    AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig,
-    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig,
+    AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NamespaceConfig, NettyClientConfig,
+    NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -80,7 +80,8 @@ impl BrokerSetup {
         if let Some(path) = path {
             // Only validated here; their `from_properties` return the values.
             let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
-            let mut targets: [&mut dyn Target; 10] = [
+            let mut namespaces = NamespaceConfig::default();
+            let mut targets: [&mut dyn Target; 11] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -91,6 +92,7 @@ impl BrokerSetup {
                 &mut setup.tls,
                 &mut console,
                 &mut replica_group,
+                &mut namespaces,
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             setup.file = Some(path.to_owned());

@@ -1,8 +1,8 @@
 //! Generates the tables of `docs/configuration.md` from the key tables of the crate `config`.
 
 use config::{
-    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamesrvSetup, ProxyConfig, ReplicaGroupConfig,
-    environment, unsupported,
+    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamespaceConfig, NamesrvSetup, ProxyConfig,
+    ReplicaGroupConfig, environment, unsupported,
 };
 
 use crate::page;
@@ -98,12 +98,13 @@ fn unsupported_table() -> String {
 #[test]
 fn the_configuration_reference_is_current() {
     let (setup, controller_setup) = (BrokerSetup::default(), ControllerSetup::default());
-    let (broker, store, auth) =
-        ([rows(&setup.broker), rows(&ReplicaGroupConfig::default())].concat(), rows(&setup.store), rows(&setup.auth));
+    let namespaces = rows(&NamespaceConfig::default());
+    let broker = [rows(&setup.broker), rows(&ReplicaGroupConfig::default()), namespaces.clone()].concat();
+    let (store, auth) = (rows(&setup.store), rows(&setup.auth));
     let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
     let namesrv = rows(&NamesrvSetup::default().namesrv);
     let controller = [rows(&controller_setup.controller), rows(&controller_setup.jraft)].concat();
-    let proxy = rows(&ProxyConfig::default());
+    let proxy = [rows(&ProxyConfig::default()), namespaces].concat();
     let ignored = [
         ("Broker", ignored(&[&broker, &auth], &network)),
         ("Store", ignored(&[&store], &network)),

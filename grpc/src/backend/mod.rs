@@ -6,7 +6,6 @@
 mod consume;
 mod handle;
 mod route;
-mod sharding;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,12 +15,13 @@ use auth::Need;
 use bytes::Bytes;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::header::SendRequest;
+use remoting::sharding::QueueLayout;
 use remoting::{Command, Reply};
 
 pub use consume::{Delivery, Filter, FilterKind, Lease, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal};
 pub use handle::{ReceiptHandle, TopicKind};
-pub use route::{BrokerRoute, TopicRoute, TopicType, WriteQueue};
-pub use sharding::queue_of_sharding_key;
+pub use remoting::sharding::queue_of_sharding_key;
+pub use route::{BrokerRoute, ShardedRoute, TopicRoute, TopicType, WriteQueue};
 
 use crate::{Caller, Error};
 
@@ -33,12 +33,17 @@ pub type Pending<'a, T> = BoxFuture<'a, Result<T, Error>>;
 
 /// The cluster behind the service.
 pub trait Backend: Send + Sync + 'static {
-    /// Authenticates a call, checks its permissions, and counts it against the quotas. The service calls this before
-    /// any other method, which check nothing.
+    /// Authenticates a call, and checks its permissions. The service calls this before any other method. The broker that
+    /// carries a call out counts it against its quotas.
     fn authorize<'a>(&'a self, caller: &'a Caller, access: Access<'a>) -> Pending<'a, ()>;
 
     /// The brokers and the type of a topic; `TOPIC_NOT_FOUND` without any.
     fn route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<TopicRoute>>;
+
+    /// As [`Backend::route`], with the queues of message groups and lite topics. By default they follow the route.
+    fn sharded_route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<ShardedRoute>> {
+        Box::pin(async { Ok(Arc::new(ShardedRoute::new(self.route(topic).await?, &QueueLayout::default(), None))) })
+    }
 
     /// The settings of a consumer group, from a broker of `topic` if one is given. The group is created if the broker
     /// allows that.
@@ -54,9 +59,14 @@ pub trait Backend: Send + Sync + 'static {
     fn is_slave(&self) -> bool {
         false
     }
+
+    /// Whether it can serve calls.
+    fn is_ready(&self) -> bool {
+        true
+    }
 }
 
-/// What a call needs permissions for, and what the quotas count.
+/// What a call needs permissions for, and what it writes or reads.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
     /// The caller needs all of these.

@@ -5,6 +5,10 @@ use std::sync::Arc;
 
 use remoting::body::route::TopicRouteData;
 use remoting::body::topic::PERM_WRITE;
+use remoting::sharding::{NoQueue, QueueLayout, RoutedBroker, Sharding};
+
+use crate::Error;
+use crate::proto::Code;
 
 /// Queues of one broker above this number are ignored, so that a corrupt route takes bounded memory.
 const MAX_QUEUES: i32 = 1 << 16;
@@ -16,8 +20,37 @@ pub struct TopicRoute {
     pub topic_type: TopicType,
     /// Sorted by name.
     pub brokers: Vec<BrokerRoute>,
-    /// The writable queues in Java's order, on which the queue of a message group depends.
+    /// The queues that are writable now, in Java's order.
     pub write_queues: Vec<WriteQueue>,
+}
+
+/// A route with the queues of message groups and lite topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardedRoute {
+    pub(crate) route: Arc<TopicRoute>,
+    sharding: Sharding,
+}
+
+impl ShardedRoute {
+    /// `layout` adds the brokers that are unavailable. For `order_conf` see [`TopicRoute::with_order_conf`].
+    pub fn new(route: Arc<TopicRoute>, layout: &QueueLayout, order_conf: Option<&str>) -> ShardedRoute {
+        let routed =
+            route.brokers.iter().map(|it| RoutedBroker::new(&it.name, it.write_queues, it.permission, &it.addresses));
+        ShardedRoute { sharding: Sharding::new(routed, layout, order_conf), route }
+    }
+
+    /// Whether some keys are rejected because their broker is unavailable.
+    pub fn rejects_keys(&self) -> bool {
+        self.sharding.rejects_keys()
+    }
+
+    /// The broker name and the queue id for a key.
+    pub(crate) fn queue(&self, key: &str) -> Result<(&str, i32), Error> {
+        self.sharding.queue(key).map_err(|reason| {
+            let code = if reason == NoQueue::NoWritableQueue { Code::Forbidden } else { Code::InternalServerError };
+            Error::new(code, reason.to_string())
+        })
+    }
 }
 
 /// The queues of a topic on one broker name.

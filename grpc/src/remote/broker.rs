@@ -13,7 +13,7 @@ use store::record::MessageId;
 
 use super::link::{Link, Target};
 use super::renewal::{Presence, Renewals};
-use super::{WRITE_TIMEOUT, count, malformed, millis, number, pop};
+use super::{WRITE_TIMEOUT, count, malformed, number, pop};
 use crate::backend::{
     Broker, Connection, Delivery, Inbox, Lease, Pending, ReceiptHandle, Receive, Redelivery, Renewal, Sent,
 };
@@ -29,7 +29,6 @@ pub(super) struct RemoteBroker {
     /// The shared connections; at least one.
     pub(super) links: Vec<Arc<Link>>,
     renewals: Arc<Renewals>,
-    return_delay: Duration,
 }
 
 /// The connection of one client.
@@ -46,7 +45,6 @@ impl RemoteBroker {
             target,
             template: template.clone(),
             renewals: Renewals::new(config.clone()),
-            return_delay: millis(config.invisible_time_millis_when_clear),
         }
     }
 
@@ -94,7 +92,7 @@ impl Broker for RemoteBroker {
             ..SendMessageV2::default()
         });
         Box::pin(async move {
-            let response = Error::check(self.link(caller).request(request, WRITE_TIMEOUT).await?)?;
+            let response = Error::check(self.link(caller).forward(caller, request, WRITE_TIMEOUT).await?)?;
             let id = response.get("msgId").and_then(|ids| MessageId::parse(ids.split(',').next()?));
             Ok(Sent {
                 queue_offset: number(&response, "queueOffset")?,
@@ -108,7 +106,7 @@ impl Broker for RemoteBroker {
         Box::pin(async move {
             let link = self.link(caller);
             self.renewals.confirm(request.confirmed.iter().copied());
-            let mut deliveries = pop::receive(link.clone(), self.name(), caller, request, self.return_delay).await?;
+            let mut deliveries = pop::receive(link.clone(), self.name(), caller, request, Duration::ZERO).await?;
             if let Renewal::Automatic { limit, id } = request.renewal
                 && deliveries.first().is_some_and(|delivery| !delivery.handle.is_auto_renewed)
             {

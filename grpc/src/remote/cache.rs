@@ -44,6 +44,8 @@ pub struct Cache<V> {
     capacity: usize,
     refresh: Duration,
     max_age: Duration,
+    /// A lookup waits for the refresh of a value whose last load is older.
+    max_staleness: Duration,
 }
 
 struct Slot<V> {
@@ -57,19 +59,35 @@ struct Entry<V> {
     loaded: Instant,
     /// The end of the last load, which may have failed.
     attempted: Instant,
-    is_invalid: bool,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Valid,
+    /// The next lookup refreshes it in the background.
+    Expired,
+    /// The next lookup waits for a refresh.
+    Invalid,
 }
 
 impl<V: Clone + Send + Sync + 'static> Cache<V> {
     /// A cache of at most `capacity` keys, whose values are refreshed at the age of `refresh`.
     pub fn new(capacity: usize, refresh: Duration) -> Cache<V> {
         let loads = Arc::new(Semaphore::new(MAX_CONCURRENT_LOADS));
-        Cache { slots: RwLock::default(), loads, capacity, refresh, max_age: Duration::MAX }
+        let max_staleness = refresh.saturating_mul(2);
+        Cache { slots: RwLock::default(), loads, capacity, refresh, max_age: Duration::MAX, max_staleness }
     }
 
     /// Discards values of this age even if they cannot be refreshed.
     pub fn with_max_age(self, max_age: Duration) -> Cache<V> {
         Cache { max_age, ..self }
+    }
+
+    /// Makes lookups wait for the refresh of a value that is due.
+    #[must_use]
+    pub fn without_stale_values(self) -> Cache<V> {
+        Cache { max_staleness: Duration::ZERO, ..self }
     }
 
     /// Returns the value of `key`. `load` is called if it is missing or due.
@@ -86,13 +104,46 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         Box::pin(self.refresh(key, load)).await
     }
 
+    /// As [`Cache::get`], but waits for a new value if the cached one is not `is_current` and its source responds.
+    pub(super) async fn get_current<F>(
+        &self,
+        key: &str,
+        is_current: impl Fn(&V) -> bool,
+        load: impl Fn() -> F,
+    ) -> Result<V, Error>
+    where
+        F: Future<Output = Result<V, LoadError>> + Send + 'static,
+    {
+        let value = self.get(key, &load).await?;
+        if is_current(&value) {
+            return Ok(value);
+        }
+        let is_usable = |entry: &Entry<V>| {
+            let has_just_failed = entry.attempted > entry.loaded && entry.attempted.elapsed() < MIN_LOAD_INTERVAL;
+            has_just_failed || entry.result.as_ref().is_ok_and(&is_current)
+        };
+        let usable = |slot: &Slot<V>| slot.entry.read().as_ref().filter(|it| is_usable(it)).map(|it| it.result.clone());
+        Box::pin(self.reload(&self.slot(key), usable, load)).await
+    }
+
+    /// The cached value, however old it is.
+    pub(super) fn peek(&self, key: &str) -> Option<V> {
+        self.slots.read().get(key)?.entry.read().as_ref()?.result.clone().ok()
+    }
+
     /// Makes the next lookup load `key` again.
     pub fn invalidate(&self, key: &str) {
-        if let Some(slot) = self.slots.read().get(key)
-            && let Some(entry) = &mut *slot.entry.write()
-        {
-            entry.is_invalid = true;
-        }
+        self.slots.read().get(key).inspect(|slot| slot.mark(State::Invalid));
+    }
+
+    /// As [`Cache::invalidate`], for all keys.
+    pub(super) fn invalidate_all(&self) {
+        self.slots.read().values().for_each(|slot| slot.mark(State::Invalid));
+    }
+
+    /// Makes the next lookup refresh `key` in the background.
+    pub(super) fn expire(&self, key: &str) {
+        self.slots.read().get(key).inspect(|slot| slot.mark(State::Expired));
     }
 
     /// The cached result, unless a load is due.
@@ -100,7 +151,7 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         let now = Instant::now();
         let is_current = |entry: &&Entry<V>| {
             let is_fresh = entry.result.is_ok() && now - entry.loaded < self.refresh.min(self.max_age);
-            is_fresh && !entry.is_invalid || now - entry.attempted < MIN_LOAD_INTERVAL
+            is_fresh && entry.state == State::Valid || now - entry.attempted < MIN_LOAD_INTERVAL
         };
         slot.entry.read().as_ref().filter(is_current).map(|entry| entry.result.clone())
     }
@@ -114,15 +165,15 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         }
         let slot = self.slot(key);
         let entry = slot.entry.read().clone().filter(|entry| entry.loaded.elapsed() < self.max_age);
-        let Some(Entry { result: Ok(stale), attempted, is_invalid, .. }) = entry else {
-            return self.reload(&slot, load).await;
+        let Some(Entry { result: Ok(stale), attempted, state, .. }) = entry else {
+            return self.reload(&slot, |slot| self.current(slot), load).await;
         };
-        if is_invalid || attempted.elapsed() > self.refresh.saturating_mul(2) {
-            let reloaded = timeout(MAX_REFRESH_WAIT, self.reload(&slot, load)).await;
+        if state == State::Invalid || attempted.elapsed() > self.max_staleness {
+            let reloaded = timeout(MAX_REFRESH_WAIT, self.reload(&slot, |slot| self.current(slot), load)).await;
             return reloaded.unwrap_or_else(|_| {
                 // Later lookups do not wait for the same load.
                 if let Some(entry) = &mut *slot.entry.write() {
-                    (entry.is_invalid, entry.attempted) = (false, Instant::now());
+                    (entry.state, entry.attempted) = (State::Valid, Instant::now());
                 }
                 Ok(stale)
             });
@@ -134,13 +185,18 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         Ok(stale)
     }
 
-    /// Waits for a load, which continues if the caller is cancelled.
-    async fn reload<F>(&self, slot: &Arc<Slot<V>>, load: impl FnOnce() -> F) -> Result<V, Error>
+    /// Waits for a load, which continues if the caller is cancelled. `usable` may return the result of another one.
+    async fn reload<F>(
+        &self,
+        slot: &Arc<Slot<V>>,
+        usable: impl Fn(&Slot<V>) -> Option<Result<V, Error>>,
+        load: impl FnOnce() -> F,
+    ) -> Result<V, Error>
     where
         F: Future<Output = Result<V, LoadError>> + Send + 'static,
     {
         let guard = slot.loading.clone().lock_owned().await;
-        if let Some(result) = self.current(slot) {
+        if let Some(result) = usable(slot) {
             return result;
         }
         let permit = self.loads.clone().acquire_owned().await;
@@ -174,6 +230,12 @@ fn evict<V>(slots: &mut HashMap<Box<str>, Arc<Slot<V>>>) {
 }
 
 impl<V: Clone> Slot<V> {
+    fn mark(&self, state: State) {
+        if let Some(entry) = self.entry.write().as_mut().filter(|entry| entry.state != State::Invalid) {
+            entry.state = state;
+        }
+    }
+
     /// Stores the result of `load`, and then drops `_guards`.
     async fn load(
         self: Arc<Self>,
@@ -189,7 +251,7 @@ impl<V: Clone> Slot<V> {
             (Err(LoadError::Unavailable(_)), Some(stale)) => (stale.result, stale.loaded),
             (Err(LoadError::Absent(error) | LoadError::Unavailable(error)), _) => (Err(error), now),
         };
-        entry.insert(Entry { result, loaded, attempted: now, is_invalid: false }).result.clone()
+        entry.insert(Entry { result, loaded, attempted: now, state: State::Valid }).result.clone()
     }
 }
 

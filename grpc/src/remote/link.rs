@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use remoting::client::{Client, ClientError};
 use remoting::server::Router;
 use remoting::wire::FLAG_RESPONSE;
-use remoting::{Command, Introduction, LongPoll, Reply, RequestCode, ResponseCode};
+use remoting::{Command, Introduction, LongPoll, Origin, Reply, RequestCode, ResponseCode};
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::locator::Locator;
-use super::{REQUEST_TIMEOUT, unreachable};
+use super::{IsAuthorized, REQUEST_TIMEOUT, unreachable};
 use crate::backend::{Connection, Pending};
 use crate::proto::Code;
 use crate::{Caller, Error};
@@ -45,6 +45,8 @@ pub(super) struct Target {
     /// `None` asks the name servers.
     pub(super) address: Option<Arc<str>>,
     pub(super) locator: Arc<Locator>,
+    /// `None` if requests do not name their client.
+    pub(super) is_authorized: Option<Arc<IsAuthorized>>,
 }
 
 /// One connection to the master of a broker name. It opens on demand, and closes when it is dropped.
@@ -131,6 +133,26 @@ impl Link {
             (result, _) => result.map_err(unreachable),
         }
     }
+
+    /// As [`Link::request`], on behalf of a gRPC client.
+    pub(super) async fn forward(
+        &self,
+        caller: &Caller,
+        mut request: Command,
+        timeout: Duration,
+    ) -> Result<Command, Error> {
+        let is_authorized = self.peer.target.is_authorized.as_ref().filter(|_| !caller.is_request_of_service(&request));
+        let Some(is_authorized) = is_authorized else { return self.request(request, timeout).await };
+        let user = is_authorized(caller.rpc).then(|| caller.credentials().user);
+        Origin::new(user, caller.peer.socket.ip()).write_to(&mut request);
+        let response = self.request(request, timeout).await?;
+        // The same code stands for a topic that is not readable or writable.
+        let denial = response.remark.as_deref().filter(|_| response.code == ResponseCode::NO_PERMISSION.0);
+        match denial.zip(user).filter(|(remark, user)| remark.starts_with(&format!("User:{user} "))) {
+            Some((remark, _)) => Err(Error::new(Code::Unauthorized, remark)),
+            None => Ok(response),
+        }
+    }
 }
 
 fn response(Reply { code, fields, .. }: Reply) -> Command {
@@ -140,7 +162,7 @@ fn response(Reply { code, fields, .. }: Reply) -> Command {
 impl Peer {
     /// If the master is down, another replica holds requests until there is a new one, and forwards them.
     async fn connect(&self, timeout: Duration) -> Result<(String, Client), Error> {
-        let Target { name, address: fixed, locator } = &self.target;
+        let Target { name, address: fixed, locator, .. } = &self.target;
         let connect = async |address: String| {
             let client = self.client(&address);
             match client.connect(&address, timeout).await {
@@ -189,7 +211,7 @@ impl Peer {
 }
 
 impl Connection for Link {
-    fn call<'a>(&'a self, _: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
-        Box::pin(self.request(request, timeout))
+    fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
+        Box::pin(self.forward(caller, request, timeout))
     }
 }

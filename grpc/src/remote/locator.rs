@@ -1,10 +1,11 @@
 //! What the name servers know: the brokers, and the routes of topics.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::ProxyConfig;
+use parking_lot::Mutex;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
@@ -19,6 +20,14 @@ use crate::proto::Code;
 /// A failover is noticed within this time even if no request fails.
 const MAX_BROKER_REFRESH: Duration = Duration::from_secs(5);
 
+/// The end of the error for a broker that no name server lists.
+const UNREGISTERED: &str = "is not registered with the name server";
+
+/// Whether a request has failed because no name server lists its broker.
+pub(crate) fn is_unregistered(error: &Error) -> bool {
+    error.code == Code::InternalServerError && error.message.ends_with(UNREGISTERED)
+}
+
 /// See the module documentation.
 pub(super) struct Locator {
     addresses: NameServers,
@@ -27,7 +36,11 @@ pub(super) struct Locator {
     preferred: AtomicUsize,
     /// Has one key, which is empty.
     brokers: Cache<Arc<ClusterInfo>>,
+    /// The last result of that cache.
+    last_brokers: Mutex<Option<Arc<ClusterInfo>>>,
     routes: Cache<Arc<TopicRouteData>>,
+    /// Whether a route has changed since then. It may lack a broker that was down only between two results.
+    has_new_route: AtomicBool,
 }
 
 impl Locator {
@@ -38,6 +51,8 @@ impl Locator {
             client,
             preferred: AtomicUsize::new(0),
             brokers: Cache::new(2, refresh.min(MAX_BROKER_REFRESH)),
+            last_brokers: Mutex::default(),
+            has_new_route: AtomicBool::new(false),
             routes: Cache::new(count(config.topic_route_service_cache_max_num), refresh),
         }
     }
@@ -53,10 +68,23 @@ impl Locator {
                     }
                     cluster => Ok(cluster),
                 };
-                locator.ask(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), decode).await
+                let brokers = locator.ask(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), decode).await?;
+                let last = locator.last_brokers.lock().replace(brokers.clone());
+                // A broker that has left or returned is in many routes.
+                if locator.has_new_route.swap(false, Ordering::Relaxed)
+                    || last.is_some_and(|last| last.broker_addr_table != brokers.broker_addr_table)
+                {
+                    locator.routes.invalidate_all();
+                }
+                Ok(brokers)
             }
         };
         self.brokers.get("", load).await
+    }
+
+    /// Whether a name server has ever listed a broker.
+    pub(super) fn knows_brokers(&self) -> bool {
+        self.last_brokers.lock().is_some()
     }
 
     /// The address of a broker's master. Without one it is that of the replica with the lowest id, which may serve
@@ -68,7 +96,7 @@ impl Locator {
             return Ok(address);
         }
         self.brokers.invalidate("");
-        let unknown = || Error::new(Code::NotFound, format!("broker {broker} is not registered with the name server"));
+        let unknown = || Error::new(Code::InternalServerError, format!("broker {broker} {UNREGISTERED}"));
         find(self.brokers().await?).ok_or_else(unknown)
     }
 
@@ -81,8 +109,12 @@ impl Locator {
     pub(super) async fn route(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicRouteData>, Error> {
         let load = || {
             let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
-            let locator = self.clone();
-            async move { locator.ask(request, |body| fastjson::from_slice(body).map_err(malformed)).await }
+            let (locator, last) = (self.clone(), self.routes.peek(topic));
+            async move {
+                let route = locator.ask(request, |body| fastjson::from_slice(body).map_err(malformed)).await?;
+                locator.has_new_route.fetch_or(last.as_ref() != Some(&route), Ordering::Relaxed);
+                Ok(route)
+            }
         };
         self.routes.get(topic, load).await
     }
@@ -93,6 +125,11 @@ impl Locator {
         if let Some(topic) = topic {
             self.routes.invalidate(topic);
         }
+    }
+
+    /// Makes the next lookup refresh a route in the background.
+    pub(super) fn expire(&self, topic: &str) {
+        self.routes.expire(topic);
     }
 
     /// Asks the name servers in turn until one has the value.

@@ -6,6 +6,8 @@
 //! | `broker` | the operations of one broker |
 //! | `renewal` | automatic renewal for Java brokers |
 //! | [`pop`] | receives and acknowledgements as remoting requests |
+//! | `notification` | waits for messages without taking them |
+//! | `long_poll` | the cancellation of a long poll |
 //! | `link` | a connection that follows failovers |
 //! | `locator` | the name servers |
 //! | `cache` | the cache for all metadata |
@@ -14,6 +16,8 @@ mod broker;
 mod cache;
 mod link;
 mod locator;
+mod long_poll;
+pub(crate) mod notification;
 pub mod pop;
 mod renewal;
 
@@ -24,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::ProxyConfig;
+use futures_util::future::join_all;
 use parking_lot::RwLock;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
@@ -34,6 +39,7 @@ use remoting::body::topic::TopicConfig;
 use remoting::client::{Client, ClientError, ClientOptions};
 use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
+use remoting::sharding::QueueLayout;
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use tokio::task::JoinSet;
 
@@ -42,10 +48,11 @@ pub use cache::{Cache, LoadError};
 pub use link::Link;
 use link::Target;
 use locator::Locator;
+pub(crate) use locator::is_unregistered;
 
-use crate::backend::{Access, Backend, Broker, BrokerRoute, Pending, TopicRoute, TopicType};
+use crate::backend::{Access, Backend, Broker, BrokerRoute, Pending, ShardedRoute, TopicRoute, TopicType};
 use crate::proto::Code;
-use crate::{Caller, Error, millis};
+use crate::{Caller, Error, Rpc, millis};
 
 /// The timeout of a request for metadata.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
@@ -53,6 +60,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a route waits for the gRPC ports of its brokers.
 const MAX_PORT_WAIT: Duration = Duration::from_secs(1);
+/// How long a broker may take to report a queue layout. It may ask the other brokers first.
+const LAYOUT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Returns whether the service authenticates and authorizes the callers of a method.
+type IsAuthorized = dyn Fn(Rpc) -> bool + Send + Sync;
 
 /// Returns the current addresses of the name servers.
 pub type NameServers = Box<dyn Fn() -> Vec<String> + Send + Sync>;
@@ -86,6 +98,9 @@ struct Shared {
     fixed_brokers: RwLock<HashMap<Arc<str>, Arc<RemoteBroker>>>,
     /// Each with the name server's route that it was built from.
     routes: Cache<(Arc<TopicRouteData>, Arc<TopicRoute>)>,
+    /// As `routes`.
+    sharded_routes: Cache<(Arc<TopicRouteData>, Arc<ShardedRoute>)>,
+    is_authorized: Option<Arc<IsAuthorized>>,
     types: Cache<TopicType>,
     groups: Cache<Arc<SubscriptionGroupConfig>>,
     grpc_ports: Option<Cache<GrpcEndpoint>>,
@@ -112,6 +127,20 @@ impl GrpcEndpoint {
 impl Remote {
     /// Creates the back end.
     pub fn new(config: Arc<ProxyConfig>, options: Options) -> Remote {
+        Remote::create(config, options, None)
+    }
+
+    /// As [`Remote::new`], for options that sign as a super user. Requests name the address of their client. They also
+    /// name its user if `is_authorized` says that the service checks the permissions for the method.
+    pub fn on_behalf_of_clients(
+        config: Arc<ProxyConfig>,
+        options: Options,
+        is_authorized: impl Fn(Rpc) -> bool + Send + Sync + 'static,
+    ) -> Remote {
+        Remote::create(config, options, Some(Arc::new(is_authorized)))
+    }
+
+    fn create(config: Arc<ProxyConfig>, options: Options, is_authorized: Option<Arc<IsAuthorized>>) -> Remote {
         let client = |options| Client::with(ClientOptions { serialize: SerializeType::Json, ..options });
         let routes = count(config.topic_route_service_cache_max_num);
         let refresh = seconds(config.topic_route_service_cache_refresh_seconds);
@@ -122,6 +151,8 @@ impl Remote {
             fixed_brokers: RwLock::default(),
             // Built from the other caches, so a short interval costs no requests.
             routes: Cache::new(routes, refresh.min(REQUEST_TIMEOUT)),
+            sharded_routes: Cache::new(routes, refresh),
+            is_authorized,
             types: Cache::new(
                 count(config.topic_config_cache_max_num),
                 seconds(config.topic_config_cache_refresh_seconds),
@@ -149,6 +180,11 @@ impl Remote {
     /// The topic does not exist, or no name server has responded yet.
     pub async fn route_data(&self, topic: &str) -> Result<Arc<TopicRouteData>, Error> {
         self.0.locator.route(topic).await
+    }
+
+    /// Makes the next lookup of a topic's route ask the name servers.
+    pub fn invalidate_route(&self, topic: &str) {
+        self.0.locator.invalidate(Some(topic));
     }
 
     /// The brokers of a name server's route, with their gRPC ports if [`Options::needs_grpc_ports`] is set.
@@ -229,7 +265,7 @@ impl Remote {
     }
 
     fn target(&self, name: Arc<str>) -> Target {
-        Target { name, address: None, locator: self.0.locator.clone() }
+        Target { name, address: None, locator: self.0.locator.clone(), is_authorized: self.0.is_authorized.clone() }
     }
 
     async fn find(&self, name: &str) -> Result<Arc<RemoteBroker>, Error> {
@@ -267,6 +303,18 @@ impl Remote {
         let topic_type = self.0.types.get(topic, || self.clone().load_type(topic.to_owned())).await?;
         let brokers = self.broker_routes(data).await;
         Ok(Arc::new(TopicRoute::with_order_conf(topic_type, brokers, data.order_topic_conf.as_deref())))
+    }
+
+    /// Asks all brokers of a route, so that each of them remembers the layout before a message depends on it.
+    async fn build_sharded_route(&self, topic: &str, data: &TopicRouteData) -> Result<Arc<ShardedRoute>, Error> {
+        let request = QueueLayout::request(topic, Some(&QueueLayout::of_route(data)));
+        let ask = |name| tokio::time::timeout(LAYOUT_TIMEOUT, self.request(name, request.clone()));
+        let responses = join_all(data.queue_datas.iter().map(|data| ask(&data.broker_name)));
+        let (responses, route) = tokio::join!(responses, self.build_route(topic, data));
+        let layout = QueueLayout::of_responses(responses.into_iter().flatten().flatten()).ok_or_else(|| {
+            Error::new(Code::InternalServerError, format!("no broker reports the queue layout of the topic {topic}"))
+        })?;
+        Ok(Arc::new(ShardedRoute::new(route?, &layout, data.order_topic_conf.as_deref())))
     }
 
     async fn load_group(self, group: String, topic: Option<String>) -> Result<Arc<SubscriptionGroupConfig>, LoadError> {
@@ -310,6 +358,23 @@ impl Backend for Remote {
         })
     }
 
+    fn sharded_route<'a>(&'a self, topic: &'a str) -> Pending<'a, Arc<ShardedRoute>> {
+        Box::pin(async move {
+            let data = self.route_data(topic).await?;
+            let load = || {
+                let (remote, topic, data) = (self.clone(), topic.to_owned(), data.clone());
+                async move { Ok((data.clone(), remote.build_sharded_route(&topic, &data).await?)) }
+            };
+            // An `Arc` compares its address first.
+            let (_, route) = self.0.sharded_routes.get_current(topic, |(source, _)| *source == data, load).await?;
+            if route.rejects_keys() {
+                self.0.locator.expire(topic);
+                self.0.sharded_routes.expire(topic);
+            }
+            Ok(route)
+        })
+    }
+
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {
         Box::pin(self.0.groups.get(group, move || self.clone().load_group(group.to_owned(), topic.map(str::to_owned))))
     }
@@ -320,6 +385,10 @@ impl Backend for Remote {
 
     fn local(&self) -> Option<Arc<dyn Broker>> {
         None
+    }
+
+    fn is_ready(&self) -> bool {
+        self.0.locator.knows_brokers()
     }
 }
 

@@ -13,6 +13,7 @@ use store::record::properties::name::INNER_MULTI_QUEUE_OFFSET;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::long_poll::PollId;
 use super::{WRITE_TIMEOUT, malformed, number};
 use crate::backend::{
     Connection, Delivery, Lease, Pending, ReceiptHandle, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal,
@@ -24,7 +25,9 @@ use crate::{Caller, Error};
 /// `initMode`: a new group starts at the end of the queues.
 const START_AT_END: i32 = 1;
 /// A broker may respond this long after the end of a long poll; Java's check for expired polls is periodic.
-const POLL_GRACE: Duration = Duration::from_secs(10);
+pub(super) const POLL_GRACE: Duration = Duration::from_secs(10);
+/// How long the response to a pop that has timed out is awaited at most, so that its messages can be given back.
+const MAX_LATE_RESPONSE: Duration = Duration::from_secs(300);
 /// How long an empty result that has come early is held back at most. A broker ends long polls at a handover.
 const MAX_PADDING: Duration = Duration::from_millis(200);
 /// The header field of pops and heartbeats that lists confirmed receives.
@@ -35,7 +38,7 @@ const RECEIVE_BYTES: usize = 1024;
 /// Pops messages from the broker `broker`; none after the request's timeout. A handle is marked as renewed if the
 /// broker confirms that it renews the message.
 ///
-/// If the future is dropped, the request goes on, and its messages are visible again after `return_delay`.
+/// If the future is dropped, the request is cancelled. Messages that it has taken are visible again after `return_delay`.
 ///
 /// # Errors
 /// The broker rejects the request or does not respond, or the memory limit is reached.
@@ -57,8 +60,12 @@ pub async fn receive(
         is_lite: matches!(request.mode, ReceiveMode::Lite { .. }),
         return_delay,
     });
-    let call = Box::pin(pop.clone().run(command(request), request.timeout + POLL_GRACE, held));
-    let deliveries = InFlight { pop, call: Some(call) }.finish().await?;
+    let (id, timeout) = (PollId::random(), request.timeout + POLL_GRACE);
+    let late_timeout = timeout + request.invisible_time.min(MAX_LATE_RESPONSE);
+    let call = Box::pin(pop.clone().run(id.add_to(command(request)), late_timeout, held));
+    let finished = tokio::time::timeout(timeout, InFlight { pop, id, call: Some(call) }.finish()).await;
+    let deliveries =
+        finished.map_err(|_| Error::new(Code::ProxyTimeout, format!("broker {broker} does not respond")))??;
     if deliveries.is_empty() && Instant::now() < end {
         tokio::time::sleep_until(end.min(Instant::now() + MAX_PADDING)).await;
     }
@@ -132,7 +139,7 @@ fn extra_info(handle: &ReceiptHandle) -> String {
     format!("{start} {pop_time} {invisible_time} {revive_queue} {} {broker} {queue_id} {offset}", handle.kind as u8)
 }
 
-fn millis(time: Duration) -> i64 {
+pub(super) fn millis(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
@@ -251,9 +258,10 @@ impl Pop {
     }
 }
 
-/// Finishes a receive in the background if its caller is cancelled.
+/// Cancels a receive whose caller has gone, and gives back what it has taken.
 struct InFlight {
     pop: Arc<Pop>,
+    id: PollId,
     call: Option<Pending<'static, Vec<Delivery>>>,
 }
 
@@ -271,8 +279,11 @@ impl Drop for InFlight {
         if let Some(call) = self.call.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            let pop = self.pop.clone();
-            runtime.spawn(async move { pop.give_back(call.await.unwrap_or_default()).await });
+            let (pop, id) = (self.pop.clone(), self.id);
+            runtime.spawn(async move {
+                let give_back = async { pop.give_back(call.await.unwrap_or_default()).await };
+                tokio::join!(biased; give_back, id.cancel(&*pop.connection, &pop.caller, &pop.group));
+            });
         }
     }
 }

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use super::{Service, millis, validate};
 use crate::backend::{Broker, Lease, ReceiptHandle, Redelivery};
 use crate::proto::{AckMessageEntry, AckMessageResultEntry, Code, Status};
+use crate::remote::is_unregistered;
 use crate::{Caller, Error, proto};
 
 const MAX_ENTRIES: usize = 10_000;
@@ -102,8 +103,8 @@ impl Service {
     pub(super) fn lease_error(&self, handle: &ReceiptHandle, error: Error) -> Error {
         let renewal_end = handle.pop_time.saturating_add(self.config.renew_max_time_millis);
         let code = match error.code {
-            Code::NotFound if store::clock::now_millis() < renewal_end => Code::InternalServerError,
-            Code::TopicNotFound | Code::ConsumerGroupNotFound | Code::NotFound => Code::InvalidReceiptHandle,
+            Code::TopicNotFound | Code::ConsumerGroupNotFound => Code::InvalidReceiptHandle,
+            _ if is_unregistered(&error) && store::clock::now_millis() >= renewal_end => Code::InvalidReceiptHandle,
             code => code,
         };
         Error { code, ..error }

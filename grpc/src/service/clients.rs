@@ -166,7 +166,8 @@ impl Service {
     }
 
     fn link(&self, caller: &Caller, session: &Arc<Session>, broker: &Arc<dyn Broker>) -> Result<Link, Error> {
-        session.link(broker.name(), || broker.connect(caller, Arc::new(Relay::new(session, self.config.clone()))))
+        session
+            .link(broker.name(), || broker.connect(caller, Arc::new(Relay::new(session, caller, self.config.clone()))))
     }
 }
 

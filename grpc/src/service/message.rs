@@ -20,6 +20,7 @@ use prost::encoding::{self, DecodeContext, WireType};
 use store::record::{MessageId, RecordView, sys_flag};
 
 use self::writer::Writer;
+use super::namespaces;
 use crate::Error;
 use crate::backend::{ReceiptHandle, Record};
 use crate::proto::{self, Code, DigestType, Encoding, MessageType};
@@ -61,10 +62,11 @@ pub(super) struct Receipt<'a> {
 }
 
 impl StoredMessage {
-    /// Converts a record. `topic` replaces the record's own, which may be a retry topic.
+    /// Converts a record for a client in `namespace`. `topic` replaces the record's own, which may be a retry topic.
     pub(super) fn new(
         record: Record,
         topic: Option<&str>,
+        namespace: Option<&str>,
         receipt: Option<Receipt<'_>>,
         config: &ProxyConfig,
     ) -> Result<StoredMessage, Error> {
@@ -76,7 +78,13 @@ impl StoredMessage {
 
         let topic = topic.unwrap_or(view.topic());
         let mut head = Writer::with_capacity(FIXED_FIELDS_SIZE + topic.len() + view.property_bytes().len());
-        head.nested(1, |resource| resource.text(2, topic.as_bytes()));
+        head.nested(1, |resource| match namespace.and_then(|it| Some((it, namespaces::short_name(it, topic)?))) {
+            Some((namespace, name)) => {
+                resource.text(1, namespace.as_bytes());
+                resource.text(2, name.as_bytes());
+            }
+            None => resource.text(2, topic.as_bytes()),
+        });
         let mut known = KnownProperties::default();
         for (name, value) in view.properties() {
             known.record(name, value);

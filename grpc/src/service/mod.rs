@@ -6,6 +6,7 @@ mod dead_letter;
 mod groups;
 mod lite;
 mod message;
+mod namespaces;
 mod offsets;
 mod pull;
 mod recall;
@@ -23,11 +24,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::ProxyConfig;
+use config::{NamespaceConfig, ProxyConfig};
 use remoting::server::Budget;
 use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 
+use self::namespaces::Namespaces;
 use self::sessions::Sessions;
 use crate::backend::Backend;
 use crate::{Statistics, millis};
@@ -38,7 +40,8 @@ pub(crate) type Responses<M> = Pin<Box<dyn Stream<Item = Result<M, tonic::Status
 /// The gRPC service of one process.
 pub struct Service {
     pub(crate) config: Arc<ProxyConfig>,
-    backend: Arc<dyn Backend>,
+    pub(crate) backend: Arc<dyn Backend>,
+    pub(crate) namespaces: Namespaces,
     pub(crate) statistics: Statistics,
     sessions: Sessions,
     queue_selector: send::QueueSelector,
@@ -46,11 +49,21 @@ pub struct Service {
 }
 
 impl Service {
-    /// A service in front of a back end.
+    /// A service in front of a back end. It ignores namespaces.
     pub fn new(config: Arc<ProxyConfig>, backend: Arc<dyn Backend>) -> Arc<Service> {
+        Service::with_namespaces(config, &NamespaceConfig::default(), backend)
+    }
+
+    /// As [`Service::new`], with settings for namespaces.
+    pub fn with_namespaces(
+        config: Arc<ProxyConfig>,
+        namespaces: &NamespaceConfig,
+        backend: Arc<dyn Backend>,
+    ) -> Arc<Service> {
         Arc::new(Service {
             config,
             backend,
+            namespaces: Namespaces::new(namespaces),
             statistics: Statistics::default(),
             sessions: Sessions::new(Budget::process()),
             queue_selector: send::QueueSelector::default(),

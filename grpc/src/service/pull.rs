@@ -75,10 +75,10 @@ impl Service {
         };
 
         let other = |content| Ok(Streamed::Other(PullMessageResponse { content: Some(content) }));
-        let config = self.config.clone();
+        let (config, namespace) = (self.config.clone(), caller.namespace.clone());
         // Converted as the client reads, because decompressed bodies can be large.
         let messages = records.into_iter().map(move |record| {
-            let message = StoredMessage::new(Record::Received(record), None, None, &config);
+            let message = StoredMessage::new(Record::Received(record), None, namespace.as_deref(), None, &config);
             message.map(Streamed::Message).map_err(|error| tonic::Status::internal(error.message))
         });
         let end = other(Content::NextOffset(next_offset?));

@@ -1,6 +1,8 @@
-//! ReceiveMessage: a long-polling pop from one broker.
+//! ReceiveMessage: a long-polling pop.
 
+mod any_broker;
 mod batch;
+mod group_start;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use super::ack::check_invisible_time;
 use super::message::Streamed;
 use super::sessions::{Origin, Receipt, Session};
 use super::{Responses, Service, millis, validate};
-use crate::backend::{Broker, BrokerRoute, Receive, ReceiveId, ReceiveMode, Renewal, Traffic};
+use crate::backend::{Broker, BrokerRoute, Receive, ReceiveId, ReceiveMode, Renewal, TopicRoute, Traffic};
 use crate::proto::{ClientType, Code};
 use crate::{Caller, Error, proto};
 
@@ -23,6 +25,23 @@ const MAX_BATCH_SIZE: usize = 32;
 const MAX_ATTEMPT_ID_LENGTH: usize = 256;
 /// That of the SDKs, for a client whose settings are not known.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Who receives, and from which topic.
+#[derive(Clone, Copy)]
+struct Consumer<'a> {
+    caller: &'a Caller,
+    session: &'a Arc<Session>,
+    group: &'a str,
+    topic: &'a str,
+    route: &'a TopicRoute,
+}
+
+impl<'a> Consumer<'a> {
+    /// The other brokers on which the topic is readable.
+    fn brokers_besides(self, broker: &'a str) -> impl Iterator<Item = &'a str> {
+        self.route.brokers.iter().filter(move |other| is_readable(other) && *other.name != *broker).map(|it| &*it.name)
+    }
+}
 
 impl Service {
     pub(crate) async fn receive_message(
@@ -65,7 +84,8 @@ impl Service {
             return Err(deadline_too_near(caller.client_version()));
         };
         let named_broker = queue.broker.as_ref().map_or("", |broker| &broker.name);
-        let broker = self.readable_broker(topic, named_broker).await?;
+        let route = self.backend.route(topic).await?;
+        let broker = self.readable_broker(topic, &route, named_broker).await?;
         let group = self.consumer_group(group_name, Some(topic)).await?;
         let is_lite = group.lite_parent().is_some();
         let mode = if is_lite {
@@ -87,6 +107,12 @@ impl Service {
             }
         }
 
+        let consumer = Consumer { caller, session: &session, group: group_name, topic, route: &route };
+        let has_other_brokers = route.brokers.len() > 1 && !is_lite;
+        if has_other_brokers {
+            self.sync_group_start(consumer, &broker).await;
+        }
+
         let origin = Origin::new(caller.peer.socket, group_name, (topic, named_broker, queue.id), attempt_id);
         let receipts = session.receipts_for_receive(origin, broker.name(), start);
         let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
@@ -103,8 +129,13 @@ impl Service {
             filter,
             mode,
         };
-        let received = broker.receive(caller, &receive).await;
-        let deliveries = received.inspect_err(|_| receipts.into_iter().for_each(|it| session.add_receipt(it)))?;
+        // A push consumer has a receive open for each broker.
+        let received = match has_other_brokers && !request.auto_renew {
+            true => Box::pin(self.receive_from_any_broker(consumer, broker, &receive)).await,
+            false => broker.receive(caller, &receive).await.map(|deliveries| (broker, deliveries)),
+        };
+        let (broker, deliveries) =
+            received.inspect_err(|_| receipts.into_iter().for_each(|it| session.add_receipt(it)))?;
         if deliveries.is_empty() {
             return Err(Error::new(Code::MessageNotFound, "no new message"));
         }
@@ -117,17 +148,23 @@ impl Service {
             lite_session: is_lite.then(|| session.clone()),
         };
         let mut batch = Batch::new(recipient, deliveries);
+        if self.backend.local().is_none_or(|local| local.name() != broker.name()) {
+            // Java's brokers know nothing of a revocation during the long poll.
+            self.authorize_subscription(caller, group_name, topic, None).await?;
+        }
         batch.select(filter, &group)?;
         if let Renewal::Automatic { id, .. } = renewal {
             batch.count_as_unacknowledged()?;
-            batch.set_receipt(session, Receipt::new(id, broker.name().clone(), origin, start));
+            batch.set_receipt(
+                session,
+                Receipt::new(id, broker.name().clone(), origin, caller.connection.clone(), start),
+            );
         }
         Ok(Box::pin(batch))
     }
 
     /// The named broker if the topic is readable there, or else any on which it is.
-    async fn readable_broker(&self, topic: &str, name: &str) -> Result<Arc<dyn Broker>, Error> {
-        let route = self.backend.route(topic).await?;
+    async fn readable_broker(&self, topic: &str, route: &TopicRoute, name: &str) -> Result<Arc<dyn Broker>, Error> {
         let readable = || route.brokers.iter().filter(|broker| is_readable(broker));
         let any = || readable().nth(fastrand::usize(..readable().count().max(1)));
         let broker = readable().find(|broker| *broker.name == *name).or_else(any);

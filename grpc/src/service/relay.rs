@@ -10,14 +10,15 @@ use serde_json::json;
 use super::message::StoredMessage;
 use super::sessions::Session;
 use super::transaction::TransactionId;
-use crate::Error;
 use crate::backend::{BoxFuture, Inbox, Record};
 use crate::proto::telemetry_command::Command as Telemetry;
 use crate::proto::{self, Code, TelemetryCommand};
+use crate::{Caller, Error};
 
 /// The inbox of one link. The session owns the link.
 pub(super) struct Relay {
     session: Weak<Session>,
+    namespace: Option<Arc<str>>,
     config: Arc<ProxyConfig>,
 }
 
@@ -37,8 +38,8 @@ impl Inbox for Relay {
 }
 
 impl Relay {
-    pub(super) fn new(session: &Arc<Session>, config: Arc<ProxyConfig>) -> Relay {
-        Relay { session: Arc::downgrade(session), config }
+    pub(super) fn new(session: &Arc<Session>, caller: &Caller, config: Arc<ProxyConfig>) -> Relay {
+        Relay { session: Arc::downgrade(session), namespace: caller.namespace.clone(), config }
     }
 
     async fn relay(&self, broker: &str, request: &Command) -> Result<Reply, Error> {
@@ -116,6 +117,7 @@ impl Relay {
     }
 
     fn message(&self, request: &Command) -> Result<proto::Message, Error> {
-        StoredMessage::new(Record::Received(request.body.clone()), None, None, &self.config)?.to_proto()
+        StoredMessage::new(Record::Received(request.body.clone()), None, self.namespace.as_deref(), None, &self.config)?
+            .to_proto()
     }
 }

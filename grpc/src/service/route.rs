@@ -12,7 +12,7 @@ use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::groups::Group;
 use super::receive::{is_readable, no_readable_queue};
-use super::{Service, validate};
+use super::{Service, namespaces, validate};
 use crate::backend::{Broker, BrokerRoute, TopicRoute, TopicType};
 use crate::proto::{self, Address, AddressScheme, Code, Endpoints, MessageQueue, MessageType, Permission, Status};
 use crate::{Caller, Error};
@@ -43,6 +43,7 @@ impl Service {
                 queues.add(&template, (0..i32::MAX).zip(permissions(broker)))?;
             }
         }
+        namespaces::unqualify(caller, &mut queues.queues);
         Ok(proto::QueryRouteResponse { status: Some(Status::ok()), message_queues: queues.queues })
     }
 
@@ -74,6 +75,7 @@ impl Service {
         if queues.queues.is_empty() {
             return Err(no_readable_queue());
         }
+        namespaces::unqualify(caller, &mut queues.queues);
         let assignments = queues.queues.into_iter().map(|queue| proto::Assignment { message_queue: Some(queue) });
         Ok(proto::QueryAssignmentResponse { status: Some(Status::ok()), assignments: assignments.collect() })
     }

@@ -14,12 +14,14 @@ use auth::{Action, Need, ResourceKind};
 use bytes::{BufMut, Bytes};
 use remoting::fields::Text;
 use remoting::header::SendRequest;
+use remoting::sharding::NoQueue;
 use smallvec::SmallVec;
 
 use super::transaction::TransactionId;
 use super::{Service, validate};
-use crate::backend::{Access, Sent, TopicRoute, TopicType, Traffic};
+use crate::backend::{Access, Sent, ShardedRoute, TopicRoute, TopicType, Traffic};
 use crate::proto::Code;
+use crate::remote::{is_connect_error, is_unregistered};
 use crate::{Caller, Error};
 use message::Outgoing;
 pub(super) use selector::QueueSelector;
@@ -58,14 +60,21 @@ impl Service {
         let traffic = Traffic::Send { topic, bytes: messages.iter().map(Outgoing::size).sum() };
         self.backend.authorize(caller, Access { needs: &needs, traffic: Some(traffic) }).await?;
 
-        let route = self.backend.route(topic).await?;
+        let (sharded, unsharded);
+        let target = if messages.iter().any(|message| message.sharding_key.is_some()) {
+            sharded = self.backend.sharded_route(topic).await?;
+            Target { topic, route: &sharded.route, sharded: Some(&sharded) }
+        } else {
+            unsharded = self.backend.route(topic).await?;
+            Target { topic, route: &unsharded, sharded: None }
+        };
         if !topic.starts_with(RETRY_PREFIX) && !topic.starts_with(DLQ_PREFIX) {
-            messages.iter().try_for_each(|message| self.check_message_type(&route, message.kind))?;
+            messages.iter().try_for_each(|message| self.check_message_type(target.route, message.kind))?;
         }
         let mut entries = Vec::with_capacity(messages.len());
         let mut status = Status::OK;
         for batch in messages.chunks(if self.is_batch(topic, &messages) { messages.len() } else { 1 }) {
-            match self.store(caller, topic, &route, batch).await {
+            match self.store(caller, target, batch).await {
                 Ok((broker, sent)) => {
                     entries.extend((0..).zip(batch).map(|(index, message)| stored(message, broker, &sent, index)));
                 }
@@ -102,21 +111,20 @@ impl Service {
     async fn store<'a>(
         self: &Arc<Self>,
         caller: &Caller,
-        topic: &str,
-        route: &'a TopicRoute,
+        Target { topic, route, sharded }: Target<'a>,
         messages: &[Outgoing<'_>],
     ) -> Result<(&'a str, Sent), Error> {
         let first = &messages[0];
         let has_choice = route.brokers.len() > 1;
-        let queue = match first.sharding_key {
-            Some(key) => selector::by_sharding_key(key, route),
+        let (name, queue_id) = match first.sharding_key.zip(sharded) {
+            Some((key, sharded)) => sharded.queue(key)?,
             None => {
                 let local = has_choice.then(|| self.direct_broker()).flatten();
-                self.queue_selector.next(topic, route, local.as_ref().map(|broker| &**broker.name()))
+                let queue = self.queue_selector.next(topic, route, local.as_ref().map(|broker| &**broker.name()));
+                let queue = queue.ok_or_else(|| Error::new(Code::Forbidden, "no writable queue"))?;
+                (&*route.brokers[queue.broker].name, queue.id)
             }
         };
-        let queue = queue.ok_or_else(|| Error::new(Code::Forbidden, "no writable queue"))?;
-        let name = &*route.brokers[queue.broker].name;
 
         let batch = (messages.len() > 1).then(|| encode_batch(messages));
         let header = SendRequest {
@@ -126,7 +134,7 @@ impl Service {
             // Not `TBW102`: a send must not recreate a topic that was deleted after its route was cached.
             default_topic: topic.into(),
             default_topic_queue_nums: 1,
-            queue_id: queue.id,
+            queue_id,
             sys_flag: first.sys_flag,
             born_timestamp: first.born_timestamp,
             flag: 0,
@@ -152,8 +160,23 @@ impl Service {
         if sent.as_ref().is_err_and(Error::is_server_failure) {
             self.queue_selector.avoid(name);
         }
-        sent.map(|sent| (name, sent))
+        sent.map(|sent| (name, sent)).map_err(|error| match first.sharding_key {
+            Some(_) if is_unregistered(&error) || is_connect_error(&error) => {
+                let reason = NoQueue::BrokerUnavailable(name.into());
+                Error::new(Code::InternalServerError, format!("{reason} ({error})"))
+            }
+            _ => error,
+        })
     }
+}
+
+/// Where the messages of a request go.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    topic: &'a str,
+    route: &'a TopicRoute,
+    /// `None` if no message has a message group or a lite topic.
+    sharded: Option<&'a ShardedRoute>,
 }
 
 /// Notices a broker that hangs, although the client cancels the call before it fails.

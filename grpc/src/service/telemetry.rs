@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, stream};
 
 use super::sessions::{Commands, Session};
-use super::{Responses, Service};
+use super::{Responses, Service, namespaces};
 use crate::backend::Access;
 use crate::proto::telemetry_command::Command;
 use crate::proto::{Code, Status, TelemetryCommand};
@@ -43,6 +43,12 @@ struct Call {
     caller: Caller,
     incoming: Responses<TelemetryCommand>,
     attachment: Option<(Arc<Session>, Commands)>,
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.attachment.iter().for_each(|(session, _)| session.on_disconnect());
+    }
 }
 
 impl Call {
@@ -81,13 +87,15 @@ impl Service {
 
     async fn handle_command(
         &self,
-        caller: &Caller,
+        caller: &mut Caller,
         session: &Arc<Session>,
         mut command: TelemetryCommand,
     ) -> Result<Option<TelemetryCommand>, Error> {
         let awaited = match &mut command.command {
             Some(Command::Settings(settings)) => {
-                let settings = self.apply_settings(caller, session, std::mem::take(settings)).await?;
+                self.namespaces.qualify(caller, settings)?;
+                let mut settings = self.apply_settings(caller, session, std::mem::take(settings)).await?;
+                namespaces::unqualify(caller, &mut settings);
                 return Ok(Some(TelemetryCommand {
                     status: Some(Status::ok()),
                     command: Some(Command::Settings(settings)),

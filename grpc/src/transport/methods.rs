@@ -18,12 +18,16 @@ pub(super) fn dispatch(connection: &Arc<Connection>, request: http::Request<Inco
         return Call::new(connection, None, request).reject(response);
     }
     let Some(rpc) = Rpc::of_path(request.uri().path()) else { return standard::dispatch(connection, request) };
-    let caller = Caller::of_request(rpc, connection.peer, request.headers());
+    let mut caller = Caller::of_request(rpc, connection.peer, request.headers());
+    caller.connection = (rpc == Rpc::ReceiveMessage).then(|| connection.account.health().clone());
     let call = Call::new(connection, Some(&caller), request);
     let service = connection.service.clone();
     macro_rules! handler {
         ($method:ident) => {
-            move |request| async move { service.$method(&caller, request).await }
+            move |mut request| async move {
+                service.namespaces.qualify(&mut caller, &mut request)?;
+                service.$method(&caller, request).await
+            }
         };
     }
     match rpc {

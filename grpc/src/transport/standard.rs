@@ -2,9 +2,10 @@
 
 use std::convert::Infallible;
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
+use futures_util::stream;
 use hyper::body::Incoming;
-use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service as TowerService;
 use tonic::{Request, Response, Status};
@@ -16,12 +17,15 @@ use tonic_reflection::server::Builder;
 use super::call::{Call, Responding};
 use super::connection::Connection;
 use super::request::RequestStream;
-use crate::backend::BoxFuture;
+use crate::backend::{Backend, BoxFuture};
 use crate::proto;
 use crate::service::Responses;
 
 /// What these servers allocate for a call: tonic's default buffers, and a queued response.
 const BUFFER_BYTES_PER_CALL: usize = 32 * 1024;
+
+/// How often a watch looks whether the back end is ready.
+const READINESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The names that a health check may ask for. The empty one stands for the server.
 const SERVICES: [&str; 2] = ["", "apache.rocketmq.v2.MessagingService"];
@@ -38,7 +42,7 @@ pub(super) fn dispatch(connection: &Arc<Connection>, request: http::Request<Inco
     let call = Call::new(connection, None, request);
     let reflection = match uri.path().split('/').nth(1) {
         Some(health_server::SERVICE_NAME) => {
-            return forward(call, uri, HealthServer::new(Health(connection.account.draining().clone())));
+            return forward(call, uri, HealthServer::new(Health::of(connection)));
         }
         Some("grpc.reflection.v1.ServerReflection") => REFLECTION_V1.as_ref(),
         Some("grpc.reflection.v1alpha.ServerReflection") => REFLECTION_V1_ALPHA.as_ref(),
@@ -89,8 +93,12 @@ fn forward(call: Call, uri: http::Uri, mut server: impl Generated) -> Responding
     })
 }
 
-/// Serving until the token is cancelled by a shutdown.
-struct Health(CancellationToken);
+/// Serving from when the back end is ready until the shutdown.
+#[derive(Clone)]
+struct Health {
+    backend: Arc<dyn Backend>,
+    draining: CancellationToken,
+}
 
 #[tonic::async_trait]
 impl health_server::Health for Health {
@@ -104,18 +112,30 @@ impl health_server::Health for Health {
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (now, draining) = (self.status(request.get_ref()), self.0.clone());
-        let at_shutdown = tokio_stream::once(()).then(move |()| draining.clone().cancelled_owned());
-        let statuses = tokio_stream::once(now).chain(at_shutdown.map(|()| ServingStatus::NotServing));
-        Ok(Response::new(Box::pin(statuses.map(|status| Ok(HealthCheckResponse { status: status.into() })))))
+        let watch = (self.clone(), request.into_inner(), None);
+        let statuses = stream::unfold(watch, |(health, request, last)| async move {
+            while last == Some(health.status(&request)) {
+                health.draining.run_until_cancelled(tokio::time::sleep(READINESS_INTERVAL)).await;
+                if health.draining.is_cancelled() && last != Some(ServingStatus::Serving) {
+                    return None;
+                }
+            }
+            let status = health.status(&request);
+            Some((Ok(HealthCheckResponse { status: status.into() }), (health, request, Some(status))))
+        });
+        Ok(Response::new(Box::pin(statuses)))
     }
 }
 
 impl Health {
+    fn of(connection: &Connection) -> Health {
+        Health { backend: connection.service.backend.clone(), draining: connection.account.draining().clone() }
+    }
+
     fn status(&self, request: &HealthCheckRequest) -> ServingStatus {
         match SERVICES.contains(&request.service.as_str()) {
             false => ServingStatus::ServiceUnknown,
-            true if self.0.is_cancelled() => ServingStatus::NotServing,
+            true if self.draining.is_cancelled() || !self.backend.is_ready() => ServingStatus::NotServing,
             true => ServingStatus::Serving,
         }
     }

@@ -11,7 +11,7 @@ use store::record::RecordView;
 
 use super::session::Session;
 use super::{Failure, Gateway};
-use crate::users::{owner_of, rejected};
+use crate::users::{Client, owner_of};
 
 /// The permissions that a request code needs; `None` leaves it to super users.
 pub(super) type Rules = Option<&'static [Access]>;
@@ -58,15 +58,20 @@ impl Needs {
 
 impl Gateway {
     /// Returns the sender of a request; `None` if the request needs no signature.
-    pub(super) async fn authenticate(&self, request: &Command) -> Result<Option<Arc<Account>>, Failure> {
+    pub(super) async fn authenticate(
+        &self,
+        session: &Session,
+        request: &Command,
+    ) -> Result<Option<Arc<Account>>, Failure> {
         if !self.users.checks.needs_login(request.code) {
             return Ok(None);
         }
-        let [user, signature] = [ACCESS_KEY, SIGNATURE].map(|name| request.get(name).unwrap_or_default());
-        let snapshot = self.users.find(user).await?;
+        let (client, signature) = (client(session, request), request.get(SIGNATURE).unwrap_or_default());
+        let snapshot = self.users.find(client).await?;
         let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
         let signed = Signed { version: request.version, body: &request.body };
-        Ok(Some(snapshot.authenticate(user, signature, fields, signed).map_err(rejected)?.clone()))
+        let account = snapshot.authenticate(client.user, signature, fields, signed);
+        Ok(Some(account.map_err(|refusal| client.deny(&refusal))?.clone()))
     }
 
     pub(super) async fn authorize(
@@ -80,9 +85,10 @@ impl Gateway {
         if account.is_super() {
             return Ok(());
         }
+        let client = client(session, request);
         let resources = needs.resources.map_err(|denial| match denial {
-            Denial::SuperOnly => rejected(Refusal::NoRight { user: account.name().to_owned(), code: request.code }),
-            Denial::Malformed => rejected(Refusal::NoResource),
+            Denial::SuperOnly => client.deny(&Refusal::NoRight { user: account.name().to_owned(), code: request.code }),
+            Denial::Malformed => client.deny(&Refusal::NoResource),
         })?;
         let message_topic = match needs.message.zip(broker) {
             Some((offset, broker)) => self.topic_of_message(broker, offset).await?,
@@ -96,9 +102,8 @@ impl Gateway {
         let is_lease =
             matches!(RequestCode(request.code), RequestCode::ACK_MESSAGE | RequestCode::CHANGE_MESSAGE_INVISIBLETIME);
         let group = request.get("consumerGroup").filter(|_| is_lease);
-        Ok(account
-            .authorize_with_owners(session.conn.peer().ip(), needs, |topic| owner_of(topic, group))
-            .map_err(rejected)?)
+        let authorized = account.authorize_with_owners(client.address, needs, |topic| owner_of(topic, group));
+        Ok(authorized.map_err(|refusal| client.deny(&refusal))?)
     }
 
     /// The topic to which the message at a commit log offset was sent. The topic in the request proves nothing.
@@ -112,4 +117,9 @@ impl Gateway {
             real_topic.unwrap_or(record.topic()).to_owned()
         }))
     }
+}
+
+fn client<'a>(session: &Session, request: &'a Command) -> Client<'a> {
+    let user = request.get(ACCESS_KEY).unwrap_or_default();
+    Client { user, address: session.conn.peer().ip(), code: RequestCode(request.code) }
 }

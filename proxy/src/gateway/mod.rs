@@ -23,7 +23,7 @@ use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::header::Empty;
 use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome, Router};
-use remoting::{Command, Reply, RequestCode, ResponseCode};
+use remoting::{Command, Origin, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
 
 use access::Needs;
@@ -127,17 +127,23 @@ impl Gateway {
         &self,
         session: &Session,
         kind: Kind,
-        request: Command,
+        mut request: Command,
         needs: Option<Needs>,
     ) -> Result<Reply, Failure> {
-        let account = self.authenticate(&request).await?;
+        let account = self.authenticate(session, &request).await?;
         let target = match kind {
             Kind::Route | Kind::Heartbeat | Kind::Unregister | Kind::Group => None,
             _ => Some(self.target(session, kind, &request).await),
         };
-        if let (Some(account), Some(needs)) = (account, needs) {
+        let mut user = None;
+        if let (Some(account), Some(needs)) = (&account, needs) {
             let broker = target.as_ref().and_then(|target| target.as_deref().ok());
-            self.authorize(session, &account, &request, needs, broker).await?;
+            self.authorize(session, account, &request, needs, broker).await?;
+            user = Some(account.name());
+        }
+        // Otherwise the request keeps the signature of its client, which covers all fields.
+        if self.config.enable_acl_rpc_hook_for_cluster_mode {
+            Origin::new(user, session.conn.peer().ip()).write_to(&mut request);
         }
         let Some(broker) = target.transpose()? else {
             return match kind {

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use test_support::{Process, free_port, http_get};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::sdk::{connect, query_route};
 
@@ -45,6 +47,9 @@ async fn the_program_starts_without_a_cluster_exports_metrics_and_stops_on_a_sig
         assert!(text.lines().any(|line| parts.iter().all(|part| line.contains(part))), "{parts:?} in {text}");
     }
     assert_eq!(http_get(metrics.number(), "/ready").await.0, 503);
+    let health =
+        client.unary::<HealthCheckResponse>("/grpc.health.v1.Health/Check", &HealthCheckRequest::default()).await;
+    assert_eq!(health.unwrap().status(), ServingStatus::NotServing);
     process.signal("TERM");
     assert!(process.end().success());
 }

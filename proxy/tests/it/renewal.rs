@@ -23,7 +23,7 @@ use crate::requests::{send_request, start_at_zero, topic};
 /// A request, with its response once that has come.
 type Exchange = (Command, Option<Command>);
 
-/// A broker with the topic `T`, behind a server that removes the request for renewal.
+/// A broker with the topic `T`, behind a server that removes what Java does not know.
 struct Fixture {
     cluster: Cluster,
     broker: Arc<dyn Broker>,
@@ -50,7 +50,7 @@ impl Fixture {
         router.set_gate(move |_, request| {
             let (client, address, log, mut request) =
                 (client.clone(), address.clone(), shared.clone(), Command::from(request));
-            request.fields.retain(|(name, _)| !name.starts_with("autoRenew"));
+            request.fields.retain(|(name, _)| !name.starts_with("autoRenew") && name != "pollId");
             let index = {
                 let mut log = log.lock();
                 log.push((request.clone(), None));

@@ -35,3 +35,8 @@ pub fn pull_request(group: &str, topic: &str) -> Command {
     let request = queue_request(RequestCode::PULL_MESSAGE, group, topic).field("sysFlag", 6).field("subscription", "*");
     request.field("queueOffset", 0).field("maxMsgNums", 32).field("suspendTimeoutMillis", 50_000).field("subVersion", 0)
 }
+
+/// `mqadmin wipeWritePerm`, for a name server.
+pub fn wipe_write_permission(broker: &str) -> Command {
+    Command::request(RequestCode::WIPE_WRITE_PERM_OF_BROKER).field("brokerName", broker)
+}

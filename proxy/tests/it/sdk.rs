@@ -35,6 +35,29 @@ pub fn message(topic: &str, body: &str) -> proto::Message {
     proto::Message { topic: resource(topic), system_properties: Some(properties), body, ..Default::default() }
 }
 
+/// As [`message`], with other system properties.
+pub fn message_with(topic: &str, body: &str, change: impl FnOnce(&mut proto::SystemProperties)) -> proto::Message {
+    let mut message = message(topic, body);
+    change(message.system_properties.as_mut().unwrap());
+    message
+}
+
+pub fn fifo_message(topic: &str, message_group: &str, body: &str) -> proto::Message {
+    message_with(topic, body, |it| {
+        (it.message_type, it.message_group) = (proto::MessageType::Fifo.into(), Some(message_group.to_owned()));
+    })
+}
+
+pub fn lite_message(topic: &str, lite_topic: &str, body: &str) -> proto::Message {
+    message_with(topic, body, |it| {
+        (it.message_type, it.lite_topic) = (proto::MessageType::Lite.into(), Some(lite_topic.to_owned()));
+    })
+}
+
+pub fn body(message: &proto::Message) -> String {
+    String::from_utf8(message.body.to_vec()).unwrap()
+}
+
 pub async fn try_send(client: &Client, message: proto::Message) -> proto::SendMessageResponse {
     client.unary("SendMessage", &proto::SendMessageRequest { messages: vec![message] }).await.unwrap()
 }

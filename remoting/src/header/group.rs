@@ -4,6 +4,11 @@ use std::borrow::Cow;
 
 use crate::header;
 
+/// A field of SYNC_GROUP_CREATION_TIME and of its response: when the group was created, in ms since the epoch.
+pub const GROUP_CREATED_AT: &str = "createdAt";
+/// A field of that response: whether the group has consumer offsets for the topic.
+pub const HAS_OFFSETS: &str = "hasOffsets";
+
 header! {
     /// GET_SUBSCRIPTIONGROUP_CONFIG (352).
     pub struct GetSubscriptionGroupConfig<'a>: rpc {

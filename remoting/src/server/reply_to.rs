@@ -2,6 +2,7 @@
 
 use super::budget::HeldHeader;
 use super::buffers::with_scratch;
+use super::cancellation::Cancellable;
 use super::handle::ConnHandle;
 use super::meter::{Answer, Delivery, OwnedTiming, Timing};
 use crate::code::ResponseCode;
@@ -17,12 +18,19 @@ pub struct ReplyTo {
     pub(crate) oneway: bool,
     /// Whether the request counts as one that waits for an event.
     parked: bool,
+    cancellable: Option<Cancellable>,
     _header: HeldHeader,
     timing: OwnedTiming,
 }
 
 impl Drop for ReplyTo {
     fn drop(&mut self) {
+        // The client waits for a response that may have crossed its cancellation.
+        if self.cancellable.take().is_some_and(|request| request.is_cancelled()) {
+            let mut frame = Vec::new();
+            self.encode(&Reply::code(ResponseCode::POLLING_TIMEOUT), &mut frame);
+            self.conn.0.send(&frame);
+        }
         if self.parked {
             self.conn.0.budget.parked.leave(&self.conn.0.parked);
         }
@@ -31,7 +39,7 @@ impl Drop for ReplyTo {
 
 impl ReplyTo {
     pub(crate) fn new(conn: ConnHandle, opaque: i32, oneway: bool, timing: OwnedTiming) -> ReplyTo {
-        ReplyTo { conn, opaque, oneway, parked: false, _header: HeldHeader::default(), timing }
+        ReplyTo { conn, opaque, oneway, parked: false, cancellable: None, _header: HeldHeader::default(), timing }
     }
 
     /// Creates one that counts as waiting for an event; `None` if a limit is reached.
@@ -47,6 +55,7 @@ impl ReplyTo {
             opaque: request.opaque,
             oneway: request.is_oneway(),
             parked: true,
+            cancellable: Cancellable::of(request),
             _header: header,
             timing: timing.to_owned(),
         })
@@ -55,6 +64,11 @@ impl ReplyTo {
     /// Returns the connection of the request.
     pub fn conn(&self) -> &ConnHandle {
         &self.conn
+    }
+
+    /// Whether the connection is open, and the client has not cancelled the request.
+    pub fn is_awaited(&self) -> bool {
+        self.conn.is_open() && !self.cancellable.as_ref().is_some_and(Cancellable::is_cancelled)
     }
 
     /// Returns the request's opaque.
@@ -67,7 +81,8 @@ impl ReplyTo {
     }
 
     /// Sends the answer, directly to the socket if that does not block.
-    pub fn send(self, reply: &Reply) {
+    pub fn send(mut self, reply: &Reply) {
+        self.cancellable = None;
         let mut frame = Vec::new();
         self.encode(reply, &mut frame);
         self.conn.0.send(&frame);
@@ -93,12 +108,13 @@ impl ReplyTo {
 
     /// Sends the answer without owned values, like [`Cx::write_with`](super::router::Cx::write_with).
     pub fn send_with(
-        self,
+        mut self,
         code: ResponseCode,
         remark: Option<&str>,
         header: &dyn WriteHeader,
         body: impl FnOnce(&mut Vec<u8>),
     ) {
+        self.cancellable = None;
         self.end_timing(code.0);
         if self.oneway {
             return;

@@ -1,4 +1,4 @@
-//! The sections of topics, static topics, groups, retry topic owners and request modes.
+//! The sections of topics, static topics, groups, retry topic owners, queue layouts and request modes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

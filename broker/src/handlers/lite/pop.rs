@@ -124,7 +124,7 @@ struct Parked(ReplyTo, Terms);
 
 impl Responder for Parked {
     fn is_open(&self) -> bool {
-        self.0.conn().is_open()
+        self.0.is_awaited()
     }
 
     fn respond(self: Box<Self>, completion: Completion) {

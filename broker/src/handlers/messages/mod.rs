@@ -2,10 +2,12 @@
 
 mod ack_message;
 mod batch_ack_message;
+mod cancel_long_poll;
 mod change_invisible_time;
 mod consumer_send_back;
 mod earliest_store_time;
 mod end_transaction;
+mod group_creation_time;
 mod max_offset;
 mod min_offset;
 mod notification;
@@ -15,6 +17,7 @@ mod pop_message;
 mod pull_message;
 mod query_consumer_offset;
 mod query_message;
+mod queue_layout;
 mod recall_message;
 mod reply_message;
 mod resume_check_half_message;
@@ -53,4 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
     ack_message::ROUTE,
     batch_ack_message::ROUTE,
     change_invisible_time::ROUTE,
+    queue_layout::ROUTE,
+    group_creation_time::ROUTE,
+    cancel_long_poll::ROUTE,
 ];

@@ -39,7 +39,7 @@ pub(in crate::pop) struct Watcher {
 
 impl Request for Watcher {
     fn is_connected(&self) -> bool {
-        self.reply_to.conn().is_open()
+        self.reply_to.is_awaited()
     }
 }
 

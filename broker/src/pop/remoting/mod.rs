@@ -190,7 +190,7 @@ impl Completion {
 
 impl Responder for ReplyTo {
     fn is_open(&self) -> bool {
-        self.conn().is_open()
+        self.is_awaited()
     }
 
     fn respond(self: Box<Self>, popper: &Popper, fetch: &Fetch, completion: Completion) {

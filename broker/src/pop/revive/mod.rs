@@ -2,7 +2,8 @@
 //!
 //! Check points and acknowledgements reach the revive topic through the timer, when the messages are due. A check point
 //! whose acknowledgements cannot come any more gives its other messages to the group's retry topic. For that the timer
-//! says how far it is; if it is late, so is the revival, and nothing is delivered again that was acknowledged.
+//! says how far it is, so nothing is delivered again that was acknowledged. The broker that has made a pop knows the
+//! acknowledgements from memory, and does not wait for the timer.
 //!
 //! A checkpoint with an owner has the invisible time zero, so it and its acknowledgements reach the revive topic at once.
 //! It stays open until its renewal ends. A broker that knows no owners delivers its messages again.

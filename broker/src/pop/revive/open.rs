@@ -9,8 +9,8 @@ use smallvec::SmallVec;
 
 use super::super::record::{Ack, CheckPoint};
 
-/// Acknowledgements count until so long after the invisible time (ms), as in Java.
-pub const GRACE: i64 = 2000;
+/// Acknowledgements count until so long after the invisible time (ms).
+pub const GRACE: i64 = 300;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -89,6 +89,12 @@ impl OpenCheckPoints {
             point.visible_at().saturating_add(GRACE) < settled || point.suspended && point.invisible_time == 0
         };
         self.points.iter().filter(|(_, open)| is_over(open)).map(|(at, _)| *at).collect()
+    }
+
+    /// The checkpoints whose time is over at `now`. Acknowledgements for them may still be in the timer.
+    pub fn overdue(&self, now: i64) -> impl Iterator<Item = (i64, &CheckPoint<'static>)> {
+        let all = self.points.iter().map(|(at, open)| (*at, &open.point));
+        all.filter(move |(_, point)| point.visible_at().saturating_add(GRACE) < now)
     }
 
     /// A checkpoint with the messages that are not done.

@@ -68,13 +68,20 @@ impl ReviveQueue {
     }
 
     /// Reads the new records, and delivers the messages again whose time is over. Every record that was stored before
-    /// `settled` (ms since the epoch) and is due by then is in the queue.
-    pub fn turn(&mut self, settled: i64, tools: &mut Tools<'_>) {
+    /// `settled` and is due by then is in the queue, and so is every one from before `now` that bypasses the timer. Both
+    /// are in ms since the epoch.
+    pub fn turn(&mut self, settled: i64, now: i64, tools: &mut Tools<'_>) {
         self.read(tools);
         for at in self.open.expired(settled) {
             self.revive(at, tools);
         }
-        for (at, expired) in self.owned.expired(settled, tools.popper.owners.generation()) {
+        // The timer moves in ticks of up to a second.
+        let known = self.open.overdue(now).filter_map(|(at, point)| Some((at, acknowledged(tools.popper, point)?)));
+        for (at, acknowledged) in known.collect::<Vec<_>>() {
+            self.open.finish(at, &acknowledged);
+            self.revive(at, tools);
+        }
+        for (at, expired) in self.owned.expired(now, tools.popper.owners.generation()) {
             self.release(at, &expired, tools);
         }
         self.commit(tools);
@@ -233,6 +240,19 @@ impl ReviveQueue {
         };
         tools.log.put_check_point(self.queue.id(), &again.finish()).is_ok()
     }
+}
+
+/// The acknowledged offsets of a checkpoint, if this broker has made the pop and still has others of it in flight.
+fn acknowledged(popper: &Popper, point: &CheckPoint<'_>) -> Option<Vec<i64>> {
+    let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
+    if id.pop_time < *popper.serving_since.lock() || !popper.owns(point) || point.put_again.is_some() {
+        return None;
+    }
+    let (_, queue) = popper.topics.find_queue(&point.topic, &point.group, point.queue_id)?;
+    let state = queue.lock();
+    let unacked = &state.in_flight.get(id)?.unacked;
+    let is_unacked = |offset: &i64| unacked.iter().any(|distance| id.start + i64::from(*distance) == *offset);
+    Some((0..point.len()).map(|index| point.offset_at(index)).filter(|offset| !is_unacked(offset)).collect())
 }
 
 /// Copies messages to their retry topic. `postpone` gets the offsets for which that is not possible now, and returns

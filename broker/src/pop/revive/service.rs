@@ -19,6 +19,9 @@ use crate::timer::Timer;
 /// Checkpoints with an owner are copied when this many obsolete records, plus twice their own number, follow the first.
 const MAX_OBSOLETE_RECORDS: usize = 256;
 
+/// With [`GRACE`], a message then returns within the default `reviveInterval` of its invisible time.
+const TURNS_PER_INTERVAL: i64 = 4;
+
 /// By revive topic and queue id.
 type Queues = BTreeMap<(usize, i32), ReviveQueue>;
 
@@ -34,7 +37,7 @@ pub struct ReviveParts {
     pub retry: RetryParts,
 }
 
-/// Runs the revival, every `reviveInterval`.
+/// Runs the revival.
 pub struct ReviveService {
     parts: ReviveParts,
     stopped: Mutex<bool>,
@@ -109,7 +112,7 @@ impl ReviveService {
             gives_up: false,
             revived: HashSet::new(),
         };
-        while self.sleep(config.load().revive_interval) {
+        while self.sleep(config.load().revive_interval / TURNS_PER_INTERVAL) {
             tools.gives_up = config.load().skip_when_ck_re_put_reach_max_times;
             // The order matters: the timer sees all records that were stored before `now`, and what it has delivered
             // is readable.
@@ -123,7 +126,7 @@ impl ReviveService {
             }
             self.open_queues(&mut queues);
             for queue in queues.values_mut() {
-                queue.turn(settled, &mut tools);
+                queue.turn(settled, now, &mut tools);
             }
             // The copies are readable before their messages stop counting as in flight.
             if !self.catches_up() {

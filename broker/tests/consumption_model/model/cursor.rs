@@ -19,6 +19,8 @@ pub struct Cursor {
     pub start: Option<Start>,
     /// The group consumed the topic before this queue had messages.
     pub is_added: bool,
+    /// The end of the queue when the group was created.
+    pub created_at: i64,
     /// Of plain pops.
     pub leases: Vec<Lease>,
     /// Of ordered pops.
@@ -30,13 +32,22 @@ pub struct Cursor {
 impl Cursor {
     pub fn new(queue: Queue, start: Start) -> Cursor {
         let (position, leases, lock) = Default::default();
-        Cursor { queue, position, start: Some(start), is_added: false, leases, lock, reset_pending: false }
+        Cursor {
+            created_at: 0,
+            queue,
+            position,
+            start: Some(start),
+            is_added: false,
+            leases,
+            lock,
+            reset_pending: false,
+        }
     }
 
     /// The offsets at which a pop may start to read.
     fn resolve(&self, offset: Offset) -> Vec<i64> {
         let first = self.queue.min;
-        let last = first.max(self.queue.end() - 1);
+        let last = first.max(self.created_at.min(self.queue.end() - 1));
         match (offset, self.start) {
             (Some(offset), _) => vec![offset.max(first)],
             _ if self.is_added => vec![first],

@@ -44,6 +44,12 @@ impl Subscription {
         self.queues = queues;
     }
 
+    /// Notes that the group is created anew.
+    pub fn recreate_group(&mut self) {
+        self.filter = None;
+        self.cursors.values_mut().for_each(|cursor| cursor.created_at = cursor.queue.end());
+    }
+
     /// Forgets everything but the messages of the topic.
     pub fn clear(&mut self) {
         let old = std::mem::replace(self, Subscription::new(self.queues, self.start));

@@ -165,13 +165,15 @@ impl Runner {
                 self.orphan_receipts(|by| by.1 == topic);
             }
             Op::RecreateGroup { group, clean_offset } => {
+                // A message of the same millisecond would count as newer than the group.
+                self.advance(1).await?;
                 self.client.delete_group(group, clean_offset).await?;
                 self.client.create_group(group).await?;
-                TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).filter = None);
                 if clean_offset {
                     TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).clear());
                     self.orphan_receipts(|by| by.0 == group);
                 }
+                TOPICS.into_iter().for_each(|topic| self.model.of((group, topic)).recreate_group());
             }
             Op::RollLog => self.server.roll_log().await,
             Op::ExpireLog => self.expire_log().await?,

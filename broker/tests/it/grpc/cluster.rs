@@ -91,7 +91,10 @@ async fn only_authorized_calls_are_forwarded_with_the_inner_credentials() {
         BTreeSet::from([("back".to_owned(), back.running().addr().port()), ("front".to_owned(), addr.port())]);
     eventually(async || masters(&query_route(&root, addr, "shared").await) == expected).await;
 
-    // Only `front` knows these users.
+    // Only `front` restricts these users, as if `back` did not check forwarded calls.
+    for name in ["p", "c"] {
+        user(&back, name, &["Allow Topic:* Pub,Sub", "Allow Group:* Sub"]).await;
+    }
     let (producer, consumer) = (user(&front, "p", PRODUCER).await, user(&front, "c", CONSUMER).await);
     for body in ["acknowledged", "dead"] {
         send(&producer, message("orders", body)).await;

@@ -1,11 +1,14 @@
-//! A name server and a broker behind one gRPC front end, and the topics and groups of a scenario.
+//! A name server and its brokers behind one gRPC front end, and the topics and groups of a scenario.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use compat_tests::harness::sdk::{Client, Kind, Sdk};
 use compat_tests::harness::servers::ADMIN;
-use compat_tests::harness::{BrokerOptions, Connection, Frame, Proxy, ProxyOptions, ServerKind, Servers, until};
+use compat_tests::harness::{
+    Broker, BrokerOptions, Connection, Frame, Proxy, ProxyOptions, ServerKind, Servers, until,
+};
 use serde_json::{Value, json};
+use test_support::LoadBalancer;
 
 const QUERY_CONSUMER_OFFSET: i32 = 14;
 const UPDATE_CONSUMER_OFFSET: i32 = 15;
@@ -31,6 +34,8 @@ pub enum FrontEnd {
     EnableProxy,
     /// FerroMQ's or Java's `mqproxy`.
     Proxy(ServerKind),
+    /// nginx in front of FerroMQ's `mqproxy`.
+    Nginx,
 }
 
 /// Whether a cluster checks users and ACLs.
@@ -46,6 +51,8 @@ pub struct Cluster {
     pub access: Access,
     pub ports: ProxyOptions,
     proxy: Option<Proxy>,
+    nginx: Option<LoadBalancer>,
+    second_master: Option<Broker>,
 }
 
 impl Cluster {
@@ -55,34 +62,36 @@ impl Cluster {
     }
 
     pub fn start_with(broker: ServerKind, front_end: FrontEnd, access: Access, ports: ProxyOptions) -> Self {
-        let settings = [
-            ("enablePropertyFilter", "true"),
-            ("recallMessageEnable", "true"),
-            ("transactionTimeOut", "1000"),
-            ("transactionCheckInterval", "1000"),
-            ("enableLmq", "true"),
-            ("enableMultiDispatch", "true"),
-        ];
-        let mut options = BrokerOptions::new("broker-a").kind(broker).settings(&settings);
+        let mut options = broker_options("broker-a", access).kind(broker);
         let mut ports = ports.set("transactionHeartbeatPeriodSecond", 1);
-        if access == Access::Protected {
-            options = options.protected();
-        }
         match front_end {
             FrontEnd::EnableProxy => options = options.enable_proxy(&ports),
-            FrontEnd::Proxy(_) if access == Access::Protected => ports = ports.protected(),
+            FrontEnd::Proxy(_) | FrontEnd::Nginx if access == Access::Protected => ports = ports.protected(),
             _ => {}
         }
         let servers = Servers::start(&options);
         let proxy = match front_end {
             FrontEnd::Proxy(kind) => Some(Proxy::start(kind, &ports, &servers.namesrv())),
+            FrontEnd::Nginx => Some(Proxy::start(ServerKind::FerroMq, &ports, &servers.namesrv())),
             _ => None,
         };
-        let cluster = Self { servers, front_end, access, ports, proxy };
+        let nginx =
+            (front_end == FrontEnd::Nginx).then(|| LoadBalancer::nginx(&[ports.grpc().parse().expect("an address")]));
+        let cluster = Self { servers, front_end, access, ports, proxy, nginx, second_master: None };
         if access == Access::Protected {
-            cluster.create_user();
+            create_user(&cluster.servers.broker());
         }
         cluster
+    }
+
+    /// Adds a FerroMQ master, which gets all later topics and groups too.
+    pub fn with_second_master(mut self) -> Self {
+        let options = broker_options("broker-b", self.access).kind(ServerKind::FerroMq);
+        let broker = self.second_master.insert(Broker::start(&options, &[&self.servers.namesrv]));
+        if self.access == Access::Protected {
+            create_user(&broker.address());
+        }
+        self
     }
 
     /// Stops the proxy; clients that start later use the broker's own port.
@@ -105,7 +114,11 @@ impl Cluster {
     }
 
     pub fn endpoint(&self) -> String {
-        if self.front_end == FrontEnd::Broker { self.servers.broker() } else { self.ports.grpc() }
+        match &self.nginx {
+            Some(nginx) => nginx.addr().to_string(),
+            None if self.front_end == FrontEnd::Broker => self.servers.broker(),
+            None => self.ports.grpc(),
+        }
     }
 
     /// Creates a topic of a message type, and a group that starts at its first message. The group has two delivery
@@ -151,10 +164,13 @@ impl Cluster {
             .field("attributes", format!("+message.type={message_type}"));
         self.change(request, &Value::Null);
         let mut namesrv = Connection::open(&self.servers.namesrv());
-        until("the topic's route", || namesrv.call(&Frame::request(GET_ROUTE).field("topic", name)).code == 0);
+        until("the topic's route", || {
+            let route = namesrv.call(&Frame::request(GET_ROUTE).field("topic", name));
+            self.masters().iter().all(|address| String::from_utf8_lossy(&route.body).contains(address))
+        });
     }
 
-    /// Returns the number of messages in each queue of a topic.
+    /// Returns the number of messages for each queue id of a topic.
     pub fn ends(&self, topic: &str) -> [u64; QUEUES] {
         std::array::from_fn(|queue| {
             self.offset(Frame::request(GET_MAX_OFFSET).field("topic", topic).field("queueId", queue))
@@ -184,34 +200,57 @@ impl Cluster {
         Client::start(sdk, kind, &topic.name, &all)
     }
 
-    fn create_user(&self) {
-        let (name, password) = USER;
-        let user = json!({"username": name, "password": password, "userType": "Normal"});
-        self.change(Frame::request(CREATE_USER).field("username", name), &user);
-        let subject = format!("User:{name}");
-        let allow = |resource, actions| json!({"resource": resource, "actions": actions, "decision": "Allow"});
-        let entries = [
-            allow("Topic:T-*", vec!["Pub", "Sub"]),
-            allow("Topic:ReadOnly-*", vec!["Sub"]),
-            allow("Group:G-*", vec!["Sub"]),
-        ];
-        let acl = json!({"subject": subject, "policies": [{"policyType": "Custom", "entries": entries}]});
-        self.change(Frame::request(CREATE_ACL).field("subject", subject), &acl);
+    fn masters(&self) -> Vec<String> {
+        [self.servers.broker()].into_iter().chain(self.second_master.iter().map(Broker::address)).collect()
     }
 
     #[track_caller]
     fn change(&self, request: Frame, body: &Value) {
-        let response = self.call(if body.is_null() { request } else { request.body(body.to_string()) });
-        assert_eq!(response.code, 0, "{:?}", response.remark);
+        self.masters().iter().for_each(|broker| change(broker, request.clone(), body));
     }
 
+    /// The sum over all masters.
     fn offset(&self, request: Frame) -> u64 {
-        self.call(request).fields.get("offset").and_then(|offset| offset.parse().ok()).unwrap_or(0)
+        let offset = |broker: &String| call(broker, request.clone()).fields.get("offset")?.parse::<u64>().ok();
+        self.masters().iter().filter_map(offset).sum()
     }
+}
 
-    fn call(&self, request: Frame) -> Frame {
-        Connection::open(&self.servers.broker()).call(&request.signed(ADMIN.0, ADMIN.1))
-    }
+fn broker_options(name: &str, access: Access) -> BrokerOptions {
+    let options = BrokerOptions::new(name).settings(&[
+        ("enablePropertyFilter", "true"),
+        ("recallMessageEnable", "true"),
+        ("transactionTimeOut", "1000"),
+        ("transactionCheckInterval", "1000"),
+        ("enableLmq", "true"),
+        ("enableMultiDispatch", "true"),
+    ]);
+    if access == Access::Protected { options.protected() } else { options }
+}
+
+fn create_user(broker: &str) {
+    let (name, password) = USER;
+    let user = json!({"username": name, "password": password, "userType": "Normal"});
+    change(broker, Frame::request(CREATE_USER).field("username", name), &user);
+    let subject = format!("User:{name}");
+    let allow = |resource, actions| json!({"resource": resource, "actions": actions, "decision": "Allow"});
+    let entries = [
+        allow("Topic:T-*", vec!["Pub", "Sub"]),
+        allow("Topic:ReadOnly-*", vec!["Sub"]),
+        allow("Group:G-*", vec!["Sub"]),
+    ];
+    let acl = json!({"subject": subject, "policies": [{"policyType": "Custom", "entries": entries}]});
+    change(broker, Frame::request(CREATE_ACL).field("subject", subject), &acl);
+}
+
+#[track_caller]
+fn change(broker: &str, request: Frame, body: &Value) {
+    let response = call(broker, if body.is_null() { request } else { request.body(body.to_string()) });
+    assert_eq!(response.code, 0, "{:?}", response.remark);
+}
+
+fn call(broker: &str, request: Frame) -> Frame {
+    Connection::open(broker).call(&request.signed(ADMIN.0, ADMIN.1))
 }
 
 /// A topic with a consumer group.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cluster::{Access, Cluster, FrontEnd, Topic};
-use compat_tests::harness::sdk::{Client, Kind, Outcome, Sdk};
+use compat_tests::harness::sdk::{Client, Kind, Message, Outcome, Sdk};
 use compat_tests::harness::{Admin, ClientVersion, ProxyOptions, Scenarios, Scratch, ServerKind, java_servers, until};
 use scenarios::{numbers, run_all, take};
 use test_support::by_level;
@@ -44,6 +44,39 @@ fn through_mqproxy_with_a_least_privilege_user() {
     let cluster = Cluster::start(ServerKind::FerroMq, MQPROXY, Access::Protected);
     run_all(&cluster, &[Sdk::Java]);
     cluster.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn with_two_masters_directly() {
+    let cluster = Cluster::start(ServerKind::FerroMq, FrontEnd::Broker, Access::Protected).with_second_master();
+    run_all(&cluster, &current_sdks());
+    cluster.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn with_two_masters_through_nginx_and_mqproxy() {
+    let options = ProxyOptions::new().set("defaultInvisibleTimeMills", 5000);
+    let cluster =
+        Cluster::start_with(ServerKind::FerroMq, FrontEnd::Nginx, Access::Protected, options).with_second_master();
+    let runs: Vec<_> = current_sdks().into_iter().map(|sdk| start_slow_listener(&cluster, sdk)).collect();
+    for (consumer, in_progress) in runs {
+        let again = consumer.callback_within(Duration::from_secs(8));
+        assert!(again.is_none(), "delivered twice: {again:?}");
+        consumer.resolve(&in_progress, Outcome::Success);
+    }
+    run_all(&cluster, &current_sdks());
+    cluster.stop();
+}
+
+/// Returns a push consumer, and the message that it is processing.
+fn start_slow_listener(cluster: &Cluster, sdk: Sdk) -> (Client, Message) {
+    let topic = cluster.topic(sdk, "NORMAL");
+    let [producer, consumer] = [Kind::Producer, Kind::Push].map(|kind| cluster.client(sdk, kind, &topic, &[]));
+    producer.send("slow", &[]);
+    let message = consumer.callback();
+    (consumer, message)
 }
 
 #[test]

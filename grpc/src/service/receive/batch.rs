@@ -102,9 +102,15 @@ impl Batch {
     }
 
     fn message(&self, delivery: &Delivery) -> Result<StoredMessage, Error> {
-        let Recipient { service, topic, .. } = &self.recipient;
+        let Recipient { service, caller, topic, .. } = &self.recipient;
         let receipt = Receipt { handle: &delivery.handle, redeliveries: delivery.redeliveries };
-        StoredMessage::new(delivery.record.clone(), Some(topic), Some(receipt), &service.config)
+        StoredMessage::new(
+            delivery.record.clone(),
+            Some(topic),
+            caller.namespace.as_deref(),
+            Some(receipt),
+            &service.config,
+        )
     }
 }
 

@@ -1,4 +1,4 @@
-//! Chooses the queue of a message. The queue that the client names is ignored, as in Java.
+//! Chooses the queue of an unordered message. The queue that the client names is ignored, as in Java.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use store::record::java_hash;
 
-use crate::backend::{TopicRoute, WriteQueue, queue_of_sharding_key};
+use crate::backend::{TopicRoute, WriteQueue};
 
 /// How long a broker gets only ordered messages after a failed send.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
@@ -66,18 +66,12 @@ fn slot(name: &str) -> usize {
     java_hash(name) as u32 as usize % SLOTS
 }
 
-/// The queue of a message group or a lite topic. It is the one that Java's proxy chooses, so that a migration keeps
-/// the order of messages.
-pub(super) fn by_sharding_key(key: &str, route: &TopicRoute) -> Option<WriteQueue> {
-    route.write_queues.get(queue_of_sharding_key(key, route.write_queues.len())).copied()
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
-    use crate::backend::{BrokerRoute, TopicType};
+    use crate::backend::{BrokerRoute, ShardedRoute, TopicType};
 
     fn route(names: &[&str], queues: i32) -> TopicRoute {
         let broker = |name: &&str| BrokerRoute {
@@ -119,7 +113,8 @@ mod tests {
     fn a_topic_without_writable_queues() {
         for route in [route(&["a"], 0), route(&["a", "b"], 0)] {
             assert_eq!(QueueSelector::default().next("T", &route, Some("a")), None);
-            assert_eq!(by_sharding_key("key", &route), None);
+            let sharded = ShardedRoute::new(route.into(), &Default::default(), None);
+            assert_eq!(sharded.queue("key").unwrap_err().message, "no writable queue");
         }
     }
 }

@@ -7,12 +7,24 @@ use prost_types::{Duration, Timestamp};
 
 use crate::Error;
 use crate::proto::{Code, Encoding, MessageType};
+use crate::service::namespaces::{Named, Rename};
 
 /// [`crate::proto::SendMessageRequest`].
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SendRequest {
     #[prost(message, repeated, tag = "1")]
     pub(super) messages: Vec<WireMessage>,
+}
+
+impl Named for SendRequest {
+    fn rename(&mut self, rename: &mut Rename<'_>) {
+        for topic in self.messages.iter_mut().filter_map(|message| message.topic.as_mut()) {
+            let [namespace, name] = [&topic.resource_namespace, &topic.name].map(|it| String::from_utf8_lossy(it));
+            if let Some(name) = rename(&namespace, &name) {
+                topic.name = name.into();
+            }
+        }
+    }
 }
 
 /// [`crate::proto::Message`].

@@ -1,16 +1,20 @@
 //! Finds out which receive responses have reached a client. Only their messages are renewed.
 //!
-//! The protocol has no confirmation, so later calls on the connection that carried a response stand in for one:
+//! The protocol has no confirmation, so later calls of the client stand in for one:
 //!
 //! - A push consumer has one receive open for each queue. Its next one shows that the response has arrived, unless it
 //!   repeats the attempt id.
 //! - With a full cache it sends none. Then two calls that are [`MIN_ACTIVITY`] apart count, such as heartbeats.
+//!
+//! A load balancer may use any connection for each call. But a response may be lost if its connection has failed, or if
+//! the client's telemetry stream has ended or was replaced since. Then only calls on the same connection count.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use remoting::server::http2::Health;
 use tokio::time::Instant;
 
 use crate::backend::ReceiveId;
@@ -52,19 +56,26 @@ pub(in crate::service) struct Receipt {
     origin: Origin,
     created: Instant,
     progress: Progress,
+    /// That of the connection which carried the response; `None` once the client's telemetry stream has ended.
+    path: Option<Health>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Sent,
-    /// The time of the first call on its connection since.
+    /// The time of the first call since.
     Followed(Instant),
     Arrived,
 }
 
 impl Receipt {
-    pub fn new(id: ReceiveId, broker: Arc<str>, origin: Origin, now: Instant) -> Receipt {
-        Receipt { id, broker, origin, created: now, progress: Progress::Sent }
+    pub fn new(id: ReceiveId, broker: Arc<str>, origin: Origin, path: Option<Health>, now: Instant) -> Receipt {
+        Receipt { id, broker, origin, created: now, progress: Progress::Sent, path }
+    }
+
+    /// Whether a call on this connection is evidence that the response has arrived.
+    fn is_followed_on(&self, connection: SocketAddr) -> bool {
+        self.origin.connection == connection || self.path.as_ref().is_some_and(|path| !path.has_failed())
     }
 }
 
@@ -83,11 +94,16 @@ impl Receipts {
         }
     }
 
+    /// Notes that the client's telemetry stream has ended.
+    pub fn on_disconnect(&mut self) {
+        self.0.iter_mut().for_each(|receipt| receipt.path = None);
+    }
+
     /// Notes a receive, and takes the arrived responses that it can report to its broker.
     pub fn on_receive(&mut self, origin: Origin, broker: &str, now: Instant) -> Vec<Receipt> {
         self.0.retain_mut(|receipt| {
             let earlier = receipt.origin;
-            if (earlier.connection, earlier.queue) == (origin.connection, origin.queue) {
+            if earlier.queue == origin.queue && receipt.is_followed_on(origin.connection) {
                 receipt.progress = Progress::Arrived;
             }
             earlier.attempt.is_none() || earlier.attempt != origin.attempt
@@ -102,7 +118,7 @@ impl Receipts {
 
     fn take_arrived(&mut self, active: SocketAddr, now: Instant, is_wanted: impl Fn(&Receipt) -> bool) -> Vec<Receipt> {
         self.0.retain(|receipt| now - receipt.created < MAX_AGE);
-        for receipt in self.0.iter_mut().filter(|receipt| receipt.origin.connection == active) {
+        for receipt in self.0.iter_mut().filter(|receipt| receipt.is_followed_on(active)) {
             receipt.progress = match receipt.progress {
                 Progress::Sent => Progress::Followed(now),
                 Progress::Followed(first) if now - first >= MIN_ACTIVITY => Progress::Arrived,
@@ -122,34 +138,48 @@ mod tests {
         /// With queue and attempt id.
         Receive(i32, &'static str),
         Heartbeat,
+        /// The connection of the response fails.
+        Reset,
+        /// The telemetry stream ends.
+        Disconnect,
     }
 
     #[test]
-    fn only_later_calls_on_its_connection_confirm_a_response() {
-        use Call::{Heartbeat, Receive};
+    fn later_calls_confirm_a_response_unless_it_may_be_lost() {
+        use Call::{Disconnect, Heartbeat, Receive, Reset};
         // The response went to port 1, for queue 0 and attempt "a". Calls have a second and a port.
         type Calls<'a> = &'a [(u64, u16, Call)];
-        let cases: [(Calls<'_>, usize); 9] = [
+        let cases: [(Calls<'_>, usize); 13] = [
             (&[(0, 1, Receive(0, "b")), (0, 1, Receive(0, "c"))], 1),
             (&[(0, 1, Receive(0, ""))], 1),
             (&[(0, 1, Receive(1, "b"))], 0),
             (&[(0, 1, Receive(1, "b")), (3, 1, Heartbeat)], 1),
             (&[(10, 1, Heartbeat), (20, 1, Heartbeat)], 1),
             (&[(40, 1, Heartbeat), (41, 1, Receive(0, "a")), (50, 1, Heartbeat), (60, 1, Receive(0, "b"))], 0),
-            (&[(0, 1, Heartbeat), (1, 2, Receive(0, "b")), (10, 2, Heartbeat), (20, 2, Heartbeat)], 0),
+            (&[(0, 2, Receive(0, "b"))], 1),
+            (&[(10, 2, Heartbeat), (20, 3, Heartbeat)], 1),
+            (&[(0, 1, Heartbeat), (0, 1, Reset), (1, 2, Receive(0, "b")), (10, 2, Heartbeat), (20, 2, Heartbeat)], 0),
+            (&[(0, 1, Disconnect), (1, 2, Receive(0, "b")), (10, 2, Heartbeat), (20, 2, Heartbeat)], 0),
+            (&[(0, 1, Disconnect), (1, 1, Receive(0, "b"))], 1),
             (&[(0, 1, Heartbeat), (2, 1, Heartbeat)], 0),
             (&[(300, 1, Receive(0, "b"))], 0),
         ];
         let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (calls, expected) in cases {
             let (mut receipts, start) = (Receipts::default(), Instant::now());
-            receipts.add(Receipt::new(ReceiveId(7), "b0".into(), Origin::new(address(1), "G", 0, "a"), start));
+            let (origin, path) = (Origin::new(address(1), "G", 0, "a"), Health::default());
+            receipts.add(Receipt::new(ReceiveId(7), "b0".into(), origin, Some(path.clone()), start));
             let confirmed = calls.iter().flat_map(|(second, port, call)| {
                 let (now, from) = (start + Duration::from_secs(*second), address(*port));
-                assert!(receipts.on_heartbeat(from, "b1", now).is_empty());
+                match call {
+                    Reset => path.fail(),
+                    Disconnect => receipts.on_disconnect(),
+                    _ => assert!(receipts.on_heartbeat(from, "b1", now).is_empty()),
+                }
                 match call {
                     Receive(queue, attempt) => receipts.on_receive(Origin::new(from, "G", queue, attempt), "b0", now),
                     Heartbeat => receipts.on_heartbeat(from, "b0", now),
+                    Reset | Disconnect => Vec::new(),
                 }
             });
             assert_eq!(confirmed.count(), expected, "{calls:?}");

@@ -1,6 +1,6 @@
 //! The state of one client.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +24,9 @@ const SESSION_SIZE: usize = 1024;
 const LINK_SIZE: usize = 2048;
 /// The approximate memory of an unacknowledged lite message.
 const UNACKNOWLEDGED_SIZE: usize = 64;
+/// The approximate memory of a key of [`Session::set_started`], and the limit for their number.
+const STARTED_SIZE: usize = 16;
+const MAX_STARTED: usize = 1 << 16;
 
 /// For this time after its termination, calls that were already under way do not register a client again.
 const TERMINATION_DELAY: Duration = Duration::from_secs(10);
@@ -70,6 +73,8 @@ struct State {
     /// The lite messages under automatic renewal, by broker and commit log offset, with the time of their receive.
     unacknowledged: HashMap<(Arc<str>, i64), Instant>,
     receipts: Receipts,
+    /// See [`Session::set_started`].
+    started: BTreeSet<u64>,
     memory: Held,
     /// The bytes in `memory`.
     size: usize,
@@ -104,6 +109,7 @@ impl Session {
             awaited: Vec::new(),
             unacknowledged: HashMap::new(),
             receipts: Receipts::default(),
+            started: BTreeSet::new(),
             memory: hold(budget, size)?,
             size,
         };
@@ -222,6 +228,10 @@ impl Session {
     pub fn attach(&self) -> Commands {
         let (outbox, commands) = Outbox::new();
         let mut state = self.state.lock();
+        // A load balancer may keep the stream of a lost connection open.
+        if !state.outboxes.is_empty() {
+            state.receipts.on_disconnect();
+        }
         state.outboxes.retain(Outbox::is_open);
         if !matches!(state.phase, Phase::Closed) {
             state.outboxes.push(outbox);
@@ -277,6 +287,24 @@ impl Session {
         self.state.lock().receipts.on_heartbeat(connection, broker, Instant::now())
     }
 
+    /// See [`Receipts::on_disconnect`].
+    pub fn on_disconnect(&self) {
+        self.state.lock().receipts.on_disconnect();
+    }
+
+    /// Whether [`Session::set_started`] was called with this key, unless it is forgotten.
+    pub fn has_started(&self, key: u64) -> bool {
+        self.state.lock().started.contains(&key)
+    }
+
+    /// Notes that a broker knows where a group starts in a topic. The key is a hash of the three names.
+    pub fn set_started(&self, key: u64) {
+        let mut state = self.state.lock();
+        if state.started.len() < MAX_STARTED && self.reserve(&mut state, STARTED_SIZE).is_ok() {
+            state.started.insert(key);
+        }
+    }
+
     /// Counts lite messages as unacknowledged.
     pub fn add_unacknowledged<'a>(
         &self,
@@ -304,7 +332,12 @@ impl Session {
     fn reserve(&self, state: &mut State, growth: usize) -> Result<(), Error> {
         let fixed = SESSION_SIZE + self.id.len() + self.owner.size();
         let entries = state.links.len() * LINK_SIZE + state.unacknowledged.len() * UNACKNOWLEDGED_SIZE;
-        let size = fixed + entries + state.receipts.bytes() + state.profile.size() + growth;
+        let size = fixed
+            + entries
+            + state.started.len() * STARTED_SIZE
+            + state.receipts.bytes()
+            + state.profile.size()
+            + growth;
         if size > state.size {
             state.memory = hold(&self.budget, size)?;
             state.size = size;

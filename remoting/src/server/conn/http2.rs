@@ -105,13 +105,18 @@ impl Task {
         }
     }
 
+    fn fail_http2(&self) -> Poll<()> {
+        self.http2.iter().for_each(|http2| http2.account.health().fail());
+        Poll::Ready(())
+    }
+
     /// Works until it has to wait. Returns ready when the connection is finished.
     pub(super) fn work_http2(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let mut due = true;
         // Each read takes two turns: the second one finds that the handler has nothing left to do.
         for _ in 0..2 * READS {
             if self.flush(cx).is_break() {
-                return Poll::Ready(());
+                return self.fail_http2();
             }
             let Some(http2) = self.http2.as_ref().filter(|http2| http2.serving.is_some()) else {
                 return if self.conn.queued() == 0 { Poll::Ready(()) } else { Poll::Pending };
@@ -124,6 +129,8 @@ impl Task {
             if unread == 0 {
                 match self.poll_read(cx) {
                     Poll::Ready(true) => due = true,
+                    // A socket has no peer after a reset.
+                    Poll::Ready(false) if self.reader.peer_addr().is_err() => return self.fail_http2(),
                     Poll::Ready(false) => return Poll::Ready(()),
                     Poll::Pending => {}
                 }

@@ -3,7 +3,7 @@
 //! The budget counts requests of about 1 KiB each. A connection and a call need more, so they count as several.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -43,11 +43,28 @@ pub enum Usage {
     Unread,
 }
 
+/// Tells whether a connection has failed, also after its end.
+#[derive(Clone, Debug, Default)]
+pub struct Health(Arc<AtomicBool>);
+
+impl Health {
+    /// Whether the connection was reset or could not be written, so that the peer may have missed responses.
+    pub fn has_failed(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Notes such a failure.
+    pub fn fail(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 /// The state of one HTTP/2 connection that its calls share.
 pub struct Account {
     conn: ConnHandle,
     router: Arc<Router>,
     draining: CancellationToken,
+    health: Health,
     request_bytes: AtomicUsize,
     response_bytes: AtomicUsize,
     /// The number of unfinished requests and unread responses by the second in which they began, oldest first.
@@ -69,6 +86,7 @@ impl Account {
             conn: conn.clone(),
             router: router.clone(),
             draining: CancellationToken::new(),
+            health: Health::default(),
             request_bytes: AtomicUsize::new(0),
             response_bytes: AtomicUsize::new(0),
             transfers: Mutex::default(),
@@ -83,6 +101,11 @@ impl Account {
     /// Returns the token that is cancelled when the server stops. The handler then has to finish its calls.
     pub fn draining(&self) -> &CancellationToken {
         &self.draining
+    }
+
+    /// Returns what tells whether the connection has failed.
+    pub fn health(&self) -> &Health {
+        &self.health
     }
 
     /// Runs the router's hook for the end of a batch. Calls that run outside the handler's future need this.

@@ -9,7 +9,7 @@ mod pipe;
 use std::pin::Pin;
 use std::sync::Arc;
 
-pub use account::{Account, Buffered, CallKind, Exhausted, Slot, Usage};
+pub use account::{Account, Buffered, CallKind, Exhausted, Health, Slot, Usage};
 pub use pipe::Pipe;
 
 /// Creates the future that serves a connection. The connection closes when the future ends, and the future is dropped

@@ -137,8 +137,11 @@ impl Builder {
     /// any broker of a group may be its master.
     pub async fn start(mut self) -> Cluster {
         let users = std::mem::take(&mut self.users);
+        let (proxies, proxy_keys) = (std::mem::take(&mut self.proxies), self.proxy_keys.clone());
         let mut cluster = self.without_starting_brokers().await;
         cluster.start_brokers().await;
+        // A proxy caches the list of brokers from its startup on.
+        cluster.add_proxies(proxies, &proxy_keys).await;
         for group in cluster.groups() {
             let master = cluster.client(cluster.master_of(group).await);
             for user in &users {
@@ -175,10 +178,7 @@ impl Builder {
         if self.controllers > 0 {
             cluster.start_controllers().await;
         }
-        for _ in 0..self.proxies {
-            let proxy = cluster.start_proxy(self.proxy_keys.clone().into()).await;
-            cluster.proxies.push(proxy);
-        }
+        cluster.add_proxies(self.proxies, &self.proxy_keys).await;
         cluster
     }
 

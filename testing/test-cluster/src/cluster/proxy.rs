@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::builder::inner_credentials;
 use super::server::{Program, Server};
@@ -21,6 +21,13 @@ impl Cluster {
     /// Returns a proxy of [`Builder::proxies`](super::Builder::proxies).
     pub fn proxy(&mut self, number: usize) -> &mut Proxy {
         &mut self.proxies[number]
+    }
+
+    pub(super) async fn add_proxies(&mut self, count: usize, keys: &Map<String, Value>) {
+        for _ in 0..count {
+            let proxy = self.start_proxy(keys.clone().into()).await;
+            self.proxies.push(proxy);
+        }
     }
 
     /// Starts a proxy that the test owns. `keys` is an object that overrides keys of `rmq-proxy.json`.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use config::properties::Properties;
 use config::{
-    AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, LiveFile, MessageStoreConfig, NettyClientConfig,
-    NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig, secret,
+    AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, LiveFile, MessageStoreConfig, NamespaceConfig,
+    NettyClientConfig, NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TlsConfig, secret,
 };
 use remoting::body::diagnostics::KeyReport;
 
@@ -78,6 +78,7 @@ fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
         settings::<TlsConfig>(live, &file),
         settings::<ConsoleConfig>(live, &file),
         settings::<ReplicaGroupConfig>(live, &file),
+        settings::<NamespaceConfig>(live, &file),
     ];
     let mut by_name = BTreeMap::<_, Setting>::new();
     for setting in all.into_iter().flatten() {

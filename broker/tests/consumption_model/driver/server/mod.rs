@@ -25,7 +25,7 @@ use crate::violation::{Checked, Invariant};
 const START_TIME: Millis = 1_700_000_000_000;
 const TIMER_PRECISION: Millis = 100;
 /// A timed-out message is retried this much later.
-const REVIVE_DELAY: Millis = 2000;
+const REVIVE_DELAY: Millis = 300;
 const LOG_FILE_SIZE: u64 = 256 * 1024;
 const NO_TRANSACTION_CHECKS: Millis = 3_600_000;
 

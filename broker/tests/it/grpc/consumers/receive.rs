@@ -224,20 +224,24 @@ async fn a_renewed_handle_outlives_its_invisible_time_and_a_restart() {
     it.stop().await;
 }
 
-/// A new connection says nothing about the responses on the old one.
+/// A new connection says nothing about the responses on one that was reset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_receive_is_not_renewed_if_its_connection_ends_with_the_response() {
     let it = Fixture::with(|_, proxy| proxy.default_invisible_time_mills = 500).await.and_topic("NORMAL").await;
     it.admin.ok(requests::create_group("Fifo", r#","consumeMessageOrderly":true"#)).await;
     it.admin.send("T", 0, "", "lost").await;
     let requests = [push(), proto::ReceiveMessageRequest { group: resource("Fifo"), ..push() }];
+    let socket = TcpStream::connect(it.running.addr()).await.unwrap();
+    socket.set_zero_linger().unwrap();
+    let lost = Client::over(socket).await.unwrap().with_id("c1");
     for request in &requests {
-        take_one(&it.client, request).await;
+        take_one(&lost, request).await;
     }
+    lost.disconnect();
+    test_support::until(|| it.running.parts().stats.closes.sum(0) > 0).await;
     let client = connect(it.running.addr(), "c1").await;
     assert_eq!(attempt(&take_one(&client, &requests[1]).await), ("lost", 2));
     assert_eq!(probe(&client, &requests[1]).await, Code::MessageNotFound);
-    // A concurrent message comes two seconds after its invisible time.
     assert_eq!(attempt(&take_one(&client, &requests[0]).await), ("lost", 2));
     assert_eq!(probe(&client, &requests[1]).await, Code::MessageNotFound);
     it.stop().await;

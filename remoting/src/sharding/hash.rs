@@ -1,14 +1,17 @@
-//! The queue of a message group or a lite topic. Senders and the broker's lite subscriptions must agree on it.
-
-use store::record::java_hash;
+//! The hash functions of Java's proxy.
 
 /// The index among a topic's writable queues that Java's proxy chooses for a key.
 pub fn queue_of_sharding_key(key: &str, queues: usize) -> usize {
     consistent_hash(java_hash(key), queues)
 }
 
+/// `String.hashCode`.
+pub(super) fn java_hash(text: &str) -> i32 {
+    text.encode_utf16().fold(0, |hash: i32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
+}
+
 /// Jump consistent hash with the arithmetic of Guava's `Hashing.consistentHash`, including its integer overflow.
-fn consistent_hash(hash: i32, buckets: usize) -> usize {
+pub(super) fn consistent_hash(hash: i32, buckets: usize) -> usize {
     let mut state = i64::from(hash) as u64;
     let mut bucket = 0;
     loop {

@@ -1,0 +1,225 @@
+//! Keeps a master's [queue layouts](remoting::sharding::QueueLayout) equal to those of the other brokers.
+//!
+//! A topic is synchronized when it is created or changed, when this broker becomes the master, and when a sender has
+//! seen other brokers than the layout has. The name servers tell who to ask; each broker's word on itself decides.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{BrokerConfig, Live};
+use futures_util::future::join_all;
+use grpc::backend::TopicType;
+use program::off_worker;
+use remoting::body::cluster::ClusterInfo;
+use remoting::body::fastjson;
+use remoting::body::route::TopicRouteData;
+use remoting::body::topic::PERM_WRITE;
+use remoting::client::Client;
+use remoting::sharding::{LayoutResponse, QueueLayout};
+use remoting::{Command, RequestCode};
+use tokio::time::{Instant, timeout};
+
+use super::NamesrvLink;
+use crate::identity::Identity;
+use crate::tables::replicated::Replicated;
+use crate::tables::topics::{Topic, TopicTable};
+
+/// How often the topic table is checked for changes.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The pause after an incomplete synchronization doubles up to this.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// How long another broker may take. It may ask the others first.
+const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a sender waits for a synchronization.
+const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// See the module documentation.
+pub(crate) struct LayoutSync {
+    identity: Arc<Identity>,
+    config: Arc<Live<BrokerConfig>>,
+    topics: Arc<TopicTable>,
+    link: Arc<NamesrvLink>,
+    client: Client,
+}
+
+/// Whether the other brokers are asked to learn this broker's view.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Announce {
+    Yes,
+    /// For the request of a server that asks all brokers itself. This also ends the recursion.
+    No,
+}
+
+/// How a synchronization has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Synced {
+    Complete,
+    /// A name server or a broker has not responded, or the route does not have this broker yet.
+    Incomplete,
+}
+
+impl LayoutSync {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        config: Arc<Live<BrokerConfig>>,
+        topics: Arc<TopicTable>,
+        link: Arc<NamesrvLink>,
+    ) -> LayoutSync {
+        LayoutSync { client: Client::with(identity.options_for_brokers()), identity, config, topics, link }
+    }
+
+    /// What this broker remembers; `None` if it has never asked.
+    pub(crate) fn stored(&self, topic: &Topic) -> Option<QueueLayout> {
+        self.topics.queue_layouts.get(topic, &self.identity.name)
+    }
+
+    /// The layout for a sender that has `seen` these writable brokers; `None` if it cannot be known. It is saved.
+    pub(crate) async fn for_sender(
+        self: &Arc<Self>,
+        topic: &Arc<Topic>,
+        seen: &QueueLayout,
+        announce: Announce,
+    ) -> Option<QueueLayout> {
+        if self.link.servers.addresses().is_empty() {
+            return Some(QueueLayout::default());
+        }
+        let stored = self.stored(topic);
+        if !stored.as_ref().is_some_and(|stored| stored.brokers().eq(seen.brokers())) {
+            let (sync, topic) = (self.clone(), topic.clone());
+            let task = tokio::spawn(async move {
+                sync.synchronize(&topic, announce).await;
+                sync.save();
+            });
+            // During an outage the layout only has more brokers, and nobody has to wait.
+            if !stored.is_some_and(|stored| seen.brokers().all(|(name, queues)| stored.queues(name) == queues)) {
+                let _ = timeout(MAX_WAIT, task).await;
+            }
+        }
+        self.save();
+        self.stored(topic)
+    }
+
+    /// Synchronizes the topics with ordered messages after each change. Never returns.
+    pub(crate) async fn run(&self) {
+        let (mut synced, mut seen) = (HashMap::<String, Arc<Topic>>::new(), None);
+        let (mut retry_at, mut retry_delay) = (None, CHECK_INTERVAL);
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            if self.identity.role.is_slave() || self.link.servers.addresses().is_empty() {
+                (synced, seen) = (HashMap::new(), None);
+                continue;
+            }
+            let generation = Some(self.topics.generation());
+            if std::mem::replace(&mut seen, generation) != generation {
+                retry_delay = CHECK_INTERVAL;
+            } else if retry_at.is_none_or(|time| Instant::now() < time) {
+                continue;
+            }
+            let (earlier, mut is_complete) = (std::mem::take(&mut synced), true);
+            for topic in self.topics.snapshot().into_iter().filter(|topic| has_ordered_messages(topic)) {
+                // A change of a topic replaces its `Arc`.
+                if earlier.get(&topic.topic_name).is_some_and(|earlier| Arc::ptr_eq(earlier, &topic))
+                    || self.synchronize(&topic, Announce::Yes).await == Synced::Complete
+                {
+                    synced.insert(topic.topic_name.clone(), topic);
+                } else {
+                    is_complete = false;
+                }
+            }
+            self.save();
+            retry_at = (!is_complete).then(|| Instant::now() + retry_delay);
+            retry_delay = MAX_RETRY_DELAY.min(retry_delay * 2);
+        }
+    }
+
+    async fn synchronize(&self, topic: &Topic, announce: Announce) -> Synced {
+        let (name, own) = (&topic.topic_name, &self.identity.name);
+        let Ok(route) = self.link.route(name).await else { return Synced::Incomplete };
+        let route = route.unwrap_or_default();
+        let mut view = self.stored(topic).unwrap_or_default();
+        view.merge(&QueueLayout::of_route(&route));
+        let masters = self.other_masters(&route, &view).await;
+        self.set_own_queues(&mut view, topic);
+        let request = QueueLayout::request(name, (announce == Announce::Yes).then_some(&view));
+        let ask = async |address: &String| {
+            let response = self.client.call(address, request.clone(), BROKER_TIMEOUT).await;
+            response.as_ref().map_or(LayoutResponse::Unavailable, LayoutResponse::of)
+        };
+        // What the name servers have told must count even if a broker hangs.
+        self.update(topic, |layout| layout.merge(&view));
+        let responses = join_all(masters.values().map(ask)).await;
+        self.update(topic, |layout| {
+            for response in &responses {
+                if let LayoutResponse::Layout(theirs) = response {
+                    layout.merge(theirs);
+                }
+            }
+            for (broker, response) in masters.keys().zip(&responses) {
+                let routed = || route.queue_datas.iter().find(|data| data.broker_name == *broker);
+                match response {
+                    LayoutResponse::Layout(theirs) => layout.set(broker, theirs.queues(broker)),
+                    LayoutResponse::NoTopic => layout.set(broker, 0),
+                    LayoutResponse::Unsupported if layout.queues(broker) > 0 => {
+                        routed().iter().for_each(|data| layout.set(broker, data.write_queue_nums));
+                    }
+                    _ => {}
+                }
+            }
+        });
+        let is_routed = route.queue_datas.iter().any(|data| data.broker_name == *own);
+        if is_routed && !responses.contains(&LayoutResponse::Unavailable) {
+            Synced::Complete
+        } else {
+            Synced::Incomplete
+        }
+    }
+
+    /// Changes the stored layout, unless the topic was deleted or the role has changed meanwhile.
+    fn update(&self, topic: &Topic, change: impl FnOnce(&mut QueueLayout)) {
+        let _no_deletion = self.topics.deletion_lock.shared([topic.topic_name.as_str()]);
+        let Some(topic) = self.topics.get(&topic.topic_name).filter(|_| !self.identity.role.is_slave()) else { return };
+        self.topics.queue_layouts.update(&topic.topic_name, &self.identity.name, |layout| {
+            change(layout);
+            self.set_own_queues(layout, &topic);
+        });
+    }
+
+    /// A read-only broker keeps its place, but gets none.
+    pub(crate) fn set_own_queues(&self, layout: &mut QueueLayout, topic: &Topic) {
+        let own = &self.identity.name;
+        if layout.queues(own) > 0 || topic.perm & self.config.load().broker_permission & PERM_WRITE != 0 {
+            layout.set(own, topic.write_queue_nums);
+        }
+    }
+
+    /// The addresses of the other masters in a route or in a layout, by name.
+    async fn other_masters(&self, route: &TopicRouteData, layout: &QueueLayout) -> BTreeMap<String, String> {
+        let mut brokers = route.broker_datas.clone();
+        let is_listed = |name: &str| brokers.iter().any(|broker| broker.broker_name.as_deref() == Some(name));
+        let unlisted: Vec<_> = layout.brokers().filter(|(name, _)| !is_listed(name)).collect();
+        // They are down, or have lost the topic.
+        if !unlisted.is_empty()
+            && let Ok(response) = self.link.servers.ask(&Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await
+            && let Ok(mut cluster) = fastjson::from_slice::<ClusterInfo>(&response.body)
+        {
+            brokers.extend(unlisted.into_iter().filter_map(|(name, _)| cluster.broker_addr_table.remove(name)));
+        }
+        let masters =
+            brokers.into_iter().filter_map(|mut broker| broker.broker_name.zip(broker.broker_addrs.remove(&0)));
+        masters.filter(|(name, _)| *name != self.identity.name).collect()
+    }
+
+    fn save(&self) {
+        let layouts = &self.topics.queue_layouts;
+        if layouts.is_unsaved()
+            && let Err(error) = off_worker(|| layouts.save())
+        {
+            tracing::warn!(%error, "cannot save the queue layouts; after a restart the other brokers supply them");
+        }
+    }
+}
+
+fn has_ordered_messages(topic: &Topic) -> bool {
+    matches!(TopicType::of(&topic.attributes), TopicType::Fifo | TopicType::Lite | TopicType::Mixed)
+}
