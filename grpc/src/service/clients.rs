@@ -172,7 +172,7 @@ impl Service {
 }
 
 async fn register(caller: &Caller, session: &Session, profile: &Profile, link: &Link) -> Result<(), Error> {
-    let receipts = session.receipts_for_heartbeat(caller.peer.socket, &link.broker);
+    let receipts = session.receipts_for_heartbeat(&link.broker);
     let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
     for heartbeat in profile.heartbeats(&session.id) {
         let body =

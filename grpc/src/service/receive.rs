@@ -113,7 +113,7 @@ impl Service {
             self.sync_group_start(consumer, &broker).await;
         }
 
-        let origin = Origin::new(caller.peer.socket, group_name, (topic, named_broker, queue.id), attempt_id);
+        let origin = Origin::new(group_name, (topic, named_broker, queue.id), attempt_id);
         let receipts = session.receipts_for_receive(origin, broker.name(), start);
         let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
         let timeout = polling_time.saturating_sub(start.elapsed());

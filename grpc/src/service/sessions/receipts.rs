@@ -6,11 +6,10 @@
 //!   repeats the attempt id.
 //! - With a full cache it sends none. Then two calls that are [`MIN_ACTIVITY`] apart count, such as heartbeats.
 //!
-//! A load balancer may use any connection for each call. But a response may be lost if its connection has failed, or if
-//! the client's telemetry stream has ended or was replaced since. Then only calls on the same connection count.
+//! A load balancer may use any connection for each call, so connections prove nothing. But a response counts as lost if
+//! its connection has failed, or if the client's telemetry stream has ended or was replaced since.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,19 +25,18 @@ const MAX_AGE: Duration = Duration::from_secs(300);
 /// The messages of a client's further responses are not renewed.
 const MAX_RECEIPTS: usize = 4096;
 
-/// Where a receive comes from, and what it asks for. Names are hashed, so that a receipt needs no allocation.
+/// What a receive asks for. Names are hashed, so that a receipt needs no allocation.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::service) struct Origin {
-    connection: SocketAddr,
     group: u64,
     queue: u64,
     attempt: Option<u64>,
 }
 
 impl Origin {
-    pub fn new(connection: SocketAddr, group: &str, queue: impl Hash, attempt_id: &str) -> Origin {
+    pub fn new(group: &str, queue: impl Hash, attempt_id: &str) -> Origin {
         let attempt = (!attempt_id.is_empty()).then(|| hash(attempt_id));
-        Origin { connection, group: hash(group), queue: hash((group, queue)), attempt }
+        Origin { group: hash(group), queue: hash((group, queue)), attempt }
     }
 }
 
@@ -56,8 +54,8 @@ pub(in crate::service) struct Receipt {
     origin: Origin,
     created: Instant,
     progress: Progress,
-    /// That of the connection which carried the response; `None` once the client's telemetry stream has ended.
-    path: Option<Health>,
+    /// That of the connection which carried the response.
+    connection: Option<Health>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,13 +67,12 @@ enum Progress {
 }
 
 impl Receipt {
-    pub fn new(id: ReceiveId, broker: Arc<str>, origin: Origin, path: Option<Health>, now: Instant) -> Receipt {
-        Receipt { id, broker, origin, created: now, progress: Progress::Sent, path }
+    pub fn new(id: ReceiveId, broker: Arc<str>, origin: Origin, connection: Option<Health>, now: Instant) -> Receipt {
+        Receipt { id, broker, origin, created: now, progress: Progress::Sent, connection }
     }
 
-    /// Whether a call on this connection is evidence that the response has arrived.
-    fn is_followed_on(&self, connection: SocketAddr) -> bool {
-        self.origin.connection == connection || self.path.as_ref().is_some_and(|path| !path.has_failed())
+    fn may_be_lost(&self) -> bool {
+        self.progress != Progress::Arrived && self.connection.as_ref().is_some_and(Health::has_failed)
     }
 }
 
@@ -96,29 +93,29 @@ impl Receipts {
 
     /// Notes that the client's telemetry stream has ended.
     pub fn on_disconnect(&mut self) {
-        self.0.iter_mut().for_each(|receipt| receipt.path = None);
+        self.0.retain(|receipt| receipt.progress == Progress::Arrived);
     }
 
     /// Notes a receive, and takes the arrived responses that it can report to its broker.
     pub fn on_receive(&mut self, origin: Origin, broker: &str, now: Instant) -> Vec<Receipt> {
         self.0.retain_mut(|receipt| {
             let earlier = receipt.origin;
-            if earlier.queue == origin.queue && receipt.is_followed_on(origin.connection) {
+            if earlier.queue == origin.queue && !receipt.may_be_lost() {
                 receipt.progress = Progress::Arrived;
             }
             earlier.attempt.is_none() || earlier.attempt != origin.attempt
         });
-        self.take_arrived(origin.connection, now, |it| *it.broker == *broker && it.origin.group == origin.group)
+        self.take_arrived(now, |it| *it.broker == *broker && it.origin.group == origin.group)
     }
 
     /// As [`Receipts::on_receive`], for a heartbeat.
-    pub fn on_heartbeat(&mut self, connection: SocketAddr, broker: &str, now: Instant) -> Vec<Receipt> {
-        self.take_arrived(connection, now, |receipt| *receipt.broker == *broker)
+    pub fn on_heartbeat(&mut self, broker: &str, now: Instant) -> Vec<Receipt> {
+        self.take_arrived(now, |receipt| *receipt.broker == *broker)
     }
 
-    fn take_arrived(&mut self, active: SocketAddr, now: Instant, is_wanted: impl Fn(&Receipt) -> bool) -> Vec<Receipt> {
-        self.0.retain(|receipt| now - receipt.created < MAX_AGE);
-        for receipt in self.0.iter_mut().filter(|receipt| receipt.is_followed_on(active)) {
+    fn take_arrived(&mut self, now: Instant, is_wanted: impl Fn(&Receipt) -> bool) -> Vec<Receipt> {
+        self.0.retain(|receipt| now - receipt.created < MAX_AGE && !receipt.may_be_lost());
+        for receipt in &mut self.0 {
             receipt.progress = match receipt.progress {
                 Progress::Sent => Progress::Followed(now),
                 Progress::Followed(first) if now - first >= MIN_ACTIVITY => Progress::Arrived,
@@ -147,38 +144,34 @@ mod tests {
     #[test]
     fn later_calls_confirm_a_response_unless_it_may_be_lost() {
         use Call::{Disconnect, Heartbeat, Receive, Reset};
-        // The response went to port 1, for queue 0 and attempt "a". Calls have a second and a port.
-        type Calls<'a> = &'a [(u64, u16, Call)];
-        let cases: [(Calls<'_>, usize); 13] = [
-            (&[(0, 1, Receive(0, "b")), (0, 1, Receive(0, "c"))], 1),
-            (&[(0, 1, Receive(0, ""))], 1),
-            (&[(0, 1, Receive(1, "b"))], 0),
-            (&[(0, 1, Receive(1, "b")), (3, 1, Heartbeat)], 1),
-            (&[(10, 1, Heartbeat), (20, 1, Heartbeat)], 1),
-            (&[(40, 1, Heartbeat), (41, 1, Receive(0, "a")), (50, 1, Heartbeat), (60, 1, Receive(0, "b"))], 0),
-            (&[(0, 2, Receive(0, "b"))], 1),
-            (&[(10, 2, Heartbeat), (20, 3, Heartbeat)], 1),
-            (&[(0, 1, Heartbeat), (0, 1, Reset), (1, 2, Receive(0, "b")), (10, 2, Heartbeat), (20, 2, Heartbeat)], 0),
-            (&[(0, 1, Disconnect), (1, 2, Receive(0, "b")), (10, 2, Heartbeat), (20, 2, Heartbeat)], 0),
-            (&[(0, 1, Disconnect), (1, 1, Receive(0, "b"))], 1),
-            (&[(0, 1, Heartbeat), (2, 1, Heartbeat)], 0),
-            (&[(300, 1, Receive(0, "b"))], 0),
+        // The response was for queue 0 and attempt "a". Each call has its second.
+        type Calls<'a> = &'a [(u64, Call)];
+        let cases: [(Calls<'_>, usize); 10] = [
+            (&[(0, Receive(0, "b")), (0, Receive(0, "c"))], 1),
+            (&[(0, Receive(0, ""))], 1),
+            (&[(0, Receive(1, "b"))], 0),
+            (&[(0, Receive(1, "b")), (3, Heartbeat)], 1),
+            (&[(10, Heartbeat), (20, Heartbeat)], 1),
+            (&[(40, Heartbeat), (41, Receive(0, "a")), (50, Heartbeat), (60, Receive(0, "b"))], 0),
+            (&[(0, Heartbeat), (0, Reset), (1, Receive(0, "b")), (10, Heartbeat), (20, Heartbeat)], 0),
+            (&[(0, Disconnect), (1, Receive(0, "b")), (10, Heartbeat), (20, Heartbeat)], 0),
+            (&[(0, Heartbeat), (2, Heartbeat)], 0),
+            (&[(300, Receive(0, "b"))], 0),
         ];
-        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
         for (calls, expected) in cases {
             let (mut receipts, start) = (Receipts::default(), Instant::now());
-            let (origin, path) = (Origin::new(address(1), "G", 0, "a"), Health::default());
-            receipts.add(Receipt::new(ReceiveId(7), "b0".into(), origin, Some(path.clone()), start));
-            let confirmed = calls.iter().flat_map(|(second, port, call)| {
-                let (now, from) = (start + Duration::from_secs(*second), address(*port));
+            let (origin, connection) = (Origin::new("G", 0, "a"), Health::default());
+            receipts.add(Receipt::new(ReceiveId(7), "b0".into(), origin, Some(connection.clone()), start));
+            let confirmed = calls.iter().flat_map(|(second, call)| {
+                let now = start + Duration::from_secs(*second);
                 match call {
-                    Reset => path.fail(),
+                    Reset => connection.fail(),
                     Disconnect => receipts.on_disconnect(),
-                    _ => assert!(receipts.on_heartbeat(from, "b1", now).is_empty()),
+                    _ => assert!(receipts.on_heartbeat("b1", now).is_empty()),
                 }
                 match call {
-                    Receive(queue, attempt) => receipts.on_receive(Origin::new(from, "G", queue, attempt), "b0", now),
-                    Heartbeat => receipts.on_heartbeat(from, "b0", now),
+                    Receive(queue, attempt) => receipts.on_receive(Origin::new("G", queue, attempt), "b0", now),
+                    Heartbeat => receipts.on_heartbeat("b0", now),
                     Reset | Disconnect => Vec::new(),
                 }
             });

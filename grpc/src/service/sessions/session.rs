@@ -1,7 +1,6 @@
 //! The state of one client.
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -283,8 +282,8 @@ impl Session {
     }
 
     /// See [`Receipts::on_heartbeat`].
-    pub fn receipts_for_heartbeat(&self, connection: SocketAddr, broker: &str) -> Vec<Receipt> {
-        self.state.lock().receipts.on_heartbeat(connection, broker, Instant::now())
+    pub fn receipts_for_heartbeat(&self, broker: &str) -> Vec<Receipt> {
+        self.state.lock().receipts.on_heartbeat(broker, Instant::now())
     }
 
     /// See [`Receipts::on_disconnect`].
