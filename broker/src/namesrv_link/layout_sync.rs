@@ -10,6 +10,7 @@ use std::time::Duration;
 use config::{BrokerConfig, Live};
 use futures_util::future::join_all;
 use grpc::backend::TopicType;
+use parking_lot::Mutex;
 use program::off_worker;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
@@ -17,8 +18,9 @@ use remoting::body::route::TopicRouteData;
 use remoting::body::topic::PERM_WRITE;
 use remoting::client::Client;
 use remoting::sharding::{LayoutResponse, QueueLayout};
-use remoting::{Command, RequestCode};
+use remoting::{Command, RequestCode, ResponseCode};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::NamesrvLink;
 use crate::identity::Identity;
@@ -41,10 +43,12 @@ pub(crate) struct LayoutSync {
     topics: Arc<TopicTable>,
     link: Arc<NamesrvLink>,
     client: Client,
+    /// Those that senders have asked for, by topic.
+    running: Mutex<HashMap<(String, Announce), CancellationToken>>,
 }
 
 /// Whether the other brokers are asked to learn this broker's view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Announce {
     Yes,
     /// For the request of a server that asks all brokers itself. This also ends the recursion.
@@ -66,7 +70,8 @@ impl LayoutSync {
         topics: Arc<TopicTable>,
         link: Arc<NamesrvLink>,
     ) -> LayoutSync {
-        LayoutSync { client: Client::with(identity.options_for_brokers()), identity, config, topics, link }
+        let client = Client::with(identity.options_for_brokers());
+        LayoutSync { identity, config, topics, link, client, running: Mutex::default() }
     }
 
     /// What this broker remembers; `None` if it has never asked.
@@ -86,18 +91,31 @@ impl LayoutSync {
         }
         let stored = self.stored(topic);
         if !stored.as_ref().is_some_and(|stored| stored.brokers().eq(seen.brokers())) {
-            let (sync, topic) = (self.clone(), topic.clone());
-            let task = tokio::spawn(async move {
-                sync.synchronize(&topic, announce).await;
-                sync.save();
-            });
+            let done = self.start(topic, announce);
             // During an outage the layout only has more brokers, and nobody has to wait.
             if !stored.is_some_and(|stored| seen.brokers().all(|(name, queues)| stored.queues(name) == queues)) {
-                let _ = timeout(MAX_WAIT, task).await;
+                let _ = timeout(MAX_WAIT, done.cancelled()).await;
             }
         }
         self.save();
         self.stored(topic)
+    }
+
+    /// Starts a synchronization unless one runs. The token is cancelled at its end.
+    fn start(self: &Arc<Self>, topic: &Arc<Topic>, announce: Announce) -> CancellationToken {
+        let key = (topic.topic_name.clone(), announce);
+        let spawn = || {
+            let (sync, topic, key, done) = (self.clone(), topic.clone(), key.clone(), CancellationToken::new());
+            let finished = done.clone().drop_guard();
+            tokio::spawn(async move {
+                sync.synchronize(&topic, announce).await;
+                sync.save();
+                sync.running.lock().remove(&key);
+                drop(finished);
+            });
+            done
+        };
+        self.running.lock().entry(key.clone()).or_insert_with(spawn).clone()
     }
 
     /// Synchronizes the topics with ordered messages after each change. Never returns.
@@ -142,13 +160,9 @@ impl LayoutSync {
         let masters = self.other_masters(&route, &view).await;
         self.set_own_queues(&mut view, topic);
         let request = QueueLayout::request(name, (announce == Announce::Yes).then_some(&view));
-        let ask = async |address: &String| {
-            let response = self.client.call(address, request.clone(), BROKER_TIMEOUT).await;
-            response.as_ref().map_or(LayoutResponse::Unavailable, LayoutResponse::of)
-        };
         // What the name servers have told must count even if a broker hangs.
         self.update(topic, |layout| layout.merge(&view));
-        let responses = join_all(masters.values().map(ask)).await;
+        let responses = join_all(masters.values().map(|address| self.ask(address, name, request.clone()))).await;
         self.update(topic, |layout| {
             for response in &responses {
                 if let LayoutResponse::Layout(theirs) = response {
@@ -160,8 +174,9 @@ impl LayoutSync {
                 match response {
                     LayoutResponse::Layout(theirs) => layout.set(broker, theirs.queues(broker)),
                     LayoutResponse::NoTopic => layout.set(broker, 0),
-                    LayoutResponse::Unsupported if layout.queues(broker) > 0 => {
-                        routed().iter().for_each(|data| layout.set(broker, data.write_queue_nums));
+                    LayoutResponse::Unsupported => {
+                        let counted = routed().filter(|data| layout.queues(broker) > 0 || data.perm & PERM_WRITE != 0);
+                        counted.iter().for_each(|data| layout.set(broker, data.write_queue_nums));
                     }
                     _ => {}
                 }
@@ -172,6 +187,20 @@ impl LayoutSync {
             Synced::Complete
         } else {
             Synced::Incomplete
+        }
+    }
+
+    /// A broker that keeps no layouts is asked whether it has the topic at all.
+    async fn ask(&self, address: &str, topic: &str, request: Command) -> LayoutResponse {
+        let response = self.client.call(address, request, BROKER_TIMEOUT).await;
+        let response = response.as_ref().map_or(LayoutResponse::Unavailable, LayoutResponse::of);
+        if response != LayoutResponse::Unsupported {
+            return response;
+        }
+        let request = Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", topic);
+        match self.client.call(address, request, BROKER_TIMEOUT).await {
+            Ok(config) if config.code == ResponseCode::TOPIC_NOT_EXIST.0 => LayoutResponse::NoTopic,
+            _ => response,
         }
     }
 
