@@ -22,6 +22,9 @@ impl Error {
 
     /// Translates the error response of a broker or a name server.
     pub fn from_response(code: ResponseCode, remark: &str) -> Error {
+        if remark.starts_with("[QUOTA]") {
+            return Error::new(Code::TooManyRequests, remark);
+        }
         let translated = match code {
             ResponseCode::TOPIC_NOT_EXIST => Code::TopicNotFound,
             ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST => Code::ConsumerGroupNotFound,
@@ -29,7 +32,6 @@ impl Error {
             ResponseCode::SYSTEM_BUSY | ResponseCode::FLOW_CONTROL | ResponseCode::POLLING_FULL => {
                 Code::TooManyRequests
             }
-            ResponseCode::SERVICE_NOT_AVAILABLE if remark.starts_with("[QUOTA]") => Code::TooManyRequests,
             ResponseCode::SUBSCRIPTION_PARSE_FAILED => Code::IllegalFilterExpression,
             ResponseCode::MESSAGE_ILLEGAL | ResponseCode::INVALID_PARAMETER | ResponseCode::ILLEGAL_OPERATION => {
                 Code::BadRequest
@@ -45,10 +47,15 @@ impl Error {
         Error::new(translated, format!("CODE: {}  DESC: {remark}", code.0))
     }
 
+    /// Whether the same broker may accept the same request a moment later.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.code as i32 >= Code::InternalError as i32 && self.code != Code::NotImplemented
+            || self.code == Code::TooManyRequests
+    }
+
     /// Whether the broker is at fault, so that another one may accept the same request.
     pub(crate) fn is_server_failure(&self) -> bool {
-        self.code as i32 >= Code::InternalError as i32
-            || matches!(self.code, Code::TooManyRequests | Code::Forbidden | Code::TopicNotFound)
+        self.is_transient() || matches!(self.code, Code::NotImplemented | Code::Forbidden | Code::TopicNotFound)
     }
 
     /// Passes a successful response on.

@@ -51,7 +51,12 @@ impl Service {
             match self.receive_when_notified(consumer, name, Receive { timeout, ..*request }).await {
                 Ok(Some(received)) => return received,
                 Ok(None) => {}
-                Err(error) => tracing::debug!(broker = name, %error, "a simple consumer cannot watch a broker"),
+                Err(error) => {
+                    tracing::debug!(broker = name, %error, "a simple consumer cannot watch a broker");
+                    if !error.is_transient() {
+                        break;
+                    }
+                }
             }
             sleep(RETRY_DELAY).await;
         }
@@ -68,7 +73,7 @@ impl Service {
         if notification::watch(broker.clone(), consumer.caller, &request).await? == Availability::Nothing {
             return Ok(None);
         }
-        self.sync_group_start(consumer, &broker).await;
+        self.sync_group_start(consumer, &broker).await?;
         let deliveries = broker.receive(consumer.caller, &Receive { timeout: Duration::ZERO, ..request }).await?;
         Ok((!deliveries.is_empty()).then_some((broker, deliveries)))
     }

@@ -18,12 +18,21 @@ use crate::service::Service;
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
-    /// Does nothing after its first success for a client. Brokers that do not respond are left out.
-    pub(super) async fn sync_group_start(&self, consumer: Consumer<'_>, broker: &Arc<dyn Broker>) {
+    /// Does nothing after its first success for a client. Brokers that are not in the route are left out.
+    ///
+    /// # Errors
+    /// A broker does not respond, so that a receive might skip messages.
+    pub(super) async fn sync_group_start(&self, consumer: Consumer<'_>, broker: &Arc<dyn Broker>) -> Result<(), Error> {
         let key = BuildHasherDefault::<DefaultHasher>::new().hash_one((consumer.group, consumer.topic, broker.name()));
-        if !consumer.session.has_started(key) && Box::pin(self.send_creation_time(consumer, broker)).await.is_ok() {
-            consumer.session.set_started(key);
+        if !consumer.session.has_started(key) {
+            match Box::pin(self.send_creation_time(consumer, broker)).await {
+                Ok(()) => consumer.session.set_started(key),
+                Err(error) if error.is_transient() => return Err(error),
+                // The receive reports it.
+                Err(_) => {}
+            }
         }
+        Ok(())
     }
 
     async fn send_creation_time(&self, consumer: Consumer<'_>, broker: &Arc<dyn Broker>) -> Result<(), Error> {
@@ -34,12 +43,16 @@ impl Service {
         if broker.call(caller, request.clone(), TIMEOUT).await?.get(HAS_OFFSETS) != Some("false") {
             return Ok(());
         }
-        let ask = async |name| {
-            let other = self.backend.broker(name, topic).await.ok()?;
-            other.call(caller, request.clone(), TIMEOUT).await.ok()?.get(GROUP_CREATED_AT)?.parse::<i64>().ok()
-        };
-        let times = join_all(consumer.brokers_besides(broker.name()).map(ask)).await;
-        if let Some(earliest) = times.into_iter().flatten().min() {
+        let ask = async |name| self.backend.broker(name, topic).await?.call(caller, request.clone(), TIMEOUT).await;
+        let mut times = Vec::new();
+        for response in join_all(consumer.brokers_besides(broker.name()).map(ask)).await {
+            match response {
+                Ok(response) => times.extend(response.get(GROUP_CREATED_AT).and_then(|time| time.parse::<i64>().ok())),
+                Err(error) if error.is_transient() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        if let Some(earliest) = times.into_iter().min() {
             Error::check(broker.call(caller, request.field(GROUP_CREATED_AT, earliest), TIMEOUT).await?)?;
         }
         Ok(())

@@ -46,6 +46,7 @@ async fn a_group_gets_all_that_was_stored_since_its_creation_on_any_broker(layou
         send(&site, bodies).await;
         site.broker(0).kill();
         site.broker(0).start().await;
+        site.wait_for_registration("T", 2).await;
         for broker in [1, 0] {
             let client = site.connect(broker, bodies[0]).await;
             site.wait_for_route(&client, "T", 2).await;

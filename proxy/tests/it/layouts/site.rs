@@ -101,6 +101,13 @@ impl Site {
         self.wait("the route", async || (count().await == queues).then_some(())).await;
     }
 
+    /// Waits until so many brokers have registered a topic with the name server.
+    pub async fn wait_for_registration(&self, topic: &str, brokers: usize) {
+        let client = self.name_server_client();
+        let is_registered = async || (client.route(topic).await?.queue_datas.len() == brokers).then_some(());
+        self.wait("the registration", is_registered).await;
+    }
+
     /// Repeats a send until it succeeds.
     pub async fn send_eventually(&self, client: &Client, message: proto::Message) {
         let is_sent = async || code(&try_send(client, message.clone()).await.status) == Code::Ok;
