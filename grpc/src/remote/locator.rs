@@ -10,9 +10,12 @@ use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::client::Client;
+use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
+use tokio::time::Instant;
 
 use super::cache::{Cache, LoadError};
+use super::listing::{Listed, Listing};
 use super::{NameServers, REQUEST_TIMEOUT, count, malformed, seconds, unreachable};
 use crate::Error;
 use crate::proto::Code;
@@ -28,6 +31,8 @@ pub(crate) fn is_unregistered(error: &Error) -> bool {
     error.code == Code::InternalServerError && error.message.ends_with(UNREGISTERED)
 }
 
+type Decode<T> = fn(&[u8]) -> Result<T, Error>;
+
 /// See the module documentation.
 pub(super) struct Locator {
     addresses: NameServers,
@@ -35,10 +40,10 @@ pub(super) struct Locator {
     /// The index of the name server that responded last.
     preferred: AtomicUsize,
     /// Has one key, which is empty.
-    brokers: Cache<Arc<ClusterInfo>>,
+    brokers: Cache<Listed<ClusterInfo>>,
     /// The last result of that cache.
     last_brokers: Mutex<Option<Arc<ClusterInfo>>>,
-    routes: Cache<Arc<TopicRouteData>>,
+    routes: Cache<Listed<TopicRouteData>>,
     /// Whether a route has changed since then. It may lack a broker that was down only between two results.
     has_new_route: AtomicBool,
 }
@@ -60,7 +65,7 @@ impl Locator {
     /// All brokers. A restarted name server knows none at first, which does not replace the cached ones.
     pub(super) async fn brokers(self: &Arc<Self>) -> Result<Arc<ClusterInfo>, Error> {
         let load = || {
-            let locator = self.clone();
+            let (locator, cached) = (self.clone(), self.brokers.peek(""));
             async move {
                 let decode = |body: &[u8]| match fastjson::from_slice::<ClusterInfo>(body).map_err(malformed)? {
                     cluster if cluster.broker_addr_table.is_empty() => {
@@ -68,18 +73,19 @@ impl Locator {
                     }
                     cluster => Ok(cluster),
                 };
-                let brokers = locator.ask(Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), decode).await?;
-                let last = locator.last_brokers.lock().replace(brokers.clone());
+                let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
+                let brokers = locator.load(request, decode, cached.as_ref()).await?;
+                let last = locator.last_brokers.lock().replace(brokers.value.clone());
                 // A broker that has left or returned is in many routes.
                 if locator.has_new_route.swap(false, Ordering::Relaxed)
-                    || last.is_some_and(|last| last.broker_addr_table != brokers.broker_addr_table)
+                    || last.is_some_and(|last| last.broker_addr_table != brokers.value.broker_addr_table)
                 {
                     locator.routes.invalidate_all();
                 }
                 Ok(brokers)
             }
         };
-        self.brokers.get("", load).await
+        Ok(self.brokers.get("", load).await?.value)
     }
 
     /// Whether a name server has ever listed a broker.
@@ -111,12 +117,13 @@ impl Locator {
             let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
             let (locator, last) = (self.clone(), self.routes.peek(topic));
             async move {
-                let route = locator.ask(request, |body| fastjson::from_slice(body).map_err(malformed)).await?;
-                locator.has_new_route.fetch_or(last.as_ref() != Some(&route), Ordering::Relaxed);
+                let decode = |body: &[u8]| fastjson::from_slice(body).map_err(malformed);
+                let route = locator.load(request, decode, last.as_ref()).await?;
+                locator.has_new_route.fetch_or(last.is_none_or(|last| last.value != route.value), Ordering::Relaxed);
                 Ok(route)
             }
         };
-        self.routes.get(topic, load).await
+        Ok(self.routes.get(topic, load).await?.value)
     }
 
     /// Makes the next request look up the brokers again, and the route of `topic`.
@@ -132,8 +139,36 @@ impl Locator {
         self.routes.expire(topic);
     }
 
+    /// Keeps the brokers of `last` that have yet to register with a restarted name server.
+    async fn load<T: Listing>(
+        &self,
+        request: Command,
+        decode: Decode<T>,
+        last: Option<&Listed<T>>,
+    ) -> Result<Listed<T>, LoadError> {
+        let confirmed = Instant::now();
+        let result = self.ask(request, decode).await;
+        let completed = last.and_then(|last| match &result {
+            Ok(new) => last.complete(new),
+            Err(LoadError::Absent(_)) => last.complete(&T::default()),
+            Err(LoadError::Unavailable(_)) => None,
+        });
+        match completed {
+            Some(completed) if self.uptime().await.is_some_and(|it| completed.predates_restart(it)) => Ok(completed),
+            _ => result.map(|value| Listed { value, confirmed }),
+        }
+    }
+
+    /// That of the name server that responded last. Java's does not tell it.
+    async fn uptime(&self) -> Option<Duration> {
+        let address = (self.addresses)().get(self.preferred.load(Ordering::Relaxed))?.clone();
+        let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(UPTIME_MILLIS, true);
+        let response = self.client.call(&address, request, REQUEST_TIMEOUT).await.ok()?;
+        response.get(UPTIME_MILLIS)?.parse().ok().map(Duration::from_millis)
+    }
+
     /// Asks the name servers in turn until one has the value.
-    async fn ask<T>(&self, request: Command, decode: fn(&[u8]) -> Result<T, Error>) -> Result<Arc<T>, LoadError> {
+    async fn ask<T>(&self, request: Command, decode: Decode<T>) -> Result<Arc<T>, LoadError> {
         let addresses = (self.addresses)();
         let mut failure = LoadError::from(Error::new(Code::InternalServerError, "no name server is known"));
         let first = self.preferred.load(Ordering::Relaxed);

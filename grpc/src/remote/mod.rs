@@ -15,6 +15,7 @@
 mod broker;
 mod cache;
 mod link;
+mod listing;
 mod locator;
 mod long_poll;
 pub(crate) mod notification;

@@ -1,8 +1,9 @@
 //! GET_BROKER_CLUSTER_INFO: all brokers and clusters.
 
 use std::sync::Arc;
+use std::time::Instant;
 
-use remoting::header::Empty;
+use remoting::header::{Empty, UPTIME_MILLIS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -13,17 +14,21 @@ pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_CLUSTER_INFO,
     sender: Sender::Anybody,
     lane: Lane::Inline,
-    create: |services| Arc::new(GetBrokerClusterInfo { routes: services.routes.clone() }),
+    create: |services| Arc::new(GetBrokerClusterInfo { routes: services.routes.clone(), started: services.started }),
 };
 
 struct GetBrokerClusterInfo {
     routes: Arc<Routes>,
+    started: Instant,
 }
 
 impl Handler for GetBrokerClusterInfo {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
+        if cx.request().fields.get(UPTIME_MILLIS).is_some() {
+            return Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis()).into();
+        }
         match self.routes.brokers().cluster_info() {
             Ok(body) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
             Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),

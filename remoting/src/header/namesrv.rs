@@ -9,6 +9,9 @@ use crate::header;
 pub const REPLICA_GROUP_ADDRESS: &str = "replicaGroupAddress";
 /// A field of [`GetRouteInfo`] that Java does not have: `true` asks for the master's own address.
 pub const REAL_ADDRESSES: &str = "realAddresses";
+/// A field of GET_BROKER_CLUSTER_INFO that Java does not have. If the request has it, the response has the name server's
+/// uptime in it, and no body.
+pub const UPTIME_MILLIS: &str = "uptimeMillis";
 
 header! {
     /// REGISTER_BROKER (103): the topics are the body.

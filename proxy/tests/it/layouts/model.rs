@@ -139,6 +139,9 @@ impl Model {
             Fault::RestartNameServer => {
                 self.site.name_server().restart().await;
                 self.calls().await;
+                for kind in KINDS {
+                    self.site.wait_for_registration(&format!("{kind:?}"), self.brokers.len()).await;
+                }
             }
             Fault::RestartProxy => {
                 if let Some(proxy) = &mut self.site.proxy {

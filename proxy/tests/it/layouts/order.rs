@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
 use grpc::proto::{self, Code};
 use grpc_client::Client;
@@ -128,6 +129,29 @@ async fn the_attribute_moves_only_the_keys_of_the_absent_broker(layout: Layout) 
     for (key, queues) in queues_by_key(&site, "T").await {
         assert!(queues.contains(&home(&key)) && queues.len() == 1 + home(&key).0, "{key}: {queues:?}");
     }
+}
+
+in_every_layout!(no_send_fails_or_moves_before_a_broker_has_registered_with_a_restarted_name_server);
+async fn no_send_fails_or_moves_before_a_broker_has_registered_with_a_restarted_name_server(layout: Layout) {
+    let mut site = Site::start(layout, two_masters(), json!({})).await;
+    site.create_topic(fifo_topic(",+order.failover.brokers=*"), site.groups()).await;
+    let client = site.connect(0, "c1").await;
+    site.wait_for_route(&client, "T", 2 * QUEUES).await;
+    send_all(&site, &client, fifo).await;
+    let unused = test_support::free_port();
+    site.client(1).update_config("namesrvAddr", &format!("127.0.0.1:{}", unused.number())).await;
+    site.name_server().restart().await;
+    site.wait_for_registration("T", 1).await;
+    // The routes are cached for a second.
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(3) {
+        for key in keys() {
+            assert_eq!(code(&try_send(&client, fifo(&key)).await.status), Code::Ok, "{key}");
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    site.client(1).update_config("namesrvAddr", site.name_server().addr()).await;
+    assert_at_home(&site, "T").await;
 }
 
 in_every_layout!(a_broker_leaves_the_layout_with_its_topic);
