@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use compat_tests::harness::{Admin, Broker, Connection, Frame, until};
+use compat_tests::harness::{Admin, Broker, Connection, Frame, ServerKind, until};
 
 use super::{Feature, Turn};
 pub(super) use crate::scenarios_compaction::SETTINGS;
@@ -26,8 +26,10 @@ impl Feature for Compaction {
                 delete_key(turn.broker, TOPIC, queue, key, &turn.scratch.join(TOPIC));
             }
         }
+        // A Java broker's response may be inconsistent during a compaction; ours must not be.
+        let attempts = if turn.broker.kind() == ServerKind::Java { 3 } else { 1 };
+        turn.topic(TOPIC).option("closed", 100).option("attempts", attempts).run("compaction-read");
         // A Java broker killed during a compaction may fail to start; ours must start.
-        turn.topic(TOPIC).option("closed", 100).run("compaction-read");
         until_quiet(turn.broker);
         self.verify(turn);
     }

@@ -133,12 +133,23 @@ final class CompactionScenarios {
     /**
      * {@code --topic --file [--closed N]}: checks that the last message of each key exists, that all messages
      * are as sent, and that a pull at any offset begins with the next remaining message. With {@code --closed}
-     * it first waits until a queue has at most N replaced messages.
+     * it first waits until a queue has at most N replaced messages. {@code --attempts N} repeats a failed check.
      */
     private static String read(Context context) throws Exception {
+        Reader reader = new Reader(context);
+        for (int left = context.number("attempts", 1); left > 1; left--) {
+            try {
+                return readOnce(context, reader);
+            } catch (Check.Failed failed) {
+                System.out.println("another attempt after: " + failed.getMessage());
+            }
+        }
+        return readOnce(context, reader);
+    }
+
+    private static String readOnce(Context context, Reader reader) throws Exception {
         TreeMap<Integer, TreeMap<Long, Sent>> sent = sent(context);
         int closed = context.number("closed", Integer.MAX_VALUE);
-        Reader reader = new Reader(context);
         DefaultMQPullConsumer consumer = reader.consumer();
         int total = 0;
         int kept = 0;
