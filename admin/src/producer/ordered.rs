@@ -1,16 +1,11 @@
 //! The queue of a message group: the one that the gRPC service chooses.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use remoting::body::route::TopicRouteData;
-use remoting::sharding::{NoQueue, QueueLayout, Sharding};
+use remoting::sharding::{LAYOUT_TIMEOUT, NoQueue, QueueLayout, Sharding};
 
 use crate::messages::QueueRoute;
 use crate::{Admin, Error};
-
-/// How long a broker may take to report the layout.
-const LAYOUT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The route of a topic with the queues of message groups.
 pub(super) struct OrderedRoute {

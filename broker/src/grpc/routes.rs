@@ -224,9 +224,7 @@ impl Routes {
         let timeout = match &entry.lookup {
             Lookup::Running { done, deadline } => return Some((done.clone(), *deadline)),
             Lookup::Succeeded(at) | Lookup::Failed(at) if now - *at < REFRESH_INTERVAL => return None,
-            Lookup::NotStarted if matches!(type_of(topic), TopicType::Fifo | TopicType::Lite | TopicType::Mixed) => {
-                ORDERED_LOOKUP_TIMEOUT
-            }
+            Lookup::NotStarted if type_of(topic).has_ordered_messages() => ORDERED_LOOKUP_TIMEOUT,
             Lookup::NotStarted => LOOKUP_TIMEOUT,
             Lookup::Succeeded(at) if now - *at > MAX_STALENESS => LOOKUP_TIMEOUT,
             Lookup::Succeeded(_) | Lookup::Failed(_) => Duration::ZERO,

@@ -17,7 +17,7 @@ use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::body::topic::PERM_WRITE;
 use remoting::client::Client;
-use remoting::sharding::{LayoutResponse, QueueLayout};
+use remoting::sharding::{LAYOUT_TIMEOUT, LayoutResponse, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -31,8 +31,6 @@ use crate::tables::topics::{Topic, TopicTable};
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause after an incomplete synchronization doubles up to this.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
-/// How long another broker may take. It may ask the others first.
-const BROKER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a sender waits for a synchronization.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
@@ -135,7 +133,8 @@ impl LayoutSync {
                 continue;
             }
             let (earlier, mut is_complete) = (std::mem::take(&mut synced), true);
-            for topic in self.topics.snapshot().into_iter().filter(|topic| has_ordered_messages(topic)) {
+            let topics = self.topics.snapshot().into_iter();
+            for topic in topics.filter(|topic| TopicType::of(&topic.attributes).has_ordered_messages()) {
                 // A change of a topic replaces its `Arc`.
                 if earlier.get(&topic.topic_name).is_some_and(|earlier| Arc::ptr_eq(earlier, &topic))
                     || self.synchronize(&topic, Announce::Yes).await == Synced::Complete
@@ -192,13 +191,13 @@ impl LayoutSync {
 
     /// A broker that keeps no layouts is asked whether it has the topic at all.
     async fn ask(&self, address: &str, topic: &str, request: Command) -> LayoutResponse {
-        let response = self.client.call(address, request, BROKER_TIMEOUT).await;
+        let response = self.client.call(address, request, LAYOUT_TIMEOUT).await;
         let response = response.as_ref().map_or(LayoutResponse::Unavailable, LayoutResponse::of);
         if response != LayoutResponse::Unsupported {
             return response;
         }
         let request = Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", topic);
-        match self.client.call(address, request, BROKER_TIMEOUT).await {
+        match self.client.call(address, request, LAYOUT_TIMEOUT).await {
             Ok(config) if config.code == ResponseCode::TOPIC_NOT_EXIST.0 => LayoutResponse::NoTopic,
             _ => response,
         }
@@ -247,8 +246,4 @@ impl LayoutSync {
             tracing::warn!(%error, "cannot save the queue layouts; after a restart the other brokers supply them");
         }
     }
-}
-
-fn has_ordered_messages(topic: &Topic) -> bool {
-    matches!(TopicType::of(&topic.attributes), TopicType::Fifo | TopicType::Lite | TopicType::Mixed)
 }

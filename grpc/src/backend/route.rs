@@ -141,6 +141,11 @@ impl BrokerRoute {
 }
 
 impl TopicType {
+    /// Whether the topic accepts message groups or lite topics.
+    pub fn has_ordered_messages(self) -> bool {
+        matches!(self, TopicType::Fifo | TopicType::Lite | TopicType::Mixed)
+    }
+
     /// Checks that a topic of this type accepts a message of the type `actual`.
     ///
     /// # Errors

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::ProxyConfig;
-use parking_lot::Mutex;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
@@ -41,10 +40,8 @@ pub(super) struct Locator {
     preferred: AtomicUsize,
     /// Has one key, which is empty.
     brokers: Cache<Listed<ClusterInfo>>,
-    /// The last result of that cache.
-    last_brokers: Mutex<Option<Arc<ClusterInfo>>>,
     routes: Cache<Listed<TopicRouteData>>,
-    /// Whether a route has changed since then. It may lack a broker that was down only between two results.
+    /// Whether a route has changed since `brokers` was loaded. It may lack a broker that was down only between two loads.
     has_new_route: AtomicBool,
 }
 
@@ -56,7 +53,6 @@ impl Locator {
             client,
             preferred: AtomicUsize::new(0),
             brokers: Cache::new(2, refresh.min(MAX_BROKER_REFRESH)),
-            last_brokers: Mutex::default(),
             has_new_route: AtomicBool::new(false),
             routes: Cache::new(count(config.topic_route_service_cache_max_num), refresh),
         }
@@ -65,7 +61,7 @@ impl Locator {
     /// All brokers. A restarted name server knows none at first, which does not replace the cached ones.
     pub(super) async fn brokers(self: &Arc<Self>) -> Result<Arc<ClusterInfo>, Error> {
         let load = || {
-            let (locator, cached) = (self.clone(), self.brokers.peek(""));
+            let (locator, last) = (self.clone(), self.brokers.peek(""));
             async move {
                 let decode = |body: &[u8]| match fastjson::from_slice::<ClusterInfo>(body).map_err(malformed)? {
                     cluster if cluster.broker_addr_table.is_empty() => {
@@ -74,11 +70,10 @@ impl Locator {
                     cluster => Ok(cluster),
                 };
                 let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
-                let brokers = locator.load(request, decode, cached.as_ref()).await?;
-                let last = locator.last_brokers.lock().replace(brokers.value.clone());
+                let brokers = locator.load(request, decode, last.as_ref()).await?;
                 // A broker that has left or returned is in many routes.
                 if locator.has_new_route.swap(false, Ordering::Relaxed)
-                    || last.is_some_and(|last| last.broker_addr_table != brokers.value.broker_addr_table)
+                    || last.is_some_and(|last| last.value.broker_addr_table != brokers.value.broker_addr_table)
                 {
                     locator.routes.invalidate_all();
                 }
@@ -90,7 +85,7 @@ impl Locator {
 
     /// Whether a name server has ever listed a broker.
     pub(super) fn knows_brokers(&self) -> bool {
-        self.last_brokers.lock().is_some()
+        self.brokers.peek("").is_some()
     }
 
     /// The address of a broker's master. Without one it is that of the replica with the lowest id, which may serve

@@ -40,7 +40,7 @@ use remoting::body::topic::TopicConfig;
 use remoting::client::{Client, ClientError, ClientOptions};
 use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
-use remoting::sharding::QueueLayout;
+use remoting::sharding::{LAYOUT_TIMEOUT, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use tokio::task::JoinSet;
 
@@ -61,8 +61,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a route waits for the gRPC ports of its brokers.
 const MAX_PORT_WAIT: Duration = Duration::from_secs(1);
-/// How long a broker may take to report a queue layout. It may ask the other brokers first.
-const LAYOUT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Returns whether the service authenticates and authorizes the callers of a method.
 type IsAuthorized = dyn Fn(Rpc) -> bool + Send + Sync;

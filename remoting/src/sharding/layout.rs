@@ -1,6 +1,7 @@
 //! What brokers remember of each other, and the request for it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,9 @@ use crate::{Command, RequestCode, ResponseCode};
 
 /// The topic attribute with the brokers whose keys move while they are unavailable: names separated by `;`, or `*`.
 pub const FAILOVER_BROKERS: &str = "order.failover.brokers";
+
+/// How long a broker may take to report its layout. It may ask the other brokers first.
+pub const LAYOUT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// The number of write queues of a topic on each of its brokers, whether or not that broker is up.
 ///

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 pub use hash::queue_of_sharding_key;
 use hash::{consistent_hash, java_hash};
-pub use layout::{FAILOVER_BROKERS, LayoutResponse, QueueLayout};
+pub use layout::{FAILOVER_BROKERS, LAYOUT_TIMEOUT, LayoutResponse, QueueLayout};
 use thiserror::Error;
 
 use crate::body::route::TopicRouteData;

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::super::record::{Ack, CheckPoint};
 
 /// Acknowledgements count until so long after the invisible time (ms).
-pub const GRACE: i64 = 300;
+pub const ACK_GRACE_MILLIS: i64 = 300;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -86,7 +86,8 @@ impl OpenCheckPoints {
     pub fn expired(&self, settled: i64) -> Vec<i64> {
         let is_over = |Open { point, .. }: &Open| {
             // Nobody acknowledges a message that was given back.
-            point.visible_at().saturating_add(GRACE) < settled || point.suspended && point.invisible_time == 0
+            point.visible_at().saturating_add(ACK_GRACE_MILLIS) < settled
+                || point.suspended && point.invisible_time == 0
         };
         self.points.iter().filter(|(_, open)| is_over(open)).map(|(at, _)| *at).collect()
     }
@@ -94,7 +95,7 @@ impl OpenCheckPoints {
     /// The checkpoints whose time is over at `now`. Acknowledgements for them may still be in the timer.
     pub fn overdue(&self, now: i64) -> impl Iterator<Item = (i64, &CheckPoint<'static>)> {
         let all = self.points.iter().map(|(at, open)| (*at, &open.point));
-        all.filter(move |(_, point)| point.visible_at().saturating_add(GRACE) < now)
+        all.filter(move |(_, point)| point.visible_at().saturating_add(ACK_GRACE_MILLIS) < now)
     }
 
     /// A checkpoint with the messages that are not done.
@@ -161,8 +162,8 @@ mod tests {
         open.ack(&ack(10, 1001, 13), "b");
         open.ack(&ack(20, 1000, 20), "b");
         assert_eq!((open.points.len(), open.first()), (2, Some(5)));
-        assert!(open.expired(1100 + GRACE).is_empty());
-        assert_eq!(open.expired(1101 + GRACE), [5]);
+        assert!(open.expired(1100 + ACK_GRACE_MILLIS).is_empty());
+        assert_eq!(open.expired(1101 + ACK_GRACE_MILLIS), [5]);
         assert_eq!(open.get(5).unwrap().offsets, [10, 13]);
         open.remove(5);
         assert_eq!((open.first(), open.expired(i64::MAX)), (Some(7), vec![7]));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use super::open::{Expired, GRACE};
+use super::open::{ACK_GRACE_MILLIS, Expired};
 use crate::limits::{self, Reservation};
 use crate::pop::MEMORY;
 use crate::pop::record::{Ack, CheckPoint};
@@ -96,7 +96,7 @@ impl OwnedCheckpoints {
     /// The checkpoints whose renewal has ended, by offset. All acknowledgements up to `settled` (ms since the epoch) are
     /// applied. It looks at them only if an owner has left or a known end is reached.
     pub fn expired(&mut self, settled: i64, generation: u64) -> Vec<(i64, Expired)> {
-        let is_over = |end: i64| end.saturating_add(GRACE) < settled;
+        let is_over = |end: i64| end.saturating_add(ACK_GRACE_MILLIS) < settled;
         let mut expired = Vec::new();
         if generation == self.generation && !is_over(self.first_end) {
             return expired;

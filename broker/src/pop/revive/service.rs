@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::open::GRACE;
+use super::open::ACK_GRACE_MILLIS;
 use super::queue::{ReviveQueue, Tools};
 use super::retry::{Retry, RetryParts};
 use crate::pop::clock::Timestamp;
@@ -19,7 +19,7 @@ use crate::timer::Timer;
 /// Checkpoints with an owner are copied when this many obsolete records, plus twice their own number, follow the first.
 const MAX_OBSOLETE_RECORDS: usize = 256;
 
-/// With [`GRACE`], a message then returns within the default `reviveInterval` of its invisible time.
+/// With [`ACK_GRACE_MILLIS`], a message then returns within the default `reviveInterval` of its invisible time.
 const TURNS_PER_INTERVAL: i64 = 4;
 
 /// By revive topic and queue id.
@@ -133,7 +133,7 @@ impl ReviveService {
                 return;
             }
             let open = queues.values().filter_map(ReviveQueue::first_timeout);
-            self.parts.popper.set_revived(open.fold(settled.saturating_sub(GRACE), i64::min));
+            self.parts.popper.set_revived(open.fold(settled.saturating_sub(ACK_GRACE_MILLIS), i64::min));
             for (topic, group) in tools.revived.drain() {
                 if let Some(topic) = self.parts.popper.topics.find(origin(&topic, &group), &group) {
                     self.parts.popper.wake(&topic, Event::Retry);

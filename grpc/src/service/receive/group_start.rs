@@ -15,7 +15,7 @@ use crate::backend::Broker;
 use crate::service::Service;
 
 /// How long each broker may take.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const BROKER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Service {
     /// Does nothing after its first success for a client. Brokers that are not in the route are left out.
@@ -40,10 +40,11 @@ impl Service {
         let request = Command::request(RequestCode::SYNC_GROUP_CREATION_TIME);
         let request = request.field("consumerGroup", group).field("topic", topic);
         // Java's brokers reject the request.
-        if broker.call(caller, request.clone(), TIMEOUT).await?.get(HAS_OFFSETS) != Some("false") {
+        if broker.call(caller, request.clone(), BROKER_TIMEOUT).await?.get(HAS_OFFSETS) != Some("false") {
             return Ok(());
         }
-        let ask = async |name| self.backend.broker(name, topic).await?.call(caller, request.clone(), TIMEOUT).await;
+        let ask =
+            async |name| self.backend.broker(name, topic).await?.call(caller, request.clone(), BROKER_TIMEOUT).await;
         let mut times = Vec::new();
         for response in join_all(consumer.brokers_besides(broker.name()).map(ask)).await {
             match response {
@@ -53,7 +54,7 @@ impl Service {
             }
         }
         if let Some(earliest) = times.into_iter().min() {
-            Error::check(broker.call(caller, request.field(GROUP_CREATED_AT, earliest), TIMEOUT).await?)?;
+            Error::check(broker.call(caller, request.field(GROUP_CREATED_AT, earliest), BROKER_TIMEOUT).await?)?;
         }
         Ok(())
     }

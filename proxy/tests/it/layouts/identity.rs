@@ -1,4 +1,4 @@
-//! A client is its id and its user, whatever its connection, and whoever forwards its calls.
+//! A client is its id and its user, on any connection and through any proxy or forwarding broker.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;

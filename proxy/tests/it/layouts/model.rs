@@ -19,7 +19,7 @@ use crate::sdk::*;
 const INVISIBLE_TIME: Duration = Duration::from_secs(2);
 /// Far more than the second that the manual promises, because the machine may be busy.
 const MAX_LATENESS: Duration = Duration::from_secs(45);
-const KEYS: usize = 6;
+const KEY_COUNT: usize = 6;
 
 /// Each has a topic and a group of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,7 +198,7 @@ impl Model {
         let (topic, number, now) = (format!("{kind:?}"), self.messages.len().to_string(), Instant::now());
         let message = match kind {
             Kind::Normal => message(&topic, &number),
-            Kind::Fifo => fifo_message(&topic, &self.random.usize(..KEYS).to_string(), &number),
+            Kind::Fifo => fifo_message(&topic, &self.random.usize(..KEY_COUNT).to_string(), &number),
             Kind::Delay => message_with(&topic, &number, |it| {
                 it.message_type = proto::MessageType::Delay.into();
                 it.delivery_timestamp = Some((SystemTime::now() + Duration::from_millis(300)).into());

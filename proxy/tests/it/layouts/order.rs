@@ -17,27 +17,27 @@ use super::site::{Layout, Site, two_masters};
 use crate::requests::wipe_write_permission;
 use crate::sdk::*;
 
-const QUEUES: usize = 4;
-const KEYS: usize = 24;
+const QUEUES_PER_BROKER: usize = 4;
+const KEY_COUNT: usize = 24;
 
 fn fifo_topic(attributes: &str) -> Command {
-    create_topic("T", QUEUES as i32).field("attributes", format!("+message.type=FIFO{attributes}"))
+    create_topic("T", QUEUES_PER_BROKER as i32).field("attributes", format!("+message.type=FIFO{attributes}"))
 }
 
 fn keys() -> impl Iterator<Item = String> {
-    (0..KEYS).map(|key| format!("key-{key}"))
+    (0..KEY_COUNT).map(|key| format!("key-{key}"))
 }
 
 /// The broker and the queue id that Java's proxy chooses with both brokers up.
 fn home(key: &str) -> (usize, usize) {
-    let index = queue_of_sharding_key(key, 2 * QUEUES);
-    (index / QUEUES, index % QUEUES)
+    let index = queue_of_sharding_key(key, 2 * QUEUES_PER_BROKER);
+    (index / QUEUES_PER_BROKER, index % QUEUES_PER_BROKER)
 }
 
 /// The queues that have messages of each key, which is their body.
 async fn queues_by_key(site: &Site, topic: &str) -> BTreeMap<String, BTreeSet<(usize, usize)>> {
     let mut queues = BTreeMap::<_, BTreeSet<_>>::new();
-    for (group, id) in site.groups().flat_map(|group| (0..QUEUES).map(move |id| (group, id))) {
+    for (group, id) in site.groups().flat_map(|group| (0..QUEUES_PER_BROKER).map(move |id| (group, id))) {
         for key in site.client(site.master_of(group).await).bodies(topic, id as i32).await {
             queues.entry(key).or_default().insert((group, id));
         }
@@ -80,16 +80,20 @@ async fn no_key_moves_during_outages_and_restarts(layout: Layout) {
     let builder = two_masters().key("enableLmq", true).key("enableMultiDispatch", true);
     let mut site = Site::start(layout, builder, json!({})).await;
     site.create_topic(fifo_topic(""), site.groups()).await;
-    site.create_topic(create_topic("L", QUEUES as i32).field("attributes", "+message.type=LITE"), site.groups()).await;
+    site.create_topic(
+        create_topic("L", QUEUES_PER_BROKER as i32).field("attributes", "+message.type=LITE"),
+        site.groups(),
+    )
+    .await;
     let kinds: [fn(&str) -> proto::Message; 2] = [fifo, |key| lite_message("L", key, key)];
     let client = site.connect(0, "c1").await;
     for (topic, kind) in ["T", "L"].into_iter().zip(kinds) {
-        site.wait_for_route(&client, topic, 2 * QUEUES).await;
+        site.wait_for_route(&client, topic, 2 * QUEUES_PER_BROKER).await;
         send_all(&site, &client, kind).await;
     }
 
     site.name_server_client().ok(wipe_write_permission("bk2")).await;
-    site.wait_for_route(&client, "T", QUEUES).await;
+    site.wait_for_route(&client, "T", QUEUES_PER_BROKER).await;
     send_without_second(&site, &client, fifo).await;
 
     site.broker(1).kill();
@@ -120,7 +124,7 @@ async fn the_attribute_moves_only_the_keys_of_the_absent_broker(layout: Layout) 
     let mut site = Site::start(layout, two_masters(), json!({})).await;
     site.create_topic(fifo_topic(""), site.groups()).await;
     let client = site.connect(0, "c1").await;
-    site.wait_for_route(&client, "T", 2 * QUEUES).await;
+    site.wait_for_route(&client, "T", 2 * QUEUES_PER_BROKER).await;
     send_all(&site, &client, fifo).await;
     site.broker(1).stop().await;
     site.client(0).ok(fifo_topic(",+order.failover.brokers=bk2")).await;
@@ -136,7 +140,7 @@ async fn no_send_fails_or_moves_before_a_broker_has_registered_with_a_restarted_
     let mut site = Site::start(layout, two_masters(), json!({})).await;
     site.create_topic(fifo_topic(",+order.failover.brokers=*"), site.groups()).await;
     let client = site.connect(0, "c1").await;
-    site.wait_for_route(&client, "T", 2 * QUEUES).await;
+    site.wait_for_route(&client, "T", 2 * QUEUES_PER_BROKER).await;
     send_all(&site, &client, fifo).await;
     let unused = test_support::free_port();
     site.client(1).update_config("namesrvAddr", &format!("127.0.0.1:{}", unused.number())).await;
@@ -160,7 +164,7 @@ async fn a_broker_leaves_the_layout_with_its_topic(layout: Layout) {
     let client = site.connect(0, "c1").await;
     for is_deleted_everywhere in [false, true] {
         site.create_topic(fifo_topic(""), site.groups()).await;
-        site.wait_for_route(&client, "T", 2 * QUEUES).await;
+        site.wait_for_route(&client, "T", 2 * QUEUES_PER_BROKER).await;
         send_all(&site, &client, fifo).await;
         if is_deleted_everywhere {
             site.delete_topic("T").await;
@@ -170,7 +174,7 @@ async fn a_broker_leaves_the_layout_with_its_topic(layout: Layout) {
             site.client(1).ok(delete_topic("T")).await;
             site.broker(1).restart().await;
         }
-        site.wait_for_route(&client, "T", QUEUES).await;
+        site.wait_for_route(&client, "T", QUEUES_PER_BROKER).await;
         send_all(&site, &client, fifo).await;
     }
 }
