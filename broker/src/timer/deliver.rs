@@ -43,8 +43,9 @@ impl Worker<'_> {
 
     fn deliver_batch(&mut self, now: i64) -> Result<bool, Obstacle> {
         let timer = self.timer;
-        let floor = timer.files.wheel.floor(now);
         if self.run.is_none() {
+            // A recall that was stored before its message was due counts, however late it is taken.
+            let floor = timer.files.wheel.floor(self.oldest_untaken_time().map_or(now, |stored| stored.min(now)));
             match timer.files.wheel.next(self.progress.read_time).filter(|slot| slot.time < floor) {
                 Some(slot) => self.begin(&slot)?,
                 None if self.progress.read_time < floor => {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use store::record::RecordView;
 use store::timer::Taken;
 
+use super::checkpoint::Progress;
 use super::copy::Way;
 use super::property;
 use super::redelivery::Identity;
@@ -28,6 +29,16 @@ impl Worker<'_> {
         let end = timer.queue.max_offset().min(offset + BATCH as i64);
         self.take_until(end, |worker, view| worker.take_one(view, now, floor))?;
         Some(offset < end)
+    }
+
+    /// The store time of the next message of the topic; `None` if there is none, or an operator has stopped the timer.
+    pub(super) fn oldest_untaken_time(&self) -> Option<i64> {
+        let (timer, offset) = (self.timer, self.progress.queue_offset);
+        if offset >= timer.queue.max_offset() || self.is_stopped() {
+            return None;
+        }
+        let record = timer.parts.store.queue_record(&timer.queue, offset).ok()?;
+        Some(RecordView::parse(&record).ok()?.store_timestamp())
     }
 
     /// Passes the next messages of the topic to `take`; `None`: it has returned false, or a message is unavailable.
@@ -71,7 +82,9 @@ impl Worker<'_> {
         let tick = timer.files.wheel.floor(due);
         // An overdue message waits in its slot for earlier slots: a pop's ack must not overtake its checkpoint.
         // So does one that is taken again, whose recall may follow.
-        if tick < floor && tick <= self.progress.read_time && self.progress.queue_offset >= self.progress.handled {
+        let Progress { read_time, delivered, queue_offset, handled, .. } = self.progress;
+        let has_slot_begun = tick < read_time || (tick == read_time && (delivered > 0 || self.run.is_some()));
+        if tick < floor && has_slot_begun && queue_offset >= handled {
             // The recall comes too late.
             return deletes || self.put(&view, Way { taken_at: i64::MAX, roll: false, now }) != Forwarded::Later;
         }

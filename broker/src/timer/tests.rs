@@ -11,7 +11,7 @@ use store::record::properties::push;
 use store::timer::Marks;
 use store::{NewMessage, Queue, Store, StoreOptions};
 
-use super::worker::{Turn, Worker};
+use super::worker::{BATCH, Turn, Worker};
 use super::*;
 use crate::forward::{Forwarder, ForwarderParts};
 use crate::stats::{Stats, now_millis};
@@ -293,6 +293,7 @@ fn what_is_due_already_is_delivered_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let bench = Bench::open(&dir.path().join("a"), start());
     let mut worker = bench.worker();
+    settle(&mut worker, bench.now() + 3000);
     bench.send("a", 3000, &[]);
     bench.send("recall", 3000, &[(property::DELETE_KEY, "a")]);
     settle(&mut worker, bench.now() + 3000);
@@ -361,6 +362,25 @@ fn a_recall_takes_one_message_of_its_slot() {
     assert_eq!((bench.timer.waiting(), bench.timer.counts().snapshot()[TOPIC].waiting), (0, 0));
     drop(worker);
     bench.save(true);
+}
+
+#[test]
+fn a_recall_counts_if_the_timer_takes_it_after_the_due_time() {
+    for is_message_taken in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let bench = Bench::open(&dir.path().join("a"), start());
+        let mut worker = bench.worker();
+        settle(&mut worker, bench.now());
+        bench.send("a", 600_000, &[]);
+        bench.send("b", 600_000, &[]);
+        if is_message_taken {
+            settle(&mut worker, bench.now());
+        }
+        (0..BATCH).for_each(|_| bench.send("later", 7_200_000, &[]));
+        bench.send("recall a", 600_000, &[(property::DELETE_KEY, "a")]);
+        settle(&mut worker, bench.now() + 3_600_000);
+        assert_eq!(bench.keys(), ["b"], "{is_message_taken}");
+    }
 }
 
 #[test]
@@ -434,11 +454,11 @@ fn killed_in_a_slot(change: impl Fn(&Path)) {
         bench.send(key, 2500, &[]);
     }
     settle(&mut worker, bench.now());
+    let now = bench.now() + 3000;
+    assert_eq!(worker.turn(now), Turn::Busy);
     bench.send("later", 60_000, &[]);
     bench.send("early", 2500, &[]);
     sent.extend(["early".to_owned(), "later".to_owned()]);
-    let now = bench.now() + 3000;
-    assert_eq!(worker.turn(now), Turn::Busy);
     bench.save(false);
     assert_eq!(worker.turn(now), Turn::Busy);
     let known = bench.keys().len();
