@@ -78,6 +78,28 @@ async fn the_grpc_routes_of_all_groups_have_the_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn without_it_the_grpc_routes_have_the_port_of_the_current_master() {
+    let mut cluster = Cluster::builder().masters(2).replicas(2).controllers(1).without_starting_brokers().await;
+    let keys = json!({"topicRouteServiceCacheRefreshSeconds": 3600});
+    cluster.all().for_each(|broker| cluster.broker(broker).enable_proxy(keys.clone()));
+    cluster.start_brokers().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
+    let mut previous = Vec::new();
+    for _ in 0..2 {
+        let master = cluster.master_of(0).await;
+        let expected = grpc_endpoints(&cluster, master).await;
+        assert_ne!(expected, previous);
+        for broker in cluster.members(1) {
+            cluster
+                .wait("the route", async || (grpc_endpoints(&cluster, broker).await == expected).then_some(()))
+                .await;
+        }
+        previous = expected;
+        cluster.fail_over_group(0, Fault::Elect).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_stands_in_for_the_master() {
     let builder = Cluster::replica_group().key("replicaGroupAddress", ADDRESS).key("metricsExporterType", "PROM");
     let mut cluster = builder.start().await;

@@ -102,6 +102,7 @@ struct Shared {
     is_authorized: Option<Arc<IsAuthorized>>,
     types: Cache<TopicType>,
     groups: Cache<Arc<SubscriptionGroupConfig>>,
+    /// By address, because the next master of a replica group may have another port.
     grpc_ports: Option<Cache<GrpcEndpoint>>,
 }
 
@@ -191,9 +192,9 @@ impl Remote {
         let mut brokers = BrokerRoute::all(data);
         let mut lookups = JoinSet::new();
         for (index, broker) in brokers.iter().enumerate().filter(|_| self.0.grpc_ports.is_some()) {
-            let (remote, name) = (self.clone(), broker.name.clone());
-            lookups
-                .spawn(tokio::time::timeout(MAX_PORT_WAIT, async move { (index, remote.grpc_endpoint(name).await) }));
+            let (remote, broker) = (self.clone(), broker.clone());
+            let lookup = async move { (index, remote.grpc_endpoint(&broker).await) };
+            lookups.spawn(tokio::time::timeout(MAX_PORT_WAIT, lookup));
         }
         for (index, endpoint) in lookups.join_all().await.into_iter().flatten() {
             brokers[index].grpc_port = endpoint.and_then(|endpoint| endpoint.port_in(&brokers[index]));
@@ -276,17 +277,22 @@ impl Remote {
         Ok(self.0.brokers.write().entry(name.into()).or_insert_with(create).clone())
     }
 
-    async fn grpc_endpoint(&self, broker: Arc<str>) -> Option<GrpcEndpoint> {
-        let (remote, name) = (self.clone(), broker.clone());
+    async fn grpc_endpoint(&self, broker: &BrokerRoute) -> Option<GrpcEndpoint> {
+        let cluster = self.cluster().await.ok()?;
+        // The route may be newer than the list, or have the address of the replica group.
+        let listed = || Some(cluster.broker_addr_table.get(&*broker.name)?.broker_addrs.values());
+        let address = listed()?.find(|it| Some(*it) == broker.addresses.get(&0)).or(listed()?.next())?;
+        let (client, master) = (self.0.template.fork(None), address.clone());
         let load = || async move {
-            let response = remote.request(&name, Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await?;
+            let request = Command::request(RequestCode::GET_BROKER_RUNTIME_INFO);
+            let response = client.call(&master, request, REQUEST_TIMEOUT).await.map_err(unreachable)?;
             let info =
                 Error::check(response).ok().and_then(|response| fastjson::from_slice::<KvTable>(&response.body).ok());
             let mut table = info.unwrap_or_default().table;
             let port = table.get("grpcPort").and_then(|port| port.parse().ok());
             Ok(GrpcEndpoint { port, group_address: table.remove(REPLICA_GROUP_ADDRESS) })
         };
-        self.0.grpc_ports.as_ref()?.get(&broker, load).await.ok()
+        self.0.grpc_ports.as_ref()?.get(address, load).await.ok()
     }
 
     async fn load_type(self, topic: String) -> Result<TopicType, LoadError> {
