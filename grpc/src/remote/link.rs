@@ -118,6 +118,11 @@ impl Link {
             (address, client) if request.is_oneway() => {
                 client.oneway(&address, request, timeout).await.map(|()| response(Reply::ok()))
             }
+            // A call that times out closes a silent connection. A short one must not fail the other clients' calls.
+            (address, client) if timeout < REQUEST_TIMEOUT => {
+                let call = tokio::time::timeout(timeout, client.call(&address, request, REQUEST_TIMEOUT));
+                Box::pin(call).await.unwrap_or_else(|_| Err(ClientError::Timeout { addr: address, after: timeout }))
+            }
             (address, client) => client.call(&address, request, timeout).await,
         };
         if !result.as_ref().is_ok_and(|response| !STALE_ROUTE.contains(&ResponseCode(response.code))) {

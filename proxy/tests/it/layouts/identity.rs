@@ -83,13 +83,13 @@ async fn each_user_has_its_own_quota(layout: Layout) {
 
 in_every_layout!(a_quota_delays_its_rejection_until_the_retry_passes);
 async fn a_quota_delays_its_rejection_until_the_retry_passes(layout: Layout) {
-    let (_site, client) = start(layout, two_masters().key("quotaTopicBytes", 50_000)).await;
+    let (site, client) = start(layout, two_masters().key("quotaTopicBytes", 50_000)).await;
     let (client, message) = (client.with_credentials("u0", "secret"), message("T", "m"));
     let message = proto::Message { body: vec![0; 10_000].into(), ..message };
-    for _ in 0..10 {
-        if code(&try_send(&client, message.clone()).await.status) != Code::Ok {
-            send(&client, message.clone()).await;
-        }
+    let is_rejected = async || code(&try_send(&client, message.clone()).await.status) == Code::TooManyRequests;
+    for _ in 0..3 {
+        site.wait("a rejection", async || is_rejected().await.then_some(())).await;
+        send(&client, message.clone()).await;
     }
 }
 

@@ -21,6 +21,7 @@ macro_rules! in_every_layout {
 }
 
 mod decisions;
+mod faults;
 mod identity;
 mod model;
 mod namespaces;
