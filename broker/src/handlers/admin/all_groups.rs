@@ -23,7 +23,7 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| Arc::new(AllGroups { config: parts.config.clone(), groups: parts.groups.clone() }),
 };
 
-/// Answers with the groups sorted by name. Requests without fields (older slaves) get all of them.
+/// Answers with the groups sorted by name. Requests without `groupSeq` (older slaves and tools) get all of them.
 struct AllGroups {
     config: Arc<Live<BrokerConfig>>,
     groups: Arc<Groups>,
@@ -37,7 +37,7 @@ impl Handler for AllGroups {
         let mut table = self.groups.snapshot();
         let total = table.subscription_group_table.len();
         let config = self.config.load();
-        if !fields.is_empty() && config.enable_split_metadata {
+        if fields.get("groupSeq").is_some() && config.enable_split_metadata {
             let part = match GetAllSubscriptionGroup::read(fields) {
                 Ok(part) => part,
                 Err(error) => return self.bad_header(error).into(),

@@ -31,7 +31,7 @@ pub(super) const ROUTE: Route = Route {
     },
 };
 
-/// Answers with the topics sorted by name. Requests without fields (older slaves) get all of them.
+/// Answers with the topics sorted by name. Requests without `topicSeq` (older slaves and tools) get all of them.
 struct AllTopics {
     config: Arc<Live<BrokerConfig>>,
     topics: Arc<TopicTable>,
@@ -46,7 +46,7 @@ impl Handler for AllTopics {
         let (topics, data_version) = self.topics.snapshot_with_version();
         let total = topics.len();
         let config = self.config.load();
-        let range = if fields.is_empty() || !config.enable_split_metadata {
+        let range = if fields.get("topicSeq").is_none() || !config.enable_split_metadata {
             0..total
         } else {
             match GetAllTopicConfig::read(fields) {

@@ -42,6 +42,11 @@ const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+/// OTLP's: `CANCELLED`, `DEADLINE_EXCEEDED`, `ABORTED`, `OUT_OF_RANGE`, `UNAVAILABLE` and `DATA_LOSS`. `RESOURCE_EXHAUSTED`
+/// may mean that the request is too large.
+const RETRYABLE_STATUSES: [u32; 6] = [1, 4, 10, 11, 14, 15];
+/// Those of a proxy that gRPC reads as `UNAVAILABLE`.
+const RETRYABLE_HTTP_STATUSES: [u16; 4] = [429, 502, 503, 504];
 /// Limit of a response, before and after decompression.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 /// Limit of a collector's text in the server log.
@@ -67,9 +72,14 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Whether the collector may have accepted data points of the request.
-    pub(super) fn may_have_arrived(&self) -> bool {
-        matches!(self, Failure::NoResponse(_) | Failure::PartlyRejected { .. })
+    /// Whether the data of the request is to be sent again. What may have arrived is not: it would count twice.
+    pub(super) fn is_retryable(&self) -> bool {
+        match self {
+            Failure::Connect(_) => true,
+            Failure::NoResponse(_) | Failure::PartlyRejected { .. } => false,
+            Failure::Http(status) => RETRYABLE_HTTP_STATUSES.contains(&status.as_u16()),
+            Failure::Rejected { status, .. } => RETRYABLE_STATUSES.contains(status),
+        }
     }
 }
 

@@ -137,7 +137,7 @@ impl Push {
         let time = now();
         let (mut batcher, collect) = (Batcher::new(self.format, time, self.baselines.clone(), sender), collect.clone());
         let reader = spawn_blocking(move || collect(&mut Output::new(&mut batcher)).and_then(|()| batcher.flush()));
-        let mut result = Ok(());
+        let (mut result, mut is_complete, mut is_reconnected) = (Ok(()), true, false);
         while let Some(batch) = batches.recv().await {
             let sent = match &mut connection {
                 Some(connection) => connection.export(batch.body).await,
@@ -147,20 +147,25 @@ impl Push {
                     Ok(())
                 }
             };
-            // A delta that may have arrived is not repeated: the collector would count it twice.
-            if let Some(baselines) = &self.baselines
-                && sent.as_ref().err().is_none_or(Failure::may_have_arrived)
-            {
+            if sent.as_ref().is_err_and(Failure::is_retryable) {
+                is_complete = false;
+            } else if let Some(baselines) = &self.baselines {
                 baselines.lock().commit(batch.totals, time);
             }
-            let goes_on = matches!(sent, Ok(()) | Err(Failure::PartlyRejected { .. }));
+            let is_broken = matches!(sent, Err(Failure::NoResponse(_)));
             result = result.and(sent);
-            if !goes_on {
-                break;
+            // A collector that fails on a new connection too is down, and each request would wait for its timeout.
+            let is_down = std::mem::replace(&mut is_reconnected, is_broken) && is_broken;
+            if let Some(collector) = self.collector.as_ref().filter(|_| is_broken) {
+                connection = if is_down { None } else { collector.connect().await.ok() };
+                if connection.is_none() {
+                    is_complete = false;
+                    break;
+                }
             }
         }
         drop(batches);
-        if let (Ok(Ok(())), Ok(()), Some(baselines)) = (reader.await, &result, &self.baselines) {
+        if let (Ok(Ok(())), true, Some(baselines)) = (reader.await, is_complete, &self.baselines) {
             baselines.lock().complete(time);
         }
         result

@@ -61,7 +61,9 @@ fn server(topics: &[(&str, u64)]) -> Collect {
 #[derive(Clone, Copy)]
 enum Behaviour {
     Accept,
+    /// With a status that is not retryable.
     Reject,
+    Unavailable,
     RejectPartly,
     Hang,
 }
@@ -106,6 +108,7 @@ impl Receiver {
         let (status, rejected_data_points) = match behaviour {
             Behaviour::Accept => (0, 0),
             Behaviour::Reject => (16, 0),
+            Behaviour::Unavailable => (14, 0),
             Behaviour::RejectPartly => (0, 2),
             Behaviour::Hang => std::future::pending().await,
         };
@@ -176,15 +179,16 @@ fn field_numbers_are_those_of_the_schema() {
 }
 
 #[tokio::test]
-async fn deltas_are_sent_once_and_survive_rejections() {
+async fn deltas_are_sent_once_and_survive_retryable_failures() {
     let receiver = Receiver::start(None).await;
     let push = receiver.push(Settings { is_delta: true, ..SETTINGS });
     let mut accepted_at = json!(push.format.started.0.to_string());
     for (behaviour, topics, delta) in [
         (Behaviour::Accept, &[("T", 3)][..], Some("3")),
         (Behaviour::Accept, &[("T", 3)], None),
-        (Behaviour::Reject, &[("T", 5)], Some("2")),
-        (Behaviour::Accept, &[("T", 9)], Some("6")),
+        (Behaviour::Unavailable, &[("T", 5)], Some("2")),
+        (Behaviour::Reject, &[("T", 7)], Some("4")),
+        (Behaviour::Accept, &[("T", 9)], Some("2")),
         (Behaviour::RejectPartly, &[("T", 10)], Some("1")),
         // The topic is recreated between two exports, then deleted, and created again.
         (Behaviour::Accept, &[("T", 4)], Some("4")),
@@ -208,14 +212,14 @@ async fn deltas_are_sent_once_and_survive_rejections() {
             role["dataPoints"][0]["attributes"][0],
             json!({"key": "aggregation", "value": {"stringValue": "delta"}})
         );
-        if !matches!(behaviour, Behaviour::Reject) {
+        if !matches!(behaviour, Behaviour::Unavailable) {
             accepted_at = role["dataPoints"][0]["timeUnixNano"].clone();
         }
     }
 }
 
 #[tokio::test]
-async fn series_are_sent_in_batches_until_one_is_rejected() {
+async fn series_are_sent_in_batches_although_some_are_rejected() {
     let receiver = Receiver::start(None).await;
     let names: Vec<_> = (0..20).map(|number| number.to_string()).collect();
     let server = server(&names.iter().map(|name| (&**name, 1)).collect::<Vec<_>>());
@@ -232,7 +236,7 @@ async fn series_are_sent_in_batches_until_one_is_rejected() {
     *receiver.behaviour.lock() = Behaviour::Reject;
     let error = push.export(&server).await.unwrap_err().to_string();
     assert_eq!(error, r#"rejected with gRPC status 16: "bad token ******""#);
-    assert_eq!(points(), [1]);
+    assert_eq!(points(), [1; 23]);
 }
 
 #[tokio::test]
