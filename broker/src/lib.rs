@@ -5,6 +5,7 @@
 pub mod args;
 pub mod arrivals;
 pub mod authorization;
+mod backlog;
 mod check;
 pub mod cli;
 pub mod clients;

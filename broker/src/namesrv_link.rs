@@ -211,7 +211,7 @@ impl NamesrvLink {
         if self.config.load().enable_single_topic_register {
             // The registration of a single topic cannot contain a mapping.
             for (_, topic) in pending.extract_if(.., |topic, _| !mappings.contains_key(topic)) {
-                let command = requests::register_topic(&self.who, topic.config());
+                let command = requests::register_topic(&self.who, &self.as_routed(topic.config().clone()));
                 self.servers.send(&addresses, &command, SHORT_TIMEOUT).await;
             }
             if pending.is_empty() {

@@ -226,6 +226,8 @@ codes! {
         GET_QUEUE_LAYOUT = 900006,
         SYNC_GROUP_CREATION_TIME = 900007,
         CANCEL_LONG_POLL = 900008,
+        GET_BACKLOG = 900009,
+        SET_DRAINING = 900010,
     }
 }
 

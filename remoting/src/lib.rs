@@ -3,6 +3,7 @@
 //! The modules [`frame`], [`command`], [`mod@header`] and [`body`] convert bytes to typed values without I/O;
 //! only [`server`] and [`client`] use sockets. The crate does not depend on topics or the store.
 
+pub mod attributes;
 mod binary;
 pub mod body;
 pub mod client;

@@ -59,6 +59,8 @@ struct Group {
     /// The number of members by client id.
     client_ids: HashMap<Arc<str>, usize>,
     subscriptions: HashMap<String, Arc<SubscriptionData>>,
+    /// When each topic of `subscriptions` was added, in ms since the epoch.
+    subscribed_at: HashMap<String, i64>,
     /// What each member has subscribed to, by connection. `subscriptions` has only the latest of any member.
     subscribed: BTreeMap<u64, Arc<(SubscriptionSummary, Reservation)>>,
     consume_type: Option<ConsumeType>,
@@ -172,7 +174,8 @@ impl Consumers {
             if subscriptions == Subscriptions::Given {
                 group.set_subscribed(id, summary);
             }
-            let topics_changed = subscriptions == Subscriptions::Given && group.subscribe(&data.subscription_data_set);
+            let topics_changed =
+                subscriptions == Subscriptions::Given && group.subscribe(&data.subscription_data_set, now);
             if !joined && !topics_changed {
                 return filters.map(|()| false);
             }
@@ -324,6 +327,11 @@ impl Consumers {
         Some(clients.map(|client| client.id.to_string()).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
     }
 
+    /// The topics of a group's members, each with the time since which it has been subscribed to (ms since the epoch).
+    pub(crate) fn subscription_times(&self, group: &str) -> HashMap<String, i64> {
+        self.table.read().groups.get(group).map(|group| group.subscribed_at.clone()).unwrap_or_default()
+    }
+
     /// Whether a client is a member of a group. It takes constant time.
     pub fn has_member(&self, group: &str, client_id: &str) -> bool {
         self.table.read().groups.get(group).is_some_and(|group| group.client_ids.contains_key(client_id))
@@ -381,14 +389,14 @@ impl Consumers {
 
 /// The approximate bytes of a subscription in memory.
 fn subscription_size(data: &SubscriptionData) -> usize {
-    const FIXED: usize = 400;
+    const FIXED: usize = 460;
     /// The first nodes of the sets of tags and codes.
     const SETS: usize = 350;
     const TAG: usize = 80;
     const CODE: usize = 16;
     let texts: usize = [&data.sub_string, &data.expression_type].into_iter().flatten().map(String::len).sum();
     let tags = data.tags_set.iter().map(|tag| tag.len() + TAG).sum::<usize>() + CODE * data.code_set.len();
-    FIXED + 2 * data.topic.len() + texts + if tags == 0 { 0 } else { SETS + tags }
+    FIXED + 3 * data.topic.len() + texts + if tags == 0 { 0 } else { SETS + tags }
 }
 
 impl Table {
@@ -491,11 +499,14 @@ impl Group {
 
     /// Applies the subscriptions of a heartbeat. Returns whether topics were added or removed. A newer version
     /// of a subscription is stored, but does not count as a change.
-    fn subscribe(&mut self, given: &[SubscriptionData]) -> bool {
+    fn subscribe(&mut self, given: &[SubscriptionData], now: i64) -> bool {
         let mut changed = false;
         for data in given {
             let old = self.subscriptions.get(&data.topic);
-            changed |= old.is_none();
+            if old.is_none() {
+                changed = true;
+                self.subscribed_at.insert(data.topic.clone(), now);
+            }
             if old.is_none_or(|old| data.sub_version > old.sub_version) {
                 self.subscriptions.insert(data.topic.clone(), Arc::new(data.clone()));
             }
@@ -503,7 +514,9 @@ impl Group {
         let before = self.subscriptions.len();
         let topics: HashSet<&str> = given.iter().map(|data| data.topic.as_str()).collect();
         self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
+        self.subscribed_at.retain(|topic, _| topics.contains(topic.as_str()));
         limits::shrink_if_sparse(&mut self.subscriptions);
+        limits::shrink_if_sparse(&mut self.subscribed_at);
         let bytes = self.subscriptions.values().map(|data| subscription_size(data)).sum();
         self.memory.get_or_insert_with(|| MEMBERS.reserve(0)).resize(bytes);
         changed || self.subscriptions.len() != before
@@ -527,7 +540,7 @@ mod tests {
     #[test]
     fn only_what_a_heartbeat_adds_needs_memory() {
         let (mut table, known) = (Table::default(), group("A", 1, 5000));
-        table.groups.entry("A".to_owned()).or_default().subscribe(&known.subscription_data_set);
+        table.groups.entry("A".to_owned()).or_default().subscribe(&known.subscription_data_set, 0);
         let newer = |text| {
             let mut data = group("A", 1, text);
             data.subscription_data_set[0].sub_version = 1;

@@ -303,6 +303,7 @@ impl Routes {
         addresses.extend((id > MASTER_ID).then_some((id, address)));
         addresses.extend(master.clone().map(|master| (MASTER_ID, master)));
         let allowed = match master {
+            _ if self.topics.draining_since().is_some() => self.config.load().broker_permission & !PERM_WRITE,
             Some(_) if id == MASTER_ID => self.config.load().broker_permission | PERM_INHERIT,
             Some(_) => !0,
             None => !PERM_WRITE,

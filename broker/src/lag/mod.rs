@@ -5,6 +5,7 @@
 
 mod estimate;
 mod report;
+mod unread;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use config::{BrokerConfig, LiveFile, NettyServerConfig};
 use parking_lot::Mutex;
 use remoting::Command;
+use remoting::body::topic::{PERM_WRITE, TopicConfig};
 use remoting::header::REPLICA_GROUP_ADDRESS;
 
 use super::servers::SHORT_TIMEOUT;
@@ -59,8 +60,17 @@ impl NamesrvLink {
 
     /// REGISTER_BROKER with these topics, for the advertised `address`.
     pub(super) fn registration(&self, address: &str, config: &BrokerConfig, topics: requests::Topics) -> Command {
-        let request = requests::register(&self.who, address, config, topics);
+        let configs = topics.configs.into_iter().map(|topic| self.as_routed(topic)).collect();
+        let request = requests::register(&self.who, address, config, requests::Topics { configs, ..topics });
         self.group_address().into_iter().fold(request, |request, address| request.field(REPLICA_GROUP_ADDRESS, address))
+    }
+
+    /// A draining broker is in no producer's route.
+    pub(super) fn as_routed(&self, mut topic: TopicConfig) -> TopicConfig {
+        if self.topics.draining_since().is_some() {
+            topic.perm &= !PERM_WRITE;
+        }
+        topic
     }
 
     /// The port that routes name for gRPC clients: that of the embedded proxy, or else the advertised one.

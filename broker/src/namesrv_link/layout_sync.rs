@@ -88,10 +88,10 @@ impl LayoutSync {
             return Some(QueueLayout::default());
         }
         let stored = self.stored(topic);
-        if !stored.as_ref().is_some_and(|stored| stored.brokers().eq(seen.brokers())) {
+        if !stored.as_ref().is_some_and(|stored| stored.covers(seen) && stored.is_within(seen)) {
             let done = self.start(topic, announce);
             // During an outage the layout only has more brokers, and nobody has to wait.
-            if !stored.is_some_and(|stored| seen.brokers().all(|(name, queues)| stored.queues(name) == queues)) {
+            if !stored.is_some_and(|stored| stored.covers(seen)) {
                 let _ = timeout(MAX_WAIT, done.cancelled()).await;
             }
         }
@@ -171,7 +171,7 @@ impl LayoutSync {
             for (broker, response) in masters.keys().zip(&responses) {
                 let routed = || route.queue_datas.iter().find(|data| data.broker_name == *broker);
                 match response {
-                    LayoutResponse::Layout(theirs) => layout.set(broker, theirs.queues(broker)),
+                    LayoutResponse::Layout(theirs) => layout.adopt(broker, theirs),
                     LayoutResponse::NoTopic => layout.set(broker, 0),
                     LayoutResponse::Unsupported => {
                         let counted = routed().filter(|data| layout.queues(broker) > 0 || data.perm & PERM_WRITE != 0);
@@ -217,7 +217,10 @@ impl LayoutSync {
     pub(crate) fn set_own_queues(&self, layout: &mut QueueLayout, topic: &Topic) {
         let own = &self.identity.name;
         if layout.queues(own) > 0 || topic.perm & self.config.load().broker_permission & PERM_WRITE != 0 {
-            layout.set(own, topic.write_queue_nums);
+            match self.topics.draining_since() {
+                Some(_) => layout.set_drained(own, topic.write_queue_nums),
+                None => layout.set(own, topic.write_queue_nums),
+            }
         }
     }
 

@@ -183,6 +183,18 @@ impl Schedule {
         (1..).zip(&self.queues).filter_map(used).collect()
     }
 
+    /// The queue of each level, with the offset of its first undelivered message.
+    pub(crate) fn undelivered(&self) -> Vec<(Arc<Queue>, i64)> {
+        let state = self.state.lock();
+        let next = |level, queue: &Queue| state.offsets.get(&level).copied().unwrap_or(0).max(queue.min_offset());
+        (1..).zip(&self.queues).map(|(level, queue)| (queue.clone(), next(level, queue))).collect()
+    }
+
+    /// The due time (ms since the epoch) of each level's next message, with the number 1.
+    pub(crate) fn next_work(&self) -> impl Iterator<Item = (i64, u64)> {
+        self.undelivered().into_iter().filter_map(|(queue, next)| Some((queue.entry(next)?.unit.tags_code, 1)))
+    }
+
     /// The offsets, and where later deliveries are in the commit log.
     pub(crate) fn checkpoint(&self) -> DelayProgress {
         self.state.lock().progress(&self.parts.store)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::BrokerConfig;
 use remoting::ResponseCode;
+use remoting::body::backlog::TOOLS_PRODUCER_GROUP;
 
 use super::targets::Targets;
 use super::{Request, Sender};
@@ -86,6 +87,7 @@ impl Sender {
         if config.broker_permission & PERM_WRITE == 0 && topics.is_ordered(name) {
             return Err(sending_forbidden(config));
         }
+        self.check_not_draining(request)?;
         let topic = match topics.get(name).filter(|topic| topic.send_cache.sendable) {
             Some(topic) => topic,
             None => self.check_and_create_topic(request)?,
@@ -94,7 +96,20 @@ impl Sender {
         topics
             .check_logged()
             .map_err(|error| crate::message::append_error::refusal(&error, &self.parts.store_config.load()))?;
-        Ok(self.keep(targets, topic, generation))
+        // Saving the topic may have taken long.
+        self.check_not_draining(request)?;
+        // No other send may find the entry of a redrive.
+        Ok(self.keep(targets, topic, if topics.draining_since().is_some() { u64::MAX } else { generation }))
+    }
+
+    /// Clients repeat a rejected send on another broker. Dead letters can be redriven only on their own.
+    fn check_not_draining(&self, Request { fields, .. }: &Request<'_>) -> Result<(), Refusal> {
+        let is_redrive = fields.topic.starts_with(names::RETRY_PREFIX) && fields.producer_group == TOOLS_PRODUCER_GROUP;
+        if is_redrive || self.parts.topics.draining_since().is_none() {
+            return Ok(());
+        }
+        let remark = format!("the broker {} is draining and accepts no new messages", self.parts.identity.name);
+        Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark))
     }
 
     /// Adds a topic to the cache of this thread. `generation` was read before the topic.

@@ -251,6 +251,11 @@ impl Offsets {
         self.committed.count()
     }
 
+    /// Each group with each topic in which it has a position.
+    pub(crate) fn pairs(&self) -> Vec<(Arc<str>, Arc<str>)> {
+        self.committed.all().into_iter().map(|(group, topic, _)| (group, topic)).collect()
+    }
+
     /// The topics in which any group has a position.
     pub(crate) fn consumed_topics(&self) -> BTreeSet<Arc<str>> {
         self.committed.all().into_iter().map(|(_, topic, _)| topic).collect()

@@ -6,6 +6,7 @@
 //! Concurrent changes share one write of the file.
 
 mod create;
+mod drain;
 mod initial;
 mod pull_cache;
 mod queue_layouts;
@@ -157,6 +158,8 @@ pub struct TopicTable {
     deletions: OnceLock<Arc<Deletions>>,
     case_rule: CaseRule,
     groups: OnceLock<Arc<Groups>>,
+    /// The topic that records a drain.
+    drain_topic: String,
 }
 
 type WriteAhead = dyn Fn() -> Result<(), AppendError> + Send + Sync;
@@ -195,7 +198,9 @@ impl TopicTable {
         }
         let retry_owners = RetryOwners::load(dir, |topic| by_name.contains_key(topic))?;
         let queue_layouts = QueueLayouts::load(dir, |topic| by_name.contains_key(topic))?;
+        let drain_topic = format!("{}{}", names::SYNC_MEMBER_PREFIX, config.load().broker_name);
         Ok(TopicTable {
+            drain_topic,
             config,
             system,
             topics: ReplicatedTable::new(file, by_name, shape.data_version),

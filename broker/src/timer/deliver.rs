@@ -9,6 +9,7 @@ use store::{ReadError, RecordSlice};
 
 use super::copy::Way;
 use super::property;
+use super::service::Timer;
 use super::worker::{BATCH, Worker};
 use crate::forward::{Forwarded, destination_was_deleted};
 use crate::names;
@@ -130,7 +131,7 @@ impl Worker<'_> {
         let message = self.message(position, &record)?;
         let Some(view) = message.as_ref().and_then(|message| RecordView::parse(message).ok()) else { return Ok(()) };
         let topic = real_topic(&view);
-        if !run.recalled.is_empty() && self.is_recalled(run, &view) {
+        if !run.recalled.is_empty() && is_recalled(self.timer, &run.recalled, &view) {
             self.timer.count_waiting(topic, &view, -1);
             return Ok(());
         }
@@ -141,15 +142,6 @@ impl Worker<'_> {
         self.timer.count_waiting(topic, &view, if record.deletes() { 1 } else { -1 });
         self.timer.counts.delivered(topic);
         Ok(())
-    }
-
-    fn is_recalled(&self, run: &Run, view: &RecordView<'_>) -> bool {
-        let Some(key) = view.uniq_key() else { return false };
-        let topic = real_topic(view);
-        if self.timer.parts.store_config.load().append_topic_for_timer_delete_key {
-            return run.recalled.contains(&recall_key(topic, format!("{topic}+{key}").as_bytes()));
-        }
-        run.recalled.contains(&recall_key(topic, key.as_bytes()))
     }
 
     /// Appends a copy, unless that happened before a crash.
@@ -166,12 +158,22 @@ impl Worker<'_> {
     }
 }
 
+/// `recalled` has the [`recall_key`] of each recall in the message's slot.
+pub(super) fn is_recalled(timer: &Timer, recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
+    let Some(key) = view.uniq_key() else { return false };
+    let topic = real_topic(view);
+    if timer.parts.store_config.load().append_topic_for_timer_delete_key {
+        return recalled.contains(&recall_key(topic, format!("{topic}+{key}").as_bytes()));
+    }
+    recalled.contains(&recall_key(topic, key.as_bytes()))
+}
+
 /// A recall counts for messages of its own topic only, because its sender needs no right for another.
-fn recall_key(topic: &str, key: &[u8]) -> Vec<u8> {
+pub(super) fn recall_key(topic: &str, key: &[u8]) -> Vec<u8> {
     [topic.as_bytes(), &[0], key].concat()
 }
 
 /// The real topic of a message; empty if the property is missing.
-fn real_topic<'a>(view: &RecordView<'a>) -> &'a str {
+pub(super) fn real_topic<'a>(view: &RecordView<'a>) -> &'a str {
     view.properties().get(property::REAL_TOPIC).unwrap_or_default()
 }

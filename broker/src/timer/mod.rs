@@ -22,6 +22,7 @@ mod redelivery;
 mod replicate;
 mod service;
 mod take;
+mod undelivered;
 mod worker;
 
 #[cfg(test)]

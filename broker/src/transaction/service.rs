@@ -6,8 +6,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
+use store::Queue;
 
 use super::check::{Checker, CheckerParts};
+use super::half_states::State;
 use super::recovery;
 
 /// How far the op topic is written, as offsets of the commit log.
@@ -51,6 +53,14 @@ impl CheckService {
     /// cannot be written to a full disk.
     pub(crate) fn resume_after_shutdown(&self) {
         self.set_recorded_until(recovery::recorded_until(&self.parts.store).unwrap_or(0));
+    }
+
+    /// The half queue, and the offsets in it whose transactions have no outcome.
+    pub(crate) fn open_transactions(&self) -> (Arc<Queue>, impl Iterator<Item = i64>) {
+        let states = &self.parts.half_states;
+        let queue = states.queue();
+        let unchecked = Checker::position(&self.parts.offsets, &queue)..queue.max_offset();
+        (queue, unchecked.filter(|offset| matches!(states.newest_state(*offset), State::Open | State::Committing)))
     }
 
     /// Writes the buffered ends. The caller dispatches afterwards.

@@ -1,6 +1,7 @@
 //! JSON bodies, one file each, and fastjson's dialect.
 
 pub mod assignment;
+pub mod backlog;
 pub mod batch_ack;
 pub mod broker_member;
 pub mod broker_stats;

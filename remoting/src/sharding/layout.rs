@@ -18,7 +18,8 @@ pub const LAYOUT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The number of write queues of a topic on each of its brokers, whether or not that broker is up.
 ///
 /// A broker joins the layout when it is first seen to accept writes, and leaves it when it reports no write queues.
-/// Copies converge, because the later of two entries wins.
+/// A drained broker keeps its place, also after it is gone, so that only its own keys move. Copies converge, because the
+/// later of two entries wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct QueueLayout {
@@ -34,6 +35,8 @@ struct Entry {
     /// In ms since the epoch.
     changed_at: i64,
     queues: i32,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    drained: bool,
 }
 
 /// A broker's response to GET_QUEUE_LAYOUT.
@@ -57,7 +60,7 @@ impl QueueLayout {
         writable.map(|data| (data.broker_name.as_str(), data.write_queue_nums)).collect()
     }
 
-    /// The brokers that have write queues, with their number.
+    /// The brokers that have write queues, with their number. Drained ones are among them.
     pub fn brokers(&self) -> impl Iterator<Item = (&str, i32)> {
         self.brokers.iter().filter(|(_, entry)| entry.queues > 0).map(|(name, entry)| (name.as_str(), entry.queues))
     }
@@ -67,11 +70,41 @@ impl QueueLayout {
         self.brokers.get(broker).map_or(0, |entry| entry.queues)
     }
 
-    /// Records what a broker has said about itself.
+    /// Whether a broker has given its keys to the others.
+    pub fn is_drained(&self, broker: &str) -> bool {
+        self.brokers.get(broker).is_some_and(|entry| entry.drained)
+    }
+
+    /// Whether this has every broker of `seen` with the same number of queues, and agrees on whether it is drained.
+    pub fn covers(&self, seen: &QueueLayout) -> bool {
+        seen.brokers()
+            .all(|(name, queues)| self.queues(name) == queues && self.is_drained(name) == seen.is_drained(name))
+    }
+
+    /// Whether `seen` has every broker that should accept writes.
+    pub fn is_within(&self, seen: &QueueLayout) -> bool {
+        self.brokers().all(|(name, _)| self.is_drained(name) || seen.queues(name) > 0)
+    }
+
+    /// Records what a broker that is not draining has said about itself.
     pub fn set(&mut self, broker: &str, queues: i32) {
-        if queues != self.queues(broker) {
+        self.set_entry(broker, Entry { queues, ..Entry::default() });
+    }
+
+    /// Records what a draining broker has said about itself.
+    pub fn set_drained(&mut self, broker: &str, queues: i32) {
+        self.set_entry(broker, Entry { queues, drained: queues > 0, ..Entry::default() });
+    }
+
+    /// Records what a broker's own layout has about it.
+    pub fn adopt(&mut self, broker: &str, own: &QueueLayout) {
+        self.set_entry(broker, own.brokers.get(broker).copied().unwrap_or_default());
+    }
+
+    fn set_entry(&mut self, broker: &str, new: Entry) {
+        if (new.queues, new.drained) != (self.queues(broker), self.is_drained(broker)) {
             let entry = self.brokers.entry(broker.to_owned()).or_default();
-            *entry = Entry { changed_at: crate::header::now_millis().max(entry.changed_at.saturating_add(1)), queues };
+            *entry = Entry { changed_at: crate::header::now_millis().max(entry.changed_at.saturating_add(1)), ..new };
         }
     }
 
@@ -93,7 +126,8 @@ impl QueueLayout {
     }
 
     pub(super) fn may_fail_over(&self, broker: &str) -> bool {
-        self.failover_brokers.split(';').map(str::trim).any(|name| name == "*" || name == broker)
+        self.is_drained(broker)
+            || self.failover_brokers.split(';').map(str::trim).any(|name| name == "*" || name == broker)
     }
 
     /// Asks a broker for its layout. If that differs from `seen`, the broker asks the others first.
@@ -119,7 +153,7 @@ impl QueueLayout {
 /// Entries that any word of the broker itself replaces.
 impl<'a> FromIterator<(&'a str, i32)> for QueueLayout {
     fn from_iter<I: IntoIterator<Item = (&'a str, i32)>>(brokers: I) -> QueueLayout {
-        let brokers = brokers.into_iter().map(|(name, queues)| (name.to_owned(), Entry { changed_at: 0, queues }));
+        let brokers = brokers.into_iter().map(|(name, queues)| (name.to_owned(), Entry { queues, ..Entry::default() }));
         QueueLayout { brokers: brokers.collect(), ..QueueLayout::default() }
     }
 }

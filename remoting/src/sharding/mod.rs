@@ -94,7 +94,8 @@ impl Sharding {
         let order_conf = order_conf.filter(|conf| !conf.trim().is_empty());
         let mut brokers: BTreeMap<_, _> = layout.brokers().map(|(name, queues)| (name, (queues, false))).collect();
         for broker in routed {
-            let is_available = broker.has_master && (broker.has_write_permission || order_conf.is_some());
+            let is_writable = broker.has_write_permission || order_conf.is_some() && !layout.is_drained(broker.name);
+            let is_available = broker.has_master && is_writable;
             if is_available || brokers.contains_key(broker.name) {
                 brokers.insert(broker.name, (broker.write_queues, is_available));
             }
@@ -140,7 +141,12 @@ impl Sharding {
 
     /// Whether some keys are rejected because their broker is unavailable.
     pub fn rejects_keys(&self) -> bool {
-        self.shards.iter().any(|shard| shard.state == State::Unavailable)
+        self.unavailable_brokers().next().is_some()
+    }
+
+    /// The brokers whose keys are rejected.
+    pub fn unavailable_brokers(&self) -> impl Iterator<Item = &str> {
+        self.shards.iter().filter(|shard| shard.state == State::Unavailable).map(|shard| &*shard.broker)
     }
 
     fn locate(&self, mut index: usize) -> Option<(&Shard, i32)> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
 use remoting::body::fastjson;
-use remoting::body::topic::{TopicConfig, TopicFilterType};
+use remoting::body::topic::{PERM_WRITE, TopicConfig, TopicFilterType};
 use remoting::body::topic_config_list::TopicConfigList;
 use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome};
@@ -18,6 +18,7 @@ use crate::names;
 use crate::namesrv_link::NamesrvLink;
 use crate::parts::Parts;
 use crate::pop::Popper;
+use crate::tables::offsets::Offsets;
 use crate::tables::queue_limit;
 use crate::tables::topics::TopicTable;
 
@@ -54,6 +55,7 @@ struct CreateTopicList(Setter);
 struct Setter {
     config: Arc<Live<BrokerConfig>>,
     topics: Arc<TopicTable>,
+    offsets: Arc<Offsets>,
     link: Arc<NamesrvLink>,
     popper: Arc<Popper>,
 }
@@ -98,6 +100,7 @@ impl Setter {
         Setter {
             config: parts.config.clone(),
             topics: parts.topics.clone(),
+            offsets: parts.offsets.clone(),
             link: parts.link.clone(),
             popper: parts.popper.clone(),
         }
@@ -111,6 +114,13 @@ impl Setter {
             if self.topics.get(&topic.topic_name).is_some_and(|known| known.config() == topic) {
                 return Reply::ok().remark(NOT_SET).into();
             }
+        }
+        // `mqadmin apply` sets the groups' first offsets before it lets producers in. A crash must keep that order.
+        let is_read_only = |name: &str| self.topics.get(name).is_some_and(|known| known.perm & PERM_WRITE == 0);
+        if topics.iter().any(|topic| topic.perm & PERM_WRITE != 0 && is_read_only(&topic.topic_name))
+            && let Err(error) = self.offsets.persist()
+        {
+            return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into();
         }
         let changed = match self.topics.update(topics) {
             Ok(changed) => changed,

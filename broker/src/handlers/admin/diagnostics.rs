@@ -156,7 +156,7 @@ fn topic_report(store: &Store, topic: &Topic, system: bool) -> TopicReport {
     report
 }
 
-fn get(kind: ResourceKind, name: &str) -> Need<'_> {
+pub(super) fn get(kind: ResourceKind, name: &str) -> Need<'_> {
     Need { kind, name: Some(name), actions: &[Action::Get] }
 }
 

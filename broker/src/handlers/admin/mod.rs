@@ -3,6 +3,7 @@
 mod all_groups;
 mod all_topics;
 mod ask_consumer;
+mod backlog;
 mod broker_consume_stats;
 mod clean_expired_consume_queue;
 mod clean_unused_topic;
@@ -25,6 +26,7 @@ mod delete_group;
 mod delete_topic;
 mod delete_user;
 mod diagnostics;
+mod draining;
 mod group_config;
 mod group_forbidden;
 mod group_topics;
@@ -118,6 +120,8 @@ pub(super) const ROUTES: &[Route] = &[
     consume_queue::ROUTE,
     runtime_info::ROUTE,
     diagnostics::ROUTE,
+    backlog::ROUTE,
+    draining::ROUTE,
     log_copy::ROUTE,
     compacted_log::ROUTE,
     replica_state::ROUTE,

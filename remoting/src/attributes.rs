@@ -1,0 +1,189 @@
+//! Attributes of topics and groups: their names, their values, and how a request changes them.
+//!
+//! A request uses `+name` to set an attribute and `-name` to remove it. Stored names have no sign.
+
+use std::collections::{BTreeMap, HashSet};
+
+use thiserror::Error;
+
+use crate::sharding::FAILOVER_BROKERS;
+
+/// The attributes of topics, or those of groups.
+pub type Attributes = BTreeMap<String, String>;
+
+/// Why a change of attributes is refused. The text is Java's remark.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{0}")]
+pub struct AttributeError(String);
+
+impl AttributeError {
+    /// An error with this text.
+    pub fn new(text: impl Into<String>) -> AttributeError {
+        AttributeError(text.into())
+    }
+}
+
+/// The values that an attribute accepts.
+#[derive(Clone, Copy, Debug)]
+enum Values {
+    OneOf(&'static [&'static str]),
+    Range(i64, i64),
+    Bool,
+    Any,
+}
+
+/// One attribute.
+#[derive(Clone, Copy, Debug)]
+pub struct Attribute {
+    name: &'static str,
+    changeable: bool,
+    values: Values,
+}
+
+impl Attribute {
+    /// Its name, without a sign.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+}
+
+/// Retention of a topic's messages in hours.
+pub const RETENTION: &str = "retention.hours";
+/// The delivery order of a topic's messages.
+pub const CLEANUP: &str = "cleanup.policy";
+
+/// The attributes of topics.
+pub const TOPIC: &[Attribute] = &[
+    Attribute { name: "queue.type", changeable: false, values: Values::OneOf(&["BatchCQ", "SimpleCQ"]) },
+    Attribute { name: CLEANUP, changeable: false, values: Values::OneOf(&["DELETE", "COMPACTION"]) },
+    Attribute {
+        name: "message.type",
+        changeable: true,
+        values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
+    },
+    Attribute { name: "reserve.time", changeable: true, values: Values::Range(-1, i64::MAX) },
+    // The next two attributes do not exist in Java, which keeps unknown attributes unchanged.
+    Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
+    Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },
+    Attribute { name: "lite.topic.expiration", changeable: true, values: Values::Range(-1, 30 * 24 * 60) },
+];
+
+/// The attributes of groups.
+pub const GROUP: &[Attribute] = &[
+    Attribute { name: "priority.factor", changeable: true, values: Values::Range(0, 100) },
+    Attribute { name: "lite.bind.topic", changeable: true, values: Values::Any },
+    Attribute { name: "lite.sub.model", changeable: true, values: Values::OneOf(&["Shared", "Exclusive"]) },
+    Attribute { name: "lite.sub.reset.offset.exclusive", changeable: true, values: Values::Bool },
+    Attribute { name: "lite.sub.reset.offset.unsubscribe", changeable: true, values: Values::Bool },
+    Attribute { name: "lite.sub.client.quota", changeable: true, values: Values::Range(-1, i64::MAX) },
+    Attribute { name: "lite.sub.client.max.event.cnt", changeable: true, values: Values::Range(10, i64::MAX) },
+    Attribute { name: "lite.sub.wildcard", changeable: true, values: Values::Any },
+];
+
+/// Applies the attributes of a request. `current` is `None` for a new topic or group.
+///
+/// # Errors
+/// A key without a sign, an unknown or fixed attribute, an invalid value, or a key that occurs twice.
+pub fn alter(
+    known: &[Attribute],
+    current: Option<&Attributes>,
+    request: &Attributes,
+) -> Result<Attributes, AttributeError> {
+    let refuse = |text: String| Err(AttributeError(text));
+    let mut after = current.cloned().unwrap_or_default();
+    let mut seen = HashSet::new();
+    for (key, value) in request {
+        let mut characters = key.chars();
+        let sign = characters.next();
+        let name = characters.as_str();
+        if name.is_empty() || name.contains(['+', '-']) {
+            return refuse("kv string format wrong.".to_owned());
+        }
+        if !seen.insert(name) {
+            return refuse(format!("alter duplication key. key: {name}"));
+        }
+        let attribute = known.iter().find(|attribute| attribute.name == name);
+        match (current, sign) {
+            (_, Some('+')) => {}
+            (None, _) => {
+                return refuse(format!("only add attribute is supported while creating topic. key: {name}"));
+            }
+            (Some(current), Some('-')) => {
+                if !current.contains_key(name) {
+                    return refuse(format!("attempt to delete a nonexistent key: {name}"));
+                }
+            }
+            _ => return refuse(format!("wrong format key: {name}")),
+        }
+        let Some(attribute) = attribute else { return refuse(format!("unsupported key: {name}")) };
+        if current.is_some() && !attribute.changeable {
+            return refuse(format!("attempt to update an unchangeable attribute. key: {name}"));
+        }
+        if sign == Some('-') {
+            after.remove(name);
+        } else {
+            attribute.values.check(value)?;
+            after.insert(name.to_owned(), value.clone());
+        }
+    }
+    Ok(after)
+}
+
+impl Values {
+    fn check(self, value: &str) -> Result<(), AttributeError> {
+        match self {
+            Values::OneOf(set) if !set.contains(&value) => {
+                Err(AttributeError(format!("value is not in set: [{}]", set.join(", "))))
+            }
+            Values::Range(min, max) => match value.parse::<i64>() {
+                Ok(number) if (min..=max).contains(&number) => Ok(()),
+                Ok(_) => Err(AttributeError(format!("value is not in range({min}, {max})"))),
+                Err(_) => Err(AttributeError(format!("For input string: \"{value}\""))),
+            },
+            Values::Bool if !value.eq_ignore_ascii_case("true") && !value.eq_ignore_ascii_case("false") => {
+                Err(AttributeError("boolean attribute format is wrong.".to_owned()))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(pairs: &[(&str, &str)]) -> Attributes {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn made_altered_and_removed() {
+        let made = alter(TOPIC, None, &set(&[("+message.type", "FIFO")])).unwrap();
+        assert_eq!(made, set(&[("message.type", "FIFO")]));
+        let altered = alter(TOPIC, Some(&made), &set(&[("+message.type", "NORMAL")])).unwrap();
+        assert_eq!(altered, set(&[("message.type", "NORMAL")]));
+        assert_eq!(alter(TOPIC, Some(&made), &set(&[("-message.type", "")])).unwrap(), set(&[]));
+    }
+
+    #[test]
+    fn refusals_have_javas_words() {
+        let text = |current: Option<&Attributes>, key: &str, value: &str| {
+            alter(TOPIC, current, &set(&[(key, value)])).unwrap_err().to_string()
+        };
+        let none = set(&[]);
+        assert_eq!(
+            text(None, "message.type", "FIFO"),
+            "only add attribute is supported while creating topic. key: essage.type"
+        );
+        assert_eq!(text(None, "+nope", "1"), "unsupported key: nope");
+        assert_eq!(text(None, "+queue.type", "x"), "value is not in set: [BatchCQ, SimpleCQ]");
+        assert_eq!(
+            text(Some(&none), "+queue.type", "BatchCQ"),
+            "attempt to update an unchangeable attribute. key: queue.type"
+        );
+        assert_eq!(text(Some(&none), "-message.type", ""), "attempt to delete a nonexistent key: message.type");
+        assert_eq!(text(Some(&none), "xmessage.type", ""), "wrong format key: message.type");
+        assert_eq!(text(None, "+", ""), "kv string format wrong.");
+        assert_eq!(text(None, "+reserve.time", "-2"), format!("value is not in range(-1, {})", i64::MAX));
+    }
+}

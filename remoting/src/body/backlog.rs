@@ -1,0 +1,195 @@
+//! GET_BACKLOG (900009), which only FerroMQ has: the messages that a broker has yet to deliver.
+//!
+//! A group may consume a topic without ever having reached this broker. So a tool first collects the
+//! [`Part::Subscriptions`] of all brokers, and then sends them in the body of its request for another part.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The field of SET_DRAINING (900010): `true` starts a drain, and `false` cancels it.
+pub const DRAINING: &str = "draining";
+/// The producer group of `mqadmin`. A draining broker accepts the dead letters that it redrives.
+pub const TOOLS_PRODUCER_GROUP: &str = "TOOLS_PRODUCER";
+
+/// The value of the request's field `part`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Part {
+    /// [`Backlog::subscriptions`].
+    Subscriptions,
+    /// [`Backlog::blocked`] and [`Backlog::overdue`].
+    Blocked,
+    /// [`Backlog::pending`] and the fields after it. It needs Get on the cluster.
+    Pending,
+}
+
+impl Part {
+    /// The name in a request.
+    pub fn name(self) -> &'static str {
+        match self {
+            Part::Subscriptions => "subscriptions",
+            Part::Blocked => "blocked",
+            Part::Pending => "pending",
+        }
+    }
+
+    /// The reverse of [`Part::name`].
+    pub fn from_name(name: &str) -> Option<Part> {
+        [Part::Subscriptions, Part::Blocked, Part::Pending].into_iter().find(|part| part.name() == name)
+    }
+}
+
+/// The body of the response, in plain JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// When the drain began, in ms since the epoch; `None` if the broker is not draining.
+    pub draining_since: Option<i64>,
+    /// The topics that groups consume or subscribe to here.
+    pub subscriptions: Vec<Subscription>,
+    /// Messages that their group does not fetch, and that its consumer lag does not show.
+    pub blocked: Vec<Blocked>,
+    /// The scheduled and delayed messages that should have been processed, if there are any.
+    pub overdue: Option<Overdue>,
+    /// All that would be stranded without this broker.
+    pub pending: Vec<Pending>,
+    /// Whether messages were appended during the count, so that `pending` may lack them.
+    pub is_changing: bool,
+    /// The topics with messages that no group consumes.
+    pub unconsumed_topics: Vec<String>,
+    /// The topics in whose queue layout this broker has a place.
+    pub sharded_topics: Vec<String>,
+}
+
+/// A group consumes a topic.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Subscription {
+    /// The group.
+    pub group: String,
+    /// The topic, which may not exist.
+    pub topic: String,
+    /// In a queue without an offset the group is owed what was stored from this time on (ms since the epoch).
+    pub since: i64,
+    /// Whether the group has an offset in the topic on the reporting broker.
+    pub has_offsets: bool,
+}
+
+impl Subscription {
+    /// See the fields.
+    pub fn new(group: &str, topic: &str, since: i64, has_offsets: bool) -> Subscription {
+        Subscription { group: group.to_owned(), topic: topic.to_owned(), since, has_offsets }
+    }
+}
+
+/// Why a group does not get messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// The broker does not have the group, and creates none automatically.
+    UnknownGroup,
+    /// The group has never fetched from the queues.
+    NotStarted,
+    /// The ids of the queues are not below `readQueueNums`.
+    UnreadableQueues,
+}
+
+/// The messages of a topic that a group does not get, for one reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Blocked {
+    /// Why.
+    pub obstacle: Obstacle,
+    /// The group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// Their number.
+    pub messages: u64,
+    /// The age of the oldest, in ms.
+    pub age: u64,
+    /// The highest id of their queues.
+    pub last_queue: i32,
+}
+
+impl Blocked {
+    /// An entry without messages.
+    pub fn new(obstacle: Obstacle, group: &str, topic: &str) -> Blocked {
+        Blocked { obstacle, group: group.to_owned(), topic: topic.to_owned(), messages: 0, age: 0, last_queue: 0 }
+    }
+}
+
+/// Work of the timer or of the delay levels that is late.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Overdue {
+    /// The number of messages that are known to be late.
+    pub messages: u64,
+    /// How late the oldest is, in ms.
+    pub age: u64,
+    /// The value of `timerStopEnqueue`.
+    pub is_timer_stopped: bool,
+}
+
+/// The state of an undelivered message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum State {
+    /// Its transaction has no outcome.
+    Transaction,
+    /// It waits in the timer.
+    Scheduled,
+    /// It waits for its delay level.
+    Delayed,
+    /// It is after the offset of a group.
+    Unread,
+    /// It is popped and not acknowledged.
+    InFlight,
+    /// Its consumption has failed, and it waits for the next attempt.
+    Retry,
+    /// It is a dead letter that was not redriven.
+    DeadLetter,
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            State::Transaction => "open transactions",
+            State::Scheduled => "scheduled",
+            State::Delayed => "delayed",
+            State::Unread => "unread",
+            State::InFlight => "in flight",
+            State::Retry => "retries",
+            State::DeadLetter => "dead letters",
+        })
+    }
+}
+
+/// The messages in one state for a group, a topic or both. Those of a long backlog may have neither.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Pending {
+    /// Their state.
+    pub state: State,
+    /// The group that is to get them.
+    pub group: Option<String>,
+    /// Their topic.
+    pub topic: Option<String>,
+    /// Their number.
+    pub messages: u64,
+}
+
+impl Pending {
+    /// See the fields.
+    pub fn new(state: State, group: Option<String>, topic: Option<String>, messages: u64) -> Pending {
+        Pending { state, group, topic, messages }
+    }
+}
