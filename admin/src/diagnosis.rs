@@ -1,5 +1,6 @@
 //! Explains what is wrong in a [`Snapshot`]: why groups lag, and what threatens the cluster. No requests are sent.
 
+mod audit;
 mod cluster;
 mod corruption;
 mod group;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use serde::{Serialize, Serializer};
 
 use crate::CommandLine;
+use crate::audit::Audit;
 use crate::snapshot::{GroupState, Snapshot};
 
 /// Returns all findings, the most severe first. Those of one group keep the order of [`diagnose_group`].
@@ -21,14 +23,25 @@ pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut groups: Vec<_> = snapshot.groups.iter().collect();
     groups.sort_by_key(|group| Reverse(group.lag_time));
     let mut findings = cluster::findings(snapshot, thresholds);
-    findings.extend(groups.into_iter().flat_map(|group| diagnose_group(group, thresholds)));
+    findings.extend(groups.into_iter().flat_map(|group| sorted(group::findings(group, Some(snapshot), thresholds))));
+    findings.sort_by_key(|finding| Reverse(finding.severity));
+    findings
+}
+
+/// As [`diagnose`], with the findings of an audit of the snapshot.
+pub fn diagnose_audited(snapshot: &Snapshot, audit: &Audit, thresholds: &Thresholds) -> Vec<Finding> {
+    let mut findings = diagnose(snapshot, thresholds);
+    findings.extend(audit::findings(audit, snapshot, thresholds));
     findings.sort_by_key(|finding| Reverse(finding.severity));
     findings
 }
 
 /// Returns the findings of a group, the main cause first. A group that keeps up has none.
 pub fn diagnose_group(group: &GroupState, thresholds: &Thresholds) -> Vec<Finding> {
-    let mut findings = group::findings(group, thresholds);
+    sorted(group::findings(group, None, thresholds))
+}
+
+fn sorted(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.cause));
     findings
 }
@@ -243,6 +256,24 @@ causes! {
     CorruptData = "corrupt-data", "Corrupt data";
     /// The controllers know a replica that does not run.
     DeadReplica = "dead-replica", "Dead replica";
+    /// Producers find no queue for a topic, or for some of its keys.
+    NoWritableRoute = "no-writable-route", "No writable route";
+    /// Members subscribe to a topic that does not exist.
+    MissingTopic = "missing-topic", "Missing topic";
+    /// A broker with a topic of the group does not admit the group.
+    MissingGroup = "missing-group", "Missing group";
+    /// The group has never fetched from queues that have messages for it.
+    NotStarted = "not-started", "Not started";
+    /// Unread messages are in queues that no consumer can read.
+    UnreadableQueues = "unreadable-queues", "Unreadable queues";
+    /// Scheduled or delayed messages are late.
+    OverdueMessages = "overdue-messages", "Overdue messages";
+    /// A topic, group, mode, ban, user or ACL differs between masters.
+    BrokersDisagree = "brokers-disagree", "Brokers disagree";
+    /// A name server lacks a broker that another one has.
+    NameServersDisagree = "name-servers-disagree", "Name servers disagree";
+    /// A replica group is being drained.
+    Draining = "draining", "Draining";
 }
 
 impl Serialize for Cause {

@@ -4,6 +4,8 @@
 //! of its own. The crate prints nothing and knows no flags: `mqadmin` and the web console are views of its results.
 
 pub mod access;
+pub mod audit;
+mod backlog;
 pub mod brokers;
 mod client;
 pub mod clients;
@@ -13,6 +15,7 @@ pub mod configuration;
 pub mod controllers;
 mod credentials;
 pub mod diagnosis;
+pub mod drain;
 mod entries;
 mod error;
 pub mod export;
@@ -20,6 +23,7 @@ pub mod groups;
 pub mod history;
 pub mod lite;
 pub mod messages;
+pub mod metadata;
 mod name_servers;
 pub mod offsets;
 mod outcomes;

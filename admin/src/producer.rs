@@ -23,7 +23,7 @@ use crate::messages::{Message, QueueRoute, write_queues};
 use crate::{Admin, Error, time};
 
 /// The producer group in the requests of a [`Producer`].
-pub const PRODUCER_GROUP: &str = "TOOLS_PRODUCER";
+pub const PRODUCER_GROUP: &str = remoting::body::backlog::TOOLS_PRODUCER_GROUP;
 
 /// Sends to one topic, to its queues in turn. Sends may run concurrently.
 pub struct Producer {

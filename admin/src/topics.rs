@@ -21,6 +21,9 @@ use crate::paging::Page;
 use crate::partial::{MAX_CONCURRENT_REQUESTS, Survey, ask};
 use crate::{Admin, Broker, Error, Partial, PerBroker, Replicas, Target, json_body};
 
+/// The namespace of the name servers with the queues of topics that have `order`.
+pub const ORDER_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";
+
 /// The topics of all brokers.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Topics {

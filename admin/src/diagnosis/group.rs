@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use remoting::body::diagnostics::{Block, MemberReport};
+use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::units::{counted, duration, number, percent, rate};
 use super::{Cause, Finding, OBSERVATION_TIME, Severity, Subject, Thresholds};
 use crate::CommandLine;
-use crate::snapshot::{GroupState, GroupTopic, Mode, QueueState};
+use crate::snapshot::{GroupState, GroupTopic, Mode, QueueState, Snapshot};
 
 /// Consumers that send no heartbeats count as present for so long after a request. Long polls are shorter.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
@@ -25,8 +26,9 @@ const RETRY_STORM_SHARE: f64 = 0.25;
 /// Lower rates are what smoothing leaves of the past.
 const NEGLIGIBLE_RATE: f64 = 0.01;
 
-pub(super) fn findings(group: &GroupState, thresholds: &Thresholds) -> Vec<Finding> {
-    let case = Case::new(group, thresholds);
+/// Remedies that need a broker's address or permissions come only with the `snapshot`.
+pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, thresholds: &Thresholds) -> Vec<Finding> {
+    let case = Case { snapshot, ..Case::new(group, thresholds) };
     // Each of these stops queues, so it would also show as a stuck queue.
     let faults = [case.disabled(), case.no_members(), case.duplicate_ids(), case.mismatch(), case.throttled()];
     let mut findings: Vec<_> = faults.into_iter().flatten().collect();
@@ -54,6 +56,7 @@ pub(super) fn needs_rates(group: &GroupState, thresholds: &Thresholds) -> bool {
 
 struct Case<'a> {
     group: &'a GroupState,
+    snapshot: Option<&'a Snapshot>,
     members: &'a [MemberReport],
     /// The queues in which a message has waited too long, the longest wait first.
     lagging: Vec<(&'a GroupTopic, &'a QueueState)>,
@@ -66,7 +69,7 @@ impl<'a> Case<'a> {
         let queues = group.queues().filter(|(_, queue)| group.mode != Mode::Broadcast && lags(queue));
         let mut lagging: Vec<_> = queues.collect();
         lagging.sort_by_key(|(_, queue)| Reverse(queue.wait_time));
-        Case { group, members: group.members.as_deref().unwrap_or_default(), lagging }
+        Case { group, snapshot: None, members: group.members.as_deref().unwrap_or_default(), lagging }
     }
 
     fn past_retention(&self) -> Option<Finding> {
@@ -79,17 +82,20 @@ impl<'a> Case<'a> {
             let first = number(queue.consumer_offset);
             format!("{}: the committed offset is {committed}, the first retained one {first}", name(topic, queue))
         };
-        let topics: BTreeSet<_> = queues().map(|(topic, _)| &topic.name).collect();
-        let reset = |topic| self.command("resetOffsetByTime").option("-t", topic).option("-s", 0);
+        let reset = |(topic, queue): (&GroupTopic, &QueueState)| {
+            let master = self.snapshot?.brokers.iter().find(|it| it.name == queue.broker && it.is_master())?;
+            let command = self.command("resetOffsetByTime").option("-t", &topic.name).option("-s", 0);
+            Some(command.option("-b", &master.address).option("-q", queue.queue_id))
+        };
         Some(
             self.finding(Cause::OffsetPastRetention, Severity::Critical, summary)
                 .evidence(queues().map(line))
                 .advice(
                     "They are lost; consumers continue at the first retained message. Raise fileReservedTime or add \
-                     disk space. A reset to the first retained message clears this finding, but repeats the messages \
-                     that the group has consumed in the topic's other queues.",
+                     disk space. A reset of these queues to their first retained messages clears this finding.",
                 )
-                .commands(topics.into_iter().map(reset)),
+                .commands(queues().filter_map(reset))
+                .commands([self.command("consumerProgress")]),
         )
     }
 
@@ -107,12 +113,18 @@ impl<'a> Case<'a> {
         };
         let remedy = |(address, block): &(String, Block)| {
             let command = match block {
-                Block::Group | Block::Broadcast => self.command("updateSubGroup").option("-s", true).option("-d", true),
+                Block::Group => self.command("alterSubGroup").option("-s", true),
+                Block::Broadcast => self.command("alterSubGroup").option("-d", true),
                 Block::Broker => {
-                    CommandLine::new("updateBrokerConfig").option("-k", "brokerPermission").option("-v", 6)
+                    let is_writable = self.snapshot.and_then(|it| it.broker(address)?.writable) != Some(false);
+                    let permission = PERM_READ | if is_writable { PERM_WRITE } else { 0 };
+                    CommandLine::new("updateBrokerConfig").option("-k", "brokerPermission").option("-v", permission)
                 }
-                Block::Topic(topic) => CommandLine::new("updateTopicPerm").option("-t", topic).option("-p", 6),
-                // Only the admin API has a call for it.
+                Block::Topic(topic) => {
+                    let permission = self.topic_permission(topic, address).unwrap_or(PERM_WRITE) | PERM_READ;
+                    CommandLine::new("alterTopic").option("-t", topic).option("-p", permission)
+                }
+                // Only a metadata file lifts it.
                 Block::Forbidden(_) => return None,
             };
             Some(command.option("-b", address))
@@ -123,12 +135,14 @@ impl<'a> Case<'a> {
             self.finding(Cause::ConsumptionDisabled, severity, format!("It may not consume: {}.", describe(first)))
                 .evidence(lines)
                 .evidence(self.lag_line())
-                .advice(
-                    "Unless the pause is intended, allow consumption again. updateSubGroup sets every option that it \
-                     is not given to its default.",
-                )
+                .advice("Unless the pause is intended, allow consumption again.")
                 .commands(self.group.disabled_by.iter().filter_map(remedy)),
         )
+    }
+
+    fn topic_permission(&self, topic: &str, address: &str) -> Option<i32> {
+        let (topic, broker) = (self.snapshot?.topic(topic)?, self.snapshot?.broker(address)?);
+        Some(topic.brokers.iter().find(|part| part.broker == broker.name)?.perm)
     }
 
     fn no_members(&self) -> Option<Finding> {

@@ -8,14 +8,14 @@ use crate::messages::QueueRoute;
 use crate::{Admin, Error};
 
 /// The route of a topic with the queues of message groups.
-pub(super) struct OrderedRoute {
+pub(crate) struct OrderedRoute {
     route: TopicRouteData,
     sharding: Sharding,
 }
 
 impl Admin {
     /// `None` for a topic that its first message creates, and for a static one, whose queues belong to no broker.
-    pub(super) async fn ordered_route(&self, topic: &str) -> Result<Option<OrderedRoute>, Error> {
+    pub(crate) async fn ordered_route(&self, topic: &str) -> Result<Option<OrderedRoute>, Error> {
         let route = match self.route(topic).await {
             Err(Error::NotFound(_)) => return Ok(None),
             route => route?,
@@ -33,6 +33,11 @@ impl Admin {
 }
 
 impl OrderedRoute {
+    /// The brokers whose keys are rejected.
+    pub(crate) fn unavailable_brokers(&self) -> impl Iterator<Item = &str> {
+        self.sharding.unavailable_brokers()
+    }
+
     pub(super) fn queue(&self, topic: &str, message_group: &str) -> Result<QueueRoute, NoQueue> {
         let (broker, id) = self.sharding.queue(message_group)?;
         let data = self.route.broker_datas.iter().find(|data| data.broker_name.as_deref() == Some(broker));

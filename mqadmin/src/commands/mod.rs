@@ -2,6 +2,7 @@
 
 mod access;
 mod broker;
+mod changes;
 mod cluster;
 mod completion;
 mod connection;
@@ -11,6 +12,7 @@ mod export;
 mod files;
 mod lite;
 mod message;
+mod metadata;
 mod monitor;
 mod namesrv;
 mod offset;
@@ -33,6 +35,7 @@ pub(crate) const AREAS: &[(&str, &[Command])] = &[
     ("Name servers", namesrv::COMMANDS),
     ("Users and ACLs", access::COMMANDS),
     ("Lite topics", lite::COMMANDS),
+    ("Metadata as a file", metadata::COMMANDS),
     ("Export", export::COMMANDS),
     ("Local files", files::COMMANDS),
     ("Shell", &[completion::COMPLETION]),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::metadata::{Kind, Patch};
 use remoting::body::fastjson;
 use serde::de::DeserializeOwned;
 
@@ -17,11 +18,22 @@ pub(super) fn attributes(context: &Context, key: &str) -> Result<BTreeMap<String
     Ok(context.read(key, expected, parse_attributes)?.unwrap_or_default())
 }
 
+/// Reads a JSON file with an array of topics or groups. Returns them, and the settings that each has in the file.
+pub(super) fn read_records<T: DeserializeOwned>(path: &str, kind: Kind) -> Result<(Vec<T>, Vec<Patch>), Failure> {
+    let bytes = read_json(path)?;
+    let records: Option<Vec<T>> = fastjson::from_file(&bytes).map_err(|error| Failure::file(path, error))?;
+    let given: Option<Vec<serde_json::Value>> = fastjson::from_file(&bytes).unwrap_or_default();
+    Ok((records.unwrap_or_default(), given.iter().flatten().map(|it| Patch::of_request(kind, it)).collect()))
+}
+
 /// Reads a JSON file, in fastjson's dialect too.
 pub(super) fn read_file<T: DeserializeOwned>(path: &str) -> Result<T, Failure> {
+    fastjson::from_file(&read_json(path)?).map_err(|error| Failure::file(path, error))
+}
+
+fn read_json(path: &str) -> Result<Vec<u8>, Failure> {
     let bytes = std::fs::read(path).map_err(|error| Failure::file(path, error))?;
-    let bytes = if bytes.trim_ascii().is_empty() { b"null" } else { bytes.as_slice() };
-    fastjson::from_file(bytes).map_err(|error| Failure::file(path, error))
+    Ok(if bytes.trim_ascii().is_empty() { b"null".to_vec() } else { bytes })
 }
 
 fn parse_attributes(text: &str) -> Option<BTreeMap<String, String>> {

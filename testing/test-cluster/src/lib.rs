@@ -11,5 +11,7 @@ pub mod requests;
 pub mod responses;
 
 pub use client::TestClient;
-pub use cluster::{ADMIN, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Proxy, Server};
+pub use cluster::{
+    ADMIN, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Mqadmin, Output, Proxy, Server,
+};
 pub use half::Half;

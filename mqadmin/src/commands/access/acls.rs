@@ -2,9 +2,11 @@
 
 use admin::Replicas;
 use admin::access::{Acl, PolicyEntry};
+use admin::metadata::{Kind, Patch, Record};
 
 use super::{FROM, TO, change, copy_all, items};
 use crate::commands::broker::{BROKER, MASTERS, MASTERS_AND_SLAVES};
+use crate::commands::changes::{Replacement, warn_of_replacement};
 use crate::java::{self, nullable};
 use crate::{Command, Context, Failure, Opt, Out};
 
@@ -72,6 +74,7 @@ pub(super) const CREATE_ACL: Command =
 
 async fn create(context: &Context) -> Result<(), Failure> {
     let (admin, acl) = (context.admin()?, acl(context)?);
+    warn_of_replaced_rules(context, &acl).await?;
     change(context, "create acl", async |address| admin.create_acl(address, &acl).await).await
 }
 
@@ -82,7 +85,21 @@ pub(super) const UPDATE_ACL: Command =
 
 async fn update(context: &Context) -> Result<(), Failure> {
     let (admin, acl) = (context.admin()?, acl(context)?);
+    warn_of_replaced_rules(context, &acl).await?;
     change(context, "update acl", async |address| admin.update_acl(address, &acl).await).await
+}
+
+async fn warn_of_replaced_rules(context: &Context, acl: &Acl) -> Result<(), Failure> {
+    let replacement = |(_, entry): (_, &PolicyEntry)| {
+        let given = Patch::default().set("actions", Some(&entry.actions)).set("decision", Some(&entry.decision));
+        let resource =
+            auth::Resource::parse(&entry.resource).map_or_else(|| entry.resource.clone(), |it| it.to_string());
+        let record = Record::with_target(Kind::Acl, &acl.subject, &resource);
+        Replacement { record, sent: Patch::of_rule(entry), given: given.set("sourceIps", entry.source_ips.as_ref()) }
+    };
+    let masters = context.brokers(Replicas::Masters).await?;
+    warn_of_replacement(context, &masters, acl.entries().map(replacement).collect()).await;
+    Ok(())
 }
 
 fn acl(context: &Context) -> Result<Acl, Failure> {

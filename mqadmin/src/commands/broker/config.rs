@@ -1,7 +1,9 @@
 //! The configuration of running brokers.
 
+use std::collections::BTreeSet;
+
 use admin::configuration::Server;
-use admin::{Entries, Replicas};
+use admin::{Admin, Entries, Replicas};
 
 use super::headings::{emit_sections, grouped_brokers};
 use super::{BROKER, MASTERS, MASTERS_AND_SLAVES};
@@ -55,5 +57,28 @@ async fn update(context: &Context) -> Result<(), Failure> {
             |broker| async move { admin.update_configuration(Server::Broker, &broker.address, key, value).await },
         )
         .await;
+    let mut warnings = BTreeSet::new();
+    for (broker, ()) in outcomes.successes() {
+        warnings.extend(why_not_in_effect(admin, &broker.address, key).await);
+    }
+    warnings.into_iter().for_each(|warning| context.warn(warning));
     context.emit_each(&outcomes, |out, broker, ()| outln!(out, "update broker config success, {}", broker.address))
+}
+
+/// A broker reports success for every key. `None` if it applies now, or the broker does not tell.
+async fn why_not_in_effect(admin: &Admin, address: &str, key: &str) -> Option<String> {
+    let reports = admin.config_report(address).await.ok()?.unwrap_or_default();
+    let report = reports.iter().find(|report| report.name == key);
+    if report.is_some_and(|report| report.running.is_some()) {
+        return Some(format!("{key} takes effect after a restart of the broker"));
+    }
+    let known = admin.configuration(Server::Broker, address).await.ok()?;
+    // A key of the file that no setting has is reported as ignored, and without a default.
+    let is_unknown =
+        known.get(key).is_none() || report.is_some_and(|report| report.ignored && report.default.is_none());
+    match config::spelling::closest(key, known.iter().map(|(name, _)| name).filter(|name| *name != key)) {
+        Some(closest) if is_unknown => Some(format!("the broker has no key {key}; did you mean {closest}?")),
+        None if known.get(key).is_none() => Some(format!("the broker has no key {key}")),
+        _ => report.filter(|report| report.ignored).map(|_| format!("the broker ignores the key {key}")),
+    }
 }

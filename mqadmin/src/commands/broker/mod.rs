@@ -3,6 +3,7 @@
 mod cold_data;
 pub(super) mod config;
 mod container;
+mod drain;
 mod headings;
 mod queues;
 mod status;
@@ -15,6 +16,7 @@ pub(super) const COMMANDS: &[Command] = &[
     status::BROKER_CONSUME_STATS,
     config::GET_BROKER_CONFIG,
     config::UPDATE_BROKER_CONFIG,
+    drain::DRAIN,
     queues::QUERY_CQ,
     queues::CHECK_ROCKSDB_CQ_WRITE_PROGRESS,
     storage::CLEAN_EXPIRED_CQ,

@@ -9,6 +9,7 @@ use crate::{Command, Opt};
 
 pub(super) const COMMANDS: &[Command] = &[
     update::UPDATE_SUB_GROUP,
+    update::ALTER_SUB_GROUP,
     update::UPDATE_SUB_GROUP_LIST,
     update::SET_CONSUME_MODE,
     update::DELETE_SUB_GROUP,

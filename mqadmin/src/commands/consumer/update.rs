@@ -1,14 +1,17 @@
 //! Creates, changes and deletes consumer groups.
 
 use admin::groups::{GroupOffsets, SubscriptionGroupConfig};
+use admin::metadata::{Kind, Patch, Record};
 use admin::topics::{dead_letter_topic, retry_topic};
 use admin::{Broker, Replicas};
 use remoting::body::fastjson;
 use remoting::body::request_mode::{MessageRequestMode, RequestMode};
+use remoting::body::subscription_group::GroupRetryPolicy;
 
 use super::GROUP;
 use super::config::describe;
-use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_file};
+use crate::commands::changes::{DRY_RUN, Guard, Replacement, alter, warn_of_replacement};
+use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_records};
 use crate::{Command, Context, Failure, Opt};
 
 pub(super) const UPDATE_SUB_GROUP: Command =
@@ -40,14 +43,65 @@ pub(super) const UPDATE_SUB_GROUP: Command =
         Opt::long_only("attributes", ATTRIBUTES),
     ])
     .details(
-        r#"Settings that are not given return to their defaults. Examples of retry policies, in milliseconds:
+        r#"Settings that are not given return to their defaults. To change some, use alterSubGroup.
+Examples of retry policies, in milliseconds:
   {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000,30000]}}
   {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":1000,"max":600000,"multiplier":2}}"#,
     );
 
+pub(super) const ALTER_SUB_GROUP: Command =
+    Command::new("alterSubGroup", "Changes only the given settings of a consumer group", |context| {
+        Box::pin(alter_group(context))
+    })
+    .options(&[
+        BROKER,
+        Opt::value("c", "clusterName", "a cluster, for its masters that have the group"),
+        GROUP,
+        Opt::value("s", "consumeEnable", "whether the group may consume"),
+        Opt::value("m", "consumeFromMinEnable", "a setting that brokers only store"),
+        Opt::value("d", "consumeBroadcastEnable", "whether the group may consume by broadcast"),
+        Opt::value("o", "consumeMessageOrderly", "whether gRPC consumers get messages in order"),
+        Opt::value("q", "retryQueueNums", "the number of queues of the retry topic"),
+        Opt::value("r", "retryMaxTimes", "the number of retries before a message is dead-lettered"),
+        Opt::value("p", "groupRetryPolicy", "the delays between retries, as JSON; see updateSubGroup"),
+        Opt::value("i", "brokerId", "the id of the replica that serves the group"),
+        Opt::value("w", "whichBrokerWhenConsumeSlowly", "the id of the replica that serves it when it lags"),
+        Opt::value("a", "notifyConsumerIdsChanged", "whether members are told when others join or leave"),
+        Opt::long_only("attributes", ATTRIBUTES),
+        DRY_RUN,
+    ])
+    .one_of(&["b", "c"]);
+
+/// The settings in the options.
+fn given(context: &Context) -> Result<Patch, Failure> {
+    Ok(Patch::default()
+        .set("brokerId", context.parse::<i64>("i")?)
+        .set("consumeBroadcastEnable", context.boolean("d")?)
+        .set("consumeEnable", context.boolean("s")?)
+        .set("consumeFromMinEnable", context.boolean("m")?)
+        .set("consumeMessageOrderly", context.boolean("o")?)
+        .set("groupRetryPolicy", retry_policy(context)?)
+        .set("notifyConsumerIdsChangedEnable", context.boolean("a")?)
+        .set("retryMaxTimes", context.parse::<i32>("r")?)
+        .set("retryQueueNums", context.parse::<i32>("q")?)
+        .set("whichBrokerWhenConsumeSlowly", context.parse::<i64>("w")?)
+        .change_attributes(&attributes(context, "attributes")?))
+}
+
+fn retry_policy(context: &Context) -> Result<Option<GroupRetryPolicy>, Failure> {
+    context.read("p", "a retry policy in JSON", |text| fastjson::from_file(text.as_bytes()).ok())
+}
+
+async fn alter_group(context: &Context) -> Result<(), Failure> {
+    alter(context, Record::new(Kind::Group, context.required("g")?), given(context)?, Guard::Enforced).await
+}
+
+fn replacement(config: &SubscriptionGroupConfig, given: Patch) -> Replacement {
+    Replacement { record: Record::new(Kind::Group, config.name()), sent: Patch::of_request(Kind::Group, config), given }
+}
+
 async fn update(context: &Context) -> Result<(), Failure> {
-    let default = SubscriptionGroupConfig::named(context.required("g")?);
-    let policy = context.read("p", "a retry policy in JSON", |text| fastjson::from_file(text.as_bytes()).ok())?;
+    let (default, policy) = (SubscriptionGroupConfig::named(context.required("g")?), retry_policy(context)?);
     let config = &SubscriptionGroupConfig {
         attributes: Some(attributes(context, "attributes")?),
         broker_id: context.parse("i")?.unwrap_or(default.broker_id),
@@ -62,9 +116,10 @@ async fn update(context: &Context) -> Result<(), Failure> {
         which_broker_when_consume_slowly: context.parse("w")?.unwrap_or(default.which_broker_when_consume_slowly),
         ..default
     };
-    let admin = context.admin()?;
+    let (admin, brokers) = (context.admin()?, context.brokers(Replicas::Masters).await?);
+    warn_of_replacement(context, &brokers, vec![replacement(config, given(context)?)]).await;
     let update = |broker: Broker| async move { admin.update_group(&broker.address, config).await.map(|()| config) };
-    let outcomes = admin.each(context.brokers(Replicas::Masters).await?, update).await;
+    let outcomes = admin.each(brokers, update).await;
     context.emit_outcomes(&outcomes, |out| {
         for (broker, _) in outcomes.successes() {
             outln!(out, "create subscription group to {} success.", broker.address);
@@ -84,9 +139,15 @@ pub(super) const UPDATE_SUB_GROUP_LIST: Command =
     .details(r#"Example of a file: [{"groupName": "billing", "retryMaxTimes": 5}]"#);
 
 async fn update_list(context: &Context) -> Result<(), Failure> {
-    let configs: Option<Vec<SubscriptionGroupConfig>> = read_file(context.required("f")?)?;
-    let (admin, configs) = (context.admin()?, &configs.unwrap_or_default());
+    let (configs, given) = read_records::<SubscriptionGroupConfig>(context.required("f")?, Kind::Group)?;
+    let (admin, configs) = (context.admin()?, &configs);
     let brokers = if configs.is_empty() { Vec::new() } else { context.brokers(Replicas::Masters).await? };
+    warn_of_replacement(
+        context,
+        &brokers,
+        configs.iter().zip(given).map(|(config, given)| replacement(config, given)).collect(),
+    )
+    .await;
     let outcomes =
         admin.each(brokers, |broker| async move { admin.update_groups(&broker.address, configs).await }).await;
     let kind = if context.has("b") { "group" } else { "subscription group" };
@@ -120,9 +181,12 @@ async fn set_mode(context: &Context) -> Result<(), Failure> {
         })?,
         pop_share_queue_num: context.parse("q")?.unwrap_or(0),
     };
-    let admin = context.admin()?;
+    let (admin, brokers) = (context.admin()?, context.brokers(Replicas::Masters).await?);
+    let given = Patch::default().set("mode", mode.mode).set("popShareQueueNum", context.parse::<i32>("q")?);
+    let (record, sent) = (Record::with_target(Kind::Mode, group, topic), Patch::of_request(Kind::Mode, mode));
+    warn_of_replacement(context, &brokers, vec![Replacement { record, sent, given }]).await;
     let set = |broker: Broker| async move { admin.set_request_mode(&broker.address, mode).await.map(|()| mode) };
-    let outcomes = admin.each(context.brokers(Replicas::Masters).await?, set).await;
+    let outcomes = admin.each(brokers, set).await;
     context.emit_outcomes(&outcomes, |out| {
         for (broker, _) in outcomes.successes() {
             outln!(out, "set consume mode to {} success.", broker.address);

@@ -4,8 +4,11 @@ use std::collections::HashSet;
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
+use admin::audit::Audit;
 use admin::diagnosis::units::{self, counted};
-use admin::diagnosis::{Cause, Finding, OBSERVATION_TIME, Severity, Subject, Thresholds, diagnose, needs_rates};
+use admin::diagnosis::{
+    Cause, Finding, OBSERVATION_TIME, Severity, Subject, Thresholds, diagnose_audited, needs_rates,
+};
 use admin::snapshot::{BrokerState, Gap, GroupState, Missing, Scope, Snapshot};
 use admin::text::one_line;
 use admin::{Error, time};
@@ -28,7 +31,8 @@ pub(super) const DOCTOR: Command =
         ])
         .at_most_one_of(&["g", "t"])
         .details(
-            "If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
+            "Healthy means that producers can send, every subscription gets its messages, and the servers agree.\n\
+             If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
              Exit code: 0 healthy, 3 unhealthy, 1 if not everything could be checked.",
         );
 
@@ -71,7 +75,9 @@ async fn doctor(context: &Context) -> Result<(), Failure> {
         let snapshot = sampler.sample().await;
         let is_first = first_timestamp.is_none();
         let observed = time::between(*first_timestamp.get_or_insert(snapshot.timestamp), snapshot.timestamp);
-        let report = check.report(&snapshot);
+        let mut audit = sampler.admin.audit(&snapshot, &sampler.scope).await;
+        check.topic.into_iter().for_each(|topic| audit.retain_topic(topic));
+        let report = check.report(&snapshot, &audit);
         let is_measuring = !context.has("quick")
             && observed < OBSERVATION_TIME
             && report.groups.iter().any(|group| needs_rates(group, &check.thresholds));
@@ -106,14 +112,14 @@ impl<'a> Check<'a> {
         Ok(Check { group: context.get("g"), topic: context.get("t"), thresholds, fail_on })
     }
 
-    fn report<'s>(&self, snapshot: &'s Snapshot) -> Report<'s> {
+    fn report<'s>(&self, snapshot: &'s Snapshot, audit: &'s Audit) -> Report<'s> {
         let is_selected = |group: &&GroupState| self.topic.is_none_or(|topic| group.consumes(topic));
         let groups: Vec<_> = snapshot.groups.iter().filter(is_selected).collect();
         let names: HashSet<_> = groups.iter().map(|group| &group.name).collect();
-        let mut findings = diagnose(snapshot, &self.thresholds);
+        let mut findings = diagnose_audited(snapshot, audit, &self.thresholds);
         findings.retain(|finding| !matches!(&finding.subject, Subject::Group { name } if !names.contains(name)));
         let matters = |gap: &&Gap| self.topic.is_none() || gap.what != Missing::BrokerStatus;
-        let gaps: Vec<_> = snapshot.gaps.iter().filter(matters).collect();
+        let gaps: Vec<_> = snapshot.gaps.iter().chain(&audit.gaps).filter(matters).collect();
         let status = match () {
             () if snapshot.name_servers.iter().all(|server| server.error.is_some()) => Status::Unknown,
             () if findings.iter().any(|finding| self.fails(finding)) => Status::Unhealthy,

@@ -11,6 +11,7 @@ use crate::{Command, Opt};
 
 pub(super) const COMMANDS: &[Command] = &[
     update::UPDATE_TOPIC,
+    update::ALTER_TOPIC,
     update::UPDATE_TOPIC_LIST,
     update::UPDATE_TOPIC_PERM,
     update::DELETE_TOPIC,

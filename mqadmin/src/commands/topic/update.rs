@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use admin::topics::TopicConfig;
+use admin::metadata::{Kind, Patch, Record};
+use admin::topics::{ORDER_NAMESPACE, TopicConfig};
 use admin::{Admin, Broker, Error, Replicas, Target};
 use remoting::body::topic::{FLAG_UNIT, FLAG_UNIT_SUB, PERM_INHERIT, PERM_READ, PERM_WRITE};
 use serde::Serialize;
 
 use super::TOPIC;
-use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_file};
+use crate::commands::changes::{DRY_RUN, FORCE, Guard, Replacement, alter, warn_of_replacement};
+use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_records};
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const UPDATE_TOPIC: Command =
@@ -21,11 +23,64 @@ pub(super) const UPDATE_TOPIC: Command =
             Opt::value("r", "readQueueNums", "the number of queues for consumers on each broker; default: 8"),
             Opt::value("w", "writeQueueNums", "the number of queues for producers on each broker; default: 8"),
             Opt::value("p", "perm", "the permission: 2 (write), 4 (read) or 6 (both); default: 6"),
-            Opt::value("o", "order", "true fixes the list of queues in the name servers, for ordered messages"),
-            Opt::value("u", "unit", "true marks the topic as belonging to a unit"),
-            Opt::value("s", "hasUnitSub", "true marks the topic as consumed by a unit"),
+            ORDER,
+            UNIT,
+            HAS_UNIT_SUB,
         ])
-        .one_of(&["b", "c"]);
+        .one_of(&["b", "c"])
+        .details("Settings that are not given return to their defaults. To change some, use alterTopic.");
+
+pub(super) const ALTER_TOPIC: Command =
+    Command::new("alterTopic", "Changes only the given settings of a topic", |context| Box::pin(alter_topic(context)))
+        .options(&[
+            BROKER,
+            Opt::value("c", "clusterName", "a cluster, for its masters that have the topic"),
+            Opt::value("a", "attributes", ATTRIBUTES),
+            TOPIC,
+            Opt::value("r", "readQueueNums", "the number of queues for consumers on each broker"),
+            Opt::value("w", "writeQueueNums", "the number of queues for producers on each broker"),
+            Opt::value("p", "perm", "the permission: 2 (write), 4 (read) or 6 (both)"),
+            ORDER,
+            UNIT,
+            HAS_UNIT_SUB,
+            DRY_RUN,
+            FORCE,
+        ])
+        .one_of(&["b", "c"])
+        .details("To shrink a topic, lower -w, let the groups finish, then lower -r.");
+
+const ORDER: Opt = Opt::value("o", "order", "true fixes the list of queues in the name servers, for ordered messages");
+const UNIT: Opt = Opt::value("u", "unit", "true marks the topic as belonging to a unit");
+const HAS_UNIT_SUB: Opt = Opt::value("s", "hasUnitSub", "true marks the topic as consumed by a unit");
+
+/// The settings in the options.
+fn given(context: &Context) -> Result<Patch, Failure> {
+    Ok(Patch::default()
+        .set("readQueueNums", context.parse::<i32>("r")?)
+        .set("writeQueueNums", context.parse::<i32>("w")?)
+        .set("perm", context.parse::<i32>("p")?)
+        .set("order", context.boolean("o")?)
+        .set_bits("topicSysFlag", FLAG_UNIT, context.boolean("u")?.map(|is_set| FLAG_UNIT * i32::from(is_set)))
+        .set_bits("topicSysFlag", FLAG_UNIT_SUB, context.boolean("s")?.map(|is_set| FLAG_UNIT_SUB * i32::from(is_set)))
+        .change_attributes(&attributes(context, "a")?))
+}
+
+async fn alter_topic(context: &Context) -> Result<(), Failure> {
+    for (key, max) in [("r", i32::MAX), ("w", i32::MAX), ("p", 7)] {
+        context.read(key, &format!("a number from 0 to {max}"), |it| {
+            it.parse().ok().filter(|it| (0..=max).contains(it))
+        })?;
+    }
+    alter(context, Record::new(Kind::Topic, context.required("t")?), given(context)?, Guard::of(context)).await
+}
+
+fn replacement(config: &TopicConfig, given: Patch) -> Replacement {
+    Replacement {
+        record: Record::new(Kind::Topic, &config.topic_name),
+        sent: Patch::of_request(Kind::Topic, config),
+        given,
+    }
+}
 
 async fn update(context: &Context) -> Result<(), Failure> {
     let flag = |key, bit| context.boolean(key).map(|value| if value == Some(true) { bit } else { 0 });
@@ -41,6 +96,7 @@ async fn update(context: &Context) -> Result<(), Failure> {
     };
     let (admin, config) = (context.admin()?, &config);
     let brokers = context.brokers(Replicas::Masters).await?;
+    warn_of_replacement(context, &brokers, vec![replacement(config, given(context)?)]).await;
     let update = |broker: Broker| async move { admin.update_topic(&broker.address, config).await.map(|()| config) };
     let outcomes = admin.each(brokers.clone(), update).await;
     let order = match (config.order && outcomes.is_complete(), context.get("b")) {
@@ -97,9 +153,15 @@ pub(super) const UPDATE_TOPIC_LIST: Command =
     .details(r#"Example of a file: [{"topicName": "orders", "readQueueNums": 8, "writeQueueNums": 8}]"#);
 
 async fn update_list(context: &Context) -> Result<(), Failure> {
-    let configs: Option<Vec<TopicConfig>> = read_file(context.required("f")?)?;
-    let (admin, configs) = (context.admin()?, &configs.unwrap_or_default());
+    let (configs, given) = read_records::<TopicConfig>(context.required("f")?, Kind::Topic)?;
+    let (admin, configs) = (context.admin()?, &configs);
     let brokers = if configs.is_empty() { Vec::new() } else { context.brokers(Replicas::Masters).await? };
+    warn_of_replacement(
+        context,
+        &brokers,
+        configs.iter().zip(given).map(|(config, given)| replacement(config, given)).collect(),
+    )
+    .await;
     let outcomes =
         admin.each(brokers, |broker| async move { admin.update_topics(&broker.address, configs).await }).await;
     context.emit_each(&outcomes, |out, broker, ()| {
@@ -135,6 +197,8 @@ async fn update_perm(context: &Context) -> Result<(), Failure> {
         let place = context.get("b").or(context.get("c")).unwrap_or_default();
         return Err(Failure::new(format!("no master with topic {topic} matches {place}")));
     }
+    let (record, sent) = (Record::new(Kind::Topic, topic), Patch::default().set("perm", Some(perm)));
+    warn_of_replacement(context, &brokers, vec![Replacement { record, given: sent.clone(), sent }]).await;
     let change = |broker: Broker| async move {
         // Attributes in a request are changes, so none keeps them all.
         let old = admin.topic_config(&broker.address, topic).await?;
@@ -186,6 +250,3 @@ fn describe(config: &TopicConfig) -> String {
         java::map(java::map_order(&config.attributes)),
     )
 }
-
-/// The namespace of the name servers with the queues of ordered topics.
-const ORDER_NAMESPACE: &str = "ORDER_TOPIC_CONFIG";

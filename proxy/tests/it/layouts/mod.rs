@@ -27,4 +27,5 @@ mod model;
 mod namespaces;
 mod order;
 mod receives;
+mod retirement;
 mod site;

@@ -4,6 +4,7 @@
 
 mod builder;
 mod commit_log;
+mod mqadmin;
 mod proxy;
 mod replication;
 mod server;
@@ -18,6 +19,7 @@ use tempfile::TempDir;
 use test_support::LIMIT;
 
 pub use self::builder::Builder;
+pub use self::mqadmin::{Mqadmin, Output};
 pub use self::proxy::Proxy;
 pub use self::replication::{Failover, Fault};
 pub use self::server::Server;

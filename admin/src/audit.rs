@@ -1,0 +1,130 @@
+//! What a [`Snapshot`] does not show: whether producers have routes, groups reach all their messages, and servers agree.
+
+mod agreement;
+mod routes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use remoting::body::backlog::{Backlog, Part};
+
+pub use self::agreement::Disagreement;
+pub(crate) use self::routes::Routes;
+use crate::backlog::elsewhere;
+use crate::drain::DrainStatus;
+use crate::metadata::Metadata;
+use crate::snapshot::{Gap, Missing, Scope, Snapshot};
+use crate::{Admin, Broker, Error};
+
+/// See the [module documentation](self). What the user may not see is left out.
+#[derive(Clone, Debug, Default)]
+pub struct Audit {
+    /// The records that differ between the masters of a cluster.
+    pub disagreements: Vec<Disagreement>,
+    /// Whether the user may compare all records.
+    pub has_all_records: bool,
+    /// The replica groups that are draining.
+    pub drains: Vec<DrainStatus>,
+    /// What could not be read for another reason than a permission.
+    pub gaps: Vec<Gap>,
+    /// Of the masters that report one.
+    pub(crate) backlogs: Vec<(Broker, Backlog)>,
+    pub(crate) routes: Routes,
+    /// The topics that members subscribe to and that no broker has, by group.
+    pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Audit {
+    /// Drops what is about other topics.
+    pub fn retain_topic(&mut self, topic: &str) {
+        self.disagreements.retain(|it| it.record.topic().is_none_or(|other| other == topic));
+        self.backlogs.iter_mut().for_each(|(_, backlog)| backlog.blocked.retain(|it| it.topic == topic));
+        self.routes.unwritable.retain(|other, _| other == topic);
+        self.routes.rejected_keys.retain(|other, _| other == topic);
+        self.missing_topics.clear();
+    }
+
+    /// Keeps an error that hides something. The snapshot reports a broker that denies or does not respond.
+    fn check<T>(&mut self, broker: &Broker, what: Missing, result: Result<T, Error>) -> Option<T> {
+        if let Err(error) = &result
+            && !error.is_denied()
+        {
+            self.gaps.push(Gap { address: broker.address.clone(), what, denied: false, error: error.to_string() });
+        }
+        result.ok()
+    }
+}
+
+impl Admin {
+    /// Audits the masters that have responded to `snapshot`, which has the same scope.
+    pub async fn audit(&self, snapshot: &Snapshot, scope: &Scope) -> Audit {
+        let masters = snapshot.brokers.iter().filter(|it| it.is_master() && it.unreachable.is_none());
+        let masters = masters.map(|it| Broker {
+            cluster: it.cluster.clone(),
+            name: it.name.clone(),
+            id: it.id,
+            address: it.address.clone(),
+        });
+        let (masters, mut audit) = (masters.collect::<Vec<_>>(), Audit::default());
+        let group = if let Scope::Group(name) = scope { Some(name.as_str()) } else { None };
+        // Requests that are sure to be denied would fill the audit logs.
+        let is_restricted = snapshot.restricted || snapshot.gaps.iter().any(|gap| gap.denied);
+        let records = if is_restricted { Vec::new() } else { self.audit_records(&masters, group, &mut audit).await };
+        audit.has_all_records = group.is_none() && !is_restricted && records.len() == masters.len();
+        audit.disagreements = agreement::compare(&records);
+        if snapshot.gaps.iter().all(|gap| !gap.denied || gap.what != Missing::Groups) {
+            self.audit_backlogs(masters, group, &mut audit).await;
+        }
+        audit.routes = self.audit_routes(snapshot, &records).await;
+        audit
+    }
+
+    async fn audit_records(
+        &self,
+        masters: &[Broker],
+        group: Option<&str>,
+        audit: &mut Audit,
+    ) -> Vec<(Broker, Metadata)> {
+        let read = async |broker: &Broker| match group {
+            None => self.metadata(broker).await,
+            Some(_) if masters.len() < 2 => Ok(Metadata::new()),
+            Some(group) => {
+                let records = self.group_records(&broker.address).await?.into_iter();
+                Ok(records.filter(|(record, _)| record.group() == Some(group)).collect())
+            }
+        };
+        let results = masters.iter().zip(join_all(masters.iter().map(read)).await);
+        results
+            .filter_map(|(broker, result)| Some((broker.clone(), audit.check(broker, Missing::Topics, result)?)))
+            .collect()
+    }
+
+    async fn audit_backlogs(&self, masters: Vec<Broker>, group: Option<&str>, audit: &mut Audit) {
+        let ask = |broker: Broker| async move { self.backlog(&broker.address, Part::Subscriptions, group, &[]).await };
+        let mut known = Vec::new();
+        for (broker, result) in self.each(masters, ask).await {
+            known.extend(audit.check(&broker, Missing::Groups, result).flatten().map(|it| (broker, it.subscriptions)));
+        }
+        let all = || known.iter().flat_map(|(_, subscriptions)| subscriptions);
+        let others: Vec<_> = known.iter().map(|(_, own)| elsewhere(own, all())).collect();
+        let mut requests = Vec::new();
+        for ((broker, _), others) in known.iter().zip(&others) {
+            requests.push(self.backlog(&broker.address, Part::Blocked, group, others));
+        }
+        for ((broker, _), result) in known.iter().zip(join_all(requests).await) {
+            let Some(backlog) = audit.check(broker, Missing::Groups, result).flatten() else { continue };
+            if backlog.draining_since.is_some() && group.is_none() {
+                let status = self.drain_status(&broker.name, &[]).await;
+                let status = audit.check(broker, Missing::BrokerStatus, status);
+                audit.drains.extend(status);
+            }
+            audit.backlogs.push((broker.clone(), backlog));
+        }
+        let begun: BTreeSet<_> = all().filter(|it| it.has_offsets).map(|it| &it.topic).collect();
+        let doubtful: BTreeSet<_> = all().map(|it| it.topic.clone()).filter(|topic| !begun.contains(topic)).collect();
+        let missing = self.unrouted_topics(doubtful).await;
+        for subscription in all().filter(|it| missing.contains(&it.topic)) {
+            audit.missing_topics.entry(subscription.group.clone()).or_default().insert(subscription.topic.clone());
+        }
+    }
+}

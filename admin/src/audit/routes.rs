@@ -1,0 +1,104 @@
+//! Checks what the name servers tell producers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, stream};
+use remoting::body::cluster::ClusterInfo;
+use remoting::body::route::TopicRouteData;
+use remoting::body::topic::PERM_WRITE;
+use remoting::{Command, RequestCode, ResponseCode};
+
+use crate::metadata::{Kind, Metadata};
+use crate::partial::MAX_CONCURRENT_REQUESTS;
+use crate::snapshot::{Snapshot, TopicKind};
+use crate::topics::LIGHT_QUEUE_PREFIX;
+use crate::{Admin, Broker, Error, Replicas};
+
+/// What is wrong with the routes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Routes {
+    /// The topics for which a name server has no writable queue, with the brokers that would accept messages.
+    pub(crate) unwritable: BTreeMap<String, BTreeSet<String>>,
+    /// The ordered topics with the brokers whose keys are rejected.
+    pub(crate) rejected_keys: BTreeMap<String, BTreeSet<String>>,
+    /// The brokers that each name server lacks and another one has.
+    pub(crate) unlisted: BTreeMap<String, BTreeSet<Broker>>,
+}
+
+impl Admin {
+    pub(super) async fn audit_routes(&self, snapshot: &Snapshot, records: &[(Broker, Metadata)]) -> Routes {
+        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
+        let name_servers: &Vec<_> = &name_servers.map(|server| server.address.clone()).collect();
+        let mut routes = Routes { unlisted: self.unlisted_brokers(name_servers).await, ..Routes::default() };
+        // A broker whose `brokerPermission` forbids writes has its own finding.
+        let is_open = |name: &str| {
+            snapshot.brokers.iter().any(|it| it.name == name && it.is_master() && it.writable != Some(false))
+        };
+        let records = records.iter().flat_map(|(_, metadata)| metadata);
+        let ordered =
+            records.filter(|(record, settings)| record.kind == Kind::Topic && settings.has_ordered_messages());
+        let ordered: BTreeSet<_> = ordered.map(|(record, _)| record.name.clone()).collect();
+        let mut writable = Vec::new();
+        for topic in snapshot.topics.iter().filter(|topic| topic.kind == TopicKind::Application) {
+            let parts =
+                topic.brokers.iter().filter(|it| it.perm & PERM_WRITE != 0 && it.queues > 0 && is_open(&it.broker));
+            let brokers: BTreeSet<_> = parts.map(|it| it.broker.clone()).collect();
+            writable
+                .extend((!brokers.is_empty()).then(|| (topic.name.clone(), brokers, ordered.contains(&topic.name))));
+        }
+        let check = |(topic, brokers, is_ordered): (String, BTreeSet<String>, bool)| async move {
+            let is_unwritable = self.lacks_writable_route(name_servers, &topic).await;
+            let route =
+                if is_ordered && !is_unwritable { self.ordered_route(&topic).await.ok().flatten() } else { None };
+            let rejecting: BTreeSet<_> =
+                route.iter().flat_map(|it| it.unavailable_brokers()).map(str::to_owned).collect();
+            (topic, is_unwritable.then_some(brokers), rejecting)
+        };
+        let mut results = stream::iter(writable).map(check).buffer_unordered(MAX_CONCURRENT_REQUESTS);
+        while let Some((topic, unwritable, rejecting)) = results.next().await {
+            routes.unwritable.extend(unwritable.map(|brokers| (topic.clone(), brokers)));
+            routes.rejected_keys.extend((!rejecting.is_empty()).then_some((topic, rejecting)));
+        }
+        routes
+    }
+
+    /// Those of `topics` that the name servers do not know. Light queues have no route.
+    pub(super) async fn unrouted_topics(&self, mut topics: BTreeSet<String>) -> BTreeSet<String> {
+        topics.retain(|topic| !topic.starts_with(LIGHT_QUEUE_PREFIX));
+        let check =
+            |topic: String| async move { matches!(self.route(&topic).await, Err(Error::NotFound(_))).then_some(topic) };
+        let results: Vec<_> = stream::iter(topics).map(check).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
+        results.into_iter().flatten().collect()
+    }
+
+    async fn lacks_writable_route(&self, name_servers: &[String], topic: &str) -> bool {
+        for address in name_servers {
+            let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
+            match self.call_json::<TopicRouteData>(address, request).await {
+                Ok(route) if route.queue_datas.iter().all(|queues| queues.perm & PERM_WRITE == 0) => return true,
+                Err(error) if error.code() == Some(ResponseCode::TOPIC_NOT_EXIST) => return true,
+                _ => {}
+            }
+        }
+        false
+    }
+
+    async fn unlisted_brokers(&self, name_servers: &[String]) -> BTreeMap<String, BTreeSet<Broker>> {
+        let mut lists = BTreeMap::new();
+        for address in name_servers.iter().filter(|_| name_servers.len() > 1) {
+            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
+            if let Ok(info) = self.call_json::<ClusterInfo>(address, request).await {
+                lists.insert(
+                    address.clone(),
+                    BTreeSet::from_iter(Broker::list(info.broker_addr_table.values(), Replicas::All)),
+                );
+            }
+        }
+        let all: BTreeSet<_> = lists.values().flatten().cloned().collect();
+        lists
+            .into_iter()
+            .map(|(address, own)| (address, &all - &own))
+            .filter(|(_, unlisted)| !unlisted.is_empty())
+            .collect()
+    }
+}

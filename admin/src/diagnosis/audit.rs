@@ -1,0 +1,179 @@
+//! The findings of an [`Audit`]: producers can send, every subscription gets its messages, and the servers agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use remoting::body::backlog::{Backlog, Blocked, Obstacle};
+
+use super::units::{counted, duration};
+use super::{Cause, Finding, Severity, Subject, Thresholds};
+use crate::audit::{Audit, Disagreement};
+use crate::drain::DrainStatus;
+use crate::metadata::{Kind, Record};
+use crate::snapshot::Snapshot;
+use crate::{Broker, CommandLine};
+
+pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(unwritable_topics(audit, snapshot));
+    findings.extend(audit.routes.rejected_keys.iter().map(|(topic, brokers)| rejected_keys(topic, brokers)));
+    // The topic may be on a broker that does not respond.
+    let missing = audit.missing_topics.iter().filter(|(group, _)| snapshot.complete && snapshot.group(group).is_some());
+    findings.extend(missing.map(|(group, topics)| missing_topics(group, topics)));
+    for (broker, backlog) in &audit.backlogs {
+        findings.extend(backlog.blocked.iter().filter_map(|it| blocked(broker, it, thresholds)));
+        findings.extend(overdue(broker, backlog, thresholds));
+    }
+    let mut by_record = BTreeMap::<_, Vec<_>>::new();
+    audit.disagreements.iter().for_each(|it| by_record.entry(&it.record).or_default().push(it));
+    findings.extend(by_record.into_iter().map(|(record, settings)| disagreement(record, &settings)));
+    findings.extend(audit.routes.unlisted.iter().map(|(address, brokers)| unlisted_brokers(address, brokers)));
+    findings.extend(audit.drains.iter().map(draining));
+    findings
+}
+
+fn about(broker: &Broker) -> Subject {
+    Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
+}
+
+fn list(names: &BTreeSet<String>) -> String {
+    Vec::from_iter(names.iter().map(String::as_str)).join(", ")
+}
+
+fn unwritable_topics(audit: &Audit, snapshot: &Snapshot) -> Option<Finding> {
+    let topics = Some(&audit.routes.unwritable).filter(|topics| !topics.is_empty())?;
+    let names: BTreeSet<_> = topics.values().flatten().cloned().collect();
+    let (count, brokers) = (counted(topics.len() as u64, "topic"), list(&names));
+    let summary = format!("Producers find no writable queue for {count} of {brokers}.");
+    let masters = snapshot.brokers.iter().filter(|it| it.is_master() && names.contains(&it.name));
+    let is_draining =
+        |name: &str| audit.backlogs.iter().any(|(it, backlog)| it.name == name && backlog.draining_since.is_some());
+    // `addWritePerm` would also open the read-only topics. After this change a broker registers its own permissions.
+    let register = |address| {
+        CommandLine::new("updateBrokerConfig").option("-k", "brokerPermission").option("-v", 6).option("-b", address)
+    };
+    Some(
+        Finding::new(Cause::NoWritableRoute, Severity::Critical, Subject::Cluster, summary)
+            .evidence(
+                topics
+                    .iter()
+                    .map(|(topic, brokers)| format!("{topic} is writable on {}, but not in its route", list(brokers))),
+            )
+            .advice(
+                "wipeWritePerm or a drain has taken the brokers out of the routes. Put one back, or create the topics \
+                 on another broker.",
+            )
+            .commands(masters.filter(|it| !is_draining(&it.name)).map(|it| register(&it.address))),
+    )
+}
+
+fn rejected_keys(topic: &str, brokers: &BTreeSet<String>) -> Finding {
+    let summary = format!("Sends to the topic {topic} fail for the keys of {}.", list(brokers));
+    Finding::new(Cause::NoWritableRoute, Severity::Critical, Subject::Cluster, summary)
+        .evidence(brokers.iter().map(|broker| format!("{broker} is in the topic's queue layout, and is down or read-only")))
+        .advice(
+            "Bring the broker back. If it is gone for good, name it in the topic attribute order.failover.brokers, which \
+             moves its keys.",
+        )
+}
+
+fn missing_topics(group: &str, topics: &BTreeSet<String>) -> Finding {
+    let summary = format!("It subscribes to {}, which no broker has.", list(topics));
+    Finding::new(Cause::MissingTopic, Severity::Warning, Subject::Group { name: group.to_owned() }, summary)
+        .advice("Create the topic with updateTopic, or correct the subscription.")
+        .commands([CommandLine::new("consumerConnection").option("-g", group)])
+}
+
+fn blocked(broker: &Broker, blocked: &Blocked, thresholds: &Thresholds) -> Option<Finding> {
+    let Blocked { group, topic, .. } = blocked;
+    let (name, age, messages) =
+        (&broker.name, Duration::from_millis(blocked.age), counted(blocked.messages, "message"));
+    let finding = |cause, severity, summary: String| {
+        let wait = format!("{messages} of {topic} on {name}, of which the oldest has waited for {}", duration(age));
+        Finding::new(cause, severity, Subject::Group { name: group.clone() }, summary)
+            .evidence((blocked.messages > 0).then_some(wait))
+    };
+    Some(match blocked.obstacle {
+        Obstacle::UnknownGroup => {
+            let severity = if blocked.messages > 0 { Severity::Critical } else { Severity::Warning };
+            finding(Cause::MissingGroup, severity, format!("{name} has its topic {topic}, but does not have the group."))
+                .advice("Give the broker the cluster's metadata with export and apply, which also sets the group's first offsets.")
+        }
+        Obstacle::UnreadableQueues => {
+            let raise = CommandLine::new("alterTopic").option("-t", topic).option("-r", blocked.last_queue + 1);
+            let summary =
+                format!("It cannot read {messages} of {topic} on {name}: their queues are beyond readQueueNums.");
+            finding(Cause::UnreadableQueues, Severity::Critical, summary)
+                .advice("Raise the number of read queues. To shrink a topic, lower -w, let the groups finish, then lower -r.")
+                .commands([raise.option("-b", &broker.address)])
+        }
+        Obstacle::NotStarted if age >= thresholds.max_lag => finding(
+            Cause::NotStarted,
+            Severity::Warning,
+            format!("It has never fetched {topic} from {name}, which has {messages} for it."),
+        )
+        .advice("Check that the consumers run, can reach this broker, and have a user there. Read their logs.")
+        .commands([CommandLine::new("consumerConnection").option("-g", group)]),
+        _ => return None,
+    })
+}
+
+fn overdue(broker: &Broker, backlog: &Backlog, thresholds: &Thresholds) -> Option<Finding> {
+    let overdue = backlog.overdue.as_ref().filter(|it| Duration::from_millis(it.age) >= thresholds.max_lag)?;
+    let (messages, age) =
+        (counted(overdue.messages, "scheduled or delayed message"), duration(Duration::from_millis(overdue.age)));
+    let finding = |severity| {
+        Finding::new(Cause::OverdueMessages, severity, about(broker), format!("It is {age} behind with {messages}."))
+    };
+    let resume = CommandLine::new("updateBrokerConfig").option("-k", "timerStopEnqueue").option("-v", false);
+    Some(match overdue.is_timer_stopped {
+        true => finding(Severity::Critical)
+            .evidence(["timerStopEnqueue is true".to_owned()])
+            .advice("Let the timer continue.")
+            .commands([resume.option("-b", &broker.address)]),
+        false => finding(Severity::Warning).advice("Check the broker's disk and replicas, and read its log."),
+    })
+}
+
+fn disagreement(record: &Record, settings: &[&Disagreement]) -> Finding {
+    let subject = record.group().map_or(Subject::Cluster, |group| Subject::Group { name: group.to_owned() });
+    let line = |it: &&Disagreement| {
+        let values: Vec<_> = it.values.iter().map(|(broker, value)| format!("{value} on {broker}")).collect();
+        format!("{}{}", it.setting.as_ref().map(|name| format!("{name}: ")).unwrap_or_default(), values.join(", "))
+    };
+    let command = match record.kind {
+        Kind::Topic => "alterTopic",
+        Kind::Group => "alterSubGroup",
+        Kind::Mode => "setConsumeMode",
+        Kind::User => "updateUser or copyUser",
+        Kind::Acl | Kind::DefaultAcl => "updateAcl or copyAcl",
+        Kind::Ban => "a file's section bans",
+    };
+    Finding::new(Cause::BrokersDisagree, Severity::Warning, subject, format!("The {record} differs between brokers."))
+        .evidence(settings.iter().map(line))
+        .advice(format!(
+            "Decide which value is right, and set it on all brokers with {command}, or apply your metadata file."
+        ))
+}
+
+fn unlisted_brokers(address: &str, brokers: &BTreeSet<Broker>) -> Finding {
+    let summary = format!("It lacks {} that another name server has.", counted(brokers.len() as u64, "broker"));
+    Finding::new(
+        Cause::NameServersDisagree,
+        Severity::Warning,
+        Subject::NameServer { address: address.to_owned() },
+        summary,
+    )
+    .evidence(brokers.iter().map(|broker| format!("{broker} with the id {}", broker.id)))
+    .advice("Check that namesrvAddr of every broker has all name servers, and that the brokers reach them.")
+}
+
+fn draining(status: &DrainStatus) -> Finding {
+    let summary = match status.is_drained() {
+        true => "It is drained, and can be stopped.".to_owned(),
+        false => format!("It is draining, and still holds {}.", counted(status.messages(), "message")),
+    };
+    Finding::new(Cause::Draining, Severity::Info, about(&status.broker), summary)
+        .evidence(status.lines())
+        .advice("Stop it when the drain is complete. drain --cancel lets it accept messages again.")
+        .commands([CommandLine::new("drain").option("-b", &status.broker.name).flag("--status")])
+}

@@ -1,0 +1,206 @@
+//! Retires a replica group: no new messages reach it, and consumers finish those that it has.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use remoting::body::backlog::{DRAINING, Part, Subscription};
+pub use remoting::body::backlog::{Pending, State};
+use remoting::body::topic::PERM_WRITE;
+use remoting::sharding::{LayoutResponse, QueueLayout};
+use remoting::{Command, RequestCode, ResponseCode};
+use serde::Serialize;
+
+use crate::backlog::elsewhere;
+use crate::partial::MAX_CONCURRENT_REQUESTS;
+use crate::topics::{is_group_topic, unless_missing};
+use crate::{Admin, Broker, Error, Replicas, Target};
+
+/// What a drain means for the topics that the broker accepts messages for.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DrainImpact {
+    /// Those that no other broker accepts messages for.
+    pub unwritable_topics: Vec<String>,
+    /// Those whose keys move to other brokers.
+    pub ordered_topics: Vec<String>,
+    /// Those whose routes have a fixed list of queues with the broker, which remoting producers keep using.
+    pub listed_topics: Vec<String>,
+}
+
+/// What a replica group still holds.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DrainStatus {
+    /// Its master.
+    pub broker: Broker,
+    /// When the drain began, in ms since the epoch; `None` if it is not draining.
+    pub draining_since: Option<i64>,
+    /// The messages that would be stranded without it.
+    pub pending: Vec<Pending>,
+    /// Whether messages have moved during the count.
+    pub is_changing: bool,
+    /// The topics that have messages there and no consumer group. They do not delay the drain.
+    pub unconsumed_topics: Vec<String>,
+    /// The topics for which another broker has not yet stored that the keys have moved.
+    pub unconfirmed_layouts: Vec<String>,
+}
+
+impl DrainStatus {
+    /// The number of pending messages. One that several groups wait for counts for each.
+    pub fn messages(&self) -> u64 {
+        self.pending.iter().map(|pending| pending.messages).sum()
+    }
+
+    /// Whether the replica group can be killed.
+    pub fn is_drained(&self) -> bool {
+        self.draining_since.is_some()
+            && self.pending.is_empty()
+            && !self.is_changing
+            && self.unconfirmed_layouts.is_empty()
+    }
+
+    /// One line for each entry of [`DrainStatus::pending`], such as `12 unread: group billing, topic orders`.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        self.pending.iter().map(|Pending { state, group, topic, messages, .. }| {
+            let names = [("group", group), ("topic", topic)].into_iter();
+            let names: Vec<_> = names.filter_map(|(kind, name)| Some(format!("{kind} {}", name.as_ref()?))).collect();
+            format!("{messages} {state}{}{}", if names.is_empty() { "" } else { ": " }, names.join(", "))
+        })
+    }
+}
+
+impl Admin {
+    /// What a drain of the replica group `name` would do; `None` if it is draining already.
+    ///
+    /// # Errors
+    /// Its master is unknown, does not respond or cannot drain.
+    pub async fn drain_impact(&self, name: &str) -> Result<Option<DrainImpact>, Error> {
+        let master = self.master_of(name).await?;
+        let backlog = self.backlog(&master.address, Part::Subscriptions, None, &[]).await?;
+        if backlog.ok_or_else(|| unsupported(name))?.draining_since.is_some() {
+            return Ok(None);
+        }
+        let topics = self.topic_records(&master).await?.into_iter().filter(|(_, settings)| settings.is_writable());
+        let routes = stream::iter(topics).map(|(record, settings)| async move {
+            let route = unless_missing(self.route(&record.name).await)?.unwrap_or_default();
+            Ok::<_, Error>((record.name, settings, route))
+        });
+        let (mut routes, mut impact) = (routes.buffered(MAX_CONCURRENT_REQUESTS), DrainImpact::default());
+        while let Some((topic, settings, route)) = routes.try_next().await? {
+            let has_master = |name: &str| {
+                route
+                    .broker_datas
+                    .iter()
+                    .any(|it| it.broker_name.as_deref() == Some(name) && it.broker_addrs.contains_key(&0))
+            };
+            let mut others =
+                route.queue_datas.iter().filter(|it| it.broker_name != name && has_master(&it.broker_name));
+            if !others.any(|it| it.perm & PERM_WRITE != 0 && it.write_queue_nums > 0) {
+                impact.unwritable_topics.push(topic.clone());
+            }
+            if route
+                .order_topic_conf
+                .iter()
+                .flat_map(|list| list.split(';'))
+                .any(|it| it.split(':').next() == Some(name))
+            {
+                impact.listed_topics.push(topic.clone());
+            }
+            impact.ordered_topics.extend(settings.has_ordered_messages().then_some(topic));
+        }
+        Ok(Some(impact))
+    }
+
+    /// Takes the replica group `name` out of the producers' routes.
+    ///
+    /// # Errors
+    /// Its master is unknown, does not respond or cannot drain.
+    pub async fn start_drain(&self, name: &str) -> Result<(), Error> {
+        self.set_draining(name, true).await
+    }
+
+    /// Puts the replica group `name` back into the producers' routes.
+    ///
+    /// # Errors
+    /// As [`Admin::start_drain`].
+    pub async fn cancel_drain(&self, name: &str) -> Result<(), Error> {
+        self.set_draining(name, false).await
+    }
+
+    async fn set_draining(&self, name: &str, is_draining: bool) -> Result<(), Error> {
+        let master = self.master_of(name).await?;
+        match self.call(&master.address, Command::request(RequestCode::SET_DRAINING).field(DRAINING, is_draining)).await
+        {
+            Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Err(unsupported(name)),
+            result => result.map(drop),
+        }
+    }
+
+    /// Counts what the replica group `name` holds, without the messages for `ignored_groups`.
+    ///
+    /// # Errors
+    /// A master does not respond: its groups may have messages there.
+    pub async fn drain_status(&self, name: &str, ignored_groups: &[&str]) -> Result<DrainStatus, Error> {
+        let masters = self.brokers(&Target::All, Replicas::Masters).await?;
+        let index =
+            masters.iter().position(|it| it.name == name).ok_or_else(|| Error::NotFound(format!("broker {name}")))?;
+        let broker = masters[index].clone();
+        let subscriptions = self.each(masters, |master| async move { self.subscriptions(&master.address).await }).await;
+        let subscriptions = subscriptions.into_values()?;
+        let others = elsewhere(&subscriptions[index], subscriptions.iter().flatten());
+        let backlog =
+            self.backlog(&broker.address, Part::Pending, None, &others).await?.ok_or_else(|| unsupported(name))?;
+        let mut pending = backlog.pending;
+        pending.retain(|pending| pending.group.as_deref().is_none_or(|group| !ignored_groups.contains(&group)));
+        let sharded = backlog.sharded_topics.into_iter().filter(|_| backlog.draining_since.is_some());
+        let master = &broker;
+        let checks = stream::iter(sharded).map(|topic| async move {
+            let is_confirmed = self.spread_layout(master, &topic).await.unwrap_or(false);
+            (!is_confirmed).then_some(topic)
+        });
+        let unconfirmed: Vec<_> = checks.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
+        Ok(DrainStatus {
+            draining_since: backlog.draining_since,
+            pending,
+            is_changing: backlog.is_changing,
+            unconsumed_topics: backlog.unconsumed_topics,
+            unconfirmed_layouts: unconfirmed.into_iter().flatten().collect(),
+            broker,
+        })
+    }
+
+    /// A Java broker tells only where groups have offsets.
+    async fn subscriptions(&self, address: &str) -> Result<Vec<Subscription>, Error> {
+        if let Some(backlog) = self.backlog(address, Part::Subscriptions, None, &[]).await? {
+            return Ok(backlog.subscriptions);
+        }
+        let offsets = self.stored_offsets(address).await?;
+        let pairs = offsets.keys().filter(|(topic, _)| !is_group_topic(topic));
+        Ok(pairs.map(|(topic, group)| Subscription::new(group, topic, 0, true)).collect())
+    }
+
+    /// Shows the drained broker's layout of a topic to its other brokers. Returns whether they all have it now.
+    async fn spread_layout(&self, drained: &Broker, topic: &str) -> Result<bool, Error> {
+        let own = LayoutResponse::of(&self.call_any(&drained.address, QueueLayout::request(topic, None)).await?);
+        let LayoutResponse::Layout(layout) = own else { return Ok(own == LayoutResponse::NoTopic) };
+        let request = &QueueLayout::request(topic, Some(&layout));
+        let mut others = self.brokers(&Target::Topic(topic.to_owned()), Replicas::Masters).await?;
+        others.retain(|other| other.name != drained.name);
+        let responses =
+            self.each(others, |other| async move { self.call_any(&other.address, request.clone()).await }).await;
+        Ok(responses.into_values()?.iter().all(|response| match LayoutResponse::of(response) {
+            LayoutResponse::Layout(theirs) => theirs.is_drained(&drained.name) || layout.queues(&drained.name) == 0,
+            response => response != LayoutResponse::Unavailable,
+        }))
+    }
+
+    async fn master_of(&self, name: &str) -> Result<Broker, Error> {
+        let master = self.brokers(&Target::BrokerName(name.to_owned()), Replicas::Masters).await?.remove(0);
+        master.reachable_address()?;
+        Ok(master)
+    }
+}
+
+fn unsupported(name: &str) -> Error {
+    Error::Failed(format!("broker {name} cannot drain: that needs FerroMQ 0.4.0 or later"))
+}

@@ -1,0 +1,195 @@
+//! The file of `export`, `diff` and `apply`: sections of entries, in YAML or JSON.
+//!
+//! An entry applies to all masters, or to those in its `brokers`, each with its own settings on top.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::text::LineError;
+use serde_json::{Map, Value};
+
+use super::schema::PASSWORD;
+use super::{Change, Hazard, Kind, Metadata, Record, Settings, parse};
+use crate::{Admin, Broker, Error};
+
+/// The key of an entry that limits it to some brokers.
+pub(super) const BROKERS: &str = "brokers";
+
+/// The wanted records of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MetadataFile {
+    /// For messages.
+    name: String,
+    pub(super) entries: BTreeMap<Record, Entry>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) line: usize,
+    pub(super) settings: Settings,
+    pub(super) brokers: Option<BTreeMap<String, Settings>>,
+}
+
+impl Entry {
+    /// `None` if it does not apply to the broker.
+    pub(super) fn on(&self, broker: &str) -> Option<Settings> {
+        let mut settings = self.settings.clone();
+        if let Some(brokers) = &self.brokers {
+            settings.0.extend(brokers.get(broker)?.0.clone());
+        }
+        Some(settings)
+    }
+}
+
+/// Whether an export has the passwords of users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Passwords {
+    /// No.
+    Omit,
+    /// Yes, which needs a super user.
+    Include,
+}
+
+/// How a file is written. Both are read as YAML.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// YAML.
+    Yaml,
+    /// JSON.
+    Json,
+}
+
+impl MetadataFile {
+    /// Reads the content of the file `name`.
+    ///
+    /// # Errors
+    /// The first mistake. Its text has no password.
+    pub fn parse(name: &str, content: &[u8]) -> Result<MetadataFile, LineError> {
+        Ok(MetadataFile { name: name.to_owned(), entries: parse::entries(content)? })
+    }
+
+    /// The number of its entries of a kind.
+    pub fn count(&self, kind: Kind) -> usize {
+        self.entries.keys().filter(|record| record.kind == kind).count()
+    }
+
+    /// The same entries always give the same text.
+    ///
+    /// # Errors
+    /// A value cannot be represented.
+    pub fn to_text(&self, format: Format) -> Result<String, Error> {
+        let mut sections = Value::Object(Map::new());
+        for (record, entry) in &self.entries {
+            let mut value = Value::from(&entry.settings);
+            if let Some(brokers) = &entry.brokers {
+                value[BROKERS] = brokers.iter().map(|(name, settings)| (name.clone(), Value::from(settings))).collect();
+            }
+            let named = &mut sections[record.kind.section()][&record.name];
+            *match &record.target {
+                Some(target) => &mut named[target],
+                None => named,
+            } = value;
+        }
+        let text = match format {
+            Format::Json => serde_json::to_string_pretty(&sections)
+                .map(|text| escape_for_yaml(&text))
+                .map_err(|error| error.to_string()),
+            Format::Yaml => {
+                let options = serde_saphyr::ser_options! { prefer_block_scalars: false };
+                serde_saphyr::to_string_with_options(&sections, options).map_err(|error| error.to_string())
+            }
+        };
+        text.map_err(Error::Failed)
+    }
+
+    pub(super) fn of_masters(masters: &[(Broker, Metadata)]) -> MetadataFile {
+        let mut by_record = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (broker, metadata) in masters {
+            for (record, settings) in metadata {
+                by_record.entry(record.clone()).or_default().insert(broker.name.clone(), settings.clone());
+            }
+        }
+        let entry = |mut brokers: BTreeMap<String, Settings>| {
+            let mut common = brokers.values().next().cloned().unwrap_or_default();
+            common.0.retain(|name, value| brokers.values().all(|settings| settings.get(name) == Some(value)));
+            brokers.values_mut().for_each(|settings| settings.0.retain(|name, _| common.get(name).is_none()));
+            let is_same = brokers.len() == masters.len() && brokers.values().all(|settings| settings.0.is_empty());
+            Entry { line: 0, settings: common, brokers: (!is_same).then_some(brokers) }
+        };
+        let entries = by_record.into_iter().map(|(record, brokers)| (record, entry(brokers))).collect();
+        MetadataFile { name: String::new(), entries }
+    }
+
+    pub(super) fn origin(&self, line: usize) -> String {
+        format!("{}:{line}", self.name)
+    }
+
+    /// Brokers that it names in vain, and records that lack what they belong to.
+    pub(super) fn hazards(&self, masters: &[(Broker, Metadata)], changes: &[Change]) -> Vec<Hazard> {
+        let mut unknown = BTreeMap::new();
+        for entry in self.entries.values() {
+            for name in entry.brokers.iter().flat_map(BTreeMap::keys) {
+                if masters.iter().all(|(broker, _)| broker.name != *name) {
+                    unknown.entry(name).or_insert(entry.line);
+                }
+            }
+        }
+        let note = |(name, line)| {
+            let text =
+                format!("{}: {name} is no master of the cluster; its settings are not applied", self.origin(line));
+            Hazard::Note { text }
+        };
+        let planned: BTreeSet<_> = changes.iter().map(|change| (&change.broker, &change.record)).collect();
+        let missing = changes.iter().filter_map(|change| {
+            let Record { kind, name, target } = &change.record;
+            let needed = match kind {
+                Kind::Acl | Kind::DefaultAcl => vec![Record::new(Kind::User, name.strip_prefix("User:")?)],
+                Kind::Mode => vec![Record::new(Kind::Group, name), Record::new(Kind::Topic, target.as_ref()?)],
+                _ => return None,
+            };
+            let (broker, metadata) = masters.iter().find(|(broker, _)| *broker == change.broker)?;
+            let missing = needed.iter().find(|it| !metadata.contains_key(it) && !planned.contains(&(broker, it)))?;
+            Some(Hazard::Invalid { reason: change.describe(format!("{missing} does not exist there")) })
+        });
+        missing.chain(unknown.into_iter().map(note)).collect()
+    }
+}
+
+/// JSON allows characters in its strings that YAML rejects, or takes for a line break.
+fn escape_for_yaml(json: &str) -> String {
+    let is_special =
+        |char| matches!(char, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    let escaped = |char| if is_special(char) { format!("\\u{:04x}", u32::from(char)) } else { char.to_string() };
+    json.chars().chain(['\n']).map(escaped).collect()
+}
+
+impl Admin {
+    /// The records of a cluster's masters.
+    ///
+    /// # Errors
+    /// A master does not report them, or withholds a password that is to be included.
+    pub async fn export(&self, cluster: &str, passwords: Passwords) -> Result<MetadataFile, Error> {
+        let mut masters = self.cluster_metadata(cluster).await?;
+        for (_, metadata) in &mut masters {
+            // A deleted topic or group leaves its modes behind, and a broker would not accept them again.
+            let is_orphan = |record: &&Record| {
+                let has =
+                    |kind, name: Option<&str>| name.is_some_and(|name| metadata.contains_key(&Record::new(kind, name)));
+                record.kind == Kind::Mode && !(has(Kind::Topic, record.topic()) && has(Kind::Group, record.group()))
+            };
+            let orphans: BTreeSet<_> = metadata.keys().filter(is_orphan).cloned().collect();
+            metadata.retain(|record, _| !orphans.contains(record));
+            for (record, settings) in metadata.iter_mut().filter(|(record, _)| record.kind == Kind::User) {
+                match passwords {
+                    Passwords::Omit => _ = settings.0.remove(PASSWORD),
+                    Passwords::Include if settings.get(PASSWORD).is_some() => {}
+                    Passwords::Include => {
+                        return Err(Error::Failed(format!("only a super user can read the password of {record}")));
+                    }
+                }
+            }
+        }
+        Ok(MetadataFile::of_masters(&masters))
+    }
+}

@@ -1,0 +1,200 @@
+//! What a change may do to messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use remoting::attributes::RETENTION;
+use remoting::body::topic::PERM_READ;
+use remoting::sharding::FAILOVER_BROKERS;
+use serde::Serialize;
+
+use super::schema::{PERM, READ_QUEUES, WRITE_QUEUES};
+use super::{Change, Kind, Plan, Record, Settings};
+use crate::diagnosis::units::counted;
+use crate::groups::is_system_group;
+use crate::messages::QueueRoute;
+use crate::topics::unless_missing;
+use crate::{Admin, Error, Replicas, Target, time};
+
+const HOUR_MILLIS: i64 = 3_600_000;
+
+/// What to know before a plan is carried out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "type", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Hazard {
+    /// A broker would reject a change.
+    Invalid {
+        /// Which and why.
+        reason: String,
+    },
+    /// Consumers lose access to unread messages, or a shorter retention deletes them.
+    HidesMessages {
+        /// Their topic.
+        topic: String,
+        /// Their number on all brokers.
+        messages: u64,
+        /// The groups that have not read them.
+        groups: BTreeSet<String>,
+    },
+    /// A change may hide messages, and they cannot be counted.
+    Unchecked {
+        /// Their topic.
+        topic: String,
+        /// Why.
+        error: Error,
+    },
+    /// Message groups or lite topics get other queues.
+    MovesKeys {
+        /// Their topic.
+        topic: String,
+    },
+    /// A topic gets more write queues than read queues.
+    UnreadQueues {
+        /// The topic.
+        topic: String,
+    },
+    /// A part of a plan has no effect, or may not be what was meant.
+    Note {
+        /// What and why.
+        text: String,
+    },
+}
+
+impl Hazard {
+    /// Whether only an explicit decision may override it.
+    pub fn needs_force(&self) -> bool {
+        matches!(self, Hazard::HidesMessages { .. } | Hazard::Unchecked { .. })
+    }
+
+    /// Whether the plan cannot be carried out at all.
+    pub fn is_fatal(&self) -> bool {
+        matches!(self, Hazard::Invalid { .. })
+    }
+}
+
+impl fmt::Display for Hazard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Hazard::Invalid { reason: text } | Hazard::Note { text } => f.write_str(text),
+            Hazard::HidesMessages { topic, messages, groups } => {
+                let (groups, plural) =
+                    (Vec::from_iter(groups.iter().map(String::as_str)), if *messages == 1 { "" } else { "s" });
+                write!(
+                    f,
+                    "the change hides {messages} unread message{plural} of topic {topic} from {}",
+                    groups.join(", ")
+                )
+            }
+            Hazard::Unchecked { topic, error } => {
+                write!(f, "the change may hide unread messages of topic {topic}, which cannot be counted: {error}")
+            }
+            Hazard::MovesKeys { topic } => write!(
+                f,
+                "the number of queues of the ordered topic {topic} changes: keys move to other queues, and may overtake \
+                 their unread messages"
+            ),
+            Hazard::UnreadQueues { topic } => {
+                write!(f, "topic {topic} gets more write queues than read queues: no consumer reads the others")
+            }
+        }
+    }
+}
+
+impl Admin {
+    /// `existing` has the records that some broker has, as far as new ones are planned.
+    pub(super) async fn add_hazards(&self, plan: &mut Plan, existing: &BTreeSet<&Record>) {
+        let mut by_topic = BTreeMap::<_, Vec<_>>::new();
+        for change in plan.changes.iter().filter(|change| change.record.kind == Kind::Topic) {
+            by_topic.entry(&change.record.name).or_default().push(change);
+        }
+        for (name, changes) in by_topic {
+            let topic = || name.clone();
+            match self.hidden_messages(name, &changes).await {
+                Ok(hazard) => plan.hazards.extend(hazard),
+                Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
+            }
+            let moves_keys = |change: &&Change| match &change.old {
+                Some(old) => old.has_ordered_messages() && old.number(WRITE_QUEUES) != change.new.number(WRITE_QUEUES),
+                None => change.new.has_ordered_messages() && existing.contains(&change.record),
+            };
+            plan.hazards.extend(changes.iter().any(moves_keys).then(|| Hazard::MovesKeys { topic: topic() }));
+            let excess = |settings: &Settings| (settings.number(WRITE_QUEUES) - settings.number(READ_QUEUES)).max(0);
+            let adds_unread = |change: &&Change| excess(&change.new) > change.old.as_ref().map_or(0, excess);
+            plan.hazards.extend(changes.iter().any(adds_unread).then(|| Hazard::UnreadQueues { topic: topic() }));
+            plan.hazards.extend(self.unknown_failover_brokers(name, &changes).await);
+        }
+    }
+
+    /// A message counts once, however many groups have not read it.
+    async fn hidden_messages(&self, topic: &str, changes: &[&Change]) -> Result<Option<Hazard>, Error> {
+        let losses: Vec<_> = changes.iter().filter_map(|change| Some((*change, Loss::of(change)?))).collect();
+        if losses.is_empty() {
+            return Ok(None);
+        }
+        let Some(consumers) = unless_missing(self.topic_groups(topic).await)? else {
+            return Err(Error::Failed("the name servers do not know the topic".to_owned()));
+        };
+        let (consumers, mut groups, mut messages) = (consumers.complete()?.groups, BTreeSet::new(), 0);
+        for (change, loss) in losses {
+            let (address, mut by_queue) = (&change.broker.address, BTreeMap::new());
+            for group in consumers.iter().filter(|group| !is_system_group(group)) {
+                for row in self.group_progress_at(address, group, Some(topic)).await?.queues {
+                    let (id, first) = (row.queue.queue_id, row.offsets.consumer_offset);
+                    let end = match loss.expires_before {
+                        _ if row.lag() <= 0 => continue,
+                        _ if i64::from(id) >= loss.readable_queues => row.offsets.broker_offset,
+                        Some(time) => {
+                            let (topic, broker, address) = (topic.to_owned(), row.queue.broker, address.clone());
+                            self.search_offset(&QueueRoute { topic, broker, id, address, is_master: true }, time)
+                                .await?
+                        }
+                        None => continue,
+                    };
+                    if end > first {
+                        let hidden: &mut u64 = by_queue.entry(id).or_default();
+                        *hidden = end.abs_diff(first).max(*hidden);
+                        groups.insert(group.clone());
+                    }
+                }
+            }
+            messages += by_queue.values().sum::<u64>();
+        }
+        Ok((messages > 0).then(|| Hazard::HidesMessages { topic: topic.to_owned(), messages, groups }))
+    }
+
+    /// A name may be that of a broker that is down, so this is only a note.
+    async fn unknown_failover_brokers(&self, topic: &str, changes: &[&Change]) -> Option<Hazard> {
+        let value =
+            changes.iter().find_map(|change| change.attribute_changes().remove(&format!("+{FAILOVER_BROKERS}")))?;
+        let brokers = self.brokers(&Target::All, Replicas::Preferred).await.ok()?;
+        let is_unknown = |name: &&str| *name != "*" && brokers.iter().all(|broker| broker.name != *name);
+        let unknown: Vec<_> = value.split(';').map(str::trim).filter(is_unknown).collect();
+        let (count, names) = (counted(unknown.len() as u64, "unregistered broker"), unknown.join(", "));
+        (!unknown.is_empty())
+            .then(|| Hazard::Note { text: format!("{FAILOVER_BROKERS} of topic {topic} has {count}: {names}") })
+    }
+}
+
+/// What consumers can no longer read after a change.
+struct Loss {
+    /// The queues from this id on.
+    readable_queues: i64,
+    /// The messages before this time (ms since the epoch).
+    expires_before: Option<i64>,
+}
+
+impl Loss {
+    fn of(change: &Change) -> Option<Loss> {
+        // The consumers of lite topics do not read the queues of their parent.
+        let old = change.old.as_ref().filter(|old| !old.is_of_type("LITE"))?;
+        let readable =
+            |it: &Settings| if it.number(PERM) & i64::from(PERM_READ) == 0 { 0 } else { it.number(READ_QUEUES) };
+        let hours = |it: &Settings| it.attributes().get(RETENTION)?.parse::<i64>().ok();
+        let shorter = hours(&change.new).filter(|new| hours(old).is_none_or(|old| *new < old));
+        let expires_before = shorter.map(|hours| time::now().saturating_sub(hours.saturating_mul(HOUR_MILLIS)));
+        let has_fewer = readable(&change.new) < readable(old);
+        let readable_queues = if has_fewer { readable(&change.new) } else { i64::MAX };
+        (has_fewer || expires_before.is_some()).then_some(Loss { readable_queues, expires_before })
+    }
+}

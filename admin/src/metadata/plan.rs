@@ -1,0 +1,338 @@
+//! Read, modify, and only then write: the changes that each broker needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use remoting::attributes;
+use serde::ser::SerializeStruct;
+use serde::{Serialize, Serializer};
+use serde_json::json;
+
+use super::read::rule;
+use super::schema::{ATTRIBUTES, READ_QUEUES};
+use super::{Difference, Hazard, Kind, Metadata, MetadataFile, Offsets, Record, Settings};
+use crate::access::PolicyEntry;
+use crate::{Admin, Broker, Error, Replicas, Target};
+
+/// Some settings of a record. The others stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Patch {
+    pub(super) settings: Settings,
+    /// `None` removes one.
+    attributes: BTreeMap<String, Option<String>>,
+    /// By setting, the bits to change and their values.
+    bits: BTreeMap<String, (i64, i64)>,
+}
+
+impl Patch {
+    /// All settings in the body of a request that replaces a topic, a group or a mode. Its attributes are changes.
+    pub fn of_request(kind: Kind, body: &impl Serialize) -> Patch {
+        let mut settings = kind.settings(body);
+        let changes = settings.attributes();
+        settings.0.remove(ATTRIBUTES);
+        Patch { settings, ..Patch::default() }.change_attributes(&changes)
+    }
+
+    /// All settings of the rule of an ACL.
+    pub fn of_rule(entry: &PolicyEntry) -> Patch {
+        Patch { settings: Kind::Acl.settings(&rule(entry)), ..Patch::default() }
+    }
+
+    /// Sets a setting by its name in Java's JSON, unless `value` is `None`.
+    #[must_use]
+    pub fn set(mut self, setting: &str, value: Option<impl Serialize>) -> Patch {
+        if let Some(value) = value {
+            self.settings.set(setting, json!(value));
+        }
+        self
+    }
+
+    /// Sets the bits `mask` of a setting to those of `value`, unless that is `None`.
+    #[must_use]
+    pub fn set_bits(mut self, setting: &str, mask: i32, value: Option<i32>) -> Patch {
+        if let Some(value) = value {
+            let bits = self.bits.entry(setting.to_owned()).or_default();
+            *bits = (bits.0 | i64::from(mask), bits.1 | i64::from(value & mask));
+        }
+        self
+    }
+
+    /// `+NAME` sets an attribute, and `-NAME` removes it.
+    #[must_use]
+    pub fn change_attributes(mut self, changes: &BTreeMap<String, String>) -> Patch {
+        for (name, value) in changes {
+            match name.strip_prefix('-') {
+                Some(name) => self.attributes.insert(name.to_owned(), None),
+                None => self.attributes.insert(name.trim_start_matches('+').to_owned(), Some(value.clone())),
+            };
+        }
+        self
+    }
+
+    /// Makes these the only attributes.
+    #[must_use]
+    pub fn replace_attributes(self, attributes: &BTreeMap<String, String>) -> Patch {
+        self.set(ATTRIBUTES, Some(attributes))
+    }
+
+    /// Whether it sets nothing.
+    pub fn is_empty(&self) -> bool {
+        *self == Patch::default()
+    }
+
+    /// Whether it sets a setting or an attribute.
+    pub fn has(&self, setting: &str) -> bool {
+        self.settings.get(setting).is_some() || self.attributes.contains_key(setting) || self.bits.contains_key(setting)
+    }
+
+    fn applied_to(&self, old: &Settings) -> Settings {
+        let mut new = old.clone();
+        new.0.extend(self.settings.0.clone());
+        if !self.attributes.is_empty() {
+            let mut attributes = new.attributes();
+            for (name, value) in &self.attributes {
+                attributes.remove(name);
+                attributes.extend(value.clone().map(|value| (name.clone(), value)));
+            }
+            new.set(ATTRIBUTES, json!(attributes));
+        }
+        for (setting, (mask, value)) in &self.bits {
+            new.set(setting, new.number(setting) & !mask | value);
+        }
+        new
+    }
+}
+
+/// The change of a record on one broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The broker.
+    pub broker: Broker,
+    /// The record.
+    pub record: Record,
+    pub(super) old: Option<Settings>,
+    pub(super) new: Settings,
+    /// The file and the line of its entry.
+    pub(super) origin: Option<String>,
+}
+
+impl Change {
+    /// `None` if nothing changes.
+    fn new(broker: &Broker, record: &Record, old: Option<&Settings>, patch: &Patch) -> Option<Change> {
+        let new = patch.applied_to(&old.cloned().unwrap_or_else(|| record.kind.defaults()));
+        let is_same = old.map_or_else(
+            || record.kind == Kind::Ban && record.kind.implied().as_ref() == Some(&new),
+            |old| *old == new,
+        );
+        (!is_same).then(|| Change {
+            broker: broker.clone(),
+            record: record.clone(),
+            old: old.cloned(),
+            new,
+            origin: None,
+        })
+    }
+
+    /// Whether the broker lacks the record.
+    pub fn is_creation(&self) -> bool {
+        self.old.is_none()
+    }
+
+    /// The settings that change; all of a new record.
+    pub fn differences(&self) -> Vec<Difference> {
+        self.old.clone().unwrap_or_default().differences(&self.new)
+    }
+
+    /// The attributes as a request has them.
+    pub fn attribute_changes(&self) -> BTreeMap<String, String> {
+        let (old, new) = (self.old.as_ref().map(Settings::attributes).unwrap_or_default(), self.new.attributes());
+        let removed =
+            old.keys().filter(|name| !new.contains_key(*name)).map(|name| (format!("-{name}"), String::new()));
+        let set = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
+        set.map(|(name, value)| (format!("+{name}"), value.clone())).chain(removed).collect()
+    }
+
+    /// Whether it lets producers send to a topic on the broker.
+    pub(super) fn opens_topic(&self) -> bool {
+        self.record.kind == Kind::Topic
+            && self.new.is_writable()
+            && !self.old.as_ref().is_some_and(Settings::is_writable)
+    }
+
+    /// Says where something has gone wrong.
+    pub(super) fn describe(&self, problem: impl std::fmt::Display) -> String {
+        let origin = self.origin.as_ref().map(|origin| format!("{origin}: ")).unwrap_or_default();
+        format!("{origin}{} on {}: {problem}", self.record, self.broker_name())
+    }
+
+    /// The name of the broker, or its address if that is all that is known.
+    pub fn broker_name(&self) -> &str {
+        if self.broker.name.is_empty() { &self.broker.address } else { &self.broker.name }
+    }
+
+    /// Why the broker would reject it.
+    fn error(&self) -> Option<String> {
+        let kind = self.record.kind;
+        if let Some(missing) = kind.required().iter().find(|name| self.is_creation() && self.new.get(name).is_none()) {
+            let hint = if kind == Kind::User { "; export with --with-passwords" } else { "" };
+            return Some(self.describe(format!("it is new there, and has no {missing}{hint}")));
+        }
+        let current = self.old.as_ref().map(Settings::attributes);
+        self.attribute_changes().into_iter().find_map(|(name, value)| {
+            let error =
+                attributes::alter(kind.known_attributes(), current.as_ref(), &[(name.clone(), value)].into()).err()?;
+            Some(self.describe(format!("attribute {}: {error}", &name[1..])))
+        })
+    }
+}
+
+impl Serialize for Change {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("Change", 4)?;
+        out.serialize_field("broker", &self.broker)?;
+        out.serialize_field("record", &self.record)?;
+        out.serialize_field("created", &self.is_creation())?;
+        out.serialize_field("differences", &self.differences())?;
+        out.end()
+    }
+}
+
+/// A group starts at offset 0 on a broker, because it consumes the topic on another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct FirstOffsets {
+    pub(super) broker: Broker,
+    pub(super) topic: String,
+    pub(super) group: String,
+    pub(super) queues: Vec<i32>,
+}
+
+/// Changes that have not been made.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Plan {
+    /// By broker and record.
+    pub changes: Vec<Change>,
+    /// What to know before.
+    pub hazards: Vec<Hazard>,
+    pub(super) first_offsets: Vec<FirstOffsets>,
+    /// The number of pairs of a broker and a record that the plan covers, with or without a change.
+    #[serde(skip)]
+    pub(super) records: usize,
+}
+
+impl Plan {
+    /// Whether no broker has any of the records to patch.
+    pub fn has_no_records(&self) -> bool {
+        self.records == 0
+    }
+
+    fn new(changes: Vec<Change>, records: usize) -> Plan {
+        let hazards = changes.iter().filter_map(Change::error).map(|reason| Hazard::Invalid { reason }).collect();
+        Plan { changes, hazards, records, ..Plan::default() }
+    }
+}
+
+impl Admin {
+    /// Plans to patch records on those of `brokers` that have them.
+    ///
+    /// # Errors
+    /// A broker does not report its records.
+    pub async fn plan_patches(&self, brokers: Vec<Broker>, patches: &[(Record, Patch)]) -> Result<Plan, Error> {
+        let wanted = &Vec::from_iter(patches.iter().map(|(record, _)| record));
+        let (mut changes, mut records) = (Vec::new(), 0);
+        for (broker, metadata) in self.each(brokers, |broker| async move { self.records(&broker, wanted).await }).await
+        {
+            let metadata = metadata?;
+            for (record, patch) in patches.iter().filter(|(record, _)| metadata.contains_key(record)) {
+                records += 1;
+                changes.extend(Change::new(&broker, record, metadata.get(record), patch));
+            }
+        }
+        let mut plan = Plan::new(changes, records);
+        self.add_hazards(&mut plan, &BTreeSet::new()).await;
+        Ok(plan)
+    }
+
+    /// Plans to make the masters of a cluster match a file. Records that it lacks stay.
+    ///
+    /// # Errors
+    /// A master does not report its records.
+    pub async fn plan_file(&self, cluster: &str, file: &MetadataFile) -> Result<Plan, Error> {
+        let masters = self.cluster_metadata(cluster).await?;
+        let mut changes = Vec::new();
+        for (broker, metadata) in &masters {
+            for (record, entry) in &file.entries {
+                let Some(settings) = entry.on(&broker.name) else { continue };
+                let change = Change::new(broker, record, metadata.get(record), &Patch { settings, ..Patch::default() });
+                changes.extend(change.map(|change| Change { origin: Some(file.origin(entry.line)), ..change }));
+            }
+        }
+        let first_offsets = self.plan_first_offsets(&masters, &mut changes).await?;
+        changes.sort_by(|left, right| (&left.broker, &left.record).cmp(&(&right.broker, &right.record)));
+        let mut plan = Plan { first_offsets, ..Plan::new(changes, file.entries.len()) };
+        plan.hazards.extend(file.hazards(&masters, &plan.changes));
+        let existing = masters.iter().flat_map(|(_, metadata)| metadata.keys()).collect();
+        self.add_hazards(&mut plan, &existing).await;
+        Ok(plan)
+    }
+
+    pub(super) async fn cluster_metadata(&self, cluster: &str) -> Result<Vec<(Broker, Metadata)>, Error> {
+        let masters = self.brokers(&Target::Cluster(cluster.to_owned()), Replicas::Masters).await?;
+        let all = self.each(masters, |broker| async move { self.metadata(&broker).await }).await;
+        all.into_iter().map(|(broker, metadata)| Ok((broker, metadata?))).collect()
+    }
+
+    /// Where a topic opens or a group is new, the groups of other brokers start at 0. It adds the groups that this needs.
+    async fn plan_first_offsets(
+        &self,
+        masters: &[(Broker, Metadata)],
+        changes: &mut Vec<Change>,
+    ) -> Result<Vec<FirstOffsets>, Error> {
+        let is_trigger =
+            |change: &Change| change.opens_topic() || change.record.kind == Kind::Group && change.is_creation();
+        if masters.len() < 2 || !changes.iter().any(is_trigger) {
+            return Ok(Vec::new());
+        }
+        let brokers = masters.iter().map(|(broker, _)| broker.clone()).collect();
+        let offsets = self.each(brokers, |broker| async move { self.stored_offsets(&broker.address).await }).await;
+        let offsets: Vec<Offsets> = offsets.into_values()?;
+        let mut all = Vec::new();
+        for ((broker, metadata), own) in masters.iter().zip(&offsets) {
+            let planned: BTreeMap<_, _> =
+                changes.iter().filter(|it| it.broker == *broker).map(|it| (&it.record, it)).collect();
+            let (mut seen, mut copies) = (BTreeSet::new(), BTreeMap::new());
+            let others = masters.iter().zip(&offsets).filter(|((other, _), _)| other != broker);
+            for (source, pair) in
+                others.flat_map(|((_, source), offsets)| offsets.keys().map(move |pair| (source, pair)))
+            {
+                let (topic, group) = (Record::new(Kind::Topic, &pair.0), Record::new(Kind::Group, &pair.1));
+                let opens = planned.get(&topic).is_some_and(|change| change.opens_topic());
+                let is_new = planned.get(&group).is_some_and(|change| change.is_creation());
+                let settings = planned.get(&topic).map(|change| &change.new).or(metadata.get(&topic));
+                let Some((settings, original)) = settings.zip(source.get(&group)) else { continue };
+                if !(opens || is_new) || !seen.insert(pair) {
+                    continue;
+                }
+                if !is_new && !metadata.contains_key(&group) {
+                    copies.insert(group, original.clone());
+                }
+                let has_offset = |id: &i32| own.get(pair).is_some_and(|queues| queues.contains(id));
+                let count = i32::try_from(settings.number(READ_QUEUES)).unwrap_or(0).min(MAX_QUEUES);
+                let queues: Vec<_> = (0..count).filter(|id| !has_offset(id)).collect();
+                if !queues.is_empty() {
+                    all.push(FirstOffsets {
+                        broker: broker.clone(),
+                        topic: pair.0.clone(),
+                        group: pair.1.clone(),
+                        queues,
+                    });
+                }
+            }
+            let copy = |(record, new)| Change { broker: broker.clone(), record, old: None, new, origin: None };
+            changes.extend(copies.into_iter().map(copy));
+        }
+        Ok(all)
+    }
+}
+
+/// Brokers reject a topic with more.
+const MAX_QUEUES: i32 = 1 << 16;

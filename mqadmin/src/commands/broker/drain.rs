@@ -1,0 +1,146 @@
+//! `drain`: retires a replica group without stranding a message.
+
+use std::time::{Duration, Instant};
+
+use admin::diagnosis::units::counted;
+use admin::drain::{DrainStatus, State};
+use admin::text::one_line;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{Command, Context, Failure, Opt, Out, output};
+
+pub(super) const DRAIN: Command =
+    Command::new("drain", "Stops sends to a broker, and reports what it still holds", |context| {
+        Box::pin(drain(context))
+    })
+    .options(&[
+        Opt::value("b", "brokerName", "the name of the broker or replica group").required(),
+        Opt::added("wait", "checks again until it is drained, for at most this time, such as 30m"),
+        Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas"),
+        Opt::added_flag("force", "drains it although a topic has no other writable broker"),
+        Opt::added_flag("status", "only reports"),
+        Opt::added_flag("cancel", "lets it accept messages again"),
+    ])
+    .at_most_one_of(&["status", "cancel", "force"])
+    .at_most_one_of(&["cancel", "wait"])
+    .details("Exit code: 0 if the broker can be stopped for good, 3 if not yet, 1 if the drain is rejected or fails.");
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Messages that move during a count are counted again so often, also without `--wait`.
+const MAX_RECOUNTS: usize = 3;
+/// A message names so many topics.
+const MAX_NAMES: usize = 20;
+
+#[derive(Serialize)]
+struct Report<'a> {
+    drained: bool,
+    #[serde(flatten)]
+    status: &'a DrainStatus,
+}
+
+async fn drain(context: &Context) -> Result<(), Failure> {
+    let (name, wait) = (context.required("b")?, context.duration("wait")?.unwrap_or_default());
+    if context.has("cancel") {
+        context.admin()?.cancel_drain(name).await?;
+        return context
+            .emit(&json!({"broker": name, "draining": false}), |out| outln!(out, "{name} accepts messages."));
+    }
+    if !context.has("status") {
+        start(context, name).await?;
+    }
+    let status = await_end(context, name, wait).await?;
+    if !status.unconsumed_topics.is_empty() {
+        context
+            .warn(format_args!("{name} has messages that no group consumes, in {}", names(&status.unconsumed_topics)));
+    }
+    let printed = context.emit(&Report { drained: status.is_drained(), status: &status }, |out| print(out, &status));
+    if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{name} is not drained yet"))) }
+}
+
+async fn start(context: &Context, name: &str) -> Result<(), Failure> {
+    let admin = context.admin()?;
+    if let Some(impact) = admin.drain_impact(name).await? {
+        if !impact.unwritable_topics.is_empty() {
+            let problem = format!("no other broker accepts messages for {}", names(&impact.unwritable_topics));
+            if !context.has("force") {
+                return Err(Failure::new(format!("{problem}. Create them on another broker, or pass --force.")));
+            }
+            context.warn(problem);
+        }
+        if !impact.ordered_topics.is_empty() {
+            let topics = names(&impact.ordered_topics);
+            context.warn(format_args!(
+                "the keys that {name} has of {topics} move to other queues, and may overtake their unread messages"
+            ));
+        }
+        if !impact.listed_topics.is_empty() {
+            let topics = names(&impact.listed_topics);
+            context.warn(format_args!(
+                "the name servers list the queues of {name} for {topics}: remove them with updateOrderConf"
+            ));
+        }
+    }
+    // It is repeated for a running drain, whose start may not have reached the disk or the replicas.
+    Ok(admin.start_drain(name).await?)
+}
+
+/// Until the end of the wait, a failure is taken for a restart or a failover.
+async fn await_end(context: &Context, name: &str, wait: Duration) -> Result<DrainStatus, Failure> {
+    let ignored: Vec<_> =
+        context.get("ignore-group").into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
+    let (started, mut recounts, mut shown) = (Instant::now(), 0, String::new());
+    loop {
+        let result = context.admin()?.drain_status(name, &ignored).await;
+        let progress = match &result {
+            Ok(status) if status.is_drained() || status.draining_since.is_none() => return Ok(result?),
+            Ok(status) if status.pending.is_empty() && recounts < MAX_RECOUNTS => {
+                recounts += 1;
+                continue;
+            }
+            Err(error) if error.is_denied() => return Ok(result?),
+            _ if started.elapsed() >= wait => return Ok(result?),
+            Ok(status) => format!("{name} still holds {}", totals(status)),
+            Err(error) => error.to_string(),
+        };
+        if progress != shown {
+            output::report(&progress);
+            shown = progress;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Such as `12 unread, 3 scheduled`.
+fn totals(status: &DrainStatus) -> String {
+    let of_state = |entries: &[admin::drain::Pending]| {
+        format!("{} {}", entries.iter().map(|it| it.messages).sum::<u64>(), entries[0].state)
+    };
+    let totals: Vec<_> = status.pending.chunk_by(|left, right| left.state == right.state).map(of_state).collect();
+    if totals.is_empty() { "no message".to_owned() } else { totals.join(", ") }
+}
+
+fn print(out: &mut Out, status: &DrainStatus) {
+    let name = &status.broker.name;
+    if status.is_drained() {
+        return outln!(out, "{name} is drained, and can be stopped.");
+    }
+    let state = if status.draining_since.is_some() { "draining" } else { "not draining" };
+    outln!(out, "{name} is {state}, and holds {}.", counted(status.messages(), "message"));
+    status.lines().for_each(|line| outln!(out, "  {}", one_line(&line)));
+    if status.pending.iter().any(|pending| pending.state == State::DeadLetter) {
+        outln!(out, "Redrive the dead letters, or give them up with --ignore-group.");
+    }
+    if status.is_changing && status.pending.is_empty() {
+        outln!(out, "Messages have moved during the count.");
+    }
+    if !status.unconfirmed_layouts.is_empty() {
+        outln!(out, "Another broker has not stored the new queue layout of {}.", names(&status.unconfirmed_layouts));
+    }
+}
+
+fn names(topics: &[String]) -> String {
+    let (shown, rest) = topics.split_at(topics.len().min(MAX_NAMES));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    format!("the topic{} {}{more}", if topics.len() == 1 { "" } else { "s" }, shown.join(", "))
+}

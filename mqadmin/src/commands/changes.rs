@@ -1,0 +1,118 @@
+//! Shows and carries out plans, and warns of what Java's commands change without being asked.
+
+use std::collections::BTreeMap;
+
+use admin::Broker;
+use admin::metadata::{Hazard, Patch, Plan, Record};
+use admin::text::one_line;
+use serde::Serialize;
+
+use crate::{Context, Failure, Opt, Out};
+
+pub(super) const DRY_RUN: Opt = Opt::added_flag("dry-run", "changes nothing; shows the old and new values");
+pub(super) const FORCE: Opt = Opt::added_flag("force", "makes a change although it hides unread messages");
+
+/// Whether a plan may hide unread messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Guard {
+    Enforced,
+    Forced,
+}
+
+impl Guard {
+    /// For a command with [`FORCE`].
+    pub(super) fn of(context: &Context) -> Guard {
+        if context.has("force") { Guard::Forced } else { Guard::Enforced }
+    }
+}
+
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    plan: &'a Plan,
+    applied: bool,
+}
+
+/// Patches one record on the masters in `-b` or `-c` that have it.
+pub(super) async fn alter(context: &Context, record: Record, patch: Patch, guard: Guard) -> Result<(), Failure> {
+    if patch.is_empty() {
+        return Err(Failure::usage("pass at least one setting to change"));
+    }
+    let admin = context.admin()?;
+    let brokers = admin.brokers(&context.target()?, admin::Replicas::Masters).await?;
+    let plan = admin.plan_patches(brokers, &[(record.clone(), patch)]).await?;
+    if plan.has_no_records() {
+        return Err(admin::Error::NotFound(record.to_string()).into());
+    }
+    carry_out(context, &plan, guard).await
+}
+
+/// Rejects a plan before any broker changes, or else prints it and, without [`DRY_RUN`], makes its changes.
+pub(super) async fn carry_out(context: &Context, plan: &Plan, guard: Guard) -> Result<(), Failure> {
+    let is_dry_run = context.has("dry-run");
+    let rejects =
+        |hazard: &&Hazard| hazard.is_fatal() || hazard.needs_force() && guard == Guard::Enforced && !is_dry_run;
+    let (reasons, warnings): (Vec<_>, Vec<_>) = plan.hazards.iter().partition(rejects);
+    warnings.into_iter().for_each(|hazard| context.warn(hazard));
+    if let Some((first, others)) = reasons.split_first() {
+        others.iter().for_each(|hazard| context.warn(hazard));
+        let remedy =
+            if reasons.iter().any(|it| it.is_fatal()) { "" } else { " Let the groups finish, or pass --force." };
+        return Err(Failure::new(format!("{first}. Nothing has changed.{remedy}")));
+    }
+    let outcomes = if is_dry_run { admin::PerBroker::default() } else { context.admin()?.execute(plan).await };
+    let printed = context.emit(&Report { plan, applied: !is_dry_run && outcomes.is_complete() }, |out| {
+        print_changes(out, plan);
+        match () {
+            () if plan.changes.is_empty() => outln!(out, "Nothing to change."),
+            () if is_dry_run => outln!(out, "Dry run: nothing has changed."),
+            () if outcomes.is_complete() => outln!(out, "Done."),
+            () => {}
+        }
+    });
+    Failure::unless_complete(&outcomes).and(printed)
+}
+
+/// One line for each changed setting, and one for each new record.
+pub(super) fn print_changes(out: &mut Out, plan: &Plan) {
+    for change in &plan.changes {
+        let differences = change.differences();
+        let lines = match change.is_creation() {
+            false => differences.iter().map(ToString::to_string).collect(),
+            true => {
+                let settings: Vec<_> = differences.iter().map(|it| format!("{}={}", it.setting, it.new)).collect();
+                vec![format!("missing -> {}", settings.join(" "))]
+            }
+        };
+        for line in lines {
+            outln!(out, "{}", one_line(&format!("{}: {}: {line}", change.broker_name(), change.record)));
+        }
+    }
+}
+
+/// What a command that replaces a record sends, and the settings that its user has given.
+pub(super) struct Replacement {
+    pub(super) record: Record,
+    pub(super) sent: Patch,
+    pub(super) given: Patch,
+}
+
+/// Warns of the unread messages that replacements hide, and of each setting that they reset. A failure is silent: the
+/// command needs no permission to read.
+pub(super) async fn warn_of_replacement(context: &Context, brokers: &[Broker], replacements: Vec<Replacement>) {
+    let Ok(admin) = context.admin() else { return };
+    let (patches, given): (Vec<_>, BTreeMap<_, _>) =
+        replacements.into_iter().map(|it| ((it.record.clone(), it.sent), (it.record, it.given))).unzip();
+    let reachable = brokers.iter().filter(|broker| broker.reachable_address().is_ok()).cloned().collect();
+    let Ok(plan) = admin.plan_patches(reachable, &patches).await else { return };
+    plan.hazards.iter().filter(|it| matches!(it, Hazard::HidesMessages { .. })).for_each(|hazard| context.warn(hazard));
+    let mut resets = BTreeMap::<_, Vec<_>>::new();
+    for change in &plan.changes {
+        for difference in change.differences().iter().filter(|it| !given[&change.record].has(&it.setting)) {
+            resets.entry((&change.record, difference.to_string())).or_default().push(change.broker_name());
+        }
+    }
+    for ((record, difference), brokers) in resets {
+        context.warn(format_args!("{record} on {}: this also resets {difference}", brokers.join(", ")));
+    }
+}

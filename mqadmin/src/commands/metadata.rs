@@ -1,0 +1,98 @@
+//! `export`, `diff` and `apply`: the metadata of a cluster as a file.
+
+use std::fs::{self, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use admin::diagnosis::units::counted;
+use admin::metadata::{Format, Kind, MetadataFile, Passwords, Plan};
+use serde_json::json;
+
+use super::changes::{DRY_RUN, FORCE, Guard, carry_out, print_changes};
+use super::export::write_file;
+use super::settings::CLUSTER;
+use crate::{Command, Context, Failure, Opt};
+
+pub(super) const COMMANDS: &[Command] = &[EXPORT, DIFF, APPLY];
+
+const FILE: Opt = Opt::value("f", "file", "the metadata file, in YAML or JSON").required();
+const MAX_FILE_BYTES: u64 = 256 << 20;
+const OWNER_ONLY: u32 = 0o600;
+
+const EXPORT: Command =
+    Command::new("export", "Writes topics, groups, modes, bans, users and ACLs to a file", |context| {
+        Box::pin(export(context))
+    })
+    .options(&[
+        CLUSTER.required(),
+        FILE,
+        Opt::added_flag("with-passwords", "includes passwords; only the owner can read the file"),
+    ])
+    .details("The file is YAML, or JSON if its name ends with .json. An unchanged cluster gives the same bytes.");
+
+async fn export(context: &Context) -> Result<(), Failure> {
+    let (cluster, path) = (context.required("c")?, Path::new(context.required("f")?));
+    let passwords = if context.has("with-passwords") { Passwords::Include } else { Passwords::Omit };
+    let file = context.admin()?.export(cluster, passwords).await?;
+    let text =
+        file.to_text(if path.extension().is_some_and(|it| it == "json") { Format::Json } else { Format::Yaml })?;
+    match passwords {
+        Passwords::Omit => write_file(path, text.as_bytes())?,
+        _ => write_secret(path, text.as_bytes()).map_err(|error| Failure::file(path, error))?,
+    }
+    let [topics, groups, users] = [Kind::Topic, Kind::Group, Kind::User].map(|kind| file.count(kind) as u64);
+    context.emit(&json!({"file": path, "topics": topics, "groups": groups, "users": users}), |out| {
+        let [topics, groups, users] =
+            [(topics, "topic"), (groups, "group"), (users, "user")].map(|it| counted(it.0, it.1));
+        outln!(out, "Exported {topics}, {groups} and {users} to {}.", path.display());
+    })
+}
+
+/// No other user can open the new content at any time. A pipe or a device is written to, not replaced.
+fn write_secret(path: &Path, content: &[u8]) -> io::Result<()> {
+    if fs::metadata(path).is_ok_and(|existing| !existing.is_file()) {
+        return fs::write(path, content);
+    }
+    let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let directory = target.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    fs::create_dir_all(directory)?;
+    let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(OWNER_ONLY)).tempfile_in(directory)?;
+    io::Write::write_all(&mut file, content)?;
+    file.as_file().sync_all()?;
+    file.persist(&target).map(drop).map_err(|error| error.error)
+}
+
+const DIFF: Command = Command::new("diff", "Shows what apply would change", |context| Box::pin(diff(context)))
+    .options(&[CLUSTER.required(), FILE])
+    .details("Exit code: 0 if the masters match the file, 3 if they differ.");
+
+async fn diff(context: &Context) -> Result<(), Failure> {
+    let plan = plan(context).await?;
+    plan.hazards.iter().for_each(|hazard| context.warn(hazard));
+    let printed = context.emit(&plan, |out| print_changes(out, &plan));
+    match plan.changes.len() {
+        0 => printed,
+        count => Err(Failure::Unhealthy(format!("apply would change {}", counted(count as u64, "record")))),
+    }
+}
+
+const APPLY: Command =
+    Command::new("apply", "Makes every master match a metadata file", |context| Box::pin(apply(context)))
+        .options(&[CLUSTER.required(), FILE, DRY_RUN, FORCE])
+        .details("It deletes no record, and keeps the settings that the file omits. It can be repeated.");
+
+async fn apply(context: &Context) -> Result<(), Failure> {
+    carry_out(context, &plan(context).await?, Guard::of(context)).await
+}
+
+async fn plan(context: &Context) -> Result<Plan, Failure> {
+    let (path, mut content) = (context.required("f")?, Vec::new());
+    let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content));
+    if read.map_err(|error| Failure::file(path, error))? as u64 > MAX_FILE_BYTES {
+        return Err(Failure::file(path, "the file is larger than 256 MiB"));
+    }
+    let file = MetadataFile::parse(path, &content)
+        .map_err(|error| Failure::new(format!("{path}:{}: {}", error.line, error.cause)))?;
+    Ok(context.admin()?.plan_file(context.required("c")?, &file).await?)
+}

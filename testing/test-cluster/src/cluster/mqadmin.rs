@@ -1,0 +1,72 @@
+//! Runs `mqadmin` against a cluster.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use super::Cluster;
+
+/// The tool, with a cluster's name server, in the cluster's directory.
+#[derive(Clone)]
+pub struct Mqadmin {
+    name_server: String,
+    directory: PathBuf,
+    user: Option<(&'static str, &'static str)>,
+}
+
+/// What a command has printed.
+#[derive(Debug)]
+pub struct Output {
+    /// The exit code.
+    pub code: i32,
+    /// The standard output.
+    pub stdout: String,
+    /// The standard error.
+    pub stderr: String,
+}
+
+impl Cluster {
+    /// Returns `mqadmin`, which signs as the cluster's clients do.
+    pub fn mqadmin(&self) -> Mqadmin {
+        Mqadmin {
+            name_server: self.name_server.addr().to_string(),
+            directory: self.dir.path().to_owned(),
+            user: self.admin,
+        }
+    }
+}
+
+impl Mqadmin {
+    /// Signs as another user.
+    pub fn as_user(&self, user: (&'static str, &'static str)) -> Mqadmin {
+        Mqadmin { user: Some(user), ..self.clone() }
+    }
+
+    /// Returns the path of a file that commands name without a directory.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.directory.join(name)
+    }
+
+    /// Runs a command, whose arguments are separated by spaces.
+    pub async fn run(&self, line: &str) -> Output {
+        let mut command = Command::new(test_support::binary("mqadmin"));
+        command.args(line.split_whitespace()).args(["--request-timeout", "30s"]).current_dir(&self.directory);
+        command.env_clear().env("NAMESRV_ADDR", &self.name_server);
+        command
+            .envs(self.user.iter().flat_map(|user| [("ROCKETMQ_ACCESS_KEY", user.0), ("ROCKETMQ_SECRET_KEY", user.1)]));
+        let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        Output { code: output.status.code().unwrap(), stdout, stderr }
+    }
+
+    /// Runs a command that must exit with `code`.
+    pub async fn exits(&self, code: i32, line: &str) -> Output {
+        let output = self.run(line).await;
+        assert_eq!(output.code, code, "mqadmin {line}\n{}{}", output.stdout, output.stderr);
+        output
+    }
+
+    /// Runs a command that must succeed.
+    pub async fn ok(&self, line: &str) -> Output {
+        self.exits(0, line).await
+    }
+}
