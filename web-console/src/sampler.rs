@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use admin::diagnosis::{Finding, Thresholds, diagnose};
+use admin::audit::Audit;
+use admin::diagnosis::{Finding, Thresholds, diagnose_audited};
 use admin::history::{History, Series};
 use admin::snapshot::{Scope, Snapshot};
 use parking_lot::Mutex;
@@ -22,6 +23,8 @@ use crate::ui::chart::Point;
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// A larger cluster is sampled less often, so that the share of CPU time stays the same.
 const INTERVAL_PER_TOPIC_OR_QUEUE: Duration = Duration::from_micros(500);
+/// An audit reads all metadata, so in a larger cluster it serves for so many intervals.
+const INTERVALS_PER_AUDIT: u32 = 6;
 /// In a small cluster, where that takes no noticeable time, a click takes a new sample if the last one is older.
 const MAX_AGE_FOR_CLICK: Duration = Duration::from_secs(1);
 /// How long a page waits for a new sample before it shows the previous one.
@@ -37,6 +40,7 @@ const MAX_HISTORY_BYTES: usize = 4 << 20;
 /// The state of the cluster at one time.
 pub(crate) struct Sample {
     pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) audit: Arc<Audit>,
     /// The most severe first.
     pub(crate) findings: Vec<Finding>,
     /// Whether the history may be too short for rates.
@@ -113,18 +117,29 @@ impl Samplers {
 impl Sampler {
     async fn run(self: Arc<Self>) {
         let (history, began) = (Arc::new(Mutex::new(History::new(MAX_HISTORY_BYTES))), Instant::now());
+        let mut last_audit: Option<(Instant, Arc<Audit>)> = None;
         while self.viewed.lock().elapsed() < IDLE_TIMEOUT
             && let Some(admin) = self.account.upgrade().map(|account| account.admin.clone())
         {
             let (started, previous) = (Instant::now(), history.lock().latest());
             let snapshot = admin.snapshot(&Scope::Cluster, previous.as_deref()).await;
-            drop((admin, previous));
+            drop(previous);
             let snapshot = history.lock().record(snapshot);
-            let (findings, interval) = (diagnose(&snapshot, &Thresholds::default()), interval(&snapshot));
+            let (interval, changed) = (interval(&snapshot), *self.changed.lock());
+            let is_current =
+                |at: Instant| interval > MIN_INTERVAL && at >= changed && at.elapsed() < interval * INTERVALS_PER_AUDIT;
+            let (audited, audit) = match last_audit.take().filter(|(at, _)| is_current(*at)) {
+                Some(last) => last,
+                None => (started, Arc::new(admin.audit(&snapshot, &Scope::Cluster).await)),
+            };
+            last_audit = Some((audited, audit.clone()));
+            drop(admin);
+            let findings = diagnose_audited(&snapshot, &audit, &Thresholds::default());
             // Credentials that are no longer valid must not fill the brokers' audit logs, so then only pages ask.
             let is_denied = !snapshot.complete && snapshot.gaps.iter().any(|gap| gap.denied);
             let is_measuring = started < began + MIN_INTERVAL;
-            let sample = Sample { snapshot, findings, is_measuring, history: history.clone(), started, interval };
+            let sample =
+                Sample { snapshot, audit, findings, is_measuring, history: history.clone(), started, interval };
             self.latest.send_replace(Some(Arc::new(sample)));
             let _ = timeout(if is_denied { IDLE_TIMEOUT } else { interval }, self.wake.notified()).await;
         }

@@ -1,6 +1,8 @@
 //! The list of brokers and name servers.
 
 mod details;
+mod differences;
+mod drain;
 
 use std::collections::HashMap;
 
@@ -20,6 +22,7 @@ use crate::ui::{self, Column, Icon, Page, Table, Tone, Url, format};
 pub(crate) const ROUTES: &[Route] = &[
     Route::page("/brokers", |request| Box::pin(brokers(request))),
     Route::page("/broker", |request| Box::pin(details::broker(request))),
+    Route::page("/brokers/differences", |request| Box::pin(differences::page(request))),
 ];
 
 async fn brokers(request: &Request) -> Result<Response, Failure> {
@@ -48,7 +51,7 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
     };
     let table = Table::new(&snapshot.brokers)
         .column(Column::text("Broker", name).sort_by_text(|broker| &broker.name))
-        .column(Column::text("Role", |broker: &Row| role(broker)))
+        .column(Column::text("Role", |broker: &Row| html! { (role(broker)) (drain::badge(&sample, broker)) }))
         .column(Column::number("Epoch", |broker: &Row| epochs[&broker.address].clone()).optional())
         .column(Column::number("In-sync replicas", |broker: &Row| in_sync(snapshot, broker)))
         .column(Column::number("Replication lag", |broker: &Row| replication_lag(snapshot, broker)))
@@ -79,6 +82,7 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
         }
         @if !of_brokers.is_empty() { (ui::card("Problems", findings::links(&of_brokers))) }
         (table)
+        (differences::summary(&sample))
         (ui::card("Name servers", name_servers))
     };
     Ok(Page::new("Brokers", body).live().into())

@@ -1,7 +1,7 @@
 //! One broker: its problems, store, replication and configuration.
 
 use admin::configuration::Server;
-use admin::diagnosis::Subject;
+use admin::diagnosis::{Cause, Subject};
 use admin::history::Series;
 use admin::snapshot::BrokerState;
 use maud::{Markup, html};
@@ -9,7 +9,7 @@ use remoting::body::diagnostics::KeyReport;
 use remoting::body::epochs::EpochRange;
 use remoting::body::ha::HaConnectionInfo;
 
-use super::{disk_tile, epoch, epochs, in_sync, replication_lag, role};
+use super::{disk_tile, drain, epoch, epochs, in_sync, replication_lag, role};
 use crate::pages::findings;
 use crate::request::Request;
 use crate::response::{Failure, Response};
@@ -40,10 +40,12 @@ pub(super) async fn broker(request: &Request) -> Result<Response, Failure> {
     let disk = chart::Series { label: "Used", tone: Tone::Info, points: disk.collect() };
     let body = html! {
         @for finding in &sample.findings {
-            @if matches!(&finding.subject, Subject::Broker { address: other, .. } if other == address) {
+            @if matches!(&finding.subject, Subject::Broker { address: other, .. } if other == address)
+                && finding.cause != Cause::Draining {
                 (findings::explain(request, finding))
             }
         }
+        (drain::progress(request, &sample, broker))
         div.stats {
             (ui::stat("Messages in", rate(runtime.and_then(|runtime| runtime.in_rate)), "stored"))
             (ui::stat("Messages out", rate(runtime.and_then(|runtime| runtime.out_rate)), "delivered"))
@@ -63,7 +65,7 @@ pub(super) async fn broker(request: &Request) -> Result<Response, Failure> {
     let subtitle =
         [Some(address), Some(&broker.cluster), version].into_iter().flatten().collect::<Vec<_>>().join(" · ");
     let page = Page::new(&broker.name, body).parent("Brokers", Url::new("/brokers"));
-    Ok(page.badges(role(broker)).subtitle(subtitle).live().into())
+    Ok(page.badges(html! { (role(broker)) (drain::badge(&sample, broker)) }).subtitle(subtitle).live().into())
 }
 
 /// The keys that are not at their defaults, or all keys of a Java broker, which does not tell.

@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
+use admin::metadata::{Change, Difference, Hazard, Kind, Patch, Plan, Record};
 use admin::topics::TopicConfig;
 use admin::{Broker, CommandLine, Error, PerBroker, Replicas, Target};
 use maud::{Markup, html};
-use remoting::body::topic::{FLAG_UNIT, FLAG_UNIT_SUB, PERM_READ, PERM_WRITE};
+use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::{READ_WRITE, detail, permission};
 use crate::action::{Done, Preview};
 use crate::pages::cluster::{Cluster, missing_brokers};
 use crate::request::Request;
 use crate::response::{Failure, Response};
-use crate::ui::{self, Column, Page, Table, Tone, Url, form, format};
+use crate::ui::{self, Column, Page, Table, Tone, Url, form};
 
 pub(super) async fn create_form(request: &Request) -> Result<Response, Failure> {
     let cluster = Cluster::chosen(request).await?;
@@ -75,7 +76,7 @@ pub(super) async fn create(request: &Request) -> Result<Done, Failure> {
         }
     };
     let _ = tokio::time::timeout(ROUTE_TIMEOUT, registered).await;
-    Ok(done.command(update_command(request.mqadmin("updateTopic").option("-c", cluster), config)))
+    Ok(done.command(create_command(request.mqadmin("updateTopic").option("-c", cluster), config)))
 }
 
 /// The settings on each broker, and the form that edits them.
@@ -127,57 +128,47 @@ pub(super) async fn tab(request: &Request, topic: &str) -> Result<Markup, Failur
 
 pub(super) async fn preview_edit(request: &Request) -> Result<Preview, Failure> {
     let topic = request.required("name")?;
-    let edits = Edit::plan(request).await?;
-    let (stats, missing) = (request.admin().topic_stats(topic).await?, missing_brokers(request).await);
-    let is_hidden = |broker: &str, id: i32| {
-        let mut edits = edits.iter().filter(|edit| edit.broker.name == broker);
-        edits.any(|edit| (edit.new.read_queue_nums..edit.old.read_queue_nums).contains(&id))
-    };
-    let hidden = stats.value.queues.iter().filter(|queue| is_hidden(&queue.queue.broker, queue.queue.queue_id));
-    let hidden: u64 = hidden.map(detail::retained).sum();
-    type Row<'a> = (&'a str, [String; 3]);
+    let (plan, missing) = (plan(request).await?, missing_brokers(request).await);
+    type Row<'a> = (&'a str, Difference);
     let rows =
-        edits.iter().flat_map(|edit| edit.differences().map(|difference| (edit.broker.name.as_str(), difference)));
+        plan.changes.iter().flat_map(|change| change.differences().into_iter().map(|it| (change.broker_name(), it)));
     let table = Table::new(rows)
         .column(Column::text("Broker", |(broker, _): &Row<'_>| (*broker).to_owned()))
-        .column(Column::text("Setting", |(_, [name, ..]): &Row<'_>| name.clone()))
-        .column(Column::text("Now", |(_, [_, old, _]): &Row<'_>| html! { span.mono { (old) } }))
-        .column(Column::text("After", |(_, [.., new]): &Row<'_>| html! { strong.mono { (new) } }))
+        .column(Column::text("Setting", |(_, difference): &Row<'_>| difference.setting.clone()))
+        .column(Column::text("Now", |(_, difference): &Row<'_>| html! { span.mono { (difference.old) } }))
+        .column(Column::text("After", |(_, difference): &Row<'_>| html! { strong.mono { (difference.new) } }))
         .empty(html! { div.empty { "The settings stay as they are." } });
+    let sets_retention = plan.changes.iter().any(|change| change.attribute_changes().contains_key("+retention.hours"));
     let effect = html! {
         (missing)
-        @if hidden > 0 {
-            (ui::notice(
-                Tone::Warning,
-                html! { "Consumers lose access to " (format::plural(hidden, "message")) " in the removed queues." },
-            ))
+        @for hazard in &plan.hazards {
+            (ui::notice(if hazard.needs_force() { Tone::Critical } else { Tone::Warning }, sentence(hazard)))
         }
-        @if edits.iter().any(|edit| edit.new.write_queue_nums > edit.new.read_queue_nums) {
-            (ui::notice(Tone::Warning, "Producers will write to queues that no consumer reads."))
-        }
-        @if edits.iter().any(|edit| edit.new.attributes.contains_key("+retention.hours")) {
-            (ui::notice(Tone::Warning, "Messages older than the retention time expire at once."))
-        }
+        @if sets_retention { (ui::notice(Tone::Warning, "Messages older than the retention time expire at once.")) }
         (table.render(request))
     };
-    Ok(Preview::new(
+    let is_forced = plan.hazards.iter().any(Hazard::needs_force);
+    let button = if is_forced { "Apply anyway" } else { "Apply" };
+    let preview = Preview::new(
         format!("Edit topic {topic}"),
         effect,
-        Edit::commands(request, &edits),
-        "Apply",
+        alter_commands(request, &plan),
+        button,
         settings_url(topic),
-    ))
+    );
+    Ok(preview.field(FORCE_FIELD, is_forced))
 }
 
 pub(super) async fn edit(request: &Request) -> Result<Done, Failure> {
-    let edits = Edit::plan(request).await?;
-    let mut outcomes = PerBroker::default();
-    for edit in &edits {
-        outcomes.0.push((edit.broker.clone(), request.admin().update_topic(&edit.broker.address, &edit.new).await));
+    let plan = plan(request).await?;
+    // Messages may have arrived since a preview that had nothing to warn of.
+    if let Some(hazard) = plan.hazards.iter().find(|it| it.needs_force() && request.get(FORCE_FIELD) == Some("false")) {
+        return Err(Failure::invalid(format!("{} Nothing has changed.", sentence(hazard))));
     }
+    let outcomes = request.admin().execute(&plan).await;
     let done =
         Done::new(html! { "Saved the settings." }, settings_url(request.required("name")?)).on_brokers(&outcomes)?;
-    Ok(done.command(Edit::commands(request, &edits)))
+    Ok(done.command(alter_commands(request, &plan)))
 }
 
 pub(super) async fn preview_delete(request: &Request) -> Result<Preview, Failure> {
@@ -220,54 +211,45 @@ pub(super) async fn delete(request: &Request) -> Result<Done, Failure> {
     Ok(done.command(delete_commands(request, topic, &clusters)))
 }
 
-/// The change of a topic on one broker.
-struct Edit {
-    broker: Broker,
-    old: TopicConfig,
-    /// Its attributes are changes, as [`admin::Admin::update_topic`] takes them.
-    new: TopicConfig,
+/// Fails unless all chosen brokers report their settings, and would accept the new ones.
+async fn plan(request: &Request) -> Result<Plan, Failure> {
+    let (topic, perm) = (request.required("name")?, request.parse::<i32>("perm")?.unwrap_or(READ_WRITE) & READ_WRITE);
+    let patch = Patch::default()
+        .set("readQueueNums", Some(queue_count(request, "read")?))
+        .set("writeQueueNums", Some(queue_count(request, "write")?))
+        .set_bits("perm", READ_WRITE, Some(perm))
+        .replace_attributes(&parse_attributes(request.text("attributes"))?);
+    let mut masters = request.admin().brokers(&Target::Topic(topic.to_owned()), Replicas::Masters).await?;
+    masters.retain(|broker| request.get("broker").is_none_or(|chosen| chosen == broker.name));
+    let plan = request.admin().plan_patches(masters, &[(Record::new(Kind::Topic, topic), patch)]).await?;
+    match plan.hazards.iter().find(|hazard| hazard.is_fatal()) {
+        Some(hazard) => Err(Failure::invalid(sentence(hazard))),
+        None if plan.has_no_records() => Err(Failure::not_found("That broker does not have the topic.")),
+        None => Ok(plan),
+    }
 }
 
-impl Edit {
-    /// Fails unless all chosen brokers report their settings, because an update replaces them as a whole.
-    async fn plan(request: &Request) -> Result<Vec<Edit>, Failure> {
-        let (read_queue_nums, write_queue_nums) = (queue_count(request, "read")?, queue_count(request, "write")?);
-        let perm = request.parse::<i32>("perm")?.unwrap_or(READ_WRITE) & READ_WRITE;
-        let attributes = parse_attributes(request.text("attributes"))?;
-        let mut edits = Vec::new();
-        for (broker, old) in read_configs(request, request.required("name")?).await? {
-            if request.get("broker").is_none_or(|chosen| chosen == broker.name) {
-                let old = old?;
-                let (perm, attributes) =
-                    (old.perm & !READ_WRITE | perm, attribute_changes(&old.attributes, &attributes));
-                let new = TopicConfig { read_queue_nums, write_queue_nums, perm, attributes, ..old.clone() };
-                edits.push(Edit { broker, old, new });
-            }
+fn sentence(hazard: &Hazard) -> String {
+    let mut text = format!("{}.", hazard.to_string().trim_end_matches('.'));
+    text.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
+    text
+}
+
+fn alter_commands(request: &Request, plan: &Plan) -> String {
+    let command = |change: &Change| {
+        let mut command =
+            request.mqadmin("alterTopic").option("-b", &change.broker.address).option("-t", &change.record.name);
+        for difference in change.differences() {
+            let option = [("readQueueNums", "-r"), ("writeQueueNums", "-w"), ("perm", "-p")]
+                .into_iter()
+                .find(|it| it.0 == difference.setting);
+            command = option.into_iter().fold(command, |command, (_, option)| command.option(option, &difference.new));
         }
-        if edits.is_empty() { Err(Failure::not_found("That broker does not have the topic.")) } else { Ok(edits) }
-    }
-
-    /// The name, the old value and the new value of each setting that changes.
-    fn differences(&self) -> impl Iterator<Item = [String; 3]> {
-        let Edit { old, new, .. } = self;
-        let settings = [
-            ["Read queues".to_owned(), old.read_queue_nums.to_string(), new.read_queue_nums.to_string()],
-            ["Write queues".to_owned(), old.write_queue_nums.to_string(), new.write_queue_nums.to_string()],
-            ["Permission", permission(old.perm), permission(new.perm)].map(str::to_owned),
-        ];
-        let attributes = new.attributes.iter().map(|(change, value)| {
-            let name = &change[1..];
-            let value = if value.is_empty() { "not set" } else { value };
-            [name, old.attributes.get(name).map_or("not set", String::as_str), value].map(str::to_owned)
-        });
-        settings.into_iter().filter(|[_, old, new]| old != new).chain(attributes)
-    }
-
-    fn commands(request: &Request, edits: &[Edit]) -> String {
-        let command =
-            |edit: &Edit| update_command(request.mqadmin("updateTopic").option("-b", &edit.broker.address), &edit.new);
-        edits.iter().map(|edit| command(edit).to_string()).collect::<Vec<_>>().join("\n")
-    }
+        let attributes = attribute_list(&change.attribute_changes(), ",");
+        let command = command.optional("-a", Some(attributes).filter(|list| !list.is_empty()));
+        if plan.hazards.iter().any(Hazard::needs_force) { command.flag("--force") } else { command }.to_string()
+    };
+    plan.changes.iter().map(command).collect::<Vec<_>>().join("\n")
 }
 
 async fn read_configs(request: &Request, topic: &str) -> Result<PerBroker<TopicConfig>, Error> {
@@ -281,16 +263,12 @@ async fn clusters(request: &Request, topic: &str) -> Result<BTreeSet<String>, Er
     Ok(brokers.into_iter().map(|broker| broker.cluster).collect())
 }
 
-fn update_command(command: CommandLine, config: &TopicConfig) -> CommandLine {
-    let has_flag = |flag: i32| (config.topic_sys_flag & flag != 0).then_some(true);
+fn create_command(command: CommandLine, config: &TopicConfig) -> CommandLine {
     command
         .option("-t", &config.topic_name)
         .option("-r", config.read_queue_nums)
         .option("-w", config.write_queue_nums)
         .option("-p", config.perm)
-        .optional("-o", config.order.then_some(true))
-        .optional("-u", has_flag(FLAG_UNIT))
-        .optional("-s", has_flag(FLAG_UNIT_SUB))
         .optional("-a", Some(attribute_list(&config.attributes, ",")).filter(|list| !list.is_empty()))
 }
 
@@ -319,12 +297,6 @@ fn parse_attributes(text: &str) -> Result<BTreeMap<String, String>, Failure> {
     }
 }
 
-fn attribute_changes(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let set = new.iter().filter(|(name, value)| old.get(*name) != Some(value));
-    let removed = old.keys().filter(|name| !new.contains_key(*name)).map(|name| (format!("-{name}"), String::new()));
-    set.map(|(name, value)| (format!("+{name}"), value.clone())).chain(removed).collect()
-}
-
 fn queue_input(name: &str, value: i32) -> Markup {
     html! { input type="number" name=(name) value=(value) min="1" max=(u16::MAX) required; }
 }
@@ -346,6 +318,8 @@ const MESSAGE_TYPES: [(&str, &str); 5] = [
     ("DELAY", "Scheduled"),
     ("TRANSACTION", "Transactional"),
 ];
+/// Whether the preview has shown that the edit hides unread messages.
+const FORCE_FIELD: &str = "force";
 const ROUTE_TIMEOUT: Duration = Duration::from_secs(5);
 const ROUTE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -354,10 +328,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_edit_sends_only_the_attributes_that_change() {
-        let old = parse_attributes("queue.type=SimpleCQ\nretention.hours=12\nmessage.type=NORMAL").unwrap();
-        let new = parse_attributes(" queue.type = SimpleCQ\r\n\r\nmessage.type=FIFO").unwrap();
-        assert_eq!(attribute_list(&attribute_changes(&old, &new), ","), "+message.type=FIFO,-retention.hours");
+    fn attributes_are_one_per_line() {
+        let attributes = parse_attributes(" queue.type = SimpleCQ\r\n\r\nmessage.type=FIFO").unwrap();
+        assert_eq!(attribute_list(&attributes, ","), "message.type=FIFO,queue.type=SimpleCQ");
         for invalid in ["retention.hours", "retention.hours=", "=1", "a=1,-b", "a=1=2"] {
             assert!(parse_attributes(invalid).is_err(), "{invalid}");
         }

@@ -1,6 +1,7 @@
 //! The web console in headless Chromium. With `COMPAT_SCREENSHOTS=DIR` every visited page is saved there.
 
 mod access;
+mod brokers;
 mod cluster;
 mod dead_letters;
 mod diagnoses;
@@ -38,6 +39,7 @@ fn an_operator_uses_every_page() {
     dead_letters::stop_a_slow_replay(&window, &cluster);
     access::clients_and_quotas(&window, &cluster);
     access::users_and_rules(&window, &cluster);
+    brokers::differences_and_drain(&window, &cluster);
     window.wide(|| keyboard_only(&window));
     dark_mode(&window);
     topics::delete_and_recreate(&window, &cluster);
