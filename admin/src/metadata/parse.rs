@@ -33,7 +33,7 @@ pub(super) fn entries(content: &[u8]) -> Result<BTreeMap<Record, Entry>, LineErr
     }
     // The syntax first, so that every later error is about one setting.
     let document: Option<IgnoredAny> = serde_saphyr::from_str_with_options(&decoded.text, options())
-        .map_err(|error| tab_after(syntax_error(error), &decoded.text))?;
+        .map_err(|error| with_hidden_cause(syntax_error(error), &decoded.text))?;
     document.ok_or_else(|| LineError::new(1, "the file is empty"))?;
     let (mut entries, mistake) = (BTreeMap::new(), Cell::new(None));
     let root = Node { place: Place::Root(&mut entries), line: 1, mistake: &mistake };
@@ -59,11 +59,17 @@ fn syntax_error(error: serde_saphyr::Error) -> LineError {
     LineError::new(line, format!("invalid YAML: {}", text.split(" at line ").next().unwrap_or_default()))
 }
 
-/// The parser blames a tab on the line before it.
-fn tab_after(error: LineError, text: &str) -> LineError {
-    let has_tab = |(_, line): &(usize, &str)| line.trim_start_matches(' ').starts_with('\t');
-    let tab = (1..).zip(text.lines()).skip(error.line - 1).take(2).find(has_tab);
-    tab.map_or(error, |(line, _)| LineError::new(line, "invalid YAML: indent with spaces, not with tabs"))
+/// The parser does not name the characters that an editor hides, and blames a tab on the line before it.
+fn with_hidden_cause(error: LineError, content: &str) -> LineError {
+    let cause = |(number, line): (usize, &str)| match line {
+        _ if line.trim_start_matches(' ').starts_with('\t') => Some((number, "indent with spaces, not with tabs")),
+        _ if line.contains(|char: char| !char.is_ascii() && text::is_invisible(char)) => {
+            Some((number, "the line has a non-breaking space or another invisible character"))
+        }
+        _ => None,
+    };
+    let hidden = (1..).zip(content.lines()).skip(error.line - 1).take(2).find_map(cause);
+    hidden.map_or(error, |(line, cause)| LineError::new(line, format!("invalid YAML: {cause}")))
 }
 
 type Entries = BTreeMap<Record, Entry>;
@@ -134,7 +140,7 @@ impl Key<'_> {
         let value = match of_type {
             Type::Bool => self.value(map, "true or false", Some::<bool>)?,
             Type::Integer(range) => {
-                let expected = format!("a whole number from {} to {}", range.start(), range.end());
+                let expected = format!("a whole number from {} to {}, without quotes", range.start(), range.end());
                 self.value(map, expected, |number: i64| range.contains(&number).then_some(number))?
             }
             Type::Word(words) => self.value(map, words.join(" or "), |text: String| word(words, &text))?,

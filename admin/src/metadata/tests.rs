@@ -69,6 +69,7 @@ fn a_mistake_has_its_line_and_no_password() {
         ("readQueueNums: 8", "readQueueNums: -1", 15, "from 0"),
         ("readQueueNums: 8", "readQueueNums:", 15, "from 0"),
         ("    attributes:", "\tattributes:", 16, "invalid YAML"),
+        ("readQueueNums: 8", "readQueueNums:\u{a0}8", 15, "non-breaking space"),
         ("hours: 12", "hours: 12h", 17, "retention.hours"),
         ("a: {}", "a:", 19, "{}"),
         (FILE, "# nothing\n", 1, "empty"),
