@@ -7,7 +7,7 @@ pub use test_support::{binary, target, workspace};
 use super::revisions::{self, Profile};
 
 /// The commit of the last release, 0.3.0.
-const LAST_RELEASE: &str = "dd5ded4";
+pub const LAST_RELEASE: &str = "dd5ded4";
 
 /// Returns the path of `mqbroker` or `mqcontroller` of an earlier release: from `FERROMQ_RELEASE_BIN_DIR`, or else of the
 /// last one, which is built once.

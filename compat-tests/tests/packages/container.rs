@@ -229,10 +229,16 @@ impl Container {
 
     /// Like `docker exec`.
     pub fn exec(&self, command: &[impl AsRef<str>]) -> Finished {
+        self.command(command).output().expect("nsenter").into()
+    }
+
+    /// Returns a command that runs in the container.
+    pub fn command(&self, command: &[impl AsRef<str>]) -> Command {
         let mut exec = self.spec.nsenter();
         exec.arg(format!("--target={}", self.init().as_raw_nonzero()));
         exec.args(["--mount", "--pid", "--uts", "--root", "--wd", "--"]).args(owned(command));
-        exec.stdin(Stdio::null()).output().expect("nsenter").into()
+        exec.stdin(Stdio::null());
+        exec
     }
 
     /// Executes a shell command that must succeed, and returns its standard output.
@@ -268,6 +274,11 @@ impl Container {
         assert_eq!(self.wait(), 137);
     }
 
+    /// Returns the exit code if the container has ended.
+    pub fn exit_code(&mut self) -> Option<i32> {
+        self.process.ended().map(|status| status.code().expect("the exit code of bubblewrap"))
+    }
+
     /// Waits for the end, and returns the exit code.
     #[track_caller]
     pub fn wait(&mut self) -> i32 {
@@ -279,7 +290,8 @@ impl Container {
         let read = |path: String| fs::read_to_string(path).unwrap_or_default();
         let (bwrap, mut init) = (self.process.pid(), None);
         until("the container's first process", || {
-            assert!(!read(format!("/proc/{bwrap}/cmdline")).is_empty(), "the container has ended");
+            let state = read(format!("/proc/{bwrap}/stat"));
+            assert!(!state.is_empty() && !state.contains(") Z "), "the container has ended");
             init = read(format!("/proc/{bwrap}/task/{bwrap}/children")).trim().parse().ok();
             init.is_some_and(|init: i32| read(format!("/proc/{init}/comm")) != "bwrap\n")
         });

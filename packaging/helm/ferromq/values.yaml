@@ -31,6 +31,7 @@ broker:
   groupService: true
   # Further keys of broker.conf, such as `flushDiskType: SYNC_FLUSH`.
   config: {}
+  # An upgrade alone cannot change these: see "Growing a volume" in the manual.
   persistence:
     size: 20Gi
     # The cluster's default if empty.
@@ -41,7 +42,7 @@ broker:
     limits: {memory: 2Gi}
   # A master hands over, forwards requests for 35 s, and flushes its store.
   terminationGracePeriodSeconds: 120
-  # These are as in a pod's specification. nameServer and controller take them, too.
+  # These are as in a pod's specification. nameServer, controller and metadata take them, too.
   env: []
   extraVolumes: []
   extraVolumeMounts: []
@@ -75,6 +76,26 @@ controller:
   resources:
     requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 512Mi}
+
+# A file for `mqadmin apply`, with topics, groups, users and so on. A Job applies it after each installation and upgrade.
+# Set at most one of the first three.
+metadata:
+  # The file's text, as from `--set-file metadata.inline=FILE`. The chart puts it into a Secret.
+  inline: ""
+  existingConfigMap: ""
+  existingSecret: ""
+  # The file's key in the ConfigMap or Secret.
+  key: metadata.yaml
+  # For the whole Job, which first waits for all brokers.
+  timeoutSeconds: 1800
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+    limits: {memory: 512Mi}
+
+upgrade:
+  # For repairs: the sets whose update may stop a pod while another is not ready. A set is one of broker.names, namesrv
+  # or controller. A change of the list restarts the pods of that set, if it has three or more.
+  allowUnready: []
 
 # Keeps the brokers of a replica group apart, and the controllers. Name servers only prefer it.
 antiAffinity:

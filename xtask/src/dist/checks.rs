@@ -21,6 +21,7 @@ const TOOLS: Tools = Tools {
             "bwrap",
             "ip",
             "lintian",
+            "openssl",
             "skopeo",
             "systemd-analyze",
             "systemd-nspawn",
@@ -33,6 +34,7 @@ const TOOLS: Tools = Tools {
         "bubblewrap",
         "iproute2",
         "lintian",
+        "openssl",
         "skopeo",
         "systemd",
         "systemd-container",
@@ -49,8 +51,9 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let options = Options::parse(arguments)?;
     TOOLS.provide()?;
     java::TOOLS.provide()?;
-    conda::HELM.provide()?;
-    conda::COMPOSE.provide()?;
+    for program in [conda::HELM, conda::ETCD, conda::KUBE_APISERVER, conda::KUBECTL, conda::COMPOSE] {
+        program.provide()?;
+    }
     let mut path = conda::path();
     path.push(":");
     path.push(provide_validator()?);

@@ -1,174 +1,154 @@
-//! A stand-in for Kubernetes, with what the chart needs: StatefulSets, Services and DNS.
+//! A Kubernetes cluster with the release `mq`: a real control plane and Helm, and stand-ins for the node.
 //!
-//! Each pod has a network namespace and a new address. DNS returns its predecessor's for [`STALE_DNS_TIME`].
+//! The stand-ins act only while the test waits in a method of [`Cluster`]. Probes and forwarding always run.
 
-use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
-use serde_json::Value;
+use compat_tests::harness::Scratch;
+use compat_tests::harness::mqadmin::Finished;
+use compat_tests::harness::process::Process;
+use serde_json::{Value, json};
 
-use super::helm::{NAMESPACE, of_kind, render, selects};
-use super::kubelet::Kubelet;
-use super::probes::Status;
-use crate::bridge::{Bridge, Interface, forward};
-use crate::container::Container;
-use crate::json::{items, number, seconds, text};
+use super::api;
+use super::control_plane::ControlPlane;
+use super::helm::packaged_chart;
+use super::kubelet::{Kubelet, Pod};
+use super::services::Services;
+use crate::bridge::Bridge;
+use crate::json::{items, number, text};
 
-pub const STALE_DNS_TIME: Duration = Duration::from_secs(10);
-const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(900);
-const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_secs(900);
+const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 
 pub struct Cluster {
-    objects: Vec<Value>,
-    pods: BTreeMap<String, Pod>,
-    /// What Services choose from: the last pod of each name.
-    endpoints: Arc<Mutex<BTreeMap<String, Arc<Status>>>>,
-    /// Changes of DNS, and when they take effect.
-    pending_names: Vec<(Instant, String, Ipv4Addr)>,
+    /// The chart of the next call of Helm.
+    pub chart: PathBuf,
+    pub kubelet: Kubelet,
+    pub services: Services,
+    pub control_plane: ControlPlane,
     bridge: Bridge,
-    kubelet: Kubelet,
 }
 
-pub struct Pod {
-    pub container: Container,
-    pub status: Arc<Status>,
-    /// The end of its grace period, once it terminates.
-    deadline: Option<Instant>,
-    interface: Interface,
-}
-
-/// Returns the DNS name of a Service.
-pub fn service_name(name: &str) -> String {
-    format!("{name}.{NAMESPACE}.svc.cluster.local")
+/// A running Helm.
+pub struct Helm {
+    process: Process,
+    _scratch: Scratch,
 }
 
 impl Cluster {
-    /// Like `helm install --wait`.
-    pub fn install(values: &str, kubelet: Kubelet) -> Self {
-        let (pods, endpoints, pending_names) = Default::default();
-        let mut cluster =
-            Self { objects: render(values), pods, endpoints, pending_names, bridge: Bridge::new(), kubelet };
-        for service in of_kind(&cluster.objects.clone(), "Service").filter(|it| it["spec"]["clusterIP"] != "None") {
-            cluster.serve(service);
-        }
-        cluster.await_rollout();
-        cluster
+    /// Starts a cluster without a release.
+    pub fn start() -> Self {
+        let (bridge, control_plane) = (Bridge::new(), ControlPlane::start());
+        let (kubelet, services) = (Kubelet::register(), Services::default());
+        Self { chart: packaged_chart(), kubelet, services, control_plane, bridge }
     }
 
-    /// Like `helm upgrade --wait`, but Services stay as they are.
-    pub fn upgrade(&mut self, values: &str) {
-        self.objects = render(values);
+    /// Installs or upgrades the release with these values, and waits for its pods.
+    #[track_caller]
+    pub fn deploy(&mut self, values: &Value) {
+        self.helm_succeeds(&["--wait"], values);
         self.await_rollout();
     }
 
+    /// Runs `helm upgrade --install`, which must succeed.
+    #[track_caller]
+    pub fn helm_succeeds(&mut self, options: &[&str], values: &Value) {
+        let finished = self.helm(options, values);
+        assert_eq!(finished.code, Some(0), "{}", finished.stderr);
+    }
+
+    /// Runs `helm upgrade --install`. All its output is in `stderr`.
+    pub fn helm(&mut self, options: &[&str], values: &Value) -> Finished {
+        let helm = self.start_helm(options, values);
+        self.await_helm(helm)
+    }
+
+    pub fn start_helm(&self, options: &[&str], values: &Value) -> Helm {
+        let scratch = Scratch::new();
+        std::fs::write(scratch.join("values.json"), values.to_string()).unwrap();
+        let mut command = self.control_plane.command("helm");
+        command.args(["upgrade", "--install", "--timeout=15m", "mq"]).arg(&self.chart).args(options);
+        command.arg("--values").arg(scratch.join("values.json"));
+        Helm { process: Process::start("helm", command, &scratch.join("output")), _scratch: scratch }
+    }
+
+    pub fn await_helm(&mut self, mut helm: Helm) -> Finished {
+        self.until("the end of Helm", |_| helm.process.ended().is_some());
+        let code = helm.process.ended().and_then(|status| status.code());
+        Finished { code, stdout: String::new(), stderr: helm.process.log() }
+    }
+
+    /// Runs `kubectl apply` on a file.
+    pub fn kubectl_apply(&self, file: &Path) -> Finished {
+        self.control_plane.command("kubectl").args(["apply", "--filename"]).arg(file).output().expect("kubectl").into()
+    }
+
     pub fn pod(&self, name: &str) -> &Pod {
-        &self.pods[name]
+        &self.kubelet.pods[name]
     }
 
-    pub fn addresses(&self) -> Vec<Ipv4Addr> {
-        self.pods.values().map(|pod| pod.status.address).collect()
+    /// Deletes a pod as `kubectl delete` does, and waits until it has stopped. Its successor stays pending.
+    pub fn hold(&mut self, name: &str) {
+        self.kubelet.held.insert(name.to_owned());
+        api::delete(&format!("pods/{name}"), &Value::Null);
+        self.until(&format!("the end of {name}"), |cluster| !cluster.kubelet.pods.contains_key(name));
     }
 
-    /// Kills a pod with SIGKILL, and removes its address. The next rollout replaces it.
-    pub fn kill(&mut self, name: &str) {
-        let mut pod = self.pods.remove(name).expect("the pod");
-        pod.container.kill();
-        pod.status.terminate();
+    /// Lets a pod that was held start.
+    pub fn release(&mut self, name: &str) {
+        self.kubelet.held.remove(name);
+        self.until(&format!("the start of {name}"), |cluster| cluster.kubelet.pods.contains_key(name));
     }
 
-    /// Reconciles all StatefulSets, side by side, until their pods are up to date and ready.
+    /// Waits until the pods of all StatefulSets are up to date, ready and reachable.
+    #[track_caller]
     pub fn await_rollout(&mut self) {
-        let deadline = Instant::now() + ROLLOUT_TIMEOUT;
-        let sets: Vec<_> = of_kind(&self.objects, "StatefulSet").cloned().collect();
+        self.until("the rollout", |cluster| api::list("statefulsets").iter().all(|set| cluster.is_rolled_out(set)));
+    }
+
+    /// Runs the node until the condition holds.
+    #[track_caller]
+    pub fn until(&mut self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            self.pods.retain(|name, pod| !pod.has_terminated(name));
-            for (_, name, address) in self.pending_names.extract_if(.., |(time, ..)| *time <= Instant::now()) {
-                self.bridge.publish(&name, address);
-            }
-            let unfinished: Vec<_> = sets.iter().filter_map(|set| self.reconcile(set)).collect();
-            if unfinished.is_empty() && self.pending_names.is_empty() {
+            self.sync();
+            if condition(self) {
                 return;
             }
-            assert!(Instant::now() < deadline, "the rollout waits for {unfinished:?}");
-            std::thread::sleep(RECONCILE_INTERVAL);
+            assert!(Instant::now() < deadline, "{what}: not within {TIMEOUT:?}");
+            std::thread::sleep(SYNC_INTERVAL);
         }
     }
 
-    /// Creates the missing pods. While all are ready, terminates the last outdated one. Returns the pod to wait for.
-    fn reconcile(&mut self, set: &Value) -> Option<String> {
-        assert_eq!(set["spec"]["podManagementPolicy"], "Parallel");
-        let name = |ordinal: usize| format!("{}-{ordinal}", text(&set["metadata"]["name"]));
-        let names: Vec<_> = (0..number(&set["spec"]["replicas"])).map(name).collect();
-        for name in &names {
-            if !self.pods.contains_key(name) {
-                self.create(name, set);
-            }
-        }
-        if let Some(unready) = names.iter().find(|name| !self.pods[*name].status.is_ready()) {
-            return Some(unready.clone());
-        }
-        let outdated = names.into_iter().rfind(|name| self.pods[name].status.template != set["spec"]["template"])?;
-        self.pods.get_mut(&outdated)?.terminate();
-        Some(outdated)
+    /// Lets the node follow the control plane once.
+    pub fn sync(&mut self) {
+        self.kubelet.sync(&mut self.bridge);
+        self.services.sync(&mut self.bridge);
     }
 
-    fn create(&mut self, name: &str, set: &Value) {
-        let template = &set["spec"]["template"];
-        let headless =
-            of_kind(&self.objects, "Service").find(|it| it["metadata"]["name"] == set["spec"]["serviceName"]);
-        let headless = &headless.expect("the headless Service")["spec"];
-        assert!(selects(&headless["selector"], &template["metadata"]["labels"]));
-        assert_eq!(headless["publishNotReadyAddresses"], true, "only ready pods would have names");
-
-        let interface = self.bridge.add_interface();
-        let container = interface.attach(self.kubelet.prepare(name, set, &self.objects)).start();
-        let status = Status::watch(interface.address, template.clone());
-        let host = format!("{name}.{}", service_name(text(&set["spec"]["serviceName"])));
-        self.pending_names.push((Instant::now() + STALE_DNS_TIME, host, interface.address));
-        self.endpoints.lock().unwrap().insert(name.to_owned(), status.clone());
-        self.pods.insert(name.to_owned(), Pod { container, status, deadline: None, interface });
-    }
-
-    /// Gives a Service an address, which forwards connections to its pods in turn.
-    fn serve(&mut self, service: &Value) {
-        let address = self.bridge.add_address();
-        self.bridge.publish(&service_name(text(&service["metadata"]["name"])), address);
-        for port in items(&service["spec"]["ports"]) {
-            let (spec, target, endpoints) =
-                (service["spec"].clone(), port["targetPort"].clone(), self.endpoints.clone());
-            let mut connections = 0_usize;
-            forward((address, number(&port["port"])).into(), move || {
-                let endpoints = endpoints.lock().unwrap();
-                let selected =
-                    endpoints.values().filter(|it| selects(&spec["selector"], &it.template["metadata"]["labels"]));
-                let usable: Vec<_> =
-                    selected.filter(|it| it.is_ready() || spec["publishNotReadyAddresses"] == true).collect();
-                connections += 1;
-                Some(usable[connections.checked_rem(usable.len())?].port(&target))
-            });
-        }
+    fn is_rolled_out(&self, set: &Value) -> bool {
+        let is_done = |ordinal: usize| {
+            api::get(&format!("pods/{}-{ordinal}", text(&set["metadata"]["name"]))).is_some_and(|pod| {
+                pod["metadata"]["labels"]["controller-revision-hash"] == set["status"]["updateRevision"]
+                    && is_ready(&pod)
+                    && self.services.lead_to(&pod)
+            })
+        };
+        set["status"]["observedGeneration"] == set["metadata"]["generation"]
+            && (0..number(&set["spec"]["replicas"])).all(is_done)
     }
 }
 
-impl Pod {
-    fn terminate(&mut self) {
-        self.status.terminate();
-        self.container.signal(Signal::TERM);
-        self.deadline = Some(Instant::now() + seconds(&self.status.template["spec"]["terminationGracePeriodSeconds"]));
-    }
+/// Whether a pod of the API server is ready, and not terminating.
+fn is_ready(pod: &Value) -> bool {
+    pod["metadata"].get("deletionTimestamp").is_none()
+        && items(&pod["status"]["conditions"]).any(|it| it["type"] == "Ready" && it["status"] == "True")
+}
 
-    /// Fails the test where Kubernetes would kill or restart the container.
-    fn has_terminated(&mut self, name: &str) -> bool {
-        assert!(self.status.is_live(), "{name} fails its liveness probe");
-        let Some(deadline) = self.deadline else { return false };
-        if self.interface.has_processes() {
-            assert!(Instant::now() < deadline, "{name} exceeds its grace period");
-            return false;
-        }
-        assert_eq!(self.container.wait(), 0, "the exit code of {name}");
-        true
-    }
+/// Creates or replaces a Secret.
+pub fn put_secret(name: &str, entries: &[(&str, &str)]) {
+    let data: serde_json::Map<_, _> = entries.iter().map(|(key, value)| ((*key).to_owned(), json!(value))).collect();
+    api::delete(&format!("secrets/{name}"), &Value::Null);
+    api::create("secrets", &json!({"metadata": {"name": name}, "stringData": data}));
 }

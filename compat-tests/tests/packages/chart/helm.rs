@@ -1,21 +1,36 @@
 //! Runs Helm on the packaged chart, and reads what it renders.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use compat_tests::harness::Scratch;
+use compat_tests::harness::binaries::{LAST_RELEASE, workspace};
 use compat_tests::harness::mqadmin::Finished;
 use serde_json::Value;
 
-use crate::host::artifact;
+use crate::host::{artifact, output};
 
 pub const NAMESPACE: &str = "messaging";
+
+pub fn packaged_chart() -> PathBuf {
+    artifact(".tgz")
+}
+
+/// Extracts the chart of the last release from the git history, and returns its directory.
+pub fn released_chart(scratch: &Scratch) -> PathBuf {
+    let (chart, archive) = ("packaging/helm/ferromq", scratch.join("chart.tar"));
+    let mut git = Command::new("git");
+    output(git.args(["archive", "--output"]).arg(&archive).args([LAST_RELEASE, chart]).current_dir(workspace()));
+    output(Command::new("tar").arg("-xf").arg(archive).current_dir(scratch.path()));
+    scratch.join(chart)
+}
 
 /// Runs a subcommand, whose last argument is the chart, with the text of a values file.
 pub fn helm(subcommand: &[&str], values: &str) -> Finished {
     let scratch = Scratch::new();
     std::fs::write(scratch.join("values.yaml"), values).unwrap();
     let mut command = Command::new("helm");
-    command.args(subcommand).arg(artifact(".tgz")).args(["--namespace", NAMESPACE, "--values", "values.yaml"]);
+    command.args(subcommand).arg(packaged_chart()).args(["--namespace", NAMESPACE, "--values", "values.yaml"]);
     // Helm must not find the user's clusters.
     command.current_dir(scratch.path()).env("HOME", scratch.path()).env("KUBECONFIG", scratch.join("none"));
     command.output().expect("helm").into()

@@ -4,35 +4,33 @@ use std::time::Duration;
 
 use compat_tests::harness::load::{self, GROUPS, GRPC_GROUP, GRPC_TOPIC, Load, Settings, TOPIC};
 use compat_tests::harness::{Mqadmin, until};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::cluster::{Cluster, STALE_DNS_TIME, service_name};
-use super::helm::{of_kind, render};
-use super::kubelet::{Kubelet, SECRET};
+use super::api;
+use super::cluster::{Cluster, put_secret};
+use super::release::{
+    BROKER, JVM_DNS_TIME, SECRET, TEXT, USERS, assert_authentication, await_jvm_dns, broker_config, grpc_endpoint,
+    namesrv, pod_ids,
+};
 use crate::host::isolated;
 use crate::traffic::Traffic;
 
-const BROKER: &str = "mq-ferromq-broker-a-0";
-/// Has what YAML, Helm, the shell, JSON and properties files would interpret.
-const TEXT: &str = r#""a\n" \ #b // ${HOME} $(POD_NAME) `id` {{ .Values }} 'é': %s\"#;
-const USERS: [(&str, &str); 4] =
-    [("admin-username", "admin"), ("admin-password", TEXT), ("broker-username", "broker"), ("broker-password", TEXT)];
-/// How long a JVM caches a name.
-const JVM_DNS_TIME: Duration = Duration::from_secs(30);
+const STALE_DNS_TIME: Duration = Duration::from_secs(10);
 
-fn namesrv() -> String {
-    format!("{}:9876", service_name("mq-ferromq-namesrv"))
-}
-
-fn grpc_endpoint() -> String {
-    format!("{}:8081", service_name("mq-ferromq-grpc"))
+/// Installs the release in a cluster whose DNS is slow to learn new addresses.
+fn install(values: &Value) -> Cluster {
+    let mut cluster = Cluster::start();
+    cluster.services.stale_dns_time = STALE_DNS_TIME;
+    put_secret(SECRET, &USERS);
+    cluster.deploy(values);
+    cluster
 }
 
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
     isolated(|| {
-        let mut cluster = Cluster::install("", Kubelet::new(&[]));
+        let mut cluster = install(&json!({}));
         let mut traffic = Traffic::new(&namesrv(), &grpc_endpoint(), "DefaultCluster");
         traffic.send();
         let pod = cluster.pod(BROKER);
@@ -43,25 +41,21 @@ fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
         assert!(metrics.contains("rocketmq_messages_in_total"), "{metrics}");
 
         let config = json!({"regionId": TEXT, "quotaAddressBytes": 20_000_000_000_u64, "traceTopicEnable": true});
-        cluster.upgrade(&json!({"broker": {"names": ["broker-a", "broker-b"], "config": config}}).to_string());
-        let container = &cluster.pod(BROKER).container;
-        let listed = container.sh("sh mqadmin getBrokerConfig -b localhost:10911");
-        let value = |key| listed.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix('='));
+        cluster.deploy(&json!({"broker": {"names": ["broker-a", "broker-b"], "config": config}}));
         for (key, expected) in [
             ("regionId", TEXT),
             ("quotaAddressBytes", "20000000000"),
             ("traceTopicEnable", "true"),
             ("fileReservedTime", "72"),
         ] {
-            assert_eq!(value(key).map(str::trim), Some(expected), "{listed}");
+            assert_eq!(broker_config(&cluster, BROKER, key), expected);
         }
         traffic.receive();
         traffic.send();
 
-        cluster.kill(BROKER);
+        cluster.kubelet.kill(BROKER);
         cluster.await_rollout();
-        // The clients' JVM has the old address.
-        std::thread::sleep(JVM_DNS_TIME);
+        await_jvm_dns();
         traffic.receive();
 
         let mut on_both = Traffic::new(&namesrv(), &grpc_endpoint(), "DefaultCluster");
@@ -80,9 +74,9 @@ fn a_replica_group_keeps_messages_through_a_rolling_update_and_a_kill_of_the_mas
             let sets = json!({"broker": changed, "nameServer": changed, "controller": changed});
             let mut values = json!({"mode": "replicated", "auth": {"existingSecret": SECRET}, "dns": dns});
             values.as_object_mut().unwrap().extend(sets.as_object().unwrap().clone());
-            values.to_string()
+            values
         };
-        let mut cluster = Cluster::install(&values("1"), Kubelet::new(&USERS));
+        let mut cluster = install(&values("1"));
         let user = create_topics_and_user(&cluster);
         let settings = Settings {
             send_interval: Duration::from_millis(20),
@@ -93,14 +87,14 @@ fn a_replica_group_keeps_messages_through_a_rolling_update_and_a_kill_of_the_mas
         };
         let load = Load::start(&namesrv(), Some(&grpc_endpoint()), settings);
 
-        let before = cluster.addresses();
-        cluster.upgrade(&values("2"));
-        assert!(cluster.addresses().iter().all(|address| !before.contains(address)));
+        let before = pod_ids();
+        cluster.deploy(&values("2"));
+        assert!(pod_ids().iter().all(|(name, id)| before[name] != *id));
         load.await_sends();
         println!("failed sends in the rolling update: {}", load.failed_sends());
 
         let killed = master().expect("a master");
-        cluster.kill(&killed);
+        cluster.kubelet.kill(&killed);
         until("another master", || master().is_some_and(|master| master != killed));
         load.await_sends();
         cluster.await_rollout();
@@ -133,8 +127,7 @@ fn create_topics_and_user(cluster: &Cluster) -> (&'static str, &'static str) {
     }
     admin("createUser -u shop -p secret");
     admin(&format!("createAcl -s User:shop -r {} -a Pub,Sub -d Allow", resources.join(",")));
-    let anonymous = Mqadmin::new(&namesrv()).run(&format!("sendMessage -t {TOPIC} -p text"));
-    assert!(anonymous.code == Some(1) && anonymous.stderr.contains("16"), "{anonymous:?}");
+    assert_authentication(TOPIC);
     ("shop", "secret")
 }
 
@@ -148,11 +141,14 @@ fn master() -> Option<String> {
 #[ignore = "cargo xtask packages"]
 fn a_broker_does_not_start_with_an_unusable_secret() {
     isolated(|| {
-        let objects = render(&format!("auth: {{existingSecret: {SECRET}}}"));
-        let set = of_kind(&objects, "StatefulSet").find(|set| set["metadata"]["name"] == "mq-ferromq-broker-a");
+        let mut cluster = Cluster::start();
+        cluster.kubelet.held.insert(BROKER.to_owned());
+        cluster.helm_succeeds(&[], &json!({"auth": {"existingSecret": SECRET}}));
+        let pod = || api::get(&format!("pods/{BROKER}"));
+        cluster.until("the broker's pod", |_| pod().is_some());
         for wrong in [("admin-password", "secret\n"), ("broker-password", ""), ("broker-username", "admin")] {
-            let kubelet = Kubelet::new(&[&USERS[..], &[wrong]].concat());
-            let (code, output) = kubelet.prepare(BROKER, set.unwrap(), &objects).run();
+            put_secret(SECRET, &[&USERS[..], &[wrong]].concat());
+            let (code, output) = cluster.kubelet.runtime.prepare(&pod().unwrap()).run();
             assert!(code == 1 && output.contains(&format!("{} in the Secret", wrong.0)), "{code}: {output}");
         }
     });

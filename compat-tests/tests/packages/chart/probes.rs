@@ -1,20 +1,24 @@
-//! The probes of a pod, run as by the kubelet, and what Services know of it.
+//! The probes of a pod, run as by the kubelet.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::json::{named, number, seconds, text};
+use crate::container::Container;
+use crate::json::{items, named, number, seconds, text};
 
 /// The state of a pod.
 pub struct Status {
     pub address: Ipv4Addr,
-    /// The pod template of its StatefulSet.
-    pub template: Value,
+    /// The pod as it was at its start.
+    pub pod: Value,
+    started: Instant,
+    startup_failures: Mutex<Vec<String>>,
     is_ready: AtomicBool,
     is_live: AtomicBool,
     is_terminating: AtomicBool,
@@ -22,13 +26,33 @@ pub struct Status {
 
 impl Status {
     /// Starts the probes, which end when the pod terminates.
-    pub fn watch(address: Ipv4Addr, template: Value) -> Arc<Self> {
+    pub fn watch(address: Ipv4Addr, pod: Value, container: &Container) -> Arc<Self> {
         let (is_ready, is_live, is_terminating) = (false.into(), true.into(), false.into());
-        let status = Arc::new(Self { address, template, is_ready, is_live, is_terminating });
-        let (readiness, liveness) = (status.clone(), status.clone());
-        std::thread::spawn(move || readiness.run("readinessProbe", &readiness.is_ready));
-        std::thread::spawn(move || liveness.run("livenessProbe", &liveness.is_live));
+        let (started, startup_failures) = (Instant::now(), Mutex::default());
+        let status = Arc::new(Self { address, pod, started, startup_failures, is_ready, is_live, is_terminating });
+        if status.is_job() {
+            return status;
+        }
+        let startup = status.container().get("startupProbe");
+        let command = startup.map(|it| container.command(&items(&it["exec"]["command"]).map(text).collect::<Vec<_>>()));
+        let shared = status.clone();
+        std::thread::spawn(move || {
+            command.into_iter().for_each(|command| shared.await_startup(command));
+            std::thread::scope(|scope| {
+                scope.spawn(|| shared.run("readinessProbe", &shared.is_ready));
+                shared.run("livenessProbe", &shared.is_live);
+            });
+        });
         status
+    }
+
+    pub fn is_job(&self) -> bool {
+        self.pod["spec"]["restartPolicy"] == "Never"
+    }
+
+    /// Returns the output of each failed run of the startup probe.
+    pub fn startup_failures(&self) -> Vec<String> {
+        self.startup_failures.lock().unwrap().clone()
     }
 
     pub fn is_ready(&self) -> bool {
@@ -39,7 +63,7 @@ impl Status {
         self.is_live.load(Ordering::Relaxed)
     }
 
-    pub fn is_terminating(&self) -> bool {
+    fn is_terminating(&self) -> bool {
         self.is_terminating.load(Ordering::Relaxed)
     }
 
@@ -48,7 +72,7 @@ impl Status {
     }
 
     /// Returns the address of a named port.
-    pub fn port(&self, name: &Value) -> SocketAddr {
+    fn port(&self, name: &Value) -> SocketAddr {
         let port = named(&self.container()["ports"], name).unwrap_or_else(|| panic!("no port {name}"));
         (self.address, number(&port["containerPort"])).into()
     }
@@ -64,12 +88,34 @@ impl Status {
     }
 
     fn container(&self) -> &Value {
-        &self.template["spec"]["containers"][0]
+        &self.pod["spec"]["containers"][0]
+    }
+
+    /// Waits for a probe's initial delay, which counts from the start of the container.
+    fn delay(&self, probe: &Value) {
+        let delay = probe.get("initialDelaySeconds").map(seconds).unwrap_or_default();
+        std::thread::sleep(delay.saturating_sub(self.started.elapsed()));
+    }
+
+    fn await_startup(&self, mut command: Command) {
+        let probe = &self.container()["startupProbe"];
+        self.delay(probe);
+        while !self.is_terminating() {
+            let ended = command.output().expect("nsenter");
+            if ended.status.success() {
+                return;
+            }
+            let mut failures = self.startup_failures.lock().unwrap();
+            failures.push(String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned());
+            self.is_live.store(failures.len() < number(&probe["failureThreshold"]), Ordering::Relaxed);
+            drop(failures);
+            std::thread::sleep(seconds(&probe["periodSeconds"]));
+        }
     }
 
     fn run(&self, kind: &str, result: &AtomicBool) {
         let probe = &self.container()[kind];
-        std::thread::sleep(probe.get("initialDelaySeconds").map(seconds).unwrap_or_default());
+        self.delay(probe);
         let mut failures = 0_u32;
         while !self.is_terminating() {
             failures = if self.passes(probe) { 0 } else { failures + 1 };

@@ -28,6 +28,8 @@ broker:
   podAnnotations: {note: "a: b\n---\nc"}
   podLabels: {team: "1", ferromq/set: other}
 nameServer: {replicas: 3}
+metadata: {inline: "topics: {}", key: "1", env: [{name: A, value: b}], podLabels: {team: "1"}, nodeSelector: {a: b}}
+upgrade: {allowUnready: ["no"]}
 controller: {replicas: 5}
 antiAffinity: {required: false, topologyKey: topology.kubernetes.io/zone}
 networkPolicy: {clients: [{namespaceSelector: {matchLabels: {team: shop}}}]}
@@ -106,6 +108,11 @@ fn unsafe_and_misspelt_values_are_rejected_by_name() {
         ("broker: {config: {brokerRole=SLAVE: x}}", "brokerRole=SLAVE"),
         ("broker: {config: {quotaAddressBytes: 9223372036854775807}}", "quotaAddressBytes"),
         ("podSecurityContext: {runAsUser: 0}", "runAsUser"),
+        ("upgrade: {allowUnready: true}", "allowUnready"),
+        ("upgrade: {allowUnready: [broker-b]}", "broker-b is none of broker-a, namesrv, controller"),
+        ("metadata: {inline: {topics: {}}}", "inline"),
+        ("metadata: {inline: a, existingSecret: b}", "only one of metadata.inline"),
+        ("metadata: {existingSecret: a, key: ../b}", "key"),
     ] {
         let finished = helm(&["template", "mq"], values);
         assert!(finished.code == Some(1) && finished.stderr.contains(named), "{values}: {finished:?}");

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Starts the server `$1` (broker, namesrv or controller) of a pod. Its configuration file is a writable copy of the
-# ConfigMap's, with the keys that differ between pods and the credentials.
+# pod template's, with the keys that differ between pods and the credentials.
 set -eu
 server=$1
 conf=/run/ferromq/$server.conf

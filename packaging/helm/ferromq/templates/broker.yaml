@@ -56,6 +56,7 @@ before the broker that has the messages.
   "root" $
   "server" "broker"
   "set" $name
+  "path" "broker"
   "values" $values
   "replicas" (ternary $values.replicas 1 $isReplicated)
   "conf" $conf

@@ -14,6 +14,7 @@
   "root" .
   "server" "controller"
   "set" "controller"
+  "path" "controller"
   "values" $values
   "replicas" $values.replicas
   "conf" $conf

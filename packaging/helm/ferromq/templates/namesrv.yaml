@@ -6,6 +6,7 @@
   "root" .
   "server" "namesrv"
   "set" "namesrv"
+  "path" "nameServer"
   "values" $values
   "replicas" (include "ferromq.nameServerReplicas" .)
   "conf" $conf

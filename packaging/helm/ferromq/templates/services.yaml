@@ -27,10 +27,8 @@ kind: Service
 metadata:
   {{- include "ferromq.metadata" (list . "grpc") | nindent 2 }}
 spec:
-  {{- if and (eq .Values.mode "single") (eq (len .Values.broker.names) 1) }}
-  # There is no other broker, and one with a full disk still serves consumers.
+  # Disks tend to fill together, and a broker with a full disk is not ready but still serves consumers.
   publishNotReadyAddresses: true
-  {{- end }}
   selector:
     {{- include "ferromq.selector" . | nindent 4 }}
     app.kubernetes.io/component: broker

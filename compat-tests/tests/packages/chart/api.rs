@@ -1,0 +1,79 @@
+//! A client of the API server, through the `kubectl proxy` of the [control plane](super::control_plane).
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::helm::NAMESPACE;
+use crate::json::items;
+
+pub const PROXY_PORT: u16 = 8001;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the path of a resource in the release's namespace, such as `pods` or `pods/NAME/status`.
+pub fn path(resource: &str) -> String {
+    let group = match resource.split('/').next() {
+        Some("statefulsets") => "apis/apps",
+        Some("jobs") => "apis/batch",
+        Some("endpointslices") => "apis/discovery.k8s.io",
+        _ => "api",
+    };
+    format!("/{group}/v1/namespaces/{NAMESPACE}/{resource}")
+}
+
+/// Returns `None` if the object does not exist.
+#[track_caller]
+pub fn get(resource: &str) -> Option<Value> {
+    call("GET", &path(resource), &Value::Null)
+}
+
+#[track_caller]
+pub fn list(resource: &str) -> Vec<Value> {
+    items(&get(resource).expect("a list")["items"]).cloned().collect()
+}
+
+#[track_caller]
+pub fn create(resource: &str, object: &Value) {
+    call("POST", &path(resource), object).expect("the resource");
+}
+
+/// Applies a JSON merge patch, unless the object is gone.
+#[track_caller]
+pub fn patch(resource: &str, patch: &Value) {
+    call("PATCH", &path(resource), patch);
+}
+
+/// Deletes an object with these `DeleteOptions`, unless it is gone.
+#[track_caller]
+pub fn delete(resource: &str, options: &Value) {
+    call("DELETE", &path(resource), options);
+}
+
+/// Returns the body of a successful response, or `None` for the status 404.
+#[track_caller]
+pub fn call(method: &str, path: &str, body: &Value) -> Option<Value> {
+    let (status, response) = request(method, path, body).unwrap_or_else(|error| panic!("{method} {path}: {error}"));
+    assert!(status < 300 || status == 404, "{method} {path}: {status} {response}");
+    (status != 404).then(|| serde_json::from_str(&response).unwrap())
+}
+
+pub fn is_ready() -> bool {
+    request("GET", "/readyz", &Value::Null).is_ok_and(|(status, _)| status == 200)
+}
+
+fn request(method: &str, path: &str, body: &Value) -> io::Result<(u16, String)> {
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let format = if method == "PATCH" { "merge-patch+json" } else { "json" };
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, PROXY_PORT))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    // A response to HTTP/1.0 has no chunks.
+    let head = format!("{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/{format}");
+    stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
+    status.zip(body).ok_or_else(|| io::Error::other(format!("not an HTTP response: {response}")))
+}
