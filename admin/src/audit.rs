@@ -40,6 +40,8 @@ impl Audit {
         self.disagreements.retain(|it| it.record.topic().is_none_or(|other| other == topic));
         self.backlogs.iter_mut().for_each(|(_, backlog)| backlog.blocked.retain(|it| it.topic == topic));
         self.routes.unwritable.retain(|other, _| other == topic);
+        self.routes.read_only.retain(|other| other == topic);
+        self.routes.excess_write_queues.retain(|(other, _), _| other == topic);
         self.routes.rejected_keys.retain(|other, _| other == topic);
         self.missing_topics.clear();
     }

@@ -94,6 +94,15 @@ impl Settings {
         self.get(name).and_then(Value::as_i64).unwrap_or(0)
     }
 
+    fn has_word(&self, name: &str, word: &str) -> bool {
+        self.get(name).and_then(Value::as_str) == Some(word)
+    }
+
+    /// The number of a topic's write queues, if consumers do not read all of them.
+    pub(crate) fn excess_write_queues(&self) -> Option<i64> {
+        Some(self.number(schema::WRITE_QUEUES)).filter(|count| *count > self.number(schema::READ_QUEUES))
+    }
+
     fn attributes(&self) -> BTreeMap<String, String> {
         let entries = self.get(ATTRIBUTES).and_then(Value::as_object).into_iter().flatten();
         entries.filter_map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect()

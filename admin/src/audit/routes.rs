@@ -21,6 +21,10 @@ pub(crate) struct Routes {
     pub(crate) unwritable: BTreeMap<String, BTreeSet<String>>,
     /// The ordered topics with the brokers whose keys are rejected.
     pub(crate) rejected_keys: BTreeMap<String, BTreeSet<String>>,
+    /// The topics that are read-only on all their brokers.
+    pub(crate) read_only: BTreeSet<String>,
+    /// The number of write queues by topic and broker, where it exceeds that of the read queues.
+    pub(crate) excess_write_queues: BTreeMap<(String, Broker), i64>,
     /// The brokers that each name server lacks and another one has.
     pub(crate) unlisted: BTreeMap<String, BTreeSet<Broker>>,
 }
@@ -34,12 +38,22 @@ impl Admin {
         let is_open = |name: &str| {
             snapshot.brokers.iter().any(|it| it.name == name && it.is_master() && it.writable != Some(false))
         };
+        for (broker, metadata) in records {
+            let topics =
+                metadata.iter().filter(|(record, settings)| record.kind == Kind::Topic && settings.is_writable());
+            routes.excess_write_queues.extend(topics.filter_map(|(record, settings)| {
+                Some(((record.name.clone(), broker.clone()), settings.excess_write_queues()?))
+            }));
+        }
         let records = records.iter().flat_map(|(_, metadata)| metadata);
         let ordered =
             records.filter(|(record, settings)| record.kind == Kind::Topic && settings.has_ordered_messages());
         let ordered: BTreeSet<_> = ordered.map(|(record, _)| record.name.clone()).collect();
         let mut writable = Vec::new();
         for topic in snapshot.topics.iter().filter(|topic| topic.kind == TopicKind::Application) {
+            if snapshot.complete && topic.brokers.iter().all(|it| it.perm & PERM_WRITE == 0) {
+                routes.read_only.insert(topic.name.clone());
+            }
             let parts =
                 topic.brokers.iter().filter(|it| it.perm & PERM_WRITE != 0 && it.queues > 0 && is_open(&it.broker));
             let brokers: BTreeSet<_> = parts.map(|it| it.broker.clone()).collect();

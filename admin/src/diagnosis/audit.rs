@@ -16,6 +16,8 @@ use crate::{Broker, CommandLine};
 pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = Vec::from_iter(unwritable_topics(audit, snapshot));
     findings.extend(audit.routes.rejected_keys.iter().map(|(topic, brokers)| rejected_keys(topic, brokers)));
+    findings.extend(read_only_topics(&audit.routes.read_only));
+    findings.extend(excess_write_queues(audit));
     // The topic may be on a broker that does not respond.
     let missing = audit.missing_topics.iter().filter(|(group, _)| snapshot.complete && snapshot.group(group).is_some());
     findings.extend(missing.map(|(group, topics)| missing_topics(group, topics)));
@@ -64,6 +66,32 @@ fn unwritable_topics(audit: &Audit, snapshot: &Snapshot) -> Option<Finding> {
             )
             .commands(masters.filter(|it| !is_draining(&it.name)).map(|it| register(&it.address))),
     )
+}
+
+fn read_only_topics(topics: &BTreeSet<String>) -> Option<Finding> {
+    let summary = format!("Producers cannot send to {}.", counted(topics.len() as u64, "read-only topic"));
+    let finding = Finding::new(Cause::NoWritableRoute, Severity::Info, Subject::Cluster, summary)
+        .evidence(topics.iter().map(|topic| format!("{topic} is read-only on all its brokers")))
+        .advice("Unless that is intended, allow sends with alterTopic -p 6.");
+    (!topics.is_empty()).then_some(finding)
+}
+
+/// Once such queues have unread messages, the finding is about their groups.
+fn excess_write_queues(audit: &Audit) -> impl Iterator<Item = Finding> {
+    let has_messages = |topic: &str, broker: &Broker| {
+        let mut blocked = audit.backlogs.iter().filter(|(it, _)| it == broker).flat_map(|(_, it)| &it.blocked);
+        blocked.any(|it| it.topic == topic && it.obstacle == Obstacle::UnreadableQueues)
+    };
+    let topics =
+        audit.routes.excess_write_queues.iter().filter(move |((topic, broker), _)| !has_messages(topic, broker));
+    topics.map(|((topic, broker), count)| {
+        let summary = format!("Producers send to queues of {topic} that no consumer reads.");
+        let raise = CommandLine::new("alterTopic").option("-t", topic).option("-r", count);
+        Finding::new(Cause::UnreadableQueues, Severity::Warning, about(broker), summary)
+            .evidence([format!("writeQueueNums is {count}, and readQueueNums is lower")])
+            .advice("Raise the number of read queues.")
+            .commands([raise.option("-b", &broker.address)])
+    })
 }
 
 fn rejected_keys(topic: &str, brokers: &BTreeSet<String>) -> Finding {

@@ -140,8 +140,8 @@ impl MetadataFile {
                 format!("{}: {name} is no master of the cluster; its settings are not applied", self.origin(line));
             Hazard::Note { text }
         };
-        let planned: BTreeSet<_> = changes.iter().map(|change| (&change.broker, &change.record)).collect();
-        let missing = changes.iter().filter_map(|change| {
+        let planned: BTreeMap<_, _> = changes.iter().map(|it| ((&it.broker, &it.record), &it.new)).collect();
+        let invalid = changes.iter().filter_map(|change| {
             let Record { kind, name, target } = &change.record;
             let needed = match kind {
                 Kind::Acl | Kind::DefaultAcl => vec![Record::new(Kind::User, name.strip_prefix("User:")?)],
@@ -149,10 +149,16 @@ impl MetadataFile {
                 _ => return None,
             };
             let (broker, metadata) = masters.iter().find(|(broker, _)| *broker == change.broker)?;
-            let missing = needed.iter().find(|it| !metadata.contains_key(it) && !planned.contains(&(broker, it)))?;
-            Some(Hazard::Invalid { reason: change.describe(format!("{missing} does not exist there")) })
+            let problem = |record: &Record| match planned.get(&(broker, record)).copied().or(metadata.get(record)) {
+                None => Some(format!("{record} does not exist there")),
+                Some(user) if user.has_word("userType", "Super") && change.new.has_word("decision", "Deny") => {
+                    Some("a denial has no effect on a super user".to_owned())
+                }
+                Some(_) => None,
+            };
+            Some(Hazard::Invalid { reason: change.describe(needed.iter().find_map(problem)?) })
         });
-        missing.chain(unknown.into_iter().map(note)).collect()
+        invalid.chain(unknown.into_iter().map(note)).collect()
     }
 }
 

@@ -104,6 +104,11 @@ impl fmt::Display for Hazard {
 impl Admin {
     /// `existing` has the records that some broker has, as far as new ones are planned.
     pub(super) async fn add_hazards(&self, plan: &mut Plan, existing: &BTreeSet<&Record>) {
+        let own_name = self.settings().credentials.as_ref().map(|credentials| &credentials.access_key);
+        let is_own = |record: &Record| record.kind == Kind::User && Some(&record.name) == own_name;
+        let locked_out =
+            plan.changes.iter().filter(|it| is_own(&it.record) && it.new.has_word("userStatus", "disable"));
+        plan.hazards.extend(locked_out.map(|it| Hazard::Note { text: it.describe("this disables your own user") }));
         let mut by_topic = BTreeMap::<_, Vec<_>>::new();
         for change in plan.changes.iter().filter(|change| change.record.kind == Kind::Topic) {
             by_topic.entry(&change.record.name).or_default().push(change);

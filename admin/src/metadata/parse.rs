@@ -59,7 +59,7 @@ fn syntax_error(error: serde_saphyr::Error) -> LineError {
     LineError::new(line, format!("invalid YAML: {}", text.split(" at line ").next().unwrap_or_default()))
 }
 
-/// The parser does not name the characters that an editor hides, and blames a tab on the line before it.
+/// The parser does not name the characters that an editor hides, and may blame them on a neighbouring line.
 fn with_hidden_cause(error: LineError, content: &str) -> LineError {
     let cause = |(number, line): (usize, &str)| match line {
         _ if line.trim_start_matches(' ').starts_with('\t') => Some((number, "indent with spaces, not with tabs")),
@@ -68,7 +68,7 @@ fn with_hidden_cause(error: LineError, content: &str) -> LineError {
         }
         _ => None,
     };
-    let hidden = (1..).zip(content.lines()).skip(error.line - 1).take(2).find_map(cause);
+    let hidden = (1..).zip(content.lines()).skip(error.line.saturating_sub(2)).take(3).find_map(cause);
     hidden.map_or(error, |(line, cause)| LineError::new(line, format!("invalid YAML: {cause}")))
 }
 

@@ -173,7 +173,7 @@ impl Change {
     fn error(&self) -> Option<String> {
         let kind = self.record.kind;
         if let Some(missing) = kind.required().iter().find(|name| self.is_creation() && self.new.get(name).is_none()) {
-            let hint = if kind == Kind::User { "; export with --with-passwords" } else { "" };
+            let hint = if kind == Kind::User { "; add one, or export with --with-passwords" } else { "" };
             return Some(self.describe(format!("it is new there, and has no {missing}{hint}")));
         }
         let current = self.old.as_ref().map(Settings::attributes);

@@ -33,6 +33,9 @@ pub(super) async fn start(queues: i32, adjust: impl FnOnce(&mut BrokerSetup)) ->
 pub(super) async fn fill(peer: &TestClient, topic: &str, queue_id: i32, count: usize) {
     assert_eq!(peer.call(batch(topic, queue_id, "", &vec![("", "x"); count])).await.code, 0);
     peer.wait_for_offset(topic, queue_id, count as i64).await;
+    // A group that is created in the same millisecond would count as older than the messages.
+    let stored = store::clock::now_millis();
+    until(|| store::clock::now_millis() > stored).await;
 }
 
 pub(super) fn pop_some(count: usize, invisible_time: i64) -> Command {

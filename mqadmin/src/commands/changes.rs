@@ -65,9 +65,12 @@ pub(super) async fn carry_out(context: &Context, plan: &Plan, guard: Guard) -> R
         print_changes(out, plan);
         match () {
             () if plan.changes.is_empty() => outln!(out, "Nothing to change."),
+            () if is_dry_run && guard == Guard::Enforced && plan.hazards.iter().any(Hazard::needs_force) => {
+                outln!(out, "Dry run: nothing has changed. The change needs --force.");
+            }
             () if is_dry_run => outln!(out, "Dry run: nothing has changed."),
             () if outcomes.is_complete() => outln!(out, "Done."),
-            () => {}
+            () => outln!(out, "Only some of these changes may have been made. --dry-run shows what is left."),
         }
     });
     Failure::unless_complete(&outcomes).and(printed)

@@ -82,6 +82,7 @@ async fn a_change_of_a_group_keeps_its_other_settings_or_names_them() {
     );
     mqadmin.ok("alterSubGroup -c C1 -g fifo -r 6 --dry-run").await;
     mqadmin.exits(1, "alterSubGroup -c C1 -g unknown -r 5").await;
+    mqadmin.exits(2, "alterSubGroup -c C1 -g fifo -r -5").await;
     expected["retryMaxTimes"] = 5.into();
     assert_eq!(group_config(&cluster, 0, "fifo").await, expected);
     assert_eq!(

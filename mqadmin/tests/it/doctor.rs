@@ -77,6 +77,7 @@ async fn each_remedy_changes_only_what_is_wrong() {
         cluster.client(broker).ok(create_group("billing", settings)).await;
     }
     cluster.create_topic(create_topic("archive", 1), [1]).await;
+    cluster.create_topic(create_topic("empty", 2), [1]).await;
     mqadmin.ok("alterTopic -c C1 -t archive -p 4").await;
     member.heartbeat("c", "billing", &["orders"]).await;
     fill(&cluster, 1, "orders", 8, 1).await;
@@ -89,7 +90,7 @@ async fn each_remedy_changes_only_what_is_wrong() {
         )
     };
     let before = state().await;
-    assert_healthy(&mqadmin).await;
+    assert_has(&mqadmin.ok("doctor --quick --max-lag 1h").await.stdout, &["archive is read-only"]);
     for (faults, cause, names) in [
         (vec![format!("alterSubGroup -b {second} -g billing -s false")], "consumption-disabled", &["billing"][..]),
         (vec![format!("alterTopic -b {second} -t orders -p 2 --force")], "consumption-disabled", &["orders"]),
@@ -98,6 +99,7 @@ async fn each_remedy_changes_only_what_is_wrong() {
             "unreadable-queues",
             &["orders", "3 messages"],
         ),
+        (vec![format!("alterTopic -b {second} -t empty -r 1")], "unreadable-queues", &["empty", "no consumer reads"]),
         (
             vec!["wipeWritePerm -b bk1".to_owned(), "wipeWritePerm -b bk2".to_owned()],
             "no-writable-route",
@@ -111,6 +113,16 @@ async fn each_remedy_changes_only_what_is_wrong() {
         assert_healthy(&mqadmin).await;
         assert_eq!(state().await, before, "{cause}");
     }
+
+    for readable in [false, true] {
+        std::fs::write(mqadmin.file("ban.yaml"), format!("bans: {{billing: {{orders: {{readable: {readable}}}}}}}"))
+            .unwrap();
+        mqadmin.ok("apply -c C1 -f ban.yaml").await;
+        if !readable {
+            finding(&cluster, &mqadmin, "consumption-disabled", &["billing", "orders"]).await;
+        }
+    }
+    assert_healthy(&mqadmin).await;
 
     member.update_config("timerStopEnqueue", true).await;
     for _ in 0..10 {

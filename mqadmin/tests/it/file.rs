@@ -78,6 +78,11 @@ async fn apply_changes_what_the_file_has_and_hides_no_message() {
     );
     write(&format!("{group}modes:\n  billing:\n    ordres: {{mode: POP}}\n"));
     assert_has(&mqadmin.exits(1, "apply -c C1 -f m.yaml").await.stderr, &["m.yaml:6: ", "topic ordres does not exist"]);
+    write(&format!("{group}acls:\n  User:rmqadmin:\n    Topic:orders: {{actions: [Pub], decision: deny}}\n"));
+    assert_has(&mqadmin.exits(1, "apply -c C1 -f m.yaml").await.stderr, &["m.yaml:6: ", "super user", "Nothing has"]);
+    write("users:\n  rmqadmin: {userStatus: disable}\ntopics:\n  orders: {readQueueNums: 2}\n");
+    let dry_run = mqadmin.ok("apply -c C1 -f m.yaml --dry-run").await;
+    assert_has(&(dry_run.stdout + &dry_run.stderr), &["your own user", "needs --force"]);
     write(&format!("{group}    retryMaxTime: 3\n"));
     assert_has(&mqadmin.exits(1, "diff -c C1 -f m.yaml").await.stderr, &["m.yaml:4: ", "retryMaxTimes"]);
     assert_eq!(group_config(&cluster, 0, "billing").await["consumeMessageOrderly"], false);

@@ -82,7 +82,8 @@ impl Cluster {
 #[track_caller]
 fn fails(mqadmin: &Mqadmin, line: &str, message: &str) -> String {
     let finished = mqadmin.run(line);
-    let is_one_line = finished.stderr.lines().count() == 1 && finished.stderr.contains(message);
+    let errors: Vec<_> = finished.stderr.lines().filter(|line| !line.starts_with("mqadmin: warning: ")).collect();
+    let is_one_line = matches!(errors[..], [error] if error.contains(message));
     assert!(finished.code != Some(0) && is_one_line, "{line}: {finished:?}");
     finished.stdout
 }

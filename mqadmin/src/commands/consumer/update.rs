@@ -93,6 +93,9 @@ fn retry_policy(context: &Context) -> Result<Option<GroupRetryPolicy>, Failure> 
 }
 
 async fn alter_group(context: &Context) -> Result<(), Failure> {
+    for option in ["q", "r"] {
+        context.read(option, "a number that is not negative", |text| text.parse::<u32>().ok())?;
+    }
     alter(context, Record::new(Kind::Group, context.required("g")?), given(context)?, Guard::Enforced).await
 }
 
