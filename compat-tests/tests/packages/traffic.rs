@@ -84,6 +84,16 @@ impl Traffic {
         self.batches_received = self.batches_sent;
     }
 
+    /// Whether a broker's `consumerOffset.json` has all that was received from it, the only broker.
+    pub fn is_committed_in(&self, file: &str) -> bool {
+        let file: serde_json::Value = remoting::body::fastjson::from_slice(file.as_bytes()).expect("offsets");
+        ["remoting", "grpc"].map(|protocol| self.topic(protocol)).iter().all(|name| {
+            let queues = file["offsetTable"][format!("{name}@{name}")].as_object().into_iter().flatten();
+            queues.filter_map(|(_, offset)| offset.as_u64()).sum::<u64>()
+                == (self.batches_received * MESSAGES_PER_CALL) as u64
+        })
+    }
+
     /// The topic of a protocol, and its consumer group.
     fn topic(&self, protocol: &str) -> String {
         format!("{}-{protocol}", self.name)

@@ -38,7 +38,7 @@ fn install_with_late_broker(cluster: &mut Cluster, values: &Value, late: &str) {
 
 /// Returns the number of writable queues of a topic on each master.
 fn queues(cluster: &Cluster, topic: &str) -> Vec<Value> {
-    let route = cluster.pod(BROKER).container.sh(&format!("sh mqadmin topicRoute -t {topic}"));
+    let route = cluster.pod(BROKER).container.sh(&format!("sh mqadmin topicRoute -t {topic} --json"));
     let route: Value = serde_json::from_str(&route).unwrap();
     items(&route["queueDatas"]).map(|queues| queues["writeQueueNums"].clone()).collect()
 }

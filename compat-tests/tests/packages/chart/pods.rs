@@ -51,6 +51,8 @@ fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
             assert_eq!(broker_config(&cluster, BROKER, key), expected);
         }
         traffic.receive();
+        let offsets = || cluster.pod(BROKER).container.sh("cat /home/rocketmq/store/config/consumerOffset.json");
+        until("the saved offsets", || traffic.is_committed_in(&offsets()));
         traffic.send();
 
         cluster.kubelet.kill(BROKER);
@@ -133,8 +135,10 @@ fn create_topics_and_user(cluster: &Cluster) -> (&'static str, &'static str) {
 
 /// Returns the pod that the name servers list as the master.
 fn master() -> Option<String> {
-    let route = Mqadmin::new(&namesrv()).json(&format!("topicRoute -t {TOPIC}"));
-    Some(route["brokerDatas"][0]["brokerAddrs"]["0"].as_str()?.split_once('.')?.0.to_owned())
+    // Routes have the address of the group's Service instead.
+    let listed = Mqadmin::new(&namesrv()).run("clusterList").stdout;
+    let rows = listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.filter(|row| row.get(2) == Some(&"0")).find_map(|row| Some(row.get(3)?.split_once('.')?.0.to_owned()))
 }
 
 #[test]

@@ -171,8 +171,12 @@ fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
         for pod in BROKERS {
             assert!(readiness(&cluster, pod).contains("disk"), "{}", readiness(&cluster, pod));
         }
+        // A replica group cannot record a pop then. Its consumers stay connected, and continue once there is room.
         let consumer = grpc_client(Kind::Simple);
-        until("the message", || consumer.receive(Duration::from_secs(60)).iter().any(|it| it.body() == "text"));
+        let receive = || consumer.try_receive(Duration::from_secs(1));
+        until("the broker's response", || receive().is_err_and(|error| error.contains("disk is full")));
+        std::fs::remove_file(disk.join("filler")).unwrap();
+        until("the message", || receive().is_ok_and(|messages| messages.iter().any(|it| it.body() == "text")));
     });
 }
 
