@@ -37,6 +37,8 @@ pub struct DrainStatus {
     pub draining_since: Option<i64>,
     /// The messages that would be stranded without it.
     pub pending: Vec<Pending>,
+    /// Those of the ignored groups, which are given up.
+    pub ignored: Vec<Pending>,
     /// Whether messages have moved during the count.
     pub is_changing: bool,
     /// The topics that have messages there and no consumer group. They do not delay the drain.
@@ -150,8 +152,9 @@ impl Admin {
         let others = elsewhere(&subscriptions[index], subscriptions.iter().flatten());
         let backlog =
             self.backlog(&broker.address, Part::Pending, None, &others).await?.ok_or_else(|| unsupported(name))?;
-        let mut pending = backlog.pending;
-        pending.retain(|pending| pending.group.as_deref().is_none_or(|group| !ignored_groups.contains(&group)));
+        let is_ignored =
+            |pending: &Pending| pending.group.as_deref().is_some_and(|group| ignored_groups.contains(&group));
+        let (ignored, pending) = backlog.pending.into_iter().partition(is_ignored);
         let sharded = backlog.sharded_topics.into_iter().filter(|_| backlog.draining_since.is_some());
         let master = &broker;
         let checks = stream::iter(sharded).map(|topic| async move {
@@ -162,6 +165,7 @@ impl Admin {
         Ok(DrainStatus {
             draining_since: backlog.draining_since,
             pending,
+            ignored,
             is_changing: backlog.is_changing,
             unconsumed_topics: backlog.unconsumed_topics,
             unconfirmed_layouts: unconfirmed.into_iter().flatten().collect(),

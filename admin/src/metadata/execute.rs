@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use remoting::body::request_mode::MessageRequestMode;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
-use remoting::body::topic::{PERM_WRITE, TopicConfig};
+use remoting::body::topic::{PERM_READ, PERM_WRITE, TopicConfig};
 use remoting::{Command, RequestCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use super::plan::FirstOffsets;
 use super::schema::{OTHER_RULES, PERM, WRITE_QUEUES};
 use super::{Change, Kind, Plan, Settings};
 use crate::access::{Acl, Policy, PolicyEntry, User};
-use crate::topics::ORDER_NAMESPACE;
+use crate::topics::{ORDER_NAMESPACE, retry_topic, unless_missing};
 use crate::{Admin, Broker, Error, PerBroker, Replicas, Target};
 
 /// So many topics or groups share a request, for which a broker writes its table once.
@@ -136,7 +136,15 @@ impl Admin {
         for id in queues {
             self.call(&broker.address, request.clone().field("queueId", id)).await?;
         }
-        Ok(())
+        // Tools look for a group on the brokers of its retry topic, or on all if it has none.
+        let retries = retry_topic(group);
+        match unless_missing(self.route(&retries).await)? {
+            Some(route) if route.queue_datas.iter().all(|queues| queues.broker_name != broker.name) => {
+                let queues = route.queue_datas.first().map_or(1, |queues| queues.read_queue_nums);
+                self.update_topic(&broker.address, &TopicConfig::new(&retries, queues, PERM_READ | PERM_WRITE)).await
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Keeps the broker's entry in the name servers' list of queues of a topic with `order`.

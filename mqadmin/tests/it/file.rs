@@ -109,6 +109,7 @@ async fn no_group_skips_the_first_messages_of_an_added_broker() {
             old.ok(create_group(group, r#","retryMaxTimes":2"#)).await;
             old.commit_offset(group, "orders", 0, 0).await;
         }
+        cluster.create_topic(create_topic("%RETRY%billing", 1), [0]).await;
         let text = "groups:\n  billing: {}\ntopics:\n  orders:\n    readQueueNums: 4\n    writeQueueNums: 4\n    attributes: {message.type: FIFO}\n";
         fs::write(mqadmin.file("m.yaml"), text).unwrap();
         assert_has(&mqadmin.ok("apply -c C1 -f m.yaml").await.stderr, &["keys move"]);
@@ -123,6 +124,8 @@ async fn no_group_skips_the_first_messages_of_an_added_broker() {
         cluster.wait("writes", async || (new.call(create_topic("probe", 1)).await.code == 0).then_some(())).await;
         fill(&cluster, master, "orders", 4, 5).await;
         assert_eq!(number(&new.ok(query_offset("unlisted", "orders", 3)).await, "offset"), 0);
+        let has_lag = async || mqadmin.run("consumerProgress -g billing").await.stdout.contains("Diff Total: 20");
+        cluster.wait("the lag on the new broker", async || has_lag().await.then_some(())).await;
         assert_eq!(group_config(&cluster, master, "unlisted").await["retryMaxTimes"], 2);
         assert_eq!(new.pop(set(set(pop("billing", "orders", -1), "initMode", 1), "bname", "bk2")).await.len(), 20);
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use admin::diagnosis::units::counted;
-use admin::drain::{DrainStatus, State};
+use admin::drain::{DrainStatus, Pending, State};
 use admin::text::one_line;
 use serde::Serialize;
 use serde_json::json;
@@ -54,8 +54,11 @@ async fn drain(context: &Context) -> Result<(), Failure> {
         context
             .warn(format_args!("{name} has messages that no group consumes, in {}", names(&status.unconsumed_topics)));
     }
+    if !status.ignored.is_empty() {
+        context.warn(format_args!("--ignore-group gives up these messages: {}", totals(&status.ignored)));
+    }
     let printed = context.emit(&Report { drained: status.is_drained(), status: &status }, |out| print(out, &status));
-    if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{name} is not drained yet"))) }
+    if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{name} is not drained"))) }
 }
 
 async fn start(context: &Context, name: &str) -> Result<(), Failure> {
@@ -100,7 +103,7 @@ async fn await_end(context: &Context, name: &str, wait: Duration) -> Result<Drai
             }
             Err(error) if error.is_denied() => return Ok(result?),
             _ if started.elapsed() >= wait => return Ok(result?),
-            Ok(status) => format!("{name} still holds {}", totals(status)),
+            Ok(status) => format!("{name} still holds {}", totals(&status.pending)),
             Err(error) => error.to_string(),
         };
         if progress != shown {
@@ -112,11 +115,10 @@ async fn await_end(context: &Context, name: &str, wait: Duration) -> Result<Drai
 }
 
 /// Such as `12 unread, 3 scheduled`.
-fn totals(status: &DrainStatus) -> String {
-    let of_state = |entries: &[admin::drain::Pending]| {
-        format!("{} {}", entries.iter().map(|it| it.messages).sum::<u64>(), entries[0].state)
-    };
-    let totals: Vec<_> = status.pending.chunk_by(|left, right| left.state == right.state).map(of_state).collect();
+fn totals(pending: &[Pending]) -> String {
+    let of_state =
+        |entries: &[Pending]| format!("{} {}", entries.iter().map(|it| it.messages).sum::<u64>(), entries[0].state);
+    let totals: Vec<_> = pending.chunk_by(|left, right| left.state == right.state).map(of_state).collect();
     if totals.is_empty() { "no message".to_owned() } else { totals.join(", ") }
 }
 
@@ -129,7 +131,7 @@ fn print(out: &mut Out, status: &DrainStatus) {
     outln!(out, "{name} is {state}, and holds {}.", counted(status.messages(), "message"));
     status.lines().for_each(|line| outln!(out, "  {}", one_line(&line)));
     if status.pending.iter().any(|pending| pending.state == State::DeadLetter) {
-        outln!(out, "Redrive the dead letters, or give them up with --ignore-group.");
+        outln!(out, "Redrive the dead letters, or give up all of the group's messages with --ignore-group.");
     }
     if status.is_changing && status.pending.is_empty() {
         outln!(out, "Messages have moved during the count.");
