@@ -5,6 +5,8 @@
 
 mod verify;
 
+use std::ops::Range;
+
 use crate::commitlog::CommitLog;
 use crate::limits::ReadLimits;
 use crate::queue::{Queue, QueueTable, is_address};
@@ -12,9 +14,12 @@ use crate::reader::{Missing, ReadError};
 use crate::record::{Checksums, RecordView};
 use crate::segment::prefetch;
 use crate::types::{ReadFilter, ReadRequest, ReadResult, ReadStatus, RecordSlice};
+use crate::unit::Entry;
 
-/// Bytes of the log that a filter by properties looks through at a time.
-const SEARCHED: usize = 1 << 20;
+/// The records of so many entries are read from the disk along with those of a read.
+pub(crate) const READ_AHEAD_ENTRIES: usize = 256;
+/// The same for a filter by properties, which looks at up to 800 records in one read.
+const FILTER_READ_AHEAD_ENTRIES: usize = 1024;
 
 /// The parts of a store that a read needs.
 #[derive(Clone, Copy)]
@@ -28,16 +33,26 @@ pub(crate) fn waits_for_disk(queue: &Queue, log: &CommitLog, offset: i64, filter
     if queue.is_on_disk(offset) {
         return true;
     }
-    let records = || {
-        let rest = log.rest_of_file(u64::try_from(queue.entry(offset)?.unit.phys).ok()?)?;
-        rest.narrow(0..rest.len().min(SEARCHED))
-    };
-    let Some(records) = filter.reads_records().then(records).flatten() else { return false };
-    let is_on_disk = log.is_on_disk(std::slice::from_ref(&records));
+    let is_old = |entry: Entry| log.may_be_on_disk(entry.unit.phys.cast_unsigned());
+    let is_on_disk = filter.reads_records()
+        && queue.entry(offset).is_some_and(is_old)
+        && log.has_ranges_on_disk(&next_records(queue, offset, filter, READ_AHEAD_ENTRIES));
     if is_on_disk {
-        log.read_ahead(&[records]);
+        log.read_ranges_ahead(&next_records(queue, offset, filter, FILTER_READ_AHEAD_ENTRIES));
     }
     is_on_disk
+}
+
+/// Where the records of some entries are that a filter may want.
+pub(crate) fn next_records(queue: &Queue, offset: i64, filter: &dyn ReadFilter, entries: usize) -> Vec<Range<u64>> {
+    let entries = queue.entries(offset).filter(|_| !queue.is_compacted()).into_iter().flatten().take(entries);
+    let is_wanted =
+        |entry: &Entry| entry.is_written() && !entry.unit.is_filler() && filter.by_tags_code(entry.unit.tags_code);
+    let range = |Entry { unit, .. }| {
+        let start = u64::try_from(unit.phys).ok()?;
+        Some(start..start + u64::try_from(unit.size).ok()?)
+    };
+    entries.filter(is_wanted).filter_map(range).collect()
 }
 
 /// Selects the records of a read without touching them, unless the filter does. [`Source::verify`] must follow.

@@ -53,6 +53,8 @@ pub struct Missing {
 #[must_use = "the records are not verified"]
 pub struct Deferred {
     offset: i64,
+    /// The records that the next reads will want.
+    next: Vec<Range<u64>>,
 }
 
 impl Deferred {
@@ -61,7 +63,7 @@ impl Deferred {
     /// # Errors
     /// As [`Store::read_queue`].
     pub fn finish(self, store: &Store, queue: &Queue, result: &mut ReadResult) -> Result<(), ReadError> {
-        store.read_ahead(&result.records);
+        store.core().log.read_ahead(&result.records, &self.next);
         Ok(store.core().source().verify(queue, self.offset, result)?)
     }
 }
@@ -166,7 +168,8 @@ impl Store {
             selected?;
         }
         if core.log.is_on_disk(&result.records) {
-            return Ok(Some(Deferred { offset: request.offset }));
+            let next = read::next_records(queue, result.next_offset, filter, read::READ_AHEAD_ENTRIES);
+            return Ok(Some(Deferred { offset: request.offset, next }));
         }
         source.verify(queue, request.offset, result)?;
         Ok(None)

@@ -233,10 +233,9 @@ impl Store {
         self.core.log.is_on_disk(records)
     }
 
-    /// Makes the system read the records from the disk, and the part of the log that their reader wants next. Does not
-    /// wait for them, but may wait for the device's queue.
+    /// Makes the system read the records from the disk. Does not wait for them, but may wait for the device's queue.
     pub fn read_ahead(&self, records: &[RecordSlice]) {
-        self.core.log.read_ahead(records);
+        self.core.log.read_ahead(records, &[]);
     }
 
     /// The log itself: for replication, tools and tests.

@@ -125,10 +125,9 @@ impl DeliveredMessages {
 
 /// The start of the last file whose first record was stored before a time (ms).
 fn file_before(store: &Store, time: i64) -> u64 {
-    let files = store.log().segments().snapshot();
+    let files = store.log().segments();
     let before = files
-        .iter()
-        .rev()
+        .iter_back()
         .find(|file| RecordView::parse(file.bytes()).is_ok_and(|first| first.store_timestamp() < time));
-    before.or(files.first()).map_or(0, |file| file.base())
+    before.or_else(|| files.first()).map_or(0, |file| file.base())
 }

@@ -174,3 +174,22 @@ async fn a_time_without_any_descriptor_needs_no_restart_and_loses_nothing() {
         broker.restart(signal).await.assert_has_all_messages().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_disk_limits_the_number_of_log_and_index_files() {
+    let mut broker = Broker::new("mappedFileSizeCommitLog=4096\nmaxIndexNum=3\nmaxHashSlotNum=4").await;
+    let files = 3 * MAX_FILES as usize;
+    for _ in 0..files {
+        assert_eq!(broker.send().await, 0, "{}", broker.read("log"));
+    }
+    broker.assert_has_all_messages().await;
+    let count = |broker: &Broker, dir: &str| broker.dir.path().join("store").join(dir).read_dir().unwrap().count();
+    assert!(count(&broker, "commitlog") >= files && count(&broker, "index") >= files / 2);
+    broker = broker.restart("KILL").await;
+    broker.assert_has_all_messages().await;
+    // Recovery reads every file.
+    std::fs::remove_dir_all(broker.dir.path().join("store/consumequeue")).unwrap();
+    broker = broker.restart("KILL").await;
+    broker.assert_has_all_messages().await;
+    assert!(!broker.read("log").contains("open files ("), "{}", broker.read("log"));
+}

@@ -45,8 +45,7 @@ impl CommitLog {
         let mut scanned = Scanned { end: range.start, corrupt_bytes: 0 };
         while scanned.end < stop {
             // Files may be deleted meanwhile, or missing.
-            let next = || self.segments.snapshot().iter().find(|segment| segment.base() > scanned.end).cloned();
-            let Some(segment) = self.segments.find(scanned.end).or_else(next) else { break };
+            let Some(segment) = self.segments.iter_from(scanned.end).next() else { break };
             let file = bytes_of(&segment);
             scanned.end = scanned.end.max(file.start);
             while scanned.end < stop.min(file.end()) {

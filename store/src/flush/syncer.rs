@@ -132,7 +132,7 @@ impl Syncer {
     pub fn rewrite(&mut self) -> bool {
         let log = Arc::clone(&self.flusher.log);
         let from = self.flusher.flushed.get();
-        let result = log.segments().snapshot().iter().filter(|segment| segment.end() > from).try_for_each(|segment| {
+        let result = log.segments().iter_from(from).try_for_each(|segment| {
             let start = from.saturating_sub(segment.base()) as usize;
             segment.rewrite(start..segment.published())
         });
@@ -170,10 +170,7 @@ impl Syncer {
     }
 
     fn sync(&mut self, from: u64, to: u64) -> io::Result<()> {
-        for segment in self.flusher.log.segments().snapshot().iter() {
-            if segment.end() <= from || segment.base() >= to {
-                continue;
-            }
+        for segment in self.flusher.log.segments().iter_from(from).take_while(|segment| segment.base() < to) {
             if segment.base() >= self.files_durable {
                 failpoint::hit(Point::FlushFile).and_then(|()| segment.sync_all())?;
                 failpoint::hit(Point::FlushDir).and_then(|()| self.sync_name(segment.path()))?;

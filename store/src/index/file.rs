@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicUsize, Ordering, fence};
 
 use crate::failpoint::{self, Event, Point};
-use crate::segment::{Cells, remove};
+use crate::segment::{Cells, await_resources, remove};
 
 const HEADER_LEN: usize = 40;
 const SLOT_LEN: usize = 4;
@@ -70,7 +70,8 @@ impl Geometry {
 #[derive(Debug)]
 pub struct IndexFile {
     path: PathBuf,
-    cells: Cells,
+    /// `None` for a full file, which each reader maps for itself.
+    cells: Option<Cells>,
     geometry: Geometry,
     begin_timestamp: AtomicI64,
     end_timestamp: AtomicI64,
@@ -101,7 +102,7 @@ impl IndexFile {
 
     /// Makes the pages present that entries go to in no order.
     pub(super) fn prefault(&self) {
-        self.cells.prefault(0..self.geometry.entries_at() + RESERVE);
+        self.cells.iter().for_each(|cells| cells.prefault(0..self.geometry.entries_at() + RESERVE));
     }
 
     /// Renames the file to its final name, and links it to the previous file.
@@ -113,14 +114,14 @@ impl IndexFile {
             path.clone_into(&mut self.path);
         }
         let Some(before) = before else { return Ok(()) };
-        let (phys, timestamp) = (before.end_phys(), before.end_timestamp());
+        let (cells, phys, timestamp) = (self.writable()?, before.end_phys(), before.end_timestamp());
         if phys > 0 {
-            self.set(&self.begin_phys, BEGIN_PHYS, phys);
-            self.set(&self.end_phys, END_PHYS, phys);
+            set(cells, &self.begin_phys, BEGIN_PHYS, phys);
+            set(cells, &self.end_phys, END_PHYS, phys);
         }
         if timestamp > 0 {
-            self.set(&self.begin_timestamp, BEGIN_TIMESTAMP, timestamp);
-            self.set(&self.end_timestamp, END_TIMESTAMP, timestamp);
+            set(cells, &self.begin_timestamp, BEGIN_TIMESTAMP, timestamp);
+            set(cells, &self.end_timestamp, END_TIMESTAMP, timestamp);
         }
         Ok(())
     }
@@ -141,7 +142,7 @@ impl IndexFile {
         let bad = |what: &str| Err(io::Error::new(io::ErrorKind::InvalidData, what.to_owned()));
         let (begin, end) = (self.begin_phys(), self.end_phys());
         let (from, to) = (self.begin_timestamp(), self.end_timestamp());
-        let raw = self.cells.load_u32(ENTRY_COUNT);
+        let raw = self.writable()?.load_u32(ENTRY_COUNT);
         if raw > self.geometry.capacity.max(1) || begin < 0 || end < begin || from < 0 || to < from {
             return bad("impossible values in the header");
         }
@@ -172,22 +173,23 @@ impl IndexFile {
     /// The entries are damaged.
     pub(super) fn verify(&self) -> io::Result<usize> {
         // From front to back, unlike all other access.
-        self.cells.advise_read_ahead(true);
-        let result = self.verify_entries();
-        self.cells.advise_read_ahead(false);
+        let cells = self.writable()?;
+        cells.advise_read_ahead(true);
+        let result = self.verify_entries(cells);
+        cells.advise_read_ahead(false);
         result
     }
 
-    fn verify_entries(&self) -> io::Result<usize> {
+    fn verify_entries(&self, cells: &Cells) -> io::Result<usize> {
         let mut newest = vec![0; self.geometry.slots as usize];
         let (mut phys, end) = (self.begin_phys(), self.end_phys());
         for number in 1..self.count() {
             let at = self.entry_at(number);
-            let (hash, record) = (self.cells.load_u32(at), self.cells.load_u64(at + 4) as i64);
+            let (hash, record) = (cells.load_u32(at), cells.load_u64(at + 4) as i64);
             let slot = &mut newest[(hash % self.geometry.slots) as usize];
             let older = std::mem::replace(slot, number);
             let good = i32::try_from(hash).is_ok() && phys <= record && record <= end;
-            if !good || self.cells.load_u32(at + 16) != older {
+            if !good || cells.load_u32(at + 16) != older {
                 let what = format!("entry {number} does not follow from those before it");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));
             }
@@ -195,8 +197,8 @@ impl IndexFile {
         }
         let mut wrong = 0;
         for (at, number) in (HEADER_LEN..).step_by(SLOT_LEN).zip(newest) {
-            if self.cells.load_u32(at) != number {
-                self.cells.store_u32(at, number);
+            if cells.load_u32(at) != number {
+                cells.store_u32(at, number);
                 wrong += 1;
             }
         }
@@ -216,14 +218,37 @@ impl IndexFile {
             slot_count: AtomicU32::new(cells.load_u32(SLOT_COUNT)),
             count: AtomicU32::new(count),
             reserved: AtomicUsize::new(0),
-            cells,
+            cells: Some(cells),
             geometry,
         }
     }
 
-    fn set(&self, memory: &AtomicI64, at: usize, value: i64) {
-        memory.store(value, Ordering::Relaxed);
-        self.cells.store_u64(at, value as u64);
+    /// The same file without a mapping. It must be full.
+    pub(super) fn unmapped(&self) -> IndexFile {
+        IndexFile {
+            path: self.path.clone(),
+            cells: None,
+            geometry: self.geometry,
+            begin_timestamp: self.begin_timestamp().into(),
+            end_timestamp: self.end_timestamp().into(),
+            begin_phys: self.begin_phys().into(),
+            end_phys: self.end_phys().into(),
+            slot_count: self.slot_count().into(),
+            count: self.count().into(),
+            reserved: AtomicUsize::new(0),
+        }
+    }
+
+    #[inline]
+    fn writable(&self) -> io::Result<&Cells> {
+        self.cells.as_ref().ok_or_else(|| io::Error::other("the file is full"))
+    }
+
+    fn with_cells<T>(&self, read: impl FnOnce(&Cells) -> T) -> io::Result<T> {
+        match &self.cells {
+            Some(cells) => Ok(read(cells)),
+            None => Ok(read(&await_resources(&self.path, || Cells::open(&self.path, self.geometry.file_len()))?)),
+        }
     }
 
     /// The file's path.
@@ -289,11 +314,11 @@ impl IndexFile {
         if count >= self.geometry.capacity {
             return Ok(false);
         }
-        let (slot_at, entry_at) = (self.slot_at(hash), self.entry_at(count));
+        let (cells, slot_at, entry_at) = (self.writable()?, self.slot_at(hash), self.entry_at(count));
         if entry_at + ENTRY_LEN > self.reserved.load(Ordering::Relaxed) {
-            self.reserve(entry_at)?;
+            self.reserve(cells, entry_at)?;
         }
-        let older = match self.cells.load_u32(slot_at) {
+        let older = match cells.load_u32(slot_at) {
             number if number < count => number,
             _ => 0,
         };
@@ -302,35 +327,35 @@ impl IndexFile {
             ..=0 => 0,
             _ => (store_timestamp.saturating_sub(begin) / 1000).clamp(0, i32::MAX.into()) as u32,
         };
-        self.cells.store_words(entry_at, [hash as u32, (phys >> 32) as u32, phys as u32, seconds, older]);
+        cells.store_words(entry_at, [hash as u32, (phys >> 32) as u32, phys as u32, seconds, older]);
         failpoint::pass(Point::IndexEntry);
         // A reader that finds the number in the slot finds the entry.
         fence(Ordering::Release);
-        self.cells.store_u32(slot_at, count);
+        cells.store_u32(slot_at, count);
         failpoint::pass(Point::IndexSlot);
         if count <= 1 {
-            self.set(&self.begin_phys, BEGIN_PHYS, phys);
-            self.set(&self.begin_timestamp, BEGIN_TIMESTAMP, store_timestamp);
+            set(cells, &self.begin_phys, BEGIN_PHYS, phys);
+            set(cells, &self.begin_timestamp, BEGIN_TIMESTAMP, store_timestamp);
         }
         if older == 0 {
             let slots = self.slot_count.load(Ordering::Relaxed).wrapping_add(1);
             self.slot_count.store(slots, Ordering::Relaxed);
-            self.cells.store_u32(SLOT_COUNT, slots);
+            cells.store_u32(SLOT_COUNT, slots);
         }
-        self.cells.store_u32(ENTRY_COUNT, count + 1);
+        cells.store_u32(ENTRY_COUNT, count + 1);
         self.count.store(count + 1, Ordering::Release);
         failpoint::pass(Point::IndexHeader);
         if self.end_phys() != phys {
-            self.set(&self.end_phys, END_PHYS, phys);
+            set(cells, &self.end_phys, END_PHYS, phys);
         }
         if self.end_timestamp() != store_timestamp {
-            self.set(&self.end_timestamp, END_TIMESTAMP, store_timestamp);
+            set(cells, &self.end_timestamp, END_TIMESTAMP, store_timestamp);
         }
         Ok(true)
     }
 
     #[cold]
-    fn reserve(&self, entry_at: usize) -> io::Result<()> {
+    fn reserve(&self, cells: &Cells, entry_at: usize) -> io::Result<()> {
         failpoint::hit(Point::IndexReserve)?;
         let from = match self.reserved.load(Ordering::Relaxed) {
             // Not made by this process: the slots may be holes.
@@ -338,9 +363,9 @@ impl IndexFile {
             _ => entry_at,
         };
         let to = (entry_at + RESERVE).min(self.geometry.file_len());
-        self.cells.reserve(from..to)?;
+        cells.reserve(from..to)?;
         // Cheaper than a fault for each page, and not in the middle of an entry.
-        self.cells.prefault(entry_at..to);
+        cells.prefault(entry_at..to);
         self.reserved.store(to, Ordering::Relaxed);
         Ok(())
     }
@@ -352,14 +377,25 @@ impl IndexFile {
 
     /// Visits the physical offsets under a key's hash, newest first, stored within a time range (ms, ends included, to
     /// the second). Other keys with that hash are among them.
-    pub fn visit(
+    pub fn visit(&self, hash: i32, begin: i64, end: i64, each: impl FnMut(i64) -> ControlFlow<()>) -> ControlFlow<()> {
+        self.with_cells(|cells| self.visit_chain(cells, hash, begin, end, each)).unwrap_or_else(|error| {
+            // Retention may have deleted it.
+            if error.kind() != io::ErrorKind::NotFound {
+                tracing::error!(path = %self.path.display(), %error, "a query skips an index file that cannot be opened");
+            }
+            ControlFlow::Continue(())
+        })
+    }
+
+    fn visit_chain(
         &self,
+        cells: &Cells,
         hash: i32,
         begin: i64,
         end: i64,
         mut each: impl FnMut(i64) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        let mut number = self.cells.load_u32(self.slot_at(hash));
+        let mut number = cells.load_u32(self.slot_at(hash));
         fence(Ordering::Acquire);
         // Behind the load of the slot, so that a number that is just being added is not taken for a wild one.
         if number > self.count() {
@@ -368,12 +404,12 @@ impl IndexFile {
         let first = self.begin_timestamp();
         while number > 0 && number < self.geometry.capacity {
             let at = self.entry_at(number);
-            let Ok(seconds) = i32::try_from(self.cells.load_u32(at + 12)) else { break };
+            let Ok(seconds) = i32::try_from(cells.load_u32(at + 12)) else { break };
             let time = first.saturating_add(i64::from(seconds) * 1000);
-            if self.cells.load_u32(at) == hash as u32 && begin <= time && time <= end {
-                each(self.cells.load_u64(at + 4) as i64)?;
+            if cells.load_u32(at) == hash as u32 && begin <= time && time <= end {
+                each(cells.load_u64(at + 4) as i64)?;
             }
-            let older = self.cells.load_u32(at + 16);
+            let older = cells.load_u32(at + 16);
             if older >= number || time < begin {
                 break;
             }
@@ -388,12 +424,10 @@ impl IndexFile {
             return None;
         }
         let at = self.entry_at(number);
-        Some((
-            self.cells.load_u32(at),
-            self.cells.load_u64(at + 4) as i64,
-            self.cells.load_u32(at + 12) as i32,
-            self.cells.load_u32(at + 16),
-        ))
+        let read = |cells: &Cells| {
+            (cells.load_u32(at), cells.load_u64(at + 4) as i64, cells.load_u32(at + 12) as i32, cells.load_u32(at + 16))
+        };
+        self.with_cells(read).ok()
     }
 
     /// Puts the file on the device.
@@ -401,16 +435,21 @@ impl IndexFile {
     /// # Errors
     /// The device failed.
     pub(super) fn flush(&self) -> io::Result<()> {
-        self.cells.flush(0..self.entry_at(self.count()))
+        self.with_cells(|cells| cells.flush(0..self.entry_at(self.count())))?
     }
 
     /// Makes name, size and blocks of the file durable.
     pub(super) fn sync_all(&self) -> io::Result<()> {
-        self.cells.sync_all()
+        self.with_cells(Cells::sync_all)?
     }
 
     /// Removes the file's name; readers that hold it go on.
     pub(super) fn delete(&self) -> io::Result<()> {
         remove(&self.path)
     }
+}
+
+fn set(cells: &Cells, memory: &AtomicI64, at: usize, value: i64) {
+    memory.store(value, Ordering::Relaxed);
+    cells.store_u64(at, value as u64);
 }

@@ -42,6 +42,9 @@ const NAME_FORM: &str = "%Y%m%d%H%M%S%3f";
 /// The size of the files that a start checks, the newest first. The last file is always checked.
 const VERIFIED_BYTES: usize = 512 << 20;
 
+/// Further full files are unmapped before their flush.
+const MAX_MAPPED_FULL_FILES: usize = 4;
+
 /// The index: all its files. Readers take a snapshot and never wait.
 #[derive(Debug)]
 pub struct Index {
@@ -102,6 +105,7 @@ impl Index {
         let mut damaged = false;
         // Checking all files of a large index would take too long.
         let unverified = paths.len().saturating_sub((VERIFIED_BYTES / geometry.file_len()).max(1));
+        let count = paths.len();
         for (number, path) in paths.into_iter().enumerate() {
             if damaged {
                 remove(&path).map_err(|error| io_error(&path, error))?;
@@ -116,7 +120,7 @@ impl Index {
             });
             match checked {
                 Ok((file, flush)) => {
-                    let file = Arc::new(file);
+                    let file = Arc::new(if file.is_full() && number + 1 < count { file.unmapped() } else { file });
                     if flush && file.is_full() {
                         full.push(Arc::clone(&file));
                     }
@@ -214,9 +218,18 @@ impl Index {
             let Some(file) = self.full.lock().first().cloned() else { break };
             self.flush_file(&file)?;
             self.full_timestamp.fetch_max(file.end_timestamp(), Ordering::AcqRel);
-            self.full.lock().retain(|other| !Arc::ptr_eq(other, &file));
+            self.full.lock().retain(|other| other.path() != file.path());
+            self.unmap(&file);
         }
         Ok(self.full_timestamp.load(Ordering::Acquire))
+    }
+
+    /// Replaces a full file by one without a mapping.
+    fn unmap(&self, file: &IndexFile) -> Arc<IndexFile> {
+        let unmapped = Arc::new(file.unmapped());
+        let replace = |other: &Arc<IndexFile>| Arc::clone(if std::ptr::eq(&**other, file) { &unmapped } else { other });
+        self.files.rcu(|list| list.iter().map(replace).collect::<Vec<_>>());
+        unmapped
     }
 
     fn prepare(&self) {
@@ -313,7 +326,7 @@ impl Index {
     }
 
     fn remove(&self, file: &Arc<IndexFile>) {
-        self.files.rcu(|list| list.iter().filter(|other| !Arc::ptr_eq(other, file)).cloned().collect::<Vec<_>>());
+        self.files.rcu(|list| list.iter().filter(|other| other.path() != file.path()).cloned().collect::<Vec<_>>());
         self.recount();
     }
 
@@ -324,7 +337,9 @@ impl Index {
             if !last.is_full() {
                 return Ok(Arc::clone(last));
             }
-            self.full.lock().push(Arc::clone(last));
+            let mut full = self.full.lock();
+            let file = if full.len() < MAX_MAPPED_FULL_FILES { Arc::clone(last) } else { self.unmap(last) };
+            full.push(file);
         }
         let path = self.dir.join(self.next_name(last.as_deref()));
         // While another thread creates it, this thread creates its own.

@@ -33,7 +33,8 @@ pub(super) fn save(log: &SegmentSeq, end: u64, root: &Path) -> Result<Vec<PathBu
     let now = now_millis();
     let mut kept = Vec::new();
     // The last file is moved first, so that a kill in between leaves no gap in the log.
-    for segment in log.snapshot().iter().rev().filter(|segment| segment.end() > end) {
+    for segment in log.iter_back().take_while(|segment| segment.end() > end) {
+        let segment = &*segment;
         let from = end.max(segment.base());
         let file = File::open(segment.path()).map_err(|source| io_error(segment.path(), source))?;
         let at = from - segment.base();

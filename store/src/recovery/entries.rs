@@ -37,7 +37,7 @@ impl Recovery<'_> {
         let log = self.log.range();
         let mut progress = Progress::new("compared with the consume queues", log.start, log.end);
         let mut spans = ByMark::default();
-        for file in self.log.segments().snapshot().iter() {
+        for file in self.log.segments().iter_from(0) {
             let part = part_to_compare(file.base()..file.end(), from);
             // One large read instead of many small ones.
             file.read_in(0..SAMPLE as usize);

@@ -94,15 +94,14 @@ impl CommitLog {
     /// Start of the last file whose first record satisfies `matches(physical offset, store timestamp)`; of the
     /// first file when none does. Files without records, such as one created in advance, are skipped.
     pub fn file_to_recover_from(&self, matches: impl Fn(u64, i64) -> bool, checks: Checks) -> u64 {
-        let list = self.segments().snapshot();
         let fits = |bytes: &[u8], base: u64| {
             read_checked(bytes, base, checks).is_ok_and(|entry| match entry {
                 Entry::Record(view) => view.store_timestamp() != 0 && matches(base, view.store_timestamp()),
                 Entry::Blank(_) => false,
             })
         };
-        let found = list.iter().rev().find(|segment| fits(segment.bytes(), segment.base()));
-        found.or(list.first()).map_or(0, |segment| segment.base())
+        let found = self.segments().iter_back().find(|segment| fits(segment.bytes(), segment.base()));
+        found.or_else(|| self.segments().first()).map_or(0, |segment| segment.base())
     }
 
     /// Reads from the start of a file to the first position without a valid record.
@@ -120,16 +119,15 @@ impl CommitLog {
         written: Written,
         mut progress: Progress,
     ) -> (End, Vec<Range<u64>>) {
-        let list = self.segments().snapshot();
         let mut end = End { offset: from, last_record: None, last_timestamp: 0, reason: None };
         let (mut before, mut next, mut corrupt) = (end, from, Vec::new());
-        for segment in list.iter().skip_while(|segment| segment.base() < from) {
+        for segment in self.segments().iter_from(from).skip_while(|segment| segment.base() < from) {
             let (bytes, base) = (segment.bytes(), segment.base());
             next = next.max(base);
             while next < segment.end() {
                 end.offset = next;
                 progress.at(next);
-                match read_written(segment, next, checks) {
+                match read_written(&segment, next, checks) {
                     Ok(Entry::Record(view)) => {
                         before = end;
                         end.last_record = Some(next);
@@ -179,7 +177,8 @@ impl CommitLog {
 
     /// The offset and the store timestamp of the first valid record after the invalid bytes at an offset.
     fn next_written(&self, invalid: u64, checks: Checks) -> Option<(u64, i64)> {
-        self.segments().snapshot().iter().filter(|segment| segment.end() > invalid).find_map(|segment| {
+        self.segments().iter_from(invalid).find_map(|segment| {
+            let segment = &*segment;
             let whole = bytes_of(segment);
             let file = FileBytes { bytes: &whole.bytes[..data_end(segment)], ..whole };
             let mut at = invalid.max(file.start);

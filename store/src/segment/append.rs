@@ -8,12 +8,13 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use super::blocks::Blocks;
 use super::fault;
+use super::lazy::{LazyMap, Mapping};
 use super::map::{self, FileMap};
 use super::seq::offset_of;
 use super::slice::SegmentSlice;
@@ -28,11 +29,16 @@ const MIN_UNMAPPED_BYTES: usize = 32 << 10;
 /// An append-only file. See the module's text.
 #[derive(Debug)]
 pub struct Segment {
-    map: FileMap,
+    map: LazyMap,
+    path: PathBuf,
+    len: usize,
     base: u64,
     published: AtomicUsize,
     blocks: Blocks,
     written: AtomicBool,
+    /// Set by lookups, and cleared by the search for idle files.
+    pub(super) is_used: AtomicBool,
+    is_deleted: AtomicBool,
 }
 
 // SAFETY: the raw pointer inside the map is only used by `bytes` (shared slices of the part that never changes
@@ -69,7 +75,7 @@ impl Segment {
     /// # Errors
     /// The disk is full.
     pub fn reserve(&self, range: Range<usize>) -> io::Result<()> {
-        self.map.reserve_to(range.start, range.end)
+        self.file()?.reserve_to(range.start, range.end)
     }
 
     /// Opens a file of exactly `len` bytes, the first `published` of them final.
@@ -81,15 +87,69 @@ impl Segment {
         Ok(Segment::over(FileMap::open(path, len)?, base, published.min(len), len))
     }
 
+    /// A full file, which is opened at its first use.
+    pub(super) fn unmapped(path: PathBuf, base: u64, len: usize) -> Arc<Segment> {
+        Arc::new(Segment {
+            map: LazyMap::default(),
+            path,
+            len,
+            base,
+            published: AtomicUsize::new(len),
+            blocks: Blocks::until(len),
+            written: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
+        })
+    }
+
     /// `reserved`: the writer does not reserve blocks for the bytes before.
     fn over(map: FileMap, base: u64, published: usize, reserved: usize) -> Arc<Segment> {
-        let (published, blocks) = (AtomicUsize::new(published), Blocks::until(reserved));
-        Arc::new(Segment { map, base, published, blocks, written: AtomicBool::new(false) })
+        Arc::new(Segment {
+            path: map.path().to_owned(),
+            len: map.len(),
+            map: LazyMap::of(map),
+            base,
+            published: AtomicUsize::new(published),
+            blocks: Blocks::until(reserved),
+            written: AtomicBool::new(false),
+            is_used: AtomicBool::new(false),
+            is_deleted: AtomicBool::new(false),
+        })
+    }
+
+    #[inline]
+    fn mapping(&self) -> &Mapping {
+        self.map.get(&self.path, self.len)
+    }
+
+    /// Maps the file, unless it is mapped.
+    #[inline]
+    pub(super) fn file(&self) -> io::Result<&FileMap> {
+        self.mapping().file()
+    }
+
+    #[inline]
+    pub(super) fn is_mapped(&self) -> bool {
+        self.map.peek().is_some()
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::SeqCst)
+    }
+
+    /// Whether it is mapped, and [`Segment::unmapped`] can take its place. Only a mapping knows its damaged pages.
+    pub(super) fn can_unmap(&self) -> bool {
+        let is_final = self.published() == self.len && !self.written.load(Ordering::Acquire);
+        is_final && self.map.peek().is_some_and(|mapping| !matches!(mapping, Mapping::File(map) if map.is_damaged()))
+    }
+
+    fn hint(&self, advise: impl FnOnce(&FileMap)) {
+        _ = self.file().map(advise);
     }
 
     /// The file.
     pub fn path(&self) -> &Path {
-        self.map.path()
+        &self.path
     }
 
     /// Offset of the first byte in the row of segments: the file's name.
@@ -99,7 +159,7 @@ impl Segment {
 
     /// Size of the file in bytes.
     pub fn len(&self) -> usize {
-        self.map.len()
+        self.len
     }
 
     /// Whether nothing is published.
@@ -118,12 +178,13 @@ impl Segment {
     }
 
     /// The final bytes.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         // SAFETY: the mapping has `len()` bytes and lives as long as `self`; `published <= len()`; bytes below
         // `published` are initialised (a file) and never written again while `self` lives, and the Acquire load pairs
         // with the writer's Release store. Another program may change the file, and a page that is gone becomes zeros
         // (see `fault`): no memory safety depends on what the bytes say.
-        unsafe { std::slice::from_raw_parts(self.map.pointer(), self.published()) }
+        unsafe { std::slice::from_raw_parts(self.mapping().pointer(), self.published()) }
     }
 
     /// A range of the published bytes that keeps the file mapped; `None` when it reaches beyond them.
@@ -132,8 +193,9 @@ impl Segment {
             .then(|| SegmentSlice::new(Arc::clone(self), range.start, range.end - range.start))
     }
 
-    /// Creates the writer; `None` while another writer exists.
+    /// Creates the writer; `None` while another writer exists, or if the file cannot be opened.
     pub fn writer(self: &Arc<Self>) -> Option<SegmentWriter> {
+        self.file().ok()?;
         (!self.written.swap(true, Ordering::Acquire)).then(|| SegmentWriter {
             at: self.published(),
             segment: Arc::clone(self),
@@ -148,7 +210,7 @@ impl Segment {
         // SAFETY: the range lies inside the mapping and is not published (checked above), so no shared slice covers it.
         // A staged writer fills buffers, never the mapping, until everything that it has handed over is published; and
         // the stage lets one thread at a time come here.
-        let free = unsafe { std::slice::from_raw_parts_mut(self.map.pointer().add(at), bytes.len()) };
+        let free = unsafe { std::slice::from_raw_parts_mut(self.mapping().pointer().add(at), bytes.len()) };
         free.copy_from_slice(bytes);
         self.published.store(at + bytes.len(), Ordering::Release);
     }
@@ -161,7 +223,7 @@ impl Segment {
     /// Whether a part of the file could not be read or written; zeros replace it. Check this after the access.
     #[inline]
     pub fn is_damaged(&self) -> bool {
-        self.map.is_damaged()
+        self.map.peek().is_some_and(Mapping::is_damaged)
     }
 
     /// Fails when the file is damaged or was truncated.
@@ -169,7 +231,7 @@ impl Segment {
     /// # Errors
     /// The damage.
     pub fn check(&self) -> io::Result<()> {
-        self.map.check()
+        self.map.peek().map_or(Ok(()), |mapping| mapping.file()?.check())
     }
 
     /// Flushes the pages of a range and waits for the device.
@@ -179,10 +241,11 @@ impl Segment {
     pub fn flush(&self, range: Range<usize>) -> io::Result<()> {
         // The kernel write-protects each mapped page before it writes it, and interrupts the other processors for each.
         // Unmapping the range takes one interrupt.
+        let file = self.file()?;
         if range.len() >= MIN_UNMAPPED_BYTES {
-            self.map.unmap_pages(range.start, range.end);
+            file.unmap_pages(range.start, range.end);
         }
-        self.map.flush(range.start, range.end)
+        file.flush(range.start, range.end)
     }
 
     /// Writes published bytes to the file again, so that the next sync writes them to the device even when the
@@ -191,7 +254,7 @@ impl Segment {
     /// # Errors
     /// The disk is full or failed.
     pub fn rewrite(&self, range: Range<usize>) -> io::Result<()> {
-        self.map.write_again(range.start, range.end.min(self.published()))
+        self.file()?.write_again(range.start, range.end.min(self.published()))
     }
 
     /// Replaces corrupt published bytes and fsyncs them.
@@ -199,12 +262,12 @@ impl Segment {
         if at.saturating_add(bytes.len()) > self.published() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the range is not published"));
         }
-        self.map.overwrite(at, bytes)
+        self.file()?.overwrite(at, bytes)
     }
 
     /// Removes the pages of a range from the page cache. A hint.
     pub(super) fn evict(&self, range: Range<usize>) {
-        self.map.evict(range.start, range.end);
+        self.hint(|file| file.evict(range.start, range.end));
     }
 
     /// Makes size and block map of a new file durable.
@@ -212,34 +275,50 @@ impl Segment {
     /// # Errors
     /// The device failed.
     pub fn sync_all(&self) -> io::Result<()> {
-        self.map.sync_all()
+        self.file()?.sync_all()
     }
 
     /// Reserves the blocks of a range and makes its pages present, so that the writer waits for neither. A hint.
     pub fn prefault(&self, range: Range<usize>) {
-        if self.blocks.reserve(&self.map, range.end.min(self.len())).is_ok() {
-            self.map.prefault(range.start, range.end);
+        if let Ok(file) = self.file()
+            && self.blocks.reserve(file, range.end.min(self.len())).is_ok()
+        {
+            file.prefault(range.start, range.end);
         }
     }
 
     /// Reads the pages of a range and waits for the device, so that the next reader does not wait. A hint.
     pub fn read_in(&self, range: Range<usize>) {
-        self.map.read_in(range.start, range.end);
+        self.hint(|file| file.read_in(range.start, range.end));
     }
 
     /// Makes the system read a range, and does not wait for it. A hint.
-    pub(super) fn read_ahead(&self, range: Range<usize>) {
-        self.map.read_ahead(range.start, range.end);
+    pub(crate) fn read_ahead(&self, range: Range<usize>) {
+        self.hint(|file| file.read_ahead(range.start, range.end));
     }
 
     /// Whether all pages of a range are in memory.
     pub(super) fn is_present(&self, range: Range<usize>) -> bool {
-        self.map.is_present(range.start, range.end)
+        self.has_pages(range.end, [range])
+    }
+
+    /// Whether all pages of some ascending ranges before `end` are in memory.
+    pub(crate) fn has_pages(&self, end: usize, ranges: impl IntoIterator<Item = Range<usize>>) -> bool {
+        let Ok(file) = self.file() else { return true };
+        let mut residency = file.residency(end);
+        ranges.into_iter().all(|range| residency.has(range))
+    }
+
+    /// How many of the pages with these ascending numbers, which begin before `end`, are in memory.
+    pub(crate) fn count_pages(&self, end: usize, numbers: impl Iterator<Item = usize>) -> usize {
+        let Ok(file) = self.file() else { return 0 };
+        let mut residency = file.residency(end);
+        numbers.filter(|number| residency.has_page(*number)).count()
     }
 
     /// Sets whether the system reads ahead in the file. A hint.
     pub fn advise_read_ahead(&self, on: bool) {
-        self.map.advise_read_ahead(on);
+        self.hint(|file| file.advise_read_ahead(on));
     }
 
     /// Deletes the file at once; the mapping ends with its last reference.
@@ -247,7 +326,8 @@ impl Segment {
     /// # Errors
     /// The file could not be deleted. A missing file is no error.
     pub fn delete(&self) -> io::Result<()> {
-        map::remove(self.path())
+        self.is_deleted.store(true, Ordering::SeqCst);
+        map::remove(self.path()).inspect_err(|_| self.is_deleted.store(false, Ordering::SeqCst))
     }
 
     /// Fills the file behind the published bytes with zeros. From then on the writer reserves the blocks that are
@@ -259,7 +339,7 @@ impl Segment {
         let Some(writer) = self.writer() else {
             return Err(io::Error::new(io::ErrorKind::ResourceBusy, "the segment is being written"));
         };
-        self.blocks.clear(&self.map, writer.at)
+        self.blocks.clear(self.file()?, writer.at)
     }
 }
 
@@ -349,13 +429,14 @@ impl SegmentWriter {
         if len > self.room() {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "no room in the file"));
         }
-        self.segment.blocks.reserve(&self.segment.map, (self.at + len + CLOSING).min(self.segment.len()))?;
+        let file = self.segment.file()?;
+        self.segment.blocks.reserve(file, (self.at + len + CLOSING).min(self.segment.len()))?;
         if self.staging.is_some() {
             return Ok(self.append_staged(len, fill));
         }
         // SAFETY: `[at, at + len)` lies inside the mapping (checked above). It is not published, so no shared slice
         // covers it, and `self` is the only writer of the segment and is borrowed exclusively.
-        let free = unsafe { std::slice::from_raw_parts_mut(self.segment.map.pointer().add(self.at), len) };
+        let free = unsafe { std::slice::from_raw_parts_mut(file.pointer().add(self.at), len) };
         failpoint::hit(Point::AppendRecord)?;
         let faults = fault::faults();
         let result = fill(free);

@@ -80,6 +80,13 @@ impl FileMap {
         Ok(FileMap::over(path, file, map))
     }
 
+    /// Maps `len` bytes of an existing file. If it has been cut short, the rest is damaged.
+    pub(super) fn open_any_size(path: &Path, len: usize) -> io::Result<FileMap> {
+        let file = OpenOptions::new().read(true).write(true).open(path)?;
+        let map = map(&file, len)?;
+        Ok(FileMap::over(path, file, map))
+    }
+
     fn over(path: &Path, file: File, map: MmapRaw) -> FileMap {
         FileMap { watched: Watched::new(map.as_ptr(), map.len(), &file), path: path.to_owned(), file, map }
     }
@@ -182,15 +189,12 @@ impl FileMap {
 
     /// Whether all pages of a range are in memory.
     pub(super) fn is_present(&self, from: usize, to: usize) -> bool {
-        let page = page_size();
-        let mut pages = [0u8; RESIDENCY_STEP / MIN_PAGE_SIZE];
-        let to = to.min(self.len());
-        (from / page * page..to).step_by(RESIDENCY_STEP).all(|at| {
-            let len = (to - at).min(RESIDENCY_STEP);
-            // SAFETY: the range lies in the mapping and begins with a page, and `pages` has a byte for each page of it.
-            let result = unsafe { libc::mincore(self.pointer().add(at).cast(), len, pages.as_mut_ptr().cast()) };
-            result == 0 && pages[..len.div_ceil(page)].iter().all(|page| page & 1 == 1)
-        })
+        self.residency(to).has(from..to)
+    }
+
+    /// For questions about ascending ranges before `end`.
+    pub(super) fn residency(&self, end: usize) -> Residency<'_> {
+        Residency { map: self, end: end.min(self.len()), known: 0..0, pages: [0; _] }
     }
 
     /// Sets whether the system reads ahead in the map. A hint.
@@ -253,6 +257,38 @@ impl FileMap {
             done += now;
         }
         Ok(())
+    }
+}
+
+/// Tells which pages of a file are in memory, with one system call for many questions.
+pub(super) struct Residency<'a> {
+    map: &'a FileMap,
+    end: usize,
+    /// The numbers of the pages in `pages`.
+    known: Range<usize>,
+    pages: [u8; RESIDENCY_STEP / MIN_PAGE_SIZE],
+}
+
+impl Residency<'_> {
+    /// Whether all pages of a range are in memory.
+    pub(super) fn has(&mut self, range: Range<usize>) -> bool {
+        let page = page_size();
+        (range.start / page..range.end.min(self.end).div_ceil(page)).all(|number| self.has_page(number))
+    }
+
+    pub(super) fn has_page(&mut self, number: usize) -> bool {
+        if !self.known.contains(&number) {
+            let at = number * page_size();
+            let len = self.end.saturating_sub(at).min(RESIDENCY_STEP);
+            // SAFETY: the range lies in the mapping and begins with a page, and `pages` has a byte for each page of it.
+            if len == 0
+                || unsafe { libc::mincore(self.map.pointer().add(at).cast(), len, self.pages.as_mut_ptr().cast()) } != 0
+            {
+                return false;
+            }
+            self.known = number..number + len.div_ceil(page_size());
+        }
+        self.pages[number - self.known.start] & 1 == 1
     }
 }
 

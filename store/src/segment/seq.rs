@@ -2,22 +2,28 @@
 //!
 //! Readers take a snapshot and never wait. Changes (a new last file, the deletion of old files) are rare and
 //! serialized.
+//!
+//! Old files are mapped at their first use. A mapping holds a descriptor and page tables, so one that is idle or beyond
+//! the limit is replaced by an unmapped segment. Its readers keep it as long as they need it.
 
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
+use config::open_files;
 use parking_lot::Mutex;
+use rustix::fs::{Access, access};
 
 use super::append::Segment;
 use super::map::remove;
 use crate::error::{StoreError, io_error};
 
-/// After this many calls of [`SegmentSeq::renew_mappings`] all files are mapped anew.
-const RENEWALS: usize = 100;
+/// The bounds of the number of mapped files of a sequence, which is a sixteenth of the limit of open files.
+const MIN_MAPPED_FILES: usize = 8;
+const MAX_MAPPED_FILES: usize = 1024;
 
 /// A sequence of segments. See the module's text.
 #[derive(Debug)]
@@ -28,8 +34,8 @@ pub struct SegmentSeq {
     change: Mutex<()>,
     /// Whether files are read at random positions, for which read-ahead is useless.
     random: AtomicBool,
-    /// The end of the file that was mapped anew last.
-    renewed: AtomicU64,
+    /// The files that may be mapped before the old ones are unmapped.
+    mapping_credit: AtomicUsize,
 }
 
 /// The files of a sequence on disk.
@@ -49,11 +55,11 @@ impl SegmentSeq {
             list: ArcSwap::from_pointee(Vec::new()),
             change: Mutex::new(()),
             random: AtomicBool::new(false),
-            renewed: AtomicU64::new(0),
+            mapping_credit: AtomicUsize::new(max_mapped_files() / 2),
         }
     }
 
-    /// Opens every file of the directory, each taken as published in full; the owner truncates.
+    /// Lists every file of the directory, each taken as published in full; the owner truncates.
     ///
     /// As Java: an empty last file is removed, any other file of a wrong size stops the start (nothing is changed
     /// then); sub-directories are ignored.
@@ -74,10 +80,16 @@ impl SegmentSeq {
             tracing::warn!(path = %path.display(), "the last file is empty: it is deleted");
             remove(&path).map_err(|error| io_error(&path, error))?;
         }
-        let list = files
-            .iter()
-            .map(|(path, _)| Segment::open(path, segment_len, segment_len).map_err(|error| io_error(path, error)))
-            .collect::<Result<Vec<_>, _>>()?;
+        let last = files.last().map(|(_, base)| *base);
+        let open = |(path, base): (PathBuf, u64)| match Some(base) == last {
+            true => Segment::open(&path, segment_len, segment_len).map_err(|error| io_error(&path, error)),
+            // Later it would count as damaged.
+            false => match access(&path, Access::READ_OK | Access::WRITE_OK) {
+                Ok(()) => Ok(Segment::unmapped(path, base, segment_len)),
+                Err(error) => Err(io_error(&path, error.into())),
+            },
+        };
+        let list = files.into_iter().map(open).collect::<Result<Vec<_>, _>>()?;
         for pair in list.windows(2) {
             if pair[1].base() - pair[0].base() != segment_len as u64 {
                 tracing::error!(from = %pair[0].path().display(), to = %pair[1].path().display(), "files are missing between these two: put them back from a copy if there is one");
@@ -122,19 +134,112 @@ impl SegmentSeq {
         self.segment_len
     }
 
-    /// The segments as they are now, in order.
+    /// The segments as they are now, in order. It keeps every file mapped that is read meanwhile, so readers of many files
+    /// use [`SegmentSeq::iter_from`].
     pub fn snapshot(&self) -> Arc<Vec<Arc<Segment>>> {
         self.list.load_full()
     }
 
+    /// The segments that end after an offset, in order.
+    pub fn iter_from(&self, offset: u64) -> impl Iterator<Item = Arc<Segment>> {
+        let mut from = offset;
+        std::iter::from_fn(move || {
+            loop {
+                let list = self.list.load();
+                let next = list.get(list.partition_point(|segment| segment.end() <= from))?.clone();
+                from = next.end();
+                if let Some(next) = self.used(next) {
+                    return Some(next);
+                }
+            }
+        })
+    }
+
+    /// The segments from the last to the first.
+    pub fn iter_back(&self) -> impl Iterator<Item = Arc<Segment>> {
+        let mut before = u64::MAX;
+        std::iter::from_fn(move || {
+            let list = self.list.load();
+            let next = list[..list.partition_point(|segment| segment.base() < before)].last()?.clone();
+            before = next.base();
+            self.used(next)
+        })
+    }
+
     /// The segment that contains an offset.
     pub fn find(&self, offset: u64) -> Option<Arc<Segment>> {
+        self.used(self.listed(offset)?)
+    }
+
+    #[inline]
+    fn listed(&self, offset: u64) -> Option<Arc<Segment>> {
         let list = self.list.load();
         let first = list.first()?.base();
         let index = usize::try_from(offset.checked_sub(first)? / self.segment_len as u64).ok()?;
         let holds = |segment: &&Arc<Segment>| segment.base() <= offset && offset < segment.end();
         // The index is correct when no file is missing; otherwise search.
-        list.get(index).filter(holds).or_else(|| list.iter().find(holds)).cloned()
+        let search = || list.get(list.partition_point(|segment| segment.end() <= offset)).filter(holds);
+        list.get(index).filter(holds).or_else(search).cloned()
+    }
+
+    /// Maps a segment for a reader. `None` if retention has deleted the file first.
+    #[inline]
+    fn used(&self, segment: Arc<Segment>) -> Option<Arc<Segment>> {
+        if !segment.is_used.load(Ordering::Relaxed) {
+            segment.is_used.store(true, Ordering::Relaxed);
+        }
+        if !segment.is_mapped() {
+            self.map(&segment);
+        }
+        Some(segment).filter(|segment| !segment.is_damaged() || !segment.is_deleted() || segment.file().is_ok())
+    }
+
+    #[cold]
+    fn map(&self, segment: &Segment) {
+        self.make_room();
+        match segment.file() {
+            Ok(file) => {
+                if self.is_random() {
+                    file.advise_read_ahead(false);
+                }
+                if file.descriptor() >= open_files::reserved().start {
+                    // Descriptors are short, so the next file must not take another of the reserved ones.
+                    self.mapping_credit.store(0, Ordering::Relaxed);
+                }
+            }
+            Err(_) if segment.is_deleted() => {}
+            Err(error) => {
+                let path = segment.path().display();
+                tracing::error!(%path, %error, "a file cannot be opened: its messages count as corrupt");
+            }
+        }
+    }
+
+    /// Before another file is mapped. Half of the limit is for the newest files, which may not be flushed yet.
+    fn make_room(&self) {
+        let spend = |credit: usize| Some(credit.checked_sub(1).unwrap_or_else(|| max_mapped_files() / 2));
+        if self.mapping_credit.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend) == Ok(0) {
+            let newest = max_mapped_files() / 2 * self.segment_len;
+            let end = self.last().map_or(0, |last| last.end().saturating_sub(newest as u64));
+            self.unmap(|segment| segment.end() <= end);
+        }
+    }
+
+    /// Unmaps the full files for which `is_unwanted` returns true, but never the last one.
+    fn unmap(&self, is_unwanted: impl Fn(&Segment) -> bool) {
+        let change = self.change.lock();
+        let before = self.list.load_full();
+        let is_next = |at: &usize| before[*at].can_unmap() && is_unwanted(&before[*at]);
+        let unwanted: Vec<_> = (0..before.len().saturating_sub(1)).filter(is_next).collect();
+        if !unwanted.is_empty() {
+            let mut list = Vec::clone(&before);
+            for at in unwanted {
+                list[at] = Segment::unmapped(list[at].path().to_owned(), list[at].base(), self.segment_len);
+            }
+            self.list.store(Arc::new(list));
+        }
+        // The lock ends first: the end of a large mapping takes time, and an append may need a new file meanwhile.
+        drop(change);
     }
 
     /// The first segment.
@@ -168,6 +273,7 @@ impl SegmentSeq {
     /// # Panics
     /// The segment overlaps the last one, or has another size.
     pub fn push(&self, segment: Arc<Segment>) {
+        self.make_room();
         let _change = self.change.lock();
         let mut list = Vec::clone(&self.list.load());
         assert!(segment.len() == self.segment_len && list.last().is_none_or(|last| last.end() <= segment.base()));
@@ -187,39 +293,13 @@ impl SegmentSeq {
     pub fn set_read_ahead(&self, on: bool) {
         self.random.store(!on, Ordering::Relaxed);
         let _change = self.change.lock();
-        self.list.load().iter().for_each(|segment| segment.advise_read_ahead(on));
+        self.list.load().iter().filter(|segment| segment.is_mapped()).for_each(|segment| segment.advise_read_ahead(on));
     }
 
-    /// Maps some of the files that end before `durable` anew, in turn. The system keeps the page tables of a mapping to
-    /// its end: 2 MiB for each GiB that was ever read or written. Readers keep the old mapping as long as they need it.
+    /// Unmaps the files that end before `durable` and were not used since the last call. The system keeps the page tables
+    /// of a mapping to its end: 2 MiB for each GiB that was ever read or written.
     pub fn renew_mappings(&self, durable: u64) {
-        for _ in 0..self.list.load().len().div_ceil(RENEWALS) {
-            self.renew_next(durable);
-        }
-    }
-
-    fn renew_next(&self, durable: u64) {
-        let change = self.change.lock();
-        let mut list = Vec::clone(&self.list.load());
-        let from = self.renewed.load(Ordering::Relaxed);
-        let is_next = |segment: &Arc<Segment>| segment.base() >= from && segment.end() <= durable;
-        let Some(at) = list.iter().position(is_next).filter(|at| at + 1 < list.len()) else {
-            return self.renewed.store(0, Ordering::Relaxed);
-        };
-        self.renewed.store(list[at].end(), Ordering::Relaxed);
-        if list[at].is_damaged() {
-            return;
-        }
-        // Without a new mapping the old one stays.
-        let Ok(new) = Segment::open(list[at].path(), self.segment_len, list[at].published()) else { return };
-        if self.is_random() {
-            new.advise_read_ahead(false);
-        }
-        list[at] = new;
-        let before = self.list.swap(Arc::new(list));
-        // The lock ends first: the end of a large mapping takes time, and an append may need a new file meanwhile.
-        drop(change);
-        drop(before);
+        self.unmap(|segment| segment.end() <= durable && !segment.is_used.swap(false, Ordering::Relaxed));
     }
 
     /// See [`Segment::overwrite`]. A full file whose mapping has zeros in place of unreadable pages is mapped anew.
@@ -247,10 +327,13 @@ impl SegmentSeq {
     pub fn truncate(&self, offset: u64) -> Result<(), StoreError> {
         let _change = self.change.lock();
         let mut list = Vec::clone(&self.list.load());
-        while let Some(last) = list.pop_if(|last| last.base() > offset) {
-            last.delete().map_err(|source| io_error(last.path(), source))?;
-            self.list.store(Arc::new(list.clone()));
+        let mut deleted = Ok(());
+        while let Some(last) = list.last().filter(|last| deleted.is_ok() && last.base() > offset) {
+            deleted = last.delete().map_err(|source| io_error(last.path(), source));
+            list.truncate(list.len() - usize::from(deleted.is_ok()));
         }
+        self.list.store(Arc::new(list.clone()));
+        deleted?;
         if let Some(last) = list.last_mut()
             && offset < last.end()
         {
@@ -329,6 +412,10 @@ impl SegmentSeq {
     }
 }
 
+fn max_mapped_files() -> usize {
+    usize::try_from(open_files::reserved().end / 16).unwrap_or(usize::MAX).clamp(MIN_MAPPED_FILES, MAX_MAPPED_FILES)
+}
+
 /// The files of the directories, with their lengths. A directory that is listed twice is read once. A missing
 /// directory has no files.
 fn files_of(dirs: &[PathBuf]) -> Result<Vec<(PathBuf, u64)>, StoreError> {
@@ -377,7 +464,7 @@ mod tests {
         let seq = SegmentSeq::load(dir.join("log"), 4096).unwrap();
         for i in 0..files {
             let segment = seq.create(i * 4096).unwrap();
-            segment.writer().unwrap().append(4096, |free| free.fill(i as u8 + 1)).unwrap();
+            segment.writer().unwrap().append(4096, |free| free.fill((i as u8).wrapping_add(1))).unwrap();
         }
         seq
     }
@@ -386,24 +473,51 @@ mod tests {
         seq.snapshot().iter().map(|segment| segment.base()).collect()
     }
 
+    fn mapped(seq: &SegmentSeq) -> Vec<bool> {
+        seq.snapshot().iter().map(|segment| segment.is_mapped()).collect()
+    }
+
     #[test]
-    fn full_files_are_mapped_anew() {
+    fn idle_files_are_unmapped_once_they_are_durable() {
         let dir = tempfile::tempdir().unwrap();
-        let seq = filled(dir.path(), 3);
-        let (before, slice) = (seq.snapshot(), seq.find(0).unwrap().slice(0..4096).unwrap());
-        let is_old =
-            || seq.snapshot().iter().zip(&*before).map(|(now, then)| Arc::ptr_eq(now, then)).collect::<Vec<_>>();
-        seq.renew_mappings(4096);
-        assert_eq!(is_old(), [false, true, true]);
-        // Nothing else is durable, then the second file is. The last one is never mapped anew.
-        seq.renew_mappings(4096);
-        assert_eq!(is_old(), [false, true, true]);
-        (0..4).for_each(|_| seq.renew_mappings(3 * 4096));
-        assert_eq!(is_old(), [false, false, true]);
+        let seq = filled(dir.path(), 4);
+        let slice = seq.find(0).unwrap().slice(0..4096).unwrap();
+        seq.renew_mappings(2 * 4096);
+        assert_eq!(mapped(&seq), [true, false, true, true]);
+        seq.renew_mappings(u64::MAX);
+        assert_eq!(mapped(&seq), [false, false, false, true]);
         assert!(slice.iter().all(|byte| *byte == 1));
-        let first_bytes: Vec<_> =
-            seq.snapshot().iter().map(|segment| (segment.bytes()[0], segment.published())).collect();
-        assert_eq!(first_bytes, [(1, 4096), (2, 4096), (3, 4096)]);
+        let first_bytes: Vec<_> = seq.iter_from(1).map(|segment| (segment.bytes()[0], segment.published())).collect();
+        assert_eq!(first_bytes, [(1, 4096), (2, 4096), (3, 4096), (4, 4096)]);
+        assert_eq!(mapped(&SegmentSeq::load(seq.dir().into(), 4096).unwrap()), [false, false, false, true]);
+    }
+
+    #[test]
+    fn writers_and_readers_of_many_files_stay_within_the_limit() {
+        let (dir, limit) = (tempfile::tempdir().unwrap(), max_mapped_files());
+        let seq = filled(dir.path(), limit as u64 + 100);
+        let is_within_limit = || mapped(&seq).into_iter().filter(|it| *it).count() <= limit + 1;
+        assert!(is_within_limit());
+        for segment in seq.iter_from(0).chain(seq.iter_back()) {
+            assert_eq!(segment.bytes()[0], ((segment.base() / 4096) as u8).wrapping_add(1));
+            assert!(is_within_limit());
+        }
+    }
+
+    #[test]
+    fn an_unmapped_file_that_is_lost_is_damaged_and_one_that_has_expired_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let seq = SegmentSeq::load(filled(dir.path(), 4).dir().into(), 4096).unwrap();
+        let expired = seq.first().unwrap();
+        seq.delete_before(4096).unwrap();
+        assert!(seq.used(expired).is_none());
+
+        std::fs::rename(seq.path_of(4096), dir.path().join("away")).unwrap();
+        let lost = seq.find(4096).unwrap();
+        assert!(lost.bytes() == [0; 4096] && lost.is_damaged() && seq.check().is_err());
+        std::fs::rename(dir.path().join("away"), seq.path_of(4096)).unwrap();
+        (0..2).for_each(|_| seq.renew_mappings(u64::MAX));
+        assert_eq!(seq.find(4096).unwrap().bytes(), [2; 4096]);
     }
 
     #[test]
