@@ -12,10 +12,11 @@ use super::clock::{CheckpointId, Timestamp};
 use super::in_flight::{Batch, Buffered, FlushScope};
 use super::order::{self, Attempt};
 use super::popped::MAX_RESPONSE_BYTES;
+use super::ready::MAX_VISITED_QUEUES;
 use super::request::Fetch;
 use super::{
-    ALL_QUEUES, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions, ScanOrder,
-    TopicKind,
+    ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
+    ScanOrder, TopicKind,
 };
 use crate::limits::Priority;
 use crate::message::refusal::Refusal;
@@ -62,6 +63,8 @@ impl Popper {
                 let mut retries = self.retry_topics(config, subscription.topic(), subscription.group());
                 retries.sort_by_key(|retry| TopicKind::of(&retry.topic_name) != kind);
                 retries.iter().for_each(|retry| scan.topic(retry, order.queues(retry.read_queue_nums)));
+            } else if fetch.queue_id == ALL_QUEUES && priority_factor.is_none() && is_wide(&topic) {
+                scan.ready_queues(&topic);
             } else if fetch.queue_id == ALL_QUEUES {
                 scan.topic(&topic, order.queues(topic.read_queue_nums));
             } else if fetch.queue_id < topic.read_queue_nums {
@@ -83,23 +86,60 @@ impl Popper {
     }
 }
 
-impl Scan<'_> {
+fn queue_count(topic: &Topic) -> usize {
+    usize::try_from(topic.read_queue_nums).unwrap_or(0)
+}
+
+fn is_wide(topic: &Topic) -> bool {
+    queue_count(topic) > MAX_VISITED_QUEUES && !TopicKind::of(&topic.topic_name).is_retry()
+}
+
+impl<'a> Scan<'a> {
     fn topic(&mut self, topic: &Topic, queue_ids: impl IntoIterator<Item = i32>) {
-        let (popper, subscription) = (self.popper, &self.fetch.subscription);
-        let (name, queues) = (topic.topic_name.as_str(), usize::try_from(topic.read_queue_nums).unwrap_or(0));
-        let positions = match popper.parts.offsets.positions_or_create(subscription.group(), name, queues) {
-            Ok(positions) => positions,
-            Err(exceeded) => return self.failure = Some(exceeded.into()),
-        };
-        let kind = TopicKind::of(name);
+        let Some(positions) = self.positions(topic) else { return };
+        let kind = TopicKind::of(&topic.topic_name);
         for id in queue_ids {
-            let queue = popper.open_queue(subscription, topic, id).map_err(Refusal::from);
-            let scanned =
-                queue.and_then(|queue| self.queue(Source { topic, kind, positions: &positions, queue: &queue }));
-            if let Err(failure) = scanned {
-                self.failure = Some(failure);
-            }
+            self.visit(topic, kind, &positions, id);
         }
+    }
+
+    /// Visits only the queues that may have messages, and only until the response is full.
+    fn ready_queues(&mut self, topic: &Topic) {
+        let Some(positions) = self.positions(topic) else { return };
+        let fetch = self.fetch;
+        let (ready, arrivals) =
+            (&fetch.subscription.ready, fetch.subscription.listeners.arrivals.get_or_init(Default::default));
+        let Some(mut round) = ready.begin(queue_count(topic), arrivals, positions.rewinds()) else {
+            return self.topic(topic, 0..topic.read_queue_nums);
+        };
+        let mut visits = 0;
+        while let Some(id) = ready.next(&mut round) {
+            if self.popped.len() >= fetch.max_messages || visits >= MAX_VISITED_QUEUES && !self.popped.is_empty() {
+                // Another pop continues here.
+                return self.popped.left.push(Event::Queue(id));
+            }
+            let queue = self.visit(topic, TopicKind::Normal, &positions, id);
+            let is_caught_up = |queue: Arc<GroupQueue>| {
+                positions.get(id).is_some_and(|position| position.next_pop == queue.queue.max_offset())
+            };
+            ready.visited(id, || queue.is_some_and(is_caught_up));
+            visits += 1;
+        }
+    }
+
+    fn positions(&mut self, topic: &Topic) -> Option<Positions<'a>> {
+        let (offsets, group) = (&self.popper.parts.offsets, self.fetch.subscription.group());
+        let positions = offsets.positions_or_create(group, &topic.topic_name, queue_count(topic));
+        positions.map_err(|exceeded| self.failure = Some(exceeded.into())).ok()
+    }
+
+    /// Takes messages from a queue, and returns it unless that fails.
+    #[inline]
+    fn visit(&mut self, topic: &Topic, kind: TopicKind, positions: &Positions<'_>, id: i32) -> Option<Arc<GroupQueue>> {
+        let queue = self.popper.open_queue(&self.fetch.subscription, topic, id).map_err(Refusal::from);
+        let scanned =
+            queue.and_then(|queue| self.queue(Source { topic, kind, positions, queue: &queue }).map(|()| queue));
+        scanned.map_err(|failure| self.failure = Some(failure)).ok()
     }
 
     fn queue(&mut self, source: Source<'_>) -> Result<(), Refusal> {

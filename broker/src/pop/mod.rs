@@ -6,7 +6,7 @@
 //!
 //! | | |
 //! | --- | --- |
-//! | `request`, `fetch`, `long_poll` | a pop is validated, reads queues, and waits if they are empty |
+//! | `request`, `fetch`, `ready`, `long_poll` | a pop is validated, reads queues, and waits if they are empty |
 //! | `ack` | acknowledgements, and changes of the invisible time |
 //! | `subscriptions`, `queue`, `in_flight` | the state in memory: per group and topic, per queue, per checkpoint |
 //! | `flush`, [`revive_log`], [`recovery`] | that state goes to the commit log, and comes back after a restart |
@@ -35,6 +35,7 @@ mod peek;
 mod popped;
 mod popper;
 mod queue;
+mod ready;
 pub mod record;
 pub mod recovery;
 pub(crate) mod remoting;

@@ -13,6 +13,7 @@ use store::Queue;
 
 use super::clock::Timestamp;
 use super::long_poll::listeners::{Listeners, Woken};
+use super::ready::ReadyQueues;
 use super::{GroupQueue, MEMORY, TopicKind, origin};
 use crate::limits::{LimitExceeded, Priority, Reservation};
 use crate::tables::offsets::RequestSubscription;
@@ -41,7 +42,8 @@ pub struct Subscription {
     queues: RwLock<HashMap<(TopicKind, i32), Arc<GroupQueue>>>,
     polls: RwLock<Vec<Arc<Poll>>>,
     pub(crate) requested: RequestSubscription,
-    listeners: Arc<Listeners>,
+    pub(super) ready: ReadyQueues,
+    pub(super) listeners: Arc<Listeners>,
     /// Whether the group is in the list of `listeners`. Changed under the lock of the list.
     pub(super) listens: AtomicBool,
     /// Set when the topic or the group is deleted.
@@ -98,6 +100,7 @@ impl Subscriptions {
                     queues: RwLock::default(),
                     polls: RwLock::default(),
                     requested: RequestSubscription::default(),
+                    ready: ReadyQueues::default(),
                     listeners: listeners.clone(),
                     listens: AtomicBool::new(false),
                     closed: AtomicBool::new(false),

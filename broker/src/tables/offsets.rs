@@ -30,7 +30,7 @@ use self::changes::Changes;
 pub(crate) use self::changes::Tracker;
 use self::journal::Journal;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
-pub(crate) use self::positions::{Epoch, Position, Positions};
+pub(crate) use self::positions::{Epoch, Position, Positions, Rewinds};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
 use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;

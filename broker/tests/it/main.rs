@@ -35,6 +35,7 @@ mod pop;
 mod pop_complaints;
 mod pop_core;
 mod pop_look;
+mod pop_many_queues;
 mod pop_order;
 mod pop_queue_kinds;
 mod pop_recovery;

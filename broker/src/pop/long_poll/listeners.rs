@@ -9,12 +9,13 @@
 //! either it sees the event, or it is found.
 
 use std::sync::atomic::{AtomicBool, Ordering, fence};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
+use crate::pop::ready::Arrivals;
 use crate::pop::{ALL_QUEUES, Event, Subscription};
 
 /// The maximum number of groups that the thread that dispatches a message wakes itself.
@@ -34,6 +35,8 @@ pub struct Listeners {
     groups: Mutex<Vec<Weak<Subscription>>>,
     /// Whether it is in a list of [`DeferredWakeups`].
     is_late: AtomicBool,
+    /// Only for a topic with very many queues.
+    pub(in crate::pop) arrivals: OnceLock<Mutex<Arrivals>>,
 }
 
 impl Listeners {
@@ -48,6 +51,9 @@ impl Listeners {
 
     /// The groups to wake for a new message of a queue.
     pub fn woken_by(self: &Arc<Self>, queue_id: i32) -> Woken {
+        if let Some(arrivals) = self.arrivals.get() {
+            arrivals.lock().push(queue_id);
+        }
         if self.groups.lock().len() > MAX_INLINE_WAKEUPS {
             return Woken::Later(self.clone());
         }

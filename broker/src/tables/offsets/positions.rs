@@ -27,6 +27,17 @@ pub(super) fn pair_bytes(group: &str, topic: &str) -> usize {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epoch(u64);
 
+impl Epoch {
+    fn next() -> Epoch {
+        static EPOCHS: AtomicU64 = AtomicU64::new(1);
+        Epoch(EPOCHS.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+/// Changes whenever a position of a group in a topic is set, or moves back.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rewinds(Epoch);
+
 /// Where a group is in a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
@@ -40,8 +51,7 @@ pub(crate) struct Position {
 impl Position {
     /// A position in a new epoch.
     pub(crate) fn at(offset: i64) -> Position {
-        static EPOCHS: AtomicU64 = AtomicU64::new(1);
-        Position { committed: offset, next_pop: offset, epoch: Epoch(EPOCHS.fetch_add(1, Ordering::Relaxed)) }
+        Position { committed: offset, next_pop: offset, epoch: Epoch::next() }
     }
 
     /// Moves the committed offset forward.
@@ -60,6 +70,7 @@ pub(super) struct Entry {
     queues: Vec<(i32, Position)>,
     /// The end of the commit log when the group got its first position; 0 if that was before startup.
     pub(super) joined_at: u64,
+    rewinds: Rewinds,
     pair_bytes: usize,
     memory: Reservation,
 }
@@ -68,7 +79,8 @@ impl Entry {
     pub(super) fn new(group: &str, topic: &str, joined_at: u64) -> Mutex<Entry> {
         let pair_bytes = pair_bytes(group, topic);
         let (key, memory) = (Key::new(group, topic), MEMORY.reserve(pair_bytes));
-        Mutex::new(Entry { key, notified: Notified::default(), queues: Vec::new(), joined_at, pair_bytes, memory })
+        let (notified, rewinds) = (Notified::default(), Rewinds::default());
+        Mutex::new(Entry { key, notified, queues: Vec::new(), joined_at, rewinds, pair_bytes, memory })
     }
 
     pub(super) fn get(&mut self, queue_id: i32) -> Option<&mut Position> {
@@ -79,6 +91,7 @@ impl Entry {
     /// Sets a position, even beyond the memory limit.
     pub(super) fn set(&mut self, queue_id: i32, offset: i64) -> Position {
         let position = Position::at(offset);
+        self.rewinds = Rewinds(position.epoch);
         match self.queues.binary_search_by_key(&queue_id, |(id, _)| *id) {
             Ok(index) => self.queues[index].1 = position,
             Err(index) => {
@@ -96,6 +109,7 @@ impl Entry {
 
     pub(super) fn replace(&mut self, offsets: QueueOffsets) {
         self.queues = offsets.into_iter().map(|(id, offset)| (id, Position::at(offset))).collect();
+        self.rewinds = Rewinds(Epoch::next());
         self.memory.resize(self.pair_bytes + self.queues.len() * QUEUE_BYTES);
     }
 
@@ -113,6 +127,10 @@ pub(crate) struct Positions<'a> {
 impl Positions<'_> {
     pub(crate) fn get(&self, queue_id: i32) -> Option<Position> {
         self.entry.lock().get(queue_id).copied()
+    }
+
+    pub(crate) fn rewinds(&self) -> Rewinds {
+        self.entry.lock().rewinds
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -152,9 +170,13 @@ impl Positions<'_> {
         let mut entry = self.entry.lock();
         self.offsets.track(&mut entry);
         let position = entry.get(queue_id).filter(|known| known.epoch == epoch)?;
-        let before = position.committed;
+        let before = *position;
         let result = change(position);
-        if position.committed != before {
+        let after = *position;
+        if after.next_pop < before.next_pop {
+            entry.rewinds = Rewinds(Epoch::next());
+        }
+        if after.committed != before.committed {
             self.offsets.mark_changed();
             self.offsets.count_commit();
         }
