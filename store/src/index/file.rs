@@ -435,12 +435,20 @@ impl IndexFile {
     /// # Errors
     /// The device failed.
     pub(super) fn flush(&self) -> io::Result<()> {
-        self.with_cells(|cells| cells.flush(0..self.entry_at(self.count())))?
+        self.unless_deleted(|cells| cells.flush(0..self.entry_at(self.count())))
     }
 
     /// Makes name, size and blocks of the file durable.
     pub(super) fn sync_all(&self) -> io::Result<()> {
-        self.with_cells(Cells::sync_all)?
+        self.unless_deleted(Cells::sync_all)
+    }
+
+    /// Retention or a truncation can delete a full file that waits for its flush.
+    fn unless_deleted(&self, sync: impl FnOnce(&Cells) -> io::Result<()>) -> io::Result<()> {
+        match self.with_cells(sync) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            synced => synced?,
+        }
     }
 
     /// Removes the file's name; readers that hold it go on.
