@@ -288,8 +288,9 @@ impl Running {
                 timer.stop();
             }
             parts.state_log().iter().for_each(|state_log| state_log.close());
-            parts.topics.persist();
-            parts.groups.persist();
+            parts.topics.persist_whole();
+            parts.groups.persist_whole();
+            parts.offsets.end_journal();
             // The first save gives up when the disk is slow, and after a clean stop no start corrects old offsets.
             let saved = parts.offsets.persist().or_else(|_| {
                 parts.store.sync_all()?;

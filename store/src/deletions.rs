@@ -16,12 +16,16 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::commitlog::CommitLog;
-use crate::error::{StoreError, io_error};
-use crate::json_file::{JsonFile, Parsed};
+use crate::error::StoreError;
+use crate::json_file::{JsonFile, Parsed, Patch};
 use crate::lmq::is_lmq;
 
-/// The maximum number of deletions of topics, of light queues, and of groups. The oldest are dropped first.
-const MAX_DELETIONS: usize = 50_000;
+/// So many deletions of topics, of light queues, and of groups are kept with any memory. The oldest are dropped first.
+const MIN_DELETIONS: usize = 50_000;
+/// More are kept within this share of the memory.
+const MEMORY_DIVISOR: u64 = 16;
+/// The memory for a deletion, with its text during a save.
+const DELETION_BYTES: u64 = 400;
 /// A deletion whose messages have expired is kept until it is this old, for receipt handles that clients still hold.
 const MIN_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The number of bytes before a deletion's offset that its checksum covers.
@@ -62,6 +66,12 @@ struct Table {
     topics: BTreeMap<String, Entry>,
     groups: BTreeMap<String, Entry>,
     pending: Targets,
+    /// The names whose entries have changed since the last save.
+    #[serde(skip)]
+    unsaved: Targets,
+    /// The number of entries after the last search for needless ones.
+    #[serde(skip)]
+    pruned_len: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -131,21 +141,55 @@ impl Deletions {
         if !self.dirty.swap(false, Ordering::SeqCst) {
             return Ok(());
         }
-        let text = serde_json::to_string(&*self.table.read()).map_err(|error| io_error(self.file.path(), error.into()));
-        text.and_then(|text| self.file.save(&text)).inspect_err(|_| self.dirty.store(true, Ordering::SeqCst))
+        self.write().inspect_err(|_| self.dirty.store(true, Ordering::SeqCst))
+    }
+
+    /// As [`Deletions::save`], and leaves no journal: for a graceful shutdown.
+    pub(crate) fn save_whole(&self) -> Result<(), StoreError> {
+        let saving = self.saving.lock();
+        self.dirty.fetch_or(self.file.end_appends(), Ordering::SeqCst);
+        drop(saving);
+        self.save()
+    }
+
+    fn write(&self) -> Result<(), StoreError> {
+        let unsaved = std::mem::take(&mut self.table.write().unsaved);
+        let table = self.table.read();
+        if !self.file.can_append() {
+            let text = to_json(&*table);
+            drop(table);
+            return self.file.save(&text);
+        }
+        let mut patch = Patch::default();
+        patch.set("pending", Some(to_json(&table.pending)));
+        for (member, entries, names) in
+            [("topics", &table.topics, unsaved.topics), ("groups", &table.groups, unsaved.groups)]
+        {
+            names.iter().for_each(|name| patch.set_row(member, name, entries.get(name).map(to_json)));
+        }
+        drop(table);
+        self.file.append(&patch)
     }
 
     /// Records a deletion in memory, and drops those that are no longer needed.
     pub fn record(&self, targets: &Targets, deletion: Deletion, log: &CommitLog) {
         let entry = Entry::new(deletion, log);
-        let Table { topics, groups, .. } = &mut *self.table.write();
-        for (entries, names) in [(topics, &targets.topics), (groups, &targets.groups)] {
+        let Table { topics, groups, unsaved, pruned_len, .. } = &mut *self.table.write();
+        // A search visits all entries, so it waits until there are an eighth more.
+        let is_due = topics.len() + groups.len() + targets.topics.len() + targets.groups.len() > *pruned_len / 8 * 9;
+        for (entries, names, unsaved) in
+            [(&mut *topics, &targets.topics, &mut unsaved.topics), (&mut *groups, &targets.groups, &mut unsaved.groups)]
+        {
             for name in names {
                 let known = entries.entry(name.clone()).or_insert(entry);
                 *known = Entry { time: entry.time.max(known.time), ..entry.max(*known) };
             }
-            prune(entries, log.range().start, deletion.time);
+            unsaved.extend(names.iter().cloned());
+            if is_due {
+                unsaved.extend(prune(entries, log.range().start, deletion.time, max_deletions()));
+            }
         }
+        *pruned_len = if is_due { topics.len() + groups.len() } else { *pruned_len };
         self.max_offset.fetch_max(deletion.log_offset, Ordering::AcqRel);
         self.dirty.store(true, Ordering::SeqCst);
     }
@@ -173,6 +217,7 @@ impl Deletions {
     pub(crate) fn open(root: &Path, log: &CommitLog, last_timestamp: i64) -> Result<Deletions, StoreError> {
         let (file, mut table) = Deletions::read(root)?;
         file.repair();
+        let has_journal = file.has_journal();
         // A log that is unchanged at one deletion is unchanged at all earlier ones.
         let range = log.range();
         let is_valid = |entry: &&Entry| {
@@ -202,7 +247,7 @@ impl Deletions {
             file,
             max_offset: AtomicU64::new(table.entries().map(|entry| entry.log_offset).max().unwrap_or(0)),
             table: RwLock::new(table),
-            dirty: AtomicBool::new(changed),
+            dirty: AtomicBool::new(changed || has_journal),
             saving: Mutex::new(()),
         };
         // A full disk must not prevent the startup. The next one finds the outdated entries again.
@@ -235,15 +280,32 @@ fn checksum(log: &CommitLog, end: u64) -> Option<u32> {
     Some(crc32fast::hash(&log.slice(start, (end - start) as usize)?))
 }
 
-fn prune(entries: &mut BTreeMap<String, Entry>, log_start: u64, now: i64) {
+fn to_json(value: &impl Serialize) -> String {
+    // Maps of strings and numbers can always be encoded.
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+fn max_deletions() -> usize {
+    usize::try_from(config::memory::heap_limit() / MEMORY_DIVISOR / DELETION_BYTES)
+        .unwrap_or(usize::MAX)
+        .max(MIN_DELETIONS)
+}
+
+/// Drops the expired entries, and the oldest beyond `limit`. Returns their names.
+fn prune(entries: &mut BTreeMap<String, Entry>, log_start: u64, now: i64, limit: usize) -> Vec<String> {
     let expired = now.saturating_sub(MIN_RETENTION.as_millis() as i64);
-    entries.retain(|_, entry| entry.log_offset > log_start || entry.time > expired);
-    if entries.len() > MAX_DELETIONS {
-        let mut all: Vec<_> = std::mem::take(entries).into_iter().collect();
-        all.sort_by_key(|(_, entry)| *entry);
-        let (light, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(name, _)| is_lmq(name));
-        entries.extend([light, others].into_iter().flat_map(|kind| kind.into_iter().rev().take(MAX_DELETIONS)));
+    let is_expired = |entry: &Entry| entry.log_offset <= log_start && entry.time <= expired;
+    let mut dropped: Vec<_> = entries.extract_if(.., |_, entry| is_expired(entry)).map(|(name, _)| name).collect();
+    if entries.len() > limit {
+        let mut all: Vec<_> = entries.iter().map(|(name, entry)| (*entry, name)).collect();
+        all.sort_unstable();
+        let (light, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|(_, name)| is_lmq(name));
+        let oldest = [light, others].into_iter().flat_map(|kind| kind.into_iter().rev().skip(limit));
+        let oldest: Vec<_> = oldest.map(|(_, name)| name.clone()).collect();
+        oldest.iter().for_each(|name| _ = entries.remove(name));
+        dropped.extend(oldest);
     }
+    dropped
 }
 
 #[cfg(test)]
@@ -253,13 +315,12 @@ mod tests {
     #[test]
     fn the_oldest_and_the_expired_deletions_are_dropped() {
         let entry = |log_offset: u64| (log_offset.to_string(), Entry { log_offset, time: 1, checksum: None });
-        let mut entries = (1..=MAX_DELETIONS as u64 + 2).map(entry).collect();
-        prune(&mut entries, 10, 2);
-        assert!(entries.len() == MAX_DELETIONS && !entries.contains_key("2") && entries.contains_key("3"));
+        let mut entries = (1..=22).map(entry).collect();
+        assert_eq!(prune(&mut entries, 10, 2, 20), ["2", "1"]);
         entries.insert("%LMQ%a".into(), entry(u64::MAX).1);
-        prune(&mut entries, 10, 2);
-        assert!(entries.contains_key("3"), "light queues have their own limit");
-        prune(&mut entries, 10, i64::MAX);
+        prune(&mut entries, 10, 2, 20);
+        assert_eq!(entries.len(), 21, "light queues have their own limit");
+        prune(&mut entries, 10, i64::MAX, 20);
         assert!(!entries.contains_key("10") && entries.contains_key("11"));
     }
 }

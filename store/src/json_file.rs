@@ -10,6 +10,8 @@
 //! another time it was written by Java or by hand, and counts. For a corrupt `NAME` a load takes the copy, and fails if
 //! that is corrupt too. It takes `NAME.bak` if there is no copy, or if another program has saved the file since.
 //!
+//! The changes of a large file may be in its journal (`journal.rs`), which a load applies.
+//!
 //! The texts are fastjson's dialect (unquoted integer keys, object keys), so "whole" is judged by structure alone:
 //! one object or array, brackets and strings closed, nothing but blanks after it. A load decodes the file with
 //! [`config::text::decode_json`], so callers see no byte order mark and no comments.
@@ -18,7 +20,9 @@ mod copy;
 #[cfg(test)]
 mod corruption_tests;
 mod findings;
+mod journal;
 mod load;
+mod patch;
 mod save;
 
 use std::fs::File;
@@ -33,6 +37,9 @@ use rustix::io::Errno;
 
 use self::copy::{CopyFile, Mtime};
 pub(crate) use self::findings::corrupt_files;
+use self::journal::Appender;
+pub(crate) use self::journal::{JAVA_GUARD, file_of_journal, journaled_files, remove_needless_guard};
+pub use self::patch::Patch;
 
 /// One configuration file and its backup. All methods may be called from any thread; saves follow one another.
 #[derive(Debug)]
@@ -45,6 +52,10 @@ pub struct JsonFile {
     copy_failed: AtomicBool,
     /// What the last load has found, until a save or a repair. Held during all three.
     verdict: Mutex<Option<Verdict>>,
+    /// Locked after `verdict`.
+    appender: Mutex<Option<Appender>>,
+    /// See [`JsonFile::end_appends`].
+    is_closing: AtomicBool,
 }
 
 /// What a load has found in `NAME`, with the CRC-32 of the bytes that it has judged.
@@ -90,7 +101,15 @@ impl JsonFile {
     /// complete.
     pub(crate) fn with_check(path: impl Into<PathBuf>, whole: fn(&str) -> Result<(), String>) -> JsonFile {
         let path = path.into();
-        JsonFile { copy: Some(CopyFile::of(&path)), path, whole, copy_failed: false.into(), verdict: Mutex::new(None) }
+        JsonFile {
+            copy: Some(CopyFile::of(&path)),
+            path,
+            whole,
+            copy_failed: false.into(),
+            verdict: Mutex::new(None),
+            appender: Mutex::new(None),
+            is_closing: false.into(),
+        }
     }
 
     /// The same file without `NAME.copy`, for one that exists only for a moment.

@@ -46,7 +46,7 @@ impl LiteTopics {
         }
         if expired > 0 {
             tracing::info!(expired, "lite topics have expired");
-            if let Err(error) = self.parts.store.deletions().save().and(self.parts.offsets.persist_changes()) {
+            if let Err(error) = self.parts.store.deletions().save().and(self.parts.offsets.persist()) {
                 tracing::error!(%error, "cannot save the expiry of lite topics");
             }
         }

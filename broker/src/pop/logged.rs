@@ -165,7 +165,7 @@ impl Section for Popper {
 
     fn save(&self) -> Result<(), StoreError> {
         self.save_order();
-        self.parts.offsets.persist_changes()
+        self.parts.offsets.persist()
     }
 }
 

@@ -14,6 +14,7 @@ use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGr
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::clock::now_millis;
+use store::json_file::Patch;
 use store::lmq::is_lmq;
 use store::{NameCase, Store, StoreError};
 
@@ -24,7 +25,7 @@ use crate::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::tables::deletions::{Deletion, Deletions};
 use crate::tables::queue_limit;
 use crate::tables::replicated::{Replicated, ReplicatedTable};
-use crate::tables::saved_table::{Change, SavedTable, encode};
+use crate::tables::saved_table::{Change, SavedTable, encode, log_failure, to_text};
 
 /// The bit of `forbiddenTable` that forbids reading.
 const READ_BIT: u32 = 2;
@@ -334,12 +335,24 @@ impl Groups {
 
     /// Saves the table if it has changed. An error is logged; the next change or the stop tries again.
     pub fn persist(&self) {
-        self.table.file().save_or_log(|| self.encode_file());
+        log_failure(self.save());
+    }
+
+    /// As [`Groups::persist`], for a graceful shutdown: Java's file gets everything.
+    pub(crate) fn persist_whole(&self) {
+        self.table.file().end_journal();
+        self.persist();
     }
 
     /// As [`Groups::persist`], but returns the error.
     pub(crate) fn save(&self) -> Result<(), StoreError> {
-        self.table.file().save(|| self.encode_file())
+        let rows = |patch: &mut Patch, name: &str, group: Option<&Group>| {
+            let GroupEntry { settings, forbidden, created_at } = group.map(Groups::to_entry).unwrap_or_default();
+            patch.set_row("subscriptionGroupTable", name, settings.as_ref().map(to_text));
+            patch.set_row("forbiddenTable", name, forbidden.as_ref().map(to_text));
+            patch.set_row("createdAt", name, created_at.as_ref().map(to_text));
+        };
+        self.table.save(|| (), || self.encode_file(), rows)
     }
 
     fn encode_file(&self) -> Vec<u8> {
@@ -349,7 +362,7 @@ impl Groups {
         encode(&GroupsFile { table, times: CreationTimes { created_at } }, true)
     }
 
-    /// As [`Groups::persist`], but less often for a large table.
+    /// As [`Groups::persist`], with a pause after a failure.
     pub(crate) fn persist_if_due(&self) {
         if self.table.file().is_due(Instant::now()) {
             self.persist();

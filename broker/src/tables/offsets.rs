@@ -6,8 +6,8 @@
 
 mod ahead;
 mod changes;
-mod journal;
 mod lite;
+mod old_journal;
 mod positions;
 mod requests;
 mod resets;
@@ -28,7 +28,6 @@ use store::lmq::{PREFIX as LMQ_PREFIX, is_lmq, split_lite};
 use self::ahead::AheadFile;
 use self::changes::Changes;
 pub(crate) use self::changes::Tracker;
-use self::journal::Journal;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Position, Positions, Rewinds};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
@@ -55,8 +54,6 @@ pub struct Offsets {
     config: Arc<Live<BrokerConfig>>,
     file: SavedTable,
     ahead: AheadFile,
-    /// Locked during a save.
-    journal: Mutex<Journal>,
     committed: Table,
     pulled: GroupTopics<PullState>,
     reset: GroupTopics<Mutex<Resets>>,
@@ -120,9 +117,11 @@ impl Offsets {
             Some(shape) => Some(shape),
             None => read(&SavedTable::new(dir.join("consumerOffset.json")))?,
         };
-        let mut journal = Journal::beside(file.path());
-        shape.iter_mut().try_for_each(|shape| journal.replay(shape))?;
-        Ok(Offsets { journal: Mutex::new(journal), ..Offsets::of(file, shape, config, true) })
+        if let Some(shape) = shape.as_mut().filter(|shape| shape.journal_id.is_some()) {
+            old_journal::replay(file.path(), shape)?;
+            file.changed();
+        }
+        Ok(Offsets::of(file, shape, config, true))
     }
 
     fn of(file: SavedTable, shape: Option<LoadedFile>, config: Arc<Live<BrokerConfig>>, light: bool) -> Offsets {
@@ -137,7 +136,6 @@ impl Offsets {
         let offsets = Offsets {
             config,
             ahead: AheadFile::beside(file.path()),
-            journal: Mutex::new(Journal::beside(file.path())),
             file,
             committed,
             pulled: GroupTopics::new(usize::MAX),

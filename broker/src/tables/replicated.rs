@@ -13,14 +13,17 @@ use remoting::body::topic::DataVersion;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use store::StoreError;
+use store::json_file::Patch;
 
-use super::saved_table::{Change, SavedTable};
+use super::saved_table::{Change, Extent, SavedTable, Update, to_text};
 
 /// See the module documentation.
 pub(crate) struct ReplicatedTable<V> {
     contents: RwLock<Contents<V>>,
     file: SavedTable,
     changed_keys: ChangedKeys,
+    /// The keys that have changed since [`ReplicatedTable::save`]; `None`: any. Locked after `contents`.
+    unsaved_keys: Mutex<Option<BTreeSet<String>>>,
     generation: AtomicU64,
 }
 
@@ -41,7 +44,13 @@ impl<V> ReplicatedTable<V> {
     /// A table with what was loaded from `file`.
     pub(crate) fn new(file: SavedTable, entries: HashMap<String, V>, version: DataVersion) -> ReplicatedTable<V> {
         let contents = RwLock::new(Contents { entries, version });
-        ReplicatedTable { contents, file, changed_keys: ChangedKeys::default(), generation: AtomicU64::new(0) }
+        ReplicatedTable {
+            contents,
+            file,
+            changed_keys: ChangedKeys::default(),
+            unsaved_keys: Mutex::new(None),
+            generation: AtomicU64::new(0),
+        }
     }
 
     #[inline]
@@ -55,6 +64,29 @@ impl<V> ReplicatedTable<V> {
 
     pub(crate) fn file(&self) -> &SavedTable {
         &self.file
+    }
+
+    /// Saves the table if it has changed: the text of `whole`, or for a large one the rows of each changed key, and the
+    /// version. `prepare` runs first.
+    pub(crate) fn save(
+        &self,
+        prepare: impl FnOnce(),
+        whole: impl FnOnce() -> Vec<u8>,
+        rows: impl Fn(&mut Patch, &str, Option<&V>),
+    ) -> Result<(), StoreError> {
+        self.file.save_changes(|extent| {
+            prepare();
+            let contents = self.read();
+            let keys = self.unsaved_keys.lock().replace(BTreeSet::new());
+            let Some(keys) = keys.filter(|_| extent == Extent::Changes) else {
+                drop(contents);
+                return Ok(Update::Whole(whole()));
+            };
+            let mut patch = Patch::default();
+            patch.set("dataVersion", Some(to_text(&contents.version)));
+            keys.iter().for_each(|key| rows(&mut patch, key, contents.get(key)));
+            Ok(Update::Changes(patch))
+        })
     }
 
     pub(crate) fn changed_keys(&self) -> &ChangedKeys {
@@ -137,6 +169,7 @@ impl<V> Writer<'_, V> {
         mut convert: impl FnMut(&str, E, Option<V>, Change) -> V,
     ) -> Vec<String> {
         let (mut old, change) = (std::mem::take(&mut self.contents.entries), self.count());
+        *self.table.unsaved_keys.lock() = None;
         for (key, entry) in entries {
             let value = convert(&key, entry, old.remove(&key), change);
             self.contents.entries.insert(key, value);
@@ -147,6 +180,7 @@ impl<V> Writer<'_, V> {
 
     fn copy(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
         let save = self.count();
+        self.table.unsaved_keys.lock().iter_mut().for_each(|keys| _ = keys.insert(key.to_owned()));
         let entries = &mut self.contents.entries;
         if let Some(value) = change(entries.remove(key), save) {
             entries.insert(key.to_owned(), value);

@@ -14,10 +14,10 @@ use program::off_worker;
 use remoting::body::fastjson;
 use serde::de::DeserializeOwned;
 use store::StoreError;
-use store::json_file::{JsonFile, Parsed, Source};
+use store::json_file::{JsonFile, Parsed, Patch, Source};
 
-/// Bytes per second that the periodic saves of one table may write. A save writes the whole table, so at a fixed
-/// interval the cost of growing a table would be quadratic.
+/// Bytes per second that the periodic saves of a table without a journal may write. A save writes the whole
+/// table, so at a fixed interval the cost of growing a table would be quadratic.
 const PERIODIC_SAVE_RATE: f64 = (1 << 20) as f64;
 
 /// The file of a table, and the changes that it contains.
@@ -41,6 +41,20 @@ pub struct SavedTable {
 /// A change of a [`SavedTable`], identified by the save that writes it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Change(u64);
+
+/// What a save has to write at least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// Those since the last save.
+    Changes,
+}
+
+/// What a save writes.
+pub(crate) enum Update {
+    Whole(Vec<u8>),
+    Changes(Patch),
+}
 
 impl SavedTable {
     /// Creates the table for a path, without touching the file.
@@ -96,7 +110,7 @@ impl SavedTable {
     /// A load counts as a failed save, so that the retry replaces a corrupt file, or protects an edited one.
     fn read<T: DeserializeOwned>(&self) -> Result<Parsed<T>, StoreError> {
         let parsed = self.file.load_with(parse)?;
-        if matches!(parsed, Parsed::Text { source: Source::Backup, .. }) {
+        if matches!(parsed, Parsed::Text { source: Source::Backup, .. }) || self.file.has_journal() {
             self.changed();
         }
         self.failed.store(matches!(parsed, Parsed::Text { .. }), Ordering::Relaxed);
@@ -128,6 +142,11 @@ impl SavedTable {
         now >= *self.next_periodic_save.lock()
     }
 
+    /// Delays the next periodic save after one of so many bytes.
+    fn pause(&self, bytes: usize) {
+        *self.next_periodic_save.lock() = Instant::now() + Duration::from_secs_f64(bytes as f64 / PERIODIC_SAVE_RATE);
+    }
+
     /// Whether the last save failed and it is time for another attempt.
     pub(crate) fn needs_retry(&self) -> bool {
         self.failed.load(Ordering::Relaxed) && self.is_due(Instant::now())
@@ -135,9 +154,7 @@ impl SavedTable {
 
     /// As [`SavedTable::save`], for changes that stay in memory after an error: the error is logged.
     pub fn save_or_log(&self, encode: impl FnOnce() -> Vec<u8>) {
-        if let Err(error) = self.save(encode) {
-            tracing::error!(%error, "cannot save a table; its changes are lost at a crash unless the next save succeeds");
-        }
+        log_failure(self.save(encode));
     }
 
     /// Writes the file if there are unsaved changes or if it is missing. `encode` returns the text of the
@@ -156,14 +173,37 @@ impl SavedTable {
     pub fn try_save(&self, encode: impl FnOnce() -> Result<Vec<u8>, StoreError>) -> Result<(), StoreError> {
         self.save_with(|| {
             let text = encode()?;
-            let pause = Duration::from_secs_f64(text.len() as f64 / PERIODIC_SAVE_RATE);
-            *self.next_periodic_save.lock() = Instant::now() + pause;
+            self.pause(text.len());
             self.file.save(&String::from_utf8_lossy(&text))
         })
     }
 
-    /// As [`SavedTable::try_save`], but `write` makes the changes durable itself.
-    pub(crate) fn save_with(&self, write: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
+    /// As [`SavedTable::try_save`], for a table that knows its changes. `encode` is told what it may return.
+    pub(crate) fn save_changes(
+        &self,
+        encode: impl FnOnce(Extent) -> Result<Update, StoreError>,
+    ) -> Result<(), StoreError> {
+        self.save_with(|| {
+            // After any error the changes that were taken are in no journal.
+            let is_complete = !self.failed.load(Ordering::Relaxed) && self.path().exists();
+            match encode(if is_complete && self.file.can_append() { Extent::Changes } else { Extent::Whole })? {
+                Update::Changes(patch) => self.file.append(&patch),
+                Update::Whole(text) => {
+                    self.file.save(&String::from_utf8_lossy(&text)).inspect_err(|_| self.pause(text.len()))
+                }
+            }
+        })
+    }
+
+    /// Makes the next saves write the whole file, so that a graceful shutdown leaves no journal.
+    pub(crate) fn end_journal(&self) {
+        let _one_at_a_time = self.saving.lock();
+        if self.file.end_appends() {
+            self.changed();
+        }
+    }
+
+    fn save_with(&self, write: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
         off_worker(|| {
             let _one_at_a_time = self.saving.lock();
             if !self.is_behind() && self.path().exists() {
@@ -187,6 +227,18 @@ impl SavedTable {
             Ok(())
         })
     }
+}
+
+/// For a save whose changes stay in memory after an error.
+pub(crate) fn log_failure(saved: Result<(), StoreError>) {
+    if let Err(error) = saved {
+        tracing::error!(%error, "cannot save a table; its changes are lost at a crash unless the next save succeeds");
+    }
+}
+
+/// A value of a [`Patch`].
+pub(crate) fn to_text<T: serde::Serialize>(value: &T) -> String {
+    String::from_utf8_lossy(&encode(value, false)).into_owned()
 }
 
 fn parse<T: DeserializeOwned>(text: &str) -> Result<T, String> {

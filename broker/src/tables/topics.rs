@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::body::topic::{DataVersion, TopicConfig, TopicConfigTable};
+use store::json_file::Patch;
 use store::lmq::is_lmq;
 use store::{AppendError, Queue, Store, StoreError};
 
@@ -37,7 +38,7 @@ use crate::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
 use crate::tables::groups::Groups;
 use crate::tables::queue_limit;
 use crate::tables::replicated::{Replicated, ReplicatedTable, Writer};
-use crate::tables::saved_table::{Change, SavedTable, encode};
+use crate::tables::saved_table::{Change, SavedTable, encode, log_failure, to_text};
 
 pub use create::CreateError;
 pub use pull_cache::{GroupPulls, PullCache};
@@ -455,7 +456,7 @@ impl TopicTable {
     /// Deletes topics with one write of the file.
     pub(crate) fn delete_all(&self, names: &BTreeSet<String>) -> Result<(), StoreError> {
         names.iter().for_each(|name| _ = self.remove(name));
-        self.topics.file().save(|| self.encode_file())?;
+        self.save_table()?;
         self.retry_owners.persist().and(self.queue_layouts.save())
     }
 
@@ -471,7 +472,13 @@ impl TopicTable {
 
     /// Saves the table if it has changed. An error is logged, and the save is retried.
     pub fn persist(&self) {
-        self.topics.file().save_or_log(|| self.encode_file());
+        log_failure(self.save_table());
+    }
+
+    /// As [`TopicTable::persist`], for a graceful shutdown: Java's file gets everything.
+    pub(crate) fn persist_whole(&self) {
+        self.topics.file().end_journal();
+        self.persist();
     }
 
     /// Repeats a save that has failed.
@@ -489,10 +496,12 @@ impl TopicTable {
         encode(&shape, pretty)
     }
 
-    fn encode_file(&self) -> Vec<u8> {
+    fn save_table(&self) -> Result<(), StoreError> {
+        let row = |patch: &mut Patch, name: &str, topic: Option<&Arc<Topic>>| {
+            patch.set_row("topicConfigTable", name, topic.map(|topic| to_text(&topic.config)));
+        };
         // After a failure `check_logged` and the periodic flush try again.
-        _ = self.write_ahead();
-        self.encode(true)
+        self.topics.save(|| _ = self.write_ahead(), || self.encode(true), row)
     }
 
     fn put(&self, topics: &mut Topics<'_>, config: TopicConfig) -> Arc<Topic> {

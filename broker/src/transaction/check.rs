@@ -138,7 +138,7 @@ impl Checker {
             self.next_op = op_position;
         }
         if appended > 0
-            && let Err(error) = offsets.persist_changes()
+            && let Err(error) = offsets.persist()
         {
             // After a crash the same producers are asked again.
             tracing::error!(%error, "cannot save the offsets of the transaction check, trying again");

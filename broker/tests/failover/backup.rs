@@ -35,12 +35,12 @@ fn single_broker() -> Builder {
 }
 
 /// `during` runs while the commit log is copied.
-fn back_up(store: &Path, dir: &Path, mut during: impl FnMut()) {
+pub(crate) fn back_up(store: &Path, dir: &Path, mut during: impl FnMut()) {
     let run = Backup { store, dir, conf: None, keep: NonZeroUsize::MAX, full: false };
     tokio::task::block_in_place(|| ctl::backup(&run, &mut |_, _| during(), &mut std::io::stdout())).unwrap();
 }
 
-fn restore(dir: &Path, number: Option<u32>, store: &Path) {
+pub(crate) fn restore(dir: &Path, number: Option<u32>, store: &Path) {
     let run = Restore { dir, number, store, log_dirs: &[], conf: None };
     let differences = tokio::task::block_in_place(|| ctl::restore(&run, &mut |_, _| {}, &mut std::io::stdout()));
     assert_eq!(differences.unwrap(), 0);

@@ -13,6 +13,7 @@ mod elections;
 mod forwarding;
 mod group_address;
 mod handover;
+mod large_tables;
 mod locks;
 mod messages;
 mod operating;

@@ -22,6 +22,7 @@ mod pop;
 mod released;
 mod replay;
 mod replication;
+mod rollback;
 mod round_trips;
 mod scenarios;
 mod scenarios_compaction;

@@ -75,6 +75,9 @@ impl Core {
             let source = io::Error::other("queues or index could not be synced in this life");
             return Err(StoreError::Io { path: self.root(), source });
         }
+        if let Err(error) = self.deletions.save_whole() {
+            tracing::error!(%error, "the deletions stay in their journal");
+        }
         point(Point::CloseDerived)?;
         self.abort.remove()
     }

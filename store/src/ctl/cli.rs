@@ -14,7 +14,7 @@ use crate::ctl::{self, Backup, CtlError, DumpFilter, FromDledger, Restore, Store
 /// The time between two lines of progress when standard error is not a terminal.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Inspects, checks, backs up and converts stores. Only import-rocksdb changes an existing store.
+/// Inspects, checks, backs up and converts stores. Only import-rocksdb and export change an existing store.
 #[derive(Debug, StructOpt)]
 #[structopt(name = "store-ctl")]
 struct Options {
@@ -106,6 +106,12 @@ enum Command {
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
+    /// Writes the journals of large tables into their JSON files, so that Java can start on the store of a crashed broker
+    Export {
+        /// The store's directory
+        #[structopt(parse(from_os_str))]
+        dir: PathBuf,
+    },
     /// Converts the store of a DLedger member (enableDLegerCommitLog=true) to a plain store. The first run may
     /// take place while the member is running; later runs copy what was added since
     FromDledger {
@@ -173,6 +179,7 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
             restore(&run, &mut progress(), out).map(|errors| errors == 0)
         }
         Command::ImportRocksdb { dir } => ctl::import_rocksdb(&open(dir)?, out).map(|()| true),
+        Command::Export { dir } => super::export::export(&open(dir)?, out).map(|()| true),
         Command::FromDledger { from, to: None, .. } => {
             match ctl::last_entry(from, conf)? {
                 Some(last) => writeln!(out, "last entry: {last}")?,

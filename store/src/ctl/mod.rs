@@ -1,5 +1,5 @@
 //! Reads a store directory for `store-ctl`. It locks nothing, maps nothing writable, and changes nothing, except for
-//! [`import_rocksdb`] and [`from_dledger`]; [`backup()`] and [`restore`] write to other directories.
+//! `export`, [`import_rocksdb`] and [`from_dledger`]; [`backup()`] and [`restore`] write to other directories.
 //!
 //! It also reads the stores of Java brokers, and damaged ones. On a store that is in use it may see an incomplete
 //! change.
@@ -12,6 +12,7 @@ mod deleted;
 mod diff;
 mod dledger;
 mod dump;
+mod export;
 mod import;
 mod index;
 mod java_tables;

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::{CtlError, list, offset_of, read_error};
+use crate::json_file::JAVA_GUARD;
 use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
 
 /// A queue's files.
@@ -20,7 +21,7 @@ impl QueueDump {
     /// Every `DIR/TOPIC/ID`, in order of name and number.
     pub(super) fn all(dir: &Path, batch: bool) -> Result<Vec<QueueDump>, CtlError> {
         let mut queues = Vec::new();
-        for topic in list(dir)?.into_iter().filter(|path| path.is_dir()) {
+        for topic in list(dir)?.into_iter().filter(|path| path.is_dir() && !path.ends_with(JAVA_GUARD)) {
             for queue in list(&topic)?.into_iter().filter(|path| path.is_dir()) {
                 let name =
                     |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();

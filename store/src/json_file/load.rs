@@ -29,6 +29,20 @@ impl JsonFile {
     pub fn load_with<T>(&self, accept: impl Fn(&str) -> Result<T, String>) -> Result<Parsed<T>, StoreError> {
         // A save must not come between the reads and the verdict.
         let mut verdict = self.verdict.lock();
+        let Some(patch) = self.read_journal()? else { return self.load_saved(accept, &mut verdict) };
+        let accept_patched = |saved: &str| patch.apply(saved).and_then(|text| Ok((accept(&text)?, text)));
+        Ok(match self.load_saved(accept_patched, &mut verdict)? {
+            Parsed::Text { value: (value, text), source, .. } => Parsed::Text { text, value, source },
+            Parsed::Missing => Parsed::Missing,
+            Parsed::Damaged => Parsed::Damaged,
+        })
+    }
+
+    fn load_saved<T>(
+        &self,
+        accept: impl Fn(&str) -> Result<T, String>,
+        verdict: &mut Option<Verdict>,
+    ) -> Result<Parsed<T>, StoreError> {
         let defect = match self.load_main(&accept)? {
             Ok((crc, text, value)) => {
                 *verdict = Some(Verdict::Accepted(crc));

@@ -10,6 +10,7 @@ use config::text::decode_json;
 use tracing::warn;
 
 use super::copy::{Content, CopyFile, Mtime};
+use super::journal::Appender;
 use super::load::Defect;
 use super::{JsonFile, Verdict, blank, is_media_error, read_with_time};
 use crate::dirs::{create_dir, sync_parent};
@@ -22,7 +23,12 @@ impl JsonFile {
     /// # Errors
     /// The disk; the file or its backup still has the previous text.
     pub fn save(&self, text: &str) -> Result<(), StoreError> {
-        self.replace(text.as_bytes(), &mut self.verdict.lock())
+        let (mut verdict, mut appender) = (self.verdict.lock(), self.appender.lock());
+        *appender = None;
+        self.replace(text.as_bytes(), &mut verdict)?;
+        self.end_journal().map_err(|source| io_error(&self.path, source))?;
+        *appender = Appender::after_save(text.len());
+        Ok(())
     }
 
     /// Repairs what the last load has found: restores a corrupt file from its copy, or writes a copy that is missing,

@@ -69,7 +69,7 @@ impl Section for OffsetsSection {
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        self.offsets.persist_changes()
+        self.offsets.persist()
     }
 }
 

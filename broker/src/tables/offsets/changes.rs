@@ -87,6 +87,10 @@ impl Offsets {
         self.changes.enabled.fetch_or(tracker.bit(), Ordering::SeqCst);
     }
 
+    pub(super) fn is_tracked(&self, tracker: Tracker) -> bool {
+        self.changes.enabled.load(Ordering::SeqCst) & tracker.bit() != 0
+    }
+
     /// Visits the entries that have changed since the last call; `None` is a removed one.
     pub(crate) fn take_changes(&self, tracker: Tracker, mut visit: impl FnMut(&Key, Option<EntryValue>)) {
         let keys = std::mem::take(&mut *self.changes.keys[tracker as usize].lock());

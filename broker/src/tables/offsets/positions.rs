@@ -13,14 +13,14 @@ use super::changes::{Key, Notified};
 use super::{Offsets, QueueOffsets};
 use crate::limits::{LimitExceeded, MemoryBudget, Priority, Reservation};
 
-pub(super) static MEMORY: MemoryBudget = MemoryBudget::new("consumer offsets", 16);
+pub(super) static MEMORY: MemoryBudget = MemoryBudget::new("consumer offsets", 5);
 
-/// The memory for one queue, including its copy and its text during a save.
-pub(super) const QUEUE_BYTES: usize = 128;
+/// The memory for one queue, including its text during a save.
+pub(super) const QUEUE_BYTES: usize = 80;
 
 /// As [`QUEUE_BYTES`], for a pair of group and topic.
 pub(super) fn pair_bytes(group: &str, topic: &str) -> usize {
-    1024 + 6 * (group.len() + topic.len())
+    640 + 6 * (group.len() + topic.len())
 }
 
 /// Changes whenever a commit or a reset sets a position. A pop that began in an earlier epoch must not move it.

@@ -1,20 +1,22 @@
 //! Saves the offsets, together with the point in the commit log from which recovery replays pops.
 
-use std::collections::BTreeMap;
-use std::hash::{BuildHasher, RandomState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
 
-use program::off_worker;
+use parking_lot::Mutex;
+use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use store::StoreError;
+use store::json_file::Patch;
 use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 
-use super::journal::{Journal, MIN_JOURNALED_ENTRIES};
+use super::changes::Key;
+use super::positions::Entry;
 use super::resets::{PendingResets, RestartedQueues};
-use super::{OffsetTables, Offsets, QueueOffsets, Tracker, split_key};
-use crate::group_topics::GroupTopics;
-use crate::tables::saved_table::encode;
+use super::{Offsets, QueueOffsets, Tracker, old_journal};
+use crate::tables::saved_table::{Extent, Update, encode, to_text};
 
 /// What FerroMQ adds to Java's file. Java ignores it, and drops it with its next save.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -43,62 +45,108 @@ pub(super) struct LoadedFile {
     pub(super) offset_table: BTreeMap<String, QueueOffsets>,
     pub(super) pending_resets: PendingResets,
     pub(super) pop_snapshot: Option<PopSnapshot>,
-    /// Only in the journal.
+    /// Only in the journal of release 0.3.0, as `journal_id` is.
     pub(super) removed: Vec<String>,
     pub(super) restarted_queues: RestartedQueues,
 }
 
+/// Java's part of the file, as [`super::OffsetTables`]. It reads the offsets while it is encoded, and so needs no copy.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct SavedFile {
-    #[serde(flatten)]
-    tables: OffsetTables,
+struct Tables<'a> {
+    data_version: DataVersion,
+    group_topic_map: BTreeMap<&'a str, BTreeSet<&'a str>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    journal_id: Option<u64>,
+    lmq_offset_table: Option<BTreeMap<&'a str, i64>>,
+    #[serde(serialize_with = "serialize_committed")]
+    offset_table: Vec<&'a Row>,
+    pull_offset_table: BTreeMap<String, QueueOffsets>,
+}
+
+type Row = (Key, Arc<Mutex<Entry>>);
+
+fn serialize_committed<S: Serializer>(rows: &[&Row], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(rows.iter().map(|(key, entry)| (key.as_str(), entry.lock().committed())))
+}
+
+/// The members that only FerroMQ has.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Extras {
     #[serde(skip_serializing_if = "Option::is_none")]
     lite_horizon: Option<u64>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pending_resets: PendingResets,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pending_resets: Option<PendingResets>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pop_snapshot: Option<PopSnapshot>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    removed: Vec<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    restarted_queues: RestartedQueues,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restarted_queues: Option<RestartedQueues>,
+}
+
+#[derive(Serialize)]
+struct File<'a> {
+    #[serde(flatten)]
+    tables: Tables<'a>,
+    #[serde(flatten)]
+    extras: Option<&'a Extras>,
 }
 
 impl Offsets {
     /// All tables as JSON, on one line or indented by tabs as in the file.
     pub fn encode(&self, pretty: bool) -> Vec<u8> {
-        encode(&self.tables(), pretty)
+        self.encode_with(None, pretty)
     }
 
-    fn tables(&self) -> OffsetTables {
-        let mut shape = OffsetTables {
+    fn encode_with(&self, extras: Option<&Extras>, pretty: bool) -> Vec<u8> {
+        let row = |(_, _, entry): (_, _, Arc<Mutex<Entry>>)| (entry.lock().key.clone(), entry.clone());
+        let mut rows: Vec<Row> = self.committed.all().into_iter().map(row).collect();
+        rows.sort_unstable_by(|left, right| left.0.as_str().cmp(right.0.as_str()));
+        let pulls = self.pulled.all().into_iter();
+        let mut tables = Tables {
             data_version: self.data_version(),
             group_topic_map: BTreeMap::new(),
-            lmq_offset_table: None,
-            offset_table: by_key(&self.committed, |entry| entry.lock().committed()),
-            pull_offset_table: by_key(&self.pulled, |pulls| pulls.offsets.lock().clone()),
+            lmq_offset_table: self.light.then(BTreeMap::new),
+            offset_table: Vec::new(),
+            pull_offset_table: pulls
+                .map(|(group, topic, it)| (format!("{topic}@{group}"), it.offsets.lock().clone()))
+                .collect(),
         };
-        if self.light {
-            let mut light = BTreeMap::new();
-            shape.offset_table.retain(|key, queues| {
-                if !split_key(key).is_some_and(|(_, group)| is_lmq(group)) {
-                    return true;
+        for row @ (key, entry) in &rows {
+            if let Some(light) = tables.lmq_offset_table.as_mut().filter(|_| is_lmq(key.group())) {
+                let queues = entry.lock().committed();
+                light.extend(light_offset(&queues).map(|offset| (key.as_str(), offset)));
+                if !has_other_queues(&queues) {
+                    continue;
                 }
-                // Java uses one offset for all queues. With the lowest one it starts before every unconsumed message.
-                light.extend(queues.values().min().map(|offset| (key.clone(), *offset)));
-                has_other_queues(queues)
-            });
-            shape.lmq_offset_table = Some(light);
-        }
-        for key in shape.offset_table.keys() {
-            if let Some((topic, group)) = split_key(key) {
-                shape.group_topic_map.entry(group.to_owned()).or_default().insert(topic.to_owned());
             }
+            tables.offset_table.push(row);
+            tables.group_topic_map.entry(key.group()).or_default().insert(key.topic());
         }
-        shape
+        encode(&File { tables, extras }, pretty)
+    }
+
+    /// The entries that have changed since the last save. What is not read back is left out.
+    fn encode_changes(&self, extras: &Extras) -> Patch {
+        let mut patch = Patch::default();
+        self.take_changes(Tracker::Journal, |key, value| {
+            let mut queues = value.map(|value| value.offsets);
+            if self.light && is_lmq(key.group()) {
+                patch.set_row(
+                    "lmqOffsetTable",
+                    key.as_str(),
+                    queues.as_ref().and_then(light_offset).map(|it| it.to_string()),
+                );
+                queues.take_if(|queues| !has_other_queues(queues));
+            }
+            patch.set_row("offsetTable", key.as_str(), queues.as_ref().map(to_text));
+        });
+        let Extras { lite_horizon, pending_resets, pop_snapshot, restarted_queues } = extras;
+        patch.set("dataVersion", Some(to_text(&self.data_version())));
+        patch.set("liteHorizon", lite_horizon.as_ref().map(to_text));
+        patch.set("pendingResets", pending_resets.as_ref().map(to_text));
+        patch.set("popSnapshot", pop_snapshot.as_ref().map(to_text));
+        patch.set("restartedQueues", restarted_queues.as_ref().map(to_text));
+        patch
     }
 
     /// The time of the last save (ms since the epoch); `None` without a file.
@@ -137,88 +185,68 @@ impl Offsets {
         let _ = self.source.set(Box::new(source));
     }
 
-    /// As [`Offsets::persist_changes`], for the periodic save: a large file pauses after each save.
+    /// As [`Offsets::persist`], for the periodic save, which pauses after a failure.
     pub(crate) fn persist_if_due(&self, now: Instant) -> Result<(), StoreError> {
-        if self.file.is_due(now) { self.persist_changes() } else { Ok(()) }
+        if self.file.is_due(now) { self.persist() } else { Ok(()) }
     }
 
-    /// As [`Offsets::persist`], but the changes of a large table go to its journal, which Java does not read.
-    pub(crate) fn persist_changes(&self) -> Result<(), StoreError> {
-        off_worker(|| {
-            let mut journal = self.journal.lock();
-            let Some(id) = journal.id else { return self.save_whole(&mut journal) };
-            let saved = self.file.save_with(|| {
-                let (mut tables, mut removed) = (OffsetTables::default(), Vec::new());
-                let mut line = self.saved_file(Some(id), || {
-                    self.take_changes(Tracker::Journal, |key, value| match value {
-                        Some(value) => _ = tables.offset_table.insert(key.as_str().to_owned(), value.offsets),
-                        None => removed.push(key.as_str().to_owned()),
-                    });
-                    OffsetTables { data_version: self.data_version(), ..tables }
-                });
-                line.removed = removed;
-                self.pass_barrier(&line).map_err(|_| self.not_flushed())?;
-                journal.append(encode(&line, false))
-            });
-            saved.inspect_err(|_| journal.id = None)
-        })
+    /// Makes the next saves write Java's file, for a graceful shutdown.
+    pub(crate) fn end_journal(&self) {
+        self.file.end_journal();
     }
 
-    /// Saves the tables if they have changed.
+    /// Saves the tables if they have changed. The changes of a large one go to its journal.
     ///
     /// # Errors
     /// The file cannot be written, or the log is not on disk; the next call tries again.
     pub fn persist(&self) -> Result<(), StoreError> {
-        off_worker(|| self.save_whole(&mut self.journal.lock()))
-    }
-
-    fn save_whole(&self, journal: &mut Journal) -> Result<(), StoreError> {
-        if journal.has_lines {
-            self.file.changed();
-        }
-        let mut written = None;
-        self.file.try_save(|| {
-            journal.id = None;
-            let id =
-                (self.light && self.count() >= MIN_JOURNALED_ENTRIES).then(|| RandomState::new().hash_one(()) >> 1);
-            if id.is_some() {
+        self.file.save_changes(|extent| {
+            let is_tracked = self.is_tracked(Tracker::Journal);
+            let extras = self.extras();
+            if extent == Extent::Changes && is_tracked {
+                let patch = self.encode_changes(&extras);
+                return self.pass_barrier(&extras).map(|()| Update::Changes(patch)).map_err(|_| self.not_flushed());
+            }
+            // Commits to a small table are not tracked.
+            if extent == Extent::Changes {
                 self.enable_tracker(Tracker::Journal);
             }
             self.take_changes(Tracker::Journal, |_, _| ());
-            let file = self.saved_file(id, || self.tables());
-            if let Err(log_end) = self.pass_barrier(&file) {
-                self.ahead.save(log_end, file.tables)?;
+            let text = self.encode_with(Some(&extras), true);
+            if let Err(log_end) = self.pass_barrier(&extras) {
+                self.ahead.save(log_end, fastjson::from_slice(&text).unwrap_or_default())?;
                 return Err(self.not_flushed());
             }
-            let text = encode(&file, true);
-            written = Some((id, text.len()));
-            Ok(text)
+            Ok(Update::Whole(text))
         })?;
-        if let Some((id, size)) = written {
-            journal.restart(id, size);
+        if self.light {
+            old_journal::remove(self.file.path());
         }
         self.ahead.remove();
         Ok(())
     }
 
-    fn saved_file(&self, journal_id: Option<u64>, tables: impl FnOnce() -> OffsetTables) -> SavedFile {
-        // The log offset is read first: replaying a record that the tables already reflect is harmless.
-        let source = self.source.get();
-        let pop_snapshot = source.map(|from| PopSnapshot {
+    /// To be read before the tables: replaying a record that those already reflect is harmless.
+    fn extras(&self) -> Extras {
+        let pop_snapshot = self.source.get().map(|from| PopSnapshot {
             // A replica has not replayed the pops after its copy.
             log_offset: self.copied_at().unwrap_or_else(|| from.log_end()),
             in_flight: from.in_flight(),
         });
         let lite_horizon = *self.lite_horizon.lock();
-        let ((pending_resets, restarted_queues), tables) = (self.saved_resets(), tables());
-        let removed = Vec::new();
-        SavedFile { tables, journal_id, lite_horizon, pending_resets, pop_snapshot, removed, restarted_queues }
+        let (resets, restarted) = self.saved_resets();
+        Extras {
+            lite_horizon,
+            pending_resets: Some(resets).filter(|it| !it.is_empty()),
+            pop_snapshot,
+            restarted_queues: Some(restarted).filter(|it| !it.is_empty()),
+        }
     }
 
-    /// Waits until the commit log that `file` needs is on disk. The error is the end of a log that is not.
-    fn pass_barrier(&self, file: &SavedFile) -> Result<(), u64> {
+    /// Waits until the commit log that a save needs is on disk. The error is the end of a log that is not.
+    fn pass_barrier(&self, extras: &Extras) -> Result<(), u64> {
         self.barrier.get().map_or(Ok(()), |barrier| barrier())?;
-        if let Some(snapshot) = &file.pop_snapshot {
+        if let Some(snapshot) = &extras.pop_snapshot {
             self.saved.lock().get_or_insert_default().log_offset = snapshot.log_offset;
         }
         Ok(())
@@ -249,7 +277,7 @@ fn has_other_queues(queues: &QueueOffsets) -> bool {
     queues.keys().any(|id| *id != LMQ_QUEUE)
 }
 
-/// The offsets by `topic@group`.
-fn by_key<V>(table: &GroupTopics<V>, offsets: impl Fn(&V) -> QueueOffsets) -> BTreeMap<String, QueueOffsets> {
-    table.all().into_iter().map(|(group, topic, entry)| (format!("{topic}@{group}"), offsets(&entry))).collect()
+/// Java uses one offset for all queues of a light group. With the lowest one it starts before every unconsumed message.
+fn light_offset(queues: &QueueOffsets) -> Option<i64> {
+    queues.values().min().copied()
 }

@@ -95,19 +95,17 @@ fn a_queue_restart_ends_when_the_group_moves_on_under_another_master() {
 }
 
 #[test]
-fn only_a_large_table_skips_periodic_saves() {
-    for (groups, saved) in [(100, Some(2)), (3000, Some(1))] {
+fn no_table_skips_periodic_saves() {
+    for groups in [100, 3000] {
         let dir = tempfile::tempdir().unwrap();
         let load = || Offsets::load(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
         let table = load();
         (0..groups).for_each(|group| table.set(&format!("{group:01000}"), "T", 0, 1));
-        table.set("G", "T", 0, 1);
-        let start = std::time::Instant::now();
-        table.persist_if_due(start).unwrap();
-        table.set("G", "T", 0, 2);
-        let now = if groups == 100 { std::time::Instant::now() } else { start };
-        table.persist_if_due(now + std::time::Duration::from_secs(5)).unwrap();
-        assert_eq!(load().query("G", "T", 0), saved);
+        for offset in 1..4 {
+            table.set("G", "T", 0, offset);
+            table.persist_if_due(std::time::Instant::now()).unwrap();
+            assert_eq!(load().query("G", "T", 0), Some(offset));
+        }
     }
 }
 
@@ -214,46 +212,56 @@ fn offsets_ahead_of_the_disk_count_if_the_log_is_whole() {
 
 #[test]
 fn a_large_table_journals_its_changes() {
-    let dir = tempfile::tempdir().unwrap();
-    let load = || Offsets::load_light(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
-    let [file, journal] = ["json", "journal"].map(|kind| dir.path().join(format!("lmqConsumerOffset.{kind}")));
-    let lite = |number: usize| format!("%LMQ%$P${number}");
-    let state = |table: &Offsets| [0, 1, 2].map(|number| table.query("G", &lite(number), 0));
-    let table = load();
-    (0..journal::MIN_JOURNALED_ENTRIES).for_each(|number| table.set("G", &lite(number), 0, 1));
-    table.persist_changes().unwrap();
-    let whole = std::fs::read_to_string(&file).unwrap();
+    for (name, group) in
+        [("consumerOffset.json", "G"), ("lmqConsumerOffset.json", "G"), ("lmqConsumerOffset.json", "%LMQ%G")]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        let load = if name.starts_with("lmq") { Offsets::load_light } else { Offsets::load };
+        let load = || load(dir.path(), Arc::default()).unwrap();
+        let (file, journal) = (dir.path().join(name), dir.path().join(format!("{name}.journal")));
+        let topic = |number: usize| format!("%LMQ%$P${number:0100}");
+        let state = |table: &Offsets| [0, 1, 2].map(|number| table.queues(group, &topic(number)).map(Vec::from_iter));
+        let table = load();
+        for round in 0..2 {
+            (0..10_000).for_each(|number| table.set(group, &topic(number), 0, round));
+            table.persist().unwrap();
+        }
+        let whole = std::fs::read_to_string(&file).unwrap();
 
-    table.set("G", &lite(0), 0, 5);
-    table.remove_topic(&lite(1));
-    table.persist_changes().unwrap();
-    table.set("G", &lite(1), 0, 0);
-    table.persist_changes().unwrap();
-    let lines = std::fs::read(&journal).unwrap();
-    assert!(lines.len() < 1000 && std::fs::read_to_string(&file).unwrap() == whole);
-    let first = lines.iter().position(|byte| *byte == b'\n').unwrap();
-    for (length, expected) in [
-        (first, [Some(1), Some(1), Some(1)]),
-        (first + 9, [Some(5), None, Some(1)]),
-        (lines.len(), [Some(5), Some(0), Some(1)]),
-    ] {
-        std::fs::write(&journal, &lines[..length]).unwrap();
-        assert_eq!(state(&load()), expected, "{length} bytes");
+        let changes: [&dyn Fn(); 4] = [
+            &|| table.set(group, &topic(0), 0, 5),
+            &|| table.remove_topic(&topic(1)),
+            &|| table.set(group, &topic(2), 3, 7),
+            &|| table.replace(group, &topic(2), [(0, 9)].into()),
+        ];
+        for change in changes {
+            change();
+            table.persist().unwrap();
+            assert_eq!(state(&load()), state(&table), "{name} {group}");
+        }
+        assert!(std::fs::read(&journal).unwrap().len() < 3000 && std::fs::read_to_string(&file).unwrap() == whole);
+        // A graceful shutdown leaves everything in Java's file.
+        table.end_journal();
+        table.persist().unwrap();
+        assert!(!journal.exists() && state(&load()) == state(&table));
     }
+}
 
-    // A flipped offset is not believed, and later lines count.
-    let flipped = String::from_utf8(lines.clone()).unwrap().replacen(":5", ":9", 1);
-    assert_ne!(flipped.as_bytes(), lines);
-    std::fs::write(&journal, flipped).unwrap();
-    assert_eq!(state(&load()), [Some(1), Some(0), Some(1)]);
-    std::fs::write(&journal, &lines).unwrap();
-
+#[test]
+fn the_journal_of_release_0_3_is_replayed_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let load = || Offsets::load_light(dir.path(), Arc::default()).unwrap();
+    let [file, journal] = ["json", "journal"].map(|kind| dir.path().join(format!("lmqConsumerOffset.{kind}")));
+    let state = |table: &Offsets| ["a", "b", "c"].map(|topic| table.query("G", topic, 0));
+    let whole = r#"{"offsetTable":{"a@G":{0:1},"b@G":{0:1},"c@G":{0:1}},"journalId":7}"#;
+    let lines =
+        "{\"offsetTable\":{\"a@G\":{0:5}},\"journalId\":7,\"removed\":[\"b@G\"]}\n{\"offsetTable\":{\"c@G\":{0:9";
+    std::fs::write(&journal, lines).unwrap();
     // Java saves the file without the id.
     std::fs::write(&file, whole.replace("journalId", "unknown")).unwrap();
     assert_eq!(state(&load()), [Some(1); 3]);
-    // A graceful shutdown leaves everything in Java's file, also without a change since the startup.
     std::fs::write(&file, whole).unwrap();
     load().persist().unwrap();
     assert!(!journal.exists());
-    assert_eq!(state(&load()), [Some(5), Some(0), Some(1)]);
+    assert_eq!(state(&load()), [Some(5), None, Some(1)]);
 }

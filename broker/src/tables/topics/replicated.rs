@@ -27,6 +27,6 @@ impl Replicated for TopicTable {
     }
 
     fn save(&self) -> Result<(), StoreError> {
-        self.topics.file().save(|| self.encode_file())
+        self.save_table()
     }
 }

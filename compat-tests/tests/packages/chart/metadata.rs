@@ -70,7 +70,7 @@ fn the_job_waits_for_all_brokers_and_applies_a_file_from_each_source() {
         let finished = cluster.helm(&[], &from_secret);
         assert!(finished.code == Some(1) && finished.stderr.contains("mq-ferromq-metadata"), "{finished:?}");
         let log = cluster.kubelet.job_logs.last().unwrap();
-        assert!(log.contains("readQueues"), "{log}");
+        assert!(log.contains("mq.yaml:3: unknown setting"), "{log}");
     });
 }
 

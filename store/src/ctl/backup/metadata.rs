@@ -14,7 +14,7 @@ use super::repository::Repository;
 use super::source_file::SourceFile;
 use crate::ctl::{CtlError, read_error};
 use crate::error::StoreError;
-use crate::json_file::{JsonFile, Loaded};
+use crate::json_file::{JsonFile, Loaded, file_of_journal};
 
 /// The tables whose file names do not end in `.json`.
 const OTHER_TABLES: [&str; 2] = ["timermetrics", "transactionMetrics"];
@@ -32,7 +32,8 @@ pub(super) enum Table {
 
 /// Whether a file describes the state of another one on this disk, and would be wrong for a restored one.
 pub(super) fn is_sidecar(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "copy") || path.ends_with("SYNCED")
+    path.extension().is_some_and(|extension| extension == "copy") && file_of_journal(path).is_none()
+        || path.ends_with("SYNCED")
 }
 
 /// The tables that some files of a store, or their `.bak` files, belong to.

@@ -4,7 +4,7 @@
 //! changed, the store had exactly these files when the log had this end. That takes about a millisecond, so it soon
 //! succeeds even while the broker keeps saving files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,8 @@ use super::metadata::{self, Table};
 use super::repository::Repository;
 use super::source_file::{SourceFile, metadata_of};
 use crate::abort::AbortFile;
-use crate::ctl::{CtlError, list};
+use crate::ctl::{CtlError, list, read_error};
+use crate::json_file::{file_of_journal, journaled_files};
 use crate::timer::{LogEntry, Marks, RECORD_LEN};
 
 /// How long a moment without changes is searched for.
@@ -34,6 +35,8 @@ pub(super) struct RecoveryPoint {
     pub(super) graceful_shutdown: bool,
     /// The texts that a broker would load in the place of corrupt files, by their paths in the store.
     replacements: BTreeMap<String, String>,
+    /// The tables that are replaced because they have a journal. A backup has none.
+    journaled: BTreeSet<PathBuf>,
 }
 
 struct MetadataFile {
@@ -62,7 +65,15 @@ impl RecoveryPoint {
                 && abort.read()? == stop
             {
                 let (graceful_shutdown, replacements) = (stop.is_none(), load_tables(root, &metadata)?);
-                return Ok(RecoveryPoint { root: root.to_owned(), metadata, graceful_shutdown, replacements });
+                let Some(journaled) = unchanged_journals(root, &metadata)? else { continue };
+                metadata.retain(|opened| file_of_journal(&opened.file.path).is_none());
+                return Ok(RecoveryPoint {
+                    root: root.to_owned(),
+                    metadata,
+                    graceful_shutdown,
+                    replacements,
+                    journaled,
+                });
             }
         }
         Err(invalid(&root.join("config"), format!("the files have changed without a pause for {SEARCH_TIMEOUT:?}")))
@@ -70,7 +81,7 @@ impl RecoveryPoint {
 
     /// The paths of the corrupt files for which another copy is stored.
     pub(super) fn replaced(&self) -> Vec<String> {
-        self.replacements.keys().cloned().collect()
+        self.replacements.keys().filter(|name| !self.journaled.contains(&self.root.join(name))).cloned().collect()
     }
 
     /// Stores the metadata, and the timer log as it is now. Recovery removes its records of later messages.
@@ -136,6 +147,16 @@ fn load_tables(root: &Path, opened: &[MetadataFile]) -> Result<BTreeMap<String, 
         }
     }
     Ok(replacements)
+}
+
+/// The tables with a journal; `None` if one has changed since the files were opened, so that its load may be too new.
+fn unchanged_journals(root: &Path, opened: &[MetadataFile]) -> Result<Option<BTreeSet<PathBuf>>, CtlError> {
+    let config = root.join("config");
+    let now = BTreeSet::from_iter(journaled_files(&config).map_err(|source| read_error(&config, source))?);
+    let then: BTreeSet<_> = opened.iter().filter_map(|opened| file_of_journal(&opened.file.path)).collect();
+    let is_journaled = |path: &PathBuf| then.contains(path) || file_of_journal(path).is_some();
+    let is_unchanged = opened.iter().filter(|opened| is_journaled(&opened.file.path)).all(MetadataFile::is_unchanged);
+    Ok((is_unchanged && now == then).then_some(now))
 }
 
 /// The end of the records in a file of the timer log, which has some up to `known`. Those after the checkpoint count

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{QueueTable, TableOptions};
 use crate::error::{StoreError, io_error};
-use crate::json_file::{JsonFile, Loaded};
+use crate::json_file::{JAVA_GUARD, JsonFile, Loaded};
 use crate::lmq::is_lmq;
 use crate::name_case::NameCase;
 use crate::queue::{Queue, listing};
@@ -146,7 +146,7 @@ fn find(dir: &Path, batch: bool) -> Result<Vec<Found>, StoreError> {
 
 /// The names of the directories in a directory; empty when it does not exist.
 pub(super) fn directories(dir: &Path) -> Result<Vec<String>, StoreError> {
-    Ok(opened(dir)?.map(|(_, names)| names).unwrap_or_default())
+    Ok(opened(dir)?.into_iter().flat_map(|(_, names)| names).filter(|name| name != JAVA_GUARD).collect())
 }
 
 /// A directory and the names of the directories in it; `None` when it does not exist.

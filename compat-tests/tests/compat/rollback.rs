@@ -1,0 +1,44 @@
+//! A rollback to Java of a store that has more than Java's files.
+
+use std::process::Command;
+
+use compat_tests::harness::binaries::binary;
+use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, ServerKind, java_servers};
+use serde_json::{Map, Value, json};
+
+const GET_ALL_TOPIC_CONFIG: i32 = 21;
+
+/// Java must refuse to start on the store of the stopped broker until `store-ctl export` has run.
+fn export_and_start_java(broker: &mut Broker) {
+    let output = broker.start_beside(ServerKind::Java);
+    assert!(!output.contains("boot success"), "{output}");
+    let output = Command::new(binary("store-ctl")).arg("export").arg(broker.store()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    broker.start_again_as(ServerKind::Java, &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_gets_the_journal_of_a_large_table_through_an_export() {
+    let _permits = java_servers(1);
+    let mut broker = Broker::start(&BrokerOptions::new("broker-a").kind(ServerKind::FerroMq), &[]);
+    broker.stop();
+    let topic =
+        |name: String| (name.clone(), json!({"topicName": name, "readQueueNums": 1, "writeQueueNums": 1, "perm": 6}));
+    let table = Map::from_iter((0..3000).map(|number| topic(format!("Old{number:0110}"))));
+    std::fs::write(broker.store().join("config/topics.json"), json!({"topicConfigTable": table}).to_string()).unwrap();
+    broker.start_again(&[]);
+    for number in 0..3 {
+        broker.create_topic(&format!("New{number}"), 1, "");
+    }
+    assert_eq!(Connection::open(&broker.address()).call(&Frame::message("New2", 0, "body")).code, 0);
+    broker.kill();
+
+    export_and_start_java(&mut broker);
+    let response = Connection::open(&broker.address()).call(&Frame::request(GET_ALL_TOPIC_CONFIG));
+    let response: Value = remoting::body::fastjson::from_slice(&response.body).unwrap();
+    let names = response["topicConfigTable"].as_object().unwrap().keys();
+    assert_eq!(["Old", "New"].map(|prefix| names.clone().filter(|name| name.starts_with(prefix)).count()), [3000, 3]);
+    assert_eq!(broker.ends("New2")[0], 1);
+    broker.stop();
+}
