@@ -18,6 +18,7 @@ mod load_balancers;
 mod namespaces;
 mod node;
 mod packages;
+mod panics;
 mod platforms;
 mod programs;
 mod prometheus;

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use crate::cargo::{run, target};
 use crate::steps::COMPAT;
-use crate::{child, cpu_time, slow, times};
+use crate::{child, cpu_time, panics, slow, times};
 
 /// The task in which cargo starts this program for each test program.
 pub(crate) const TASK: &str = "run-test-program";
@@ -65,6 +65,7 @@ pub(crate) fn run_one(arguments: &[String]) -> Result<bool, String> {
     let mut shown = format!("\n{title}\n").into_bytes();
     shown.extend(fs::read(&path).map_err(failed)?);
     if let Err(status) = &measured.result {
+        panics::note(&shown);
         // Cargo reports only the exit code of this program.
         shown.extend(format!("{program}: {status}\n").into_bytes());
     }

@@ -1,17 +1,39 @@
 //! Adds the tests with `#[ignore = "slow"]` to a test program at the full level. Other ignored tests stay out.
 
-use std::process::Command;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use crate::cargo::output;
 use crate::level::Level;
+use crate::panics;
 
 /// The task in which cargo starts this program for a test program whose output goes to the terminal.
 pub(crate) const TASK: &str = "run-with-slow-tests";
+/// A process that a test has left behind can keep the output open.
+const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a test program with its arguments, and returns whether it succeeded.
 pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     let (program, arguments) = arguments.split_first().ok_or("a test program is missing")?;
-    let status = command(program, arguments)?.status().map_err(|error| format!("{program}: {error}"))?;
+    let failed = |error: std::io::Error| format!("{program}: {error}");
+    let mut child = command(program, arguments)?.stdout(Stdio::piped()).spawn().map_err(failed)?;
+    let (stdout, (sender, receiver)) = (child.stdout.take().ok_or("no pipe")?, mpsc::channel());
+    std::thread::spawn(move || {
+        let mut output = Vec::new();
+        for mut line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
+            line.push(b'\n');
+            let _ = std::io::stdout().write_all(&line);
+            output.extend(line);
+        }
+        let _ = sender.send(output);
+    });
+    let status = child.wait().map_err(failed)?;
+    let output = receiver.recv_timeout(PIPE_TIMEOUT).unwrap_or_default();
+    if !status.success() {
+        panics::note(&output);
+    }
     Ok(status.success())
 }
 

@@ -7,7 +7,7 @@ use crate::cargo::{self, cargo, run, target};
 use crate::child::{self, Priority, Usage};
 use crate::level::Level;
 use crate::steps::{self, BACKGROUND, Step};
-use crate::times;
+use crate::{panics, times};
 
 /// The result of a step.
 enum End {
@@ -33,6 +33,7 @@ impl End {
 /// passed.
 pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String]) -> bool {
     let start = Instant::now();
+    panics::take();
     let ends = schedule(steps, |step, priority| {
         println!("\n=== {}: {}", step.name, step.about);
         child::run_step(step.name, level, priority, arguments)
@@ -40,6 +41,9 @@ pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String]) -> bo
     print!("\n{}", table(&ends, start.elapsed()));
     let times: Vec<_> = ends.iter().filter_map(|(name, end)| Some((*name, end.usage()?.wall_time))).collect();
     print!("\nThe slowest parts:\n{}", times::slowest(&times, 10));
+    if let Some(panics) = panics::take() {
+        print!("\nThe first panics:\n{panics}");
+    }
     ends.iter().all(|(_, end)| end.has_passed())
 }
 
