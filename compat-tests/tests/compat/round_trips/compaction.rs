@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use compat_tests::harness::{Admin, Broker, Connection, Frame, ServerKind, until};
+use compat_tests::harness::{Admin, Broker, Connection, Frame, Scenarios, ServerKind, until};
 
 use super::{Feature, Turn};
 pub(super) use crate::scenarios_compaction::SETTINGS;
@@ -26,17 +26,20 @@ impl Feature for Compaction {
                 delete_key(turn.broker, TOPIC, queue, key, &turn.scratch.join(TOPIC));
             }
         }
-        // A Java broker's response may be inconsistent during a compaction; ours must not be.
-        let attempts = if turn.broker.kind() == ServerKind::Java { 3 } else { 1 };
-        turn.topic(TOPIC).option("closed", 100).option("attempts", attempts).run("compaction-read");
+        reader(turn).option("closed", 100).run("compaction-read");
         // A Java broker killed during a compaction may fail to start; ours must start.
         until_quiet(turn.broker);
         self.verify(turn);
     }
 
     fn verify(&mut self, turn: &Turn<'_>) {
-        turn.topic(TOPIC).run("compaction-read,compaction-consume");
+        reader(turn).run("compaction-read,compaction-consume");
     }
+}
+
+/// A Java broker's response may be inconsistent during a compaction, which can begin at any time; ours must not be.
+fn reader(turn: &Turn<'_>) -> Scenarios {
+    turn.topic(TOPIC).option("attempts", if turn.broker.kind() == ServerKind::Java { 5 } else { 1 })
 }
 
 /// Sends a message without a body, which deletes the key. Clients refuse to send one alone, but the broker
