@@ -51,7 +51,8 @@ impl Kubelet {
             let is_deleted = object["metadata"].get("deletionTimestamp").is_some();
             match self.pods.get_mut(name) {
                 Some(pod) if is_deleted => {
-                    if pod.stop(name) {
+                    let has_stopped = pod.stop(name);
+                    if has_stopped {
                         self.remove(name);
                     }
                 }

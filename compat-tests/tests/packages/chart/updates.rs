@@ -173,12 +173,8 @@ fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
         }
         // A replica group cannot record a pop then. Its consumers stay connected, and continue once there is room.
         let consumer = grpc_client(Kind::Simple);
-        let receive = || consumer.try_receive(Duration::from_secs(1));
-        until("the broker's response", || {
-            let response = receive();
-            println!("{response:?}");
-            response.is_err_and(|error| error.contains("disk"))
-        });
+        let receive = || consumer.try_receive(Duration::from_secs(10));
+        until("the broker's response", || receive().is_err_and(|error| error.contains("disk")));
         std::fs::remove_file(disk.join("filler")).unwrap();
         until("the message", || receive().is_ok_and(|messages| messages.iter().any(|it| it.body() == "text")));
     });
