@@ -39,6 +39,8 @@ use crate::queue::QueueTable;
 use crate::retention::Retention;
 use crate::wakeup::Wakeup;
 
+pub(crate) const DATABASE_FAILED: &str = "the database of lite topics must be rebuilt";
+
 /// Whether the store works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
@@ -48,8 +50,8 @@ pub struct Health {
     pub disk_full: bool,
     /// A sync of the log failed.
     pub flush_failed: bool,
-    /// The refusal may end when the store is closed and opened again: a sync of the log has failed, or the consume
-    /// queues could not be written for a while.
+    /// The refusal may end when the store is closed and opened again: a sync of the log has failed, the consume
+    /// queues could not be written for a while, or the database of lite topics has failed.
     pub may_reopen: bool,
 }
 
@@ -219,6 +221,13 @@ impl Core {
             ("scrub", Core::run_scrub),
         ];
         core.note_files();
+        let weak = Arc::downgrade(core);
+        core.queues.storage().on_failure(move || {
+            if let Some(core) = weak.upgrade() {
+                core.log.refuse(DATABASE_FAILED);
+                core.may_reopen.store(true, Ordering::Release);
+            }
+        });
         let mut threads = core.threads.lock();
         let spawn = |name: &'static str, body: Body| {
             let this = Arc::clone(core);
@@ -319,6 +328,9 @@ impl Core {
     #[inline]
     fn dispatched(&self) {
         self.queue_flush.passed(self.dispatcher.position());
+        if self.queues.needs_commit() {
+            self.queue_flush.wake();
+        }
         self.note_changed_files();
     }
 

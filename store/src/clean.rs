@@ -241,7 +241,7 @@ fn is_older(path: &Path, age: Duration) -> bool {
 fn own_bytes(round: &Round<'_>) -> u64 {
     let segments = round.log.segments();
     let log = segments.snapshot().len() as u64 * segments.segment_len() as u64;
-    let queues: u64 = round.queues.all().iter().map(|queue| queue.bytes()).sum();
+    let queues: u64 = round.queues.all_in_files().iter().map(|queue| queue.bytes()).sum();
     let files = round.index.map(Index::files).unwrap_or_default();
     let index = files.iter().filter_map(|file| std::fs::metadata(file.path()).ok()).map(|meta| meta.len());
     log + queues + index.sum::<u64>()

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::json_file::{JsonFile, Parsed, Patch};
-use crate::lmq::is_lmq;
+use crate::lmq::{LiteTopic, is_lmq, split_lite};
 
 /// So many deletions of topics, of light queues, and of groups are kept with any memory. The oldest are dropped first.
 const MIN_DELETIONS: usize = 50_000;
@@ -26,6 +26,8 @@ const MIN_DELETIONS: usize = 50_000;
 const MEMORY_DIVISOR: u64 = 16;
 /// The memory for a deletion, with its text during a save.
 const DELETION_BYTES: u64 = 400;
+/// No topic's name has it.
+pub(crate) const EXPIRY_SUFFIX: char = '$';
 /// A deletion whose messages have expired is kept until it is this old, for receipt handles that clients still hold.
 const MIN_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The number of bytes before a deletion's offset that its checksum covers.
@@ -171,6 +173,13 @@ impl Deletions {
         self.file.append(&patch)
     }
 
+    /// Whether a lite topic was deleted after its last message: by its name, with its parent, or by an expiry.
+    pub(crate) fn covers_lite_topic(&self, topic: &LiteTopic) -> bool {
+        let Some(last) = topic.log_end.checked_sub(1).filter(|last| self.any_after(*last)) else { return false };
+        let parent = split_lite(&topic.queue).map_or("", |(parent, _)| parent);
+        [&topic.queue, parent, &expiry_name(parent)].iter().any(|name| self.topic_deleted_after(name, last))
+    }
+
     /// Records a deletion in memory, and drops those that are no longer needed.
     pub fn record(&self, targets: &Targets, deletion: Deletion, log: &CommitLog) {
         let entry = Entry::new(deletion, log);
@@ -278,6 +287,11 @@ impl Entry {
 fn checksum(log: &CommitLog, end: u64) -> Option<u32> {
     let start = end.saturating_sub(CHECKSUM_BYTES).max(log.segments().find(end.checked_sub(1)?)?.base());
     Some(crc32fast::hash(&log.slice(start, (end - start) as usize)?))
+}
+
+/// The name of the deletion that stands for all expired lite topics of a parent: those that end before its log offset.
+pub(crate) fn expiry_name(parent: &str) -> String {
+    format!("{parent}{EXPIRY_SUFFIX}")
 }
 
 fn to_json(value: &impl Serialize) -> String {

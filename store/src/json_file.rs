@@ -38,7 +38,7 @@ use rustix::io::Errno;
 use self::copy::{CopyFile, Mtime};
 pub(crate) use self::findings::corrupt_files;
 use self::journal::Appender;
-pub(crate) use self::journal::{JAVA_GUARD, file_of_journal, journaled_files, remove_needless_guard};
+pub(crate) use self::journal::{file_of_journal, journaled_files, remove_needless_guard};
 pub use self::patch::Patch;
 
 /// One configuration file and its backup. All methods may be called from any thread; saves follow one another.

@@ -27,6 +27,7 @@ pub mod failpoint;
 mod failpoint;
 pub mod flush;
 pub mod index;
+mod java_guard;
 pub mod json_file;
 mod limits;
 pub mod lmq;

@@ -5,6 +5,9 @@
 //! An append stores the message's offset in each light queue in the record (`INNER_MULTI_QUEUE_OFFSET`, in the
 //! order of the names). The dispatcher creates the entries, if `enableMultiDispatch` is on as well.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use memchr::memchr;
 
 use crate::topic_dir;
@@ -12,7 +15,7 @@ use crate::topic_dir;
 /// The prefix of a light queue's name.
 pub const PREFIX: &str = "%LMQ%";
 /// The prefix of the queue of a lite topic: `%LMQ%$parent$name`.
-const LITE_PREFIX: &str = "%LMQ%$";
+pub(crate) const LITE_PREFIX: &str = "%LMQ%$";
 /// The id of every light queue.
 pub const QUEUE_ID: i32 = 0;
 /// Between names, and between offsets.
@@ -20,6 +23,24 @@ pub(crate) const SEPARATOR: u8 = b',';
 /// Topics whose messages get no entries in light queues: retries, dead letters, and messages that are not delivered
 /// yet.
 const EXCLUDED_TOPICS: [&[u8]; 4] = [b"%RETRY%", b"%DLQ%", b"rmq_sys_", b"SCHEDULE_TOPIC_XXXX"];
+
+/// A lite topic as [`crate::Store::lite_topics`] has found it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LiteTopic {
+    /// The name of its queue.
+    pub queue: Arc<str>,
+    /// The offsets of its messages. Some of the first ones may have expired.
+    pub offsets: Range<i64>,
+    /// The offset in the commit log after its last message.
+    pub log_end: u64,
+}
+
+impl LiteTopic {
+    pub(crate) fn new(queue: Arc<str>, offsets: Range<i64>, max_phys: i64) -> LiteTopic {
+        LiteTopic { queue, offsets, log_end: u64::try_from(max_phys).unwrap_or(0) }
+    }
+}
 
 /// Whether a topic or a group is light.
 pub fn is_lmq(name: &str) -> bool {

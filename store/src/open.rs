@@ -112,6 +112,9 @@ impl Core {
             let flush_now = recovery.dispatch(&dispatcher, &mut syncer, index_cut, from)?;
             point(Point::OpenDispatched)?;
             let changed = !stop.is_clean() || dispatcher.last() != (0, 0);
+            if changed {
+                recovery.delete_expired_lite_topics(&deletions)?;
+            }
             match flush_now {
                 _ if !changed => {}
                 true => recovery.write_checkpoint(&dispatcher, &mut syncer)?,

@@ -16,6 +16,7 @@ pub use crate::disk::{Gauge, Partition};
 pub use crate::dispatch::{Arrival, FilterBits};
 use crate::error::StoreError;
 use crate::index::KeyKind;
+use crate::lmq::{LiteTopic, split_lite};
 pub use crate::options::StoreOptions;
 use crate::query::{self, KeyQuery};
 pub use crate::queue::Queue;
@@ -98,6 +99,23 @@ impl Store {
     /// The topics that have queues in the store.
     pub fn topics(&self) -> Vec<Arc<str>> {
         self.core.queues.topics()
+    }
+
+    /// As [`Store::topics`], without the lite topics, of which there may be millions.
+    pub fn topics_except_lite(&self) -> Vec<Arc<str>> {
+        self.core.queues.topics_in_files().into_iter().filter(|topic| split_lite(topic).is_none()).collect()
+    }
+
+    /// The lite topics of one parent or of all that have had a message, in the order of their queues' names, from the one
+    /// after a name on. It reads them in pages, and ends early if the store fails.
+    pub fn lite_topics(&self, parent: Option<&str>, after: Option<&str>) -> impl Iterator<Item = LiteTopic> + use<'_> {
+        self.core.queues.lite_topics(parent, after)
+    }
+
+    /// Records in [`Store::deletions`] that the lite topics of a parent have expired whose messages all end before a log
+    /// offset. Once that is saved, no recovery restores them.
+    pub fn record_lite_expiry(&self, parent: &str, log_offset: u64) {
+        self.core.record_lite_expiry(parent, log_offset);
     }
 
     /// The topics that have queues in the store, and those of which a deletion that failed left files.
@@ -337,8 +355,8 @@ impl Store {
         self.core.delete(targets, time);
     }
 
-    /// Applies the master's deletion on a replica: records it, and deletes the queues of its topics that have no record
-    /// after it. The others belong to a new topic of the same name.
+    /// Applies the master's deletion on a replica: records it, and deletes the queues of its topics, and their lite
+    /// topics, that have no record after it. The others belong to a new topic of the same name.
     ///
     /// # Errors
     /// A file could not be deleted; the queues are removed nevertheless.
@@ -388,7 +406,8 @@ impl Store {
         self.core.retention_hold()
     }
 
-    /// Deletes the light queues that still end at their given offset, and records that in [`Store::deletions`].
+    /// Deletes the light queues that still end at their given offset, and records those with files in
+    /// [`Store::deletions`]; for the others see [`Store::record_lite_expiry`].
     /// `forget` is called with each of them before its name can get a new message; it must not append or dispatch.
     ///
     /// # Errors

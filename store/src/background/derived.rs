@@ -39,6 +39,7 @@ impl Core {
             }
             let position = self.dispatcher.position();
             let all = checkpoint_pending
+                || self.queues.needs_commit()
                 || position >= due_at()
                 || thorough.elapsed() >= millis(config.flush_consume_queue_thorough_interval);
             if all {
@@ -112,6 +113,8 @@ impl Core {
         let _checkpointing = self.checkpointing.lock();
         let (timestamp, phys) = self.dispatcher.last();
         self.flush_some(0)?;
+        self.queues.commit_database(phys)?;
+        self.note_changed_files();
         // The checkpoint must not be ahead of the flushed log.
         if timestamp > 0 && self.flusher.sync() && !self.derived_failed.load(Ordering::Relaxed) {
             self.checkpoint.logics_msg_timestamp.raise(timestamp);

@@ -8,8 +8,9 @@ use parking_lot::RwLockReadGuard;
 use super::Core;
 use crate::clean;
 use crate::clock::now_millis;
-use crate::deletions::{Deletion, Targets};
+use crate::deletions::{Deletion, EXPIRY_SUFFIX, Targets, expiry_name};
 use crate::error::StoreError;
+use crate::lmq::QUEUE_ID;
 use crate::queue::Queue;
 use crate::record::RecordView;
 use crate::types::TopicPolicy;
@@ -71,7 +72,12 @@ impl Core {
         let result = self.dispatcher.paused(|| {
             self.deletions.record(targets, deletion, &self.log);
             let queues = targets.topics.iter().flat_map(|topic| self.queues.of_topic(topic)).filter(is_old);
-            queues.map(|queue| self.queues.delete_queue(&queue).map(drop)).fold(Ok(()), Result::and)
+            let parents = targets.topics.iter().map(|topic| topic.strip_suffix(EXPIRY_SUFFIX).unwrap_or(topic));
+            let lite = parents.flat_map(|parent| self.queues.lite_topics(Some(parent), None));
+            let lite = lite.filter(|topic| topic.log_end <= deletion.log_offset);
+            let queues = queues.chain(lite.filter_map(|topic| self.queues.get(&topic.queue, QUEUE_ID)));
+            let delete = |queue: Arc<Queue>| self.queues.delete_queue(&queue).and_then(|_| self.queues.limit_unsaved());
+            queues.map(delete).fold(Ok(()), Result::and)
         });
         self.note_files();
         self.dispatch();
@@ -133,7 +139,8 @@ impl Core {
                     return Ok(false);
                 }
                 forget(queue);
-                targets.topics.insert(queue.topic().to_owned());
+                // One entry stands for those in the database, see `Store::record_lite_expiry`.
+                targets.topics.extend((!queue.is_in_database()).then(|| queue.topic().to_owned()));
                 self.queues.delete_queue(queue)
             });
             result = result.and(deleted.map(drop));
@@ -143,7 +150,13 @@ impl Core {
             self.deletions.record(&targets, deletion, &self.log);
             self.note_files();
         }
-        result
+        result.and(self.queues.limit_unsaved())
+    }
+
+    /// See [`crate::Store::record_lite_expiry`].
+    pub(crate) fn record_lite_expiry(&self, parent: &str, log_offset: u64) {
+        let targets = Targets { topics: [expiry_name(parent)].into(), ..Targets::default() };
+        self.deletions.record(&targets, Deletion { log_offset, time: now_millis() }, &self.log);
     }
 
     /// See [`crate::Store::delete_topic`].

@@ -30,7 +30,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// How long an append waits for the lock at all: its holder stands still while the device takes no writes.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// The next offset of a queue that is being deleted: above all valid offsets.
-const RETIRED: i64 = 1 << 62;
+pub(crate) const RETIRED: i64 = 1 << 62;
 /// How long a refusal waits for records that are written and not published. Only a dead thread takes so long.
 const PUBLISH_LIMIT: Duration = Duration::from_secs(30);
 

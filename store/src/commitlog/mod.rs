@@ -24,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 use config::MessageStoreConfig;
 use parking_lot::Mutex;
 
+pub(crate) use self::append::RETIRED;
 pub(crate) use append::DiskSpace;
 pub use append::{AppendLimits, Batch, NextOffset};
 pub use copy::CopyError;

@@ -106,7 +106,7 @@ enum Command {
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
-    /// Writes the journals of large tables into their JSON files, so that Java can start on the store of a crashed broker
+    /// Writes the journals of large tables and the database of lite topics into Java's files, for a rollback
     Export {
         /// The store's directory
         #[structopt(parse(from_os_str))]

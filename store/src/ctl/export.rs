@@ -1,4 +1,4 @@
-//! `store-ctl export`: puts what only FerroMQ reads into Java's files, for a rollback after a crash.
+//! `store-ctl export`: puts what only FerroMQ reads into Java's files, for a rollback. It can be repeated after a failure.
 
 use std::io::Write;
 
@@ -6,8 +6,12 @@ use super::{CtlError, StoreDir};
 use crate::error::{StoreError, io_error};
 use crate::json_file::{JsonFile, Loaded, journaled_files, remove_needless_guard};
 use crate::lock::StoreLock;
+use crate::queue::QueueTable;
 
-/// Saves each table that has a journal whole, and lets Java start.
+/// Java maps each queue file, and Linux allows 65,530 mappings by default.
+const MAX_JAVA_QUEUES: usize = 60_000;
+
+/// Saves each table that has a journal whole, gives each lite topic its files, and lets Java start.
 pub(super) fn export(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlError> {
     let (config, _lock) = (store.root().join("config"), StoreLock::take(store.root())?);
     for path in journaled_files(&config).map_err(|source| io_error(&config, source))? {
@@ -20,5 +24,11 @@ pub(super) fn export(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlErr
         writeln!(out, "{}: written with the changes of its journal", path.display())?;
     }
     remove_needless_guard(&config).map_err(|source| io_error(&config, source))?;
+    if let (queues @ 1.., entries) = QueueTable::export_database(&store.queues)? {
+        writeln!(out, "{queues} lite topics with {entries} entries have got their consume queue files")?;
+        if queues > MAX_JAVA_QUEUES {
+            writeln!(out, "the Java broker maps a file for each: raise vm.max_map_count")?;
+        }
+    }
     Ok(writeln!(out, "{}: Java's files are complete", store.root().display())?)
 }

@@ -5,7 +5,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use super::{CtlError, list, offset_of, read_error};
-use crate::json_file::JAVA_GUARD;
+use crate::java_guard::is_guard;
+use crate::lmq::QUEUE_ID;
+use crate::queue::{StoredQueue, for_each_stored};
 use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
 
 /// A queue's files.
@@ -15,21 +17,29 @@ pub(super) struct QueueDump {
     pub(super) id: i32,
     pub(super) batch: bool,
     files: Vec<PathBuf>,
+    /// The entries of a queue in the database of lite topics.
+    stored: Vec<Entry>,
 }
 
 impl QueueDump {
-    /// Every `DIR/TOPIC/ID`, in order of name and number.
+    /// Every `DIR/TOPIC/ID` and the queues of a database there, in order of name and number.
     pub(super) fn all(dir: &Path, batch: bool) -> Result<Vec<QueueDump>, CtlError> {
         let mut queues = Vec::new();
-        for topic in list(dir)?.into_iter().filter(|path| path.is_dir() && !path.ends_with(JAVA_GUARD)) {
+        for topic in list(dir)?.into_iter().filter(|path| path.is_dir() && !is_guard(path)) {
             for queue in list(&topic)?.into_iter().filter(|path| path.is_dir()) {
                 let name =
                     |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
                 let Ok(id) = name(&queue).parse() else { continue };
                 let files = list(&queue)?.into_iter().filter(|path| path.is_file()).collect();
-                queues.push(QueueDump { topic: name(&topic), id, batch, files });
+                queues.push(QueueDump { topic: name(&topic), id, batch, files, stored: Vec::new() });
             }
         }
+        for_each_stored(dir, |StoredQueue { name, first, units }| {
+            let entry = |(offset, unit)| Entry { unit, offset, count: 1, store_timestamp: 0 };
+            let stored = (first..).zip(units).map(entry).collect();
+            queues.push(QueueDump { topic: name, id: QUEUE_ID, batch, files: Vec::new(), stored });
+            Ok::<_, CtlError>(())
+        })?;
         queues.sort_by(|a, b| (&a.topic, a.id).cmp(&(&b.topic, b.id)));
         Ok(queues)
     }
@@ -38,7 +48,8 @@ impl QueueDump {
     pub(super) fn end(&self) -> Result<Option<(i64, i64)>, CtlError> {
         for path in self.files.iter().rev() {
             let mut end = None;
-            let last = QueueDump { topic: String::new(), id: self.id, batch: self.batch, files: vec![path.clone()] };
+            let (files, stored) = (vec![path.clone()], Vec::new());
+            let last = QueueDump { topic: String::new(), id: self.id, batch: self.batch, files, stored };
             last.walk(|entry| {
                 end = Some((entry.next_offset(), entry.unit.phys));
                 Ok(())
@@ -47,13 +58,14 @@ impl QueueDump {
                 return Ok(end);
             }
         }
-        Ok(None)
+        Ok(self.stored.last().map(|entry| (entry.next_offset(), entry.unit.phys)))
     }
 
     /// Visits the written units in order, fillers included: up to the first that was not written, as a broker does
     /// when it starts, but in every file.
     pub(super) fn walk(&self, mut each: impl FnMut(&Entry) -> Result<(), CtlError>) -> Result<(), CtlError> {
         let unit_len = if self.batch { BATCH_UNIT_LEN } else { UNIT_LEN };
+        self.stored.iter().try_for_each(&mut each)?;
         for path in &self.files {
             let base = offset_of(path)?;
             let mut file = File::open(path).map_err(|source| read_error(path, source))?;

@@ -38,11 +38,17 @@ impl State {
                 self.skipped.add(phys, &format_args!("its offset in the light queue {name:?} is none"));
                 continue;
             };
+            if follows && self.queues.has_committed(name, phys) {
+                continue;
+            }
+            self.queues.limit_unsaved()?;
             if follows && offset == 0 {
                 self.recreate(name, lmq::QUEUE_ID, phys)?;
             }
             let queue = self.queues.get_or_create(name, lmq::QUEUE_ID);
-            if queue.is_impossible() {
+            if queue.is_impossible() && self.queues.storage().has_failed() {
+                return Err(self.queues.storage().unavailable());
+            } else if queue.is_impossible() {
                 self.skipped.add(phys, &topic_dir::refused(name, lmq::QUEUE_ID));
                 continue;
             }

@@ -77,7 +77,10 @@ impl State {
             "the queue was deleted and created again: its old entries are deleted"
         );
         self.queues.recreate(&old, phys)?;
-        self.recreated.lock().insert(topic.to_owned());
+        // Numerous names would fill the memory of a master. A slave copies the offsets of lite topics anyway.
+        if !old.is_in_database() {
+            self.recreated.lock().insert(topic.to_owned());
+        }
         Ok(())
     }
 

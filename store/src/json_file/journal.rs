@@ -4,7 +4,7 @@
 //! A journal counts as long as it exists. A save removes it before it returns, so after a crash in between it takes back
 //! only changes that were never reported as saved. For the same reason a load reads it before the file.
 //!
-//! Java does not read journals. While there is one, a queue file of an impossible size keeps it from starting.
+//! Java does not read journals. While there is one, a [guard](crate::java_guard) keeps it from starting.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -16,18 +16,18 @@ use config::replace::beside;
 use parking_lot::Mutex;
 
 use super::{JsonFile, Patch, findings, is_media_error, read};
-use crate::dirs::{create_dir, sync_dir, sync_parent};
+use crate::dirs::sync_parent;
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Event, Point};
-use crate::segment::{file_name, remove, remove_dir};
+use crate::java_guard::{self, Reason};
+use crate::segment::remove;
 
 /// Smaller files are always saved whole, so that Java can take a store over after a crash.
 const MIN_JOURNALED_BYTES: usize = 1 << 20;
+/// A load needs the whole journal in memory, so beyond this size it grows only with an eighth of the file.
+const BASE_ROOM: usize = 8 << 20;
 const SUFFIX: &str = ".journal";
 const COPY_SUFFIX: &str = ".journal.copy";
-
-/// The directory in `consumequeue/` that keeps Java from starting. No topic has such a name.
-pub(crate) const JAVA_GUARD: &str = "run store-ctl export first";
 
 /// Held while a journal begins or ends, because all journals of a store share the guard.
 static GUARD_CHANGE: Mutex<()> = Mutex::new(());
@@ -36,13 +36,13 @@ static GUARD_CHANGE: Mutex<()> = Mutex::new(());
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Appender {
     lines: u64,
-    /// Once the journal is as large as the file, that is saved whole.
+    /// The bytes until the file is saved whole.
     room: usize,
 }
 
 impl Appender {
     pub(super) fn after_save(file_len: usize) -> Option<Appender> {
-        (file_len >= MIN_JOURNALED_BYTES).then_some(Appender { lines: 0, room: file_len })
+        (file_len >= MIN_JOURNALED_BYTES).then_some(Appender { lines: 0, room: file_len.min(BASE_ROOM + file_len / 8) })
     }
 }
 
@@ -77,7 +77,7 @@ impl JsonFile {
         let line = format!("{:08x} {rest}\n", crc32fast::hash(rest.as_bytes()));
         let _beginning = (lines == 0).then(|| GUARD_CHANGE.lock());
         if lines == 0 {
-            self.path.parent().and_then(guard_of).map_or(Ok(()), |guard| create_guard(&guard)).map_err(error)?;
+            self.path.parent().and_then(guard_of).map_or(Ok(()), |guard| java_guard::create(&guard)).map_err(error)?;
         }
         paths(&self.path).iter().try_for_each(|path| append_line(path, &line, lines == 0)).map_err(error)?;
         *appender = room.checked_sub(line.len()).map(|room| Appender { lines: lines + 1, room });
@@ -152,7 +152,7 @@ pub(crate) fn file_of_journal(path: &Path) -> Option<PathBuf> {
 pub(crate) fn remove_needless_guard(config: &Path) -> io::Result<()> {
     let _ending = GUARD_CHANGE.lock();
     match guard_of(config).filter(|guard| guard.exists()) {
-        Some(guard) if journaled_files(config)?.is_empty() => remove_dir(&guard).and_then(|()| sync_parent(&guard)),
+        Some(guard) if journaled_files(config)?.is_empty() => java_guard::remove(&guard),
         _ => Ok(()),
     }
 }
@@ -164,19 +164,7 @@ fn paths(file: &Path) -> [PathBuf; 2] {
 /// `None` for another directory than the `config/` of a store.
 fn guard_of(dir: &Path) -> Option<PathBuf> {
     let root = dir.parent().filter(|_| dir.ends_with("config"))?;
-    Some(root.join("consumequeue").join(JAVA_GUARD))
-}
-
-fn create_guard(guard: &Path) -> io::Result<()> {
-    let dir = guard.join("0");
-    let path = dir.join(file_name(0));
-    // Java deletes an empty last file.
-    if fs::metadata(&path).is_ok_and(|found| found.len() > 0) {
-        return Ok(());
-    }
-    create_dir(&dir)?;
-    append_line(&path, "\n", true)?;
-    dir.ancestors().skip(1).take(3).try_for_each(sync_dir)
+    Some(Reason::Journal.dir(&root.join("consumequeue")))
 }
 
 fn append_line(path: &Path, line: &str, is_first: bool) -> io::Result<()> {

@@ -2,7 +2,6 @@
 //!
 //! Values are texts, because fastjson's dialect is no JSON, and so that a large file needs no tree in memory.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -38,45 +37,71 @@ impl Patch {
         }
     }
 
-    /// The changed text of a complete object.
+    /// The changed text of a complete object. New members and rows come last.
     pub(super) fn apply(&self, text: &str) -> Result<String, String> {
-        let mut file = members(text)?;
-        change(&mut file, &self.members);
-        for (name, rows) in &self.rows {
-            let old = file.remove(name.as_str()).filter(|table| table != "null");
-            let mut table = members(old.as_deref().unwrap_or("{}"))?;
-            change(&mut table, rows);
-            file.insert(name.into(), object(&table, "\t").into());
-        }
-        Ok(object(&file, ""))
-    }
-}
-
-type Members<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
-
-fn change<'a>(members: &mut Members<'a>, changes: &'a Changes) {
-    for (key, value) in changes {
-        match value {
-            Some(value) => members.insert(key.into(), value.into()),
-            None => members.remove(key.as_str()),
+        let mut out = String::with_capacity(text.len() + text.len() / 8);
+        let (mut file, mut tables) = (Object::begin(&mut out, &self.members), Vec::from_iter(&self.rows));
+        let put_table = |file: &mut Object<'_>, name: &str, old: &str, rows: &Changes| {
+            let mut table = Object::begin(file.key(name), rows);
+            for_each_member(if old == "null" { "{}" } else { old }, |key, value| {
+                table.keep(key, value);
+                Ok(())
+            })?;
+            table.end();
+            Ok(())
         };
+        for_each_member(text, |key, value| match tables.extract_if(.., |(name, _)| *name == key).next() {
+            Some((name, rows)) => put_table(&mut file, name, value, rows),
+            None => {
+                file.keep(key, value);
+                Ok(())
+            }
+        })?;
+        tables.into_iter().try_for_each(|(name, rows)| put_table(&mut file, name, "{}", rows))?;
+        file.end();
+        Ok(out)
     }
 }
 
-fn object(members: &Members<'_>, indent: &str) -> String {
-    let mut text = String::from("{");
-    for (number, (key, value)) in members.iter().enumerate() {
-        let key = serde_json::Value::from(&**key).to_string();
-        text.extend([if number == 0 { "\n" } else { ",\n" }, indent, "\t", &key, ":", value]);
+/// Writes an object with changes.
+struct Object<'a> {
+    out: &'a mut String,
+    changes: &'a Changes,
+    is_empty: bool,
+}
+
+impl<'a> Object<'a> {
+    fn begin(out: &'a mut String, changes: &'a Changes) -> Object<'a> {
+        out.push('{');
+        Object { out, changes, is_empty: true }
     }
-    text.extend(["\n", indent, "}"]);
-    text
+
+    /// Returns the text for the value.
+    fn key(&mut self, key: &str) -> &mut String {
+        let separator = if std::mem::take(&mut self.is_empty) { "\n" } else { ",\n" };
+        self.out.extend([separator, &serde_json::Value::from(key).to_string(), ":"]);
+        self.out
+    }
+
+    /// Writes an old member, unless it has changed.
+    fn keep(&mut self, key: &str, value: &str) {
+        if !self.changes.contains_key(key) {
+            self.key(key).push_str(value);
+        }
+    }
+
+    fn end(mut self) {
+        for (key, value) in self.changes {
+            value.iter().for_each(|value| self.key(key).push_str(value));
+        }
+        self.out.push_str("\n}");
+    }
 }
 
 /// Splits an object whose brackets and strings are closed, and whose keys are strings.
-fn members(text: &str) -> Result<Members<'_>, String> {
+fn for_each_member(text: &str, mut visit: impl FnMut(&str, &str) -> Result<(), String>) -> Result<(), String> {
     let inner = text.trim().strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).ok_or("expected an object")?;
-    let (mut members, mut bytes) = (Members::new(), inner.bytes().chain([b',']).enumerate());
+    let mut bytes = inner.bytes().chain([b',']).enumerate();
     let (mut depth, mut start, mut colon) = (0_usize, 0, None);
     while let Some((at, byte)) = bytes.next() {
         match byte {
@@ -91,7 +116,7 @@ fn members(text: &str) -> Result<Members<'_>, String> {
             b',' if depth == 0 => {
                 if let Some(colon) = colon.take() {
                     let key: String = serde_json::from_str(&inner[start..colon]).map_err(|error| error.to_string())?;
-                    members.insert(key.into(), inner[colon + 1..at].trim().into());
+                    visit(&key, inner[colon + 1..at].trim())?;
                 } else if !inner[start..at].trim().is_empty() {
                     return Err("expected a key and a value".to_owned());
                 }
@@ -100,7 +125,7 @@ fn members(text: &str) -> Result<Members<'_>, String> {
             _ => {}
         }
     }
-    Ok(members)
+    Ok(())
 }
 
 #[cfg(test)]
@@ -120,7 +145,7 @@ mod tests {
         later.set_row("table", "b", Some("2".into()));
         later.set_row("empty", "c\\", Some("{3:4}".into()));
         patch.extend(later);
-        let expected = r#"{"empty":{"c\\":{3:4}},"kept":1,"new":true,"table":{"a\"{,:":{0:1, 1:2},"b":2}}"#;
+        let expected = r#"{"table":{"a\"{,:":{0:1, 1:2},"b":2},"empty":{"c\\":{3:4}},"kept":1,"new":true}"#;
         let patched = patch.apply(text).unwrap();
         assert_eq!(patched.replace(['\n', '\t'], ""), expected);
         assert_eq!(patch.apply(&patched).unwrap(), patched);

@@ -39,6 +39,9 @@ impl Queue {
         if entry.unit.end() <= writer.max_phys || self.is_deleted() {
             return Ok(Put::Duplicate);
         }
+        if let Some(stored) = &self.stored {
+            return Ok(self.append_stored(stored, &mut writer, entry));
+        }
         let files = self.files(batch)?;
         if (files.shape().unit_len != UNIT_LEN) != batch {
             tracing::error!(

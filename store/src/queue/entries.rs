@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Queue;
+use super::database::StoredUnits;
 use super::ext::{ExtUnit, QueueExt, is_address};
 use super::files::{UnitFile, UnitFiles};
 use crate::error::StoreError;
@@ -20,7 +21,7 @@ const NEW: i64 = 4096;
 /// extension is the one from there; where that unit is missing it is the address of it.
 #[derive(Debug)]
 pub struct Entries {
-    file: Arc<UnitFile>,
+    units: Units,
     unit_len: usize,
     /// Index of the next unit to be copied, and the end.
     next: i64,
@@ -34,6 +35,12 @@ pub struct Entries {
     /// The extension unit of the last entry.
     ext_unit: ExtUnit,
     extended: bool,
+}
+
+#[derive(Debug)]
+enum Units {
+    File(Arc<UnitFile>),
+    Database(Arc<StoredUnits>),
 }
 
 impl Entries {
@@ -63,7 +70,10 @@ impl Iterator for Entries {
     #[inline]
     fn next(&mut self) -> Option<Entry> {
         if self.chunk_next == self.chunk_units {
-            self.chunk_units = self.file.read(self.next, self.end, &mut self.chunk).ok()?;
+            self.chunk_units = match &self.units {
+                Units::File(file) => file.read(self.next, self.end, &mut self.chunk).ok()?,
+                Units::Database(stored) => stored.read(self.next..self.end, &mut self.chunk).ok()?,
+            };
             self.chunk_base = self.next;
             self.chunk_next = 0;
             self.next += self.chunk_units as i64;
@@ -87,17 +97,22 @@ impl Queue {
     /// The entries from a queue offset to the end of its file. `None` without such a file, or below the minimum
     /// offset. In a batch queue the first entry is the record that contains the offset.
     pub fn entries(&self, offset: i64) -> Option<Entries> {
-        let files = self.files.get()?;
         let end = self.end.load(Ordering::Acquire);
         let index = if self.is_batch() { self.batch_index(offset, end)? } else { offset };
         if index < self.first.load(Ordering::Acquire) || index >= end {
             return None;
         }
-        let file = files.find(index)?;
+        let (end, units, unit_len) = match self.files.get() {
+            Some(files) => {
+                let file = files.find(index)?;
+                (end.min(file.end()), Units::File(file), files.shape().unit_len)
+            }
+            None => (end, Units::Database(self.stored.clone()?), UNIT_LEN),
+        };
         Some(Entries {
-            end: end.min(file.end()),
-            file,
-            unit_len: files.shape().unit_len,
+            end,
+            units,
+            unit_len,
             next: index,
             chunk: [0; CHUNK],
             chunk_base: index,
@@ -153,6 +168,11 @@ impl Queue {
 
     /// The unit at an index, read from the mapping if there is one. `None` without such a file.
     pub(crate) fn at_index(&self, index: i64) -> Result<Option<Entry>, StoreError> {
+        if let Some(stored) = &self.stored {
+            let mut bytes = [0; UNIT_LEN];
+            let count = stored.read(index..index + 1, &mut bytes)?;
+            return Ok(Entry::decode(index, &bytes[..count * UNIT_LEN]));
+        }
         let Some(file) = self.files.get().and_then(|files: &UnitFiles| files.find(index)) else { return Ok(None) };
         let mut bytes = [0; BATCH_UNIT_LEN];
         let bytes = &mut bytes[..self.unit_len()];

@@ -1,10 +1,12 @@
 //! Consume queues: for each topic and queue id a list of its records, in files of fixed-length units.
 //!
 //! [`crate::dispatch`] builds the queues from the log, both live and in recovery, and can rebuild them. Layout of a
-//! unit: [`crate::unit`]. Files: `files.rs`. Recovery and truncation: `recover.rs`. The extension: `ext.rs`.
+//! unit: [`crate::unit`]. Files: `files.rs`. Recovery and truncation: `recover.rs`. The extension: `ext.rs`. Numerous
+//! lite topics have no files: `database/`.
 
 mod append;
 mod by_time;
+mod database;
 mod entries;
 mod ext;
 pub mod files;
@@ -27,6 +29,9 @@ use parking_lot::Mutex;
 
 pub use append::Put;
 pub use by_time::Bound;
+#[cfg(feature = "failpoints")]
+pub use database::limit_lite_cache;
+pub(crate) use database::{Storage, StoredQueue, for_each_stored};
 pub use entries::Entries;
 pub use ext::ExtUnit;
 pub(crate) use ext::is_address;
@@ -34,14 +39,18 @@ pub(crate) use ext::is_address;
 pub use mapped::limit_mapped_files;
 pub(crate) use mark::ByMark;
 pub use mark::mark;
+#[cfg(feature = "failpoints")]
+pub use table::limit_lite_topics;
 pub(crate) use table::{CompactedLogs, configured_batch_topics};
 pub use table::{QueueTable, TableOptions};
 
+use self::database::StoredUnits;
 use self::ext::QueueExt;
 use self::files::{Shape, UnitFiles};
 use crate::compacted::CompactionLog;
 use crate::error::StoreError;
 use crate::index::KeyHash;
+use crate::lmq::LiteTopic;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
 
@@ -64,6 +73,7 @@ pub(crate) struct Shared {
     pub(crate) checkpointed: AtomicU64,
     /// Files are missing, and the whole log is being dispatched again.
     pub(crate) files_missing: AtomicBool,
+    pub(crate) storage: Arc<Storage>,
 }
 
 impl Shared {
@@ -124,6 +134,8 @@ pub struct Queue {
     /// The files. They are set when a queue is loaded from disk, or by the first entry, which decides the type of
     /// the queue.
     files: OnceLock<UnitFiles>,
+    /// The units of a queue in the database, which has no files.
+    stored: Option<Arc<StoredUnits>>,
     writer: Mutex<Writer>,
     /// The unit index of the first readable unit.
     first: AtomicI64,
@@ -165,6 +177,7 @@ impl Queue {
             shared,
             batch,
             files: OnceLock::new(),
+            stored: None,
             ext: OnceLock::new(),
             first: AtomicI64::new(0),
             end: AtomicI64::new(0),
@@ -254,6 +267,20 @@ impl Queue {
         self.deleted.load(Ordering::Acquire)
     }
 
+    /// Whether the queue is deleted, or about to be: it accepts no more messages.
+    pub fn is_retired(&self) -> bool {
+        self.is_deleted() || self.next.load(Ordering::Relaxed) >= crate::commitlog::RETIRED
+    }
+
+    #[inline]
+    pub(crate) fn is_in_database(&self) -> bool {
+        self.stored.is_some()
+    }
+
+    fn as_lite_topic(&self) -> LiteTopic {
+        LiteTopic::new(self.topic.clone(), self.min_offset()..self.max_offset(), self.max_phys())
+    }
+
     /// A queue that cannot have a directory of its own. It is not in the table and accepts no entries.
     #[cold]
     fn impossible(topic: &str, id: i32, shared: Arc<Shared>) -> Queue {
@@ -293,7 +320,7 @@ impl Queue {
     /// Whether the queue is a batch queue, or becomes one with this record; `inner_batch` is the bit of the
     /// record's sys flag.
     pub(crate) fn takes_batches(&self, inner_batch: bool) -> bool {
-        if self.files.get().is_some() { self.is_batch() } else { self.batch || inner_batch }
+        if self.files.get().is_some() || self.is_in_database() { self.is_batch() } else { self.batch || inner_batch }
     }
 
     /// Hash of `topic#`, the part that all index keys of the topic share.

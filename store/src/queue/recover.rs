@@ -221,6 +221,13 @@ impl Queue {
             self.append(&Entry { unit: EXPIRED_UNIT, offset: next - 1, count: 1, store_timestamp: 0 }, true, None)?;
             return self.correct_min(EXPIRED_UNIT.end());
         }
+        if let Some(stored) = &self.stored {
+            let _writer = self.writer.lock();
+            if next > self.max_offset() {
+                self.restart_stored(stored, next);
+            }
+            return Ok(());
+        }
         self.files(false)?;
         self.writer.lock().assigned_end = next;
         self.reserve_assigned_offsets()
@@ -251,7 +258,9 @@ impl Queue {
         // Read before the end: a message that arrives after this stays readable.
         let max = self.max_offset();
         let (first, end) = (self.first.load(Ordering::Relaxed), self.end.load(Ordering::Acquire));
-        let Some(files) = self.files.get().filter(|_| first < end) else { return Ok(()) };
+        if first >= end {
+            return Ok(());
+        }
         let kept = |entry: &Entry| entry.unit.phys >= min_phys && !entry.unit.is_filler();
         // Of very many queues nearly all are as they were found: nothing is read for those.
         let found_first = self.writer.lock().first.filter(|entry| !self.is_batch() && entry.offset == first);
@@ -263,7 +272,8 @@ impl Queue {
         } else if self.at_index(first)?.is_some_and(|entry| kept(&entry)) {
             first
         } else {
-            let start = files.snapshot().first().map_or(first, |file| file.base().max(first));
+            let first_file = self.files.get().and_then(|files| files.snapshot().first().map(|file| file.base()));
+            let start = first_file.map_or(first, |base| base.max(first));
             // Mostly few messages have expired, and the rest of a long queue need not be read from the disk.
             let mut near = start + 64;
             while near < end && !self.at_index(near - 1)?.is_some_and(|entry| kept(&entry)) {

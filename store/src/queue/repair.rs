@@ -16,7 +16,8 @@ impl Queue {
 
     /// The directory of the files.
     pub(crate) fn directory(&self) -> PathBuf {
-        self.files.get().map(|files| files.dir().to_owned()).unwrap_or_default()
+        let database = self.stored.as_ref().map(|_| self.shared.storage.path());
+        self.files.get().map(|files| files.dir()).or(database).map(Into::into).unwrap_or_default()
     }
 
     /// The readable entry at a queue offset as the file has it.
@@ -58,11 +59,14 @@ impl Queue {
     /// Replaces a readable entry. A reader that meets half of it takes it for corrupt, and reads it again.
     pub(crate) fn overwrite(&self, index: i64, entry: &Entry) -> Result<(), StoreError> {
         let mut writer = self.writer.lock();
-        let file = self.files.get().and_then(|files| files.find(index));
-        let Some(file) = file.filter(|_| !self.is_deleted() && self.indexes().contains(&index)) else { return Ok(()) };
-        match self.is_batch() {
-            true => file.overwrite(index, &entry.encode_batch())?,
-            false => file.overwrite(index, &entry.unit.encode())?,
+        if self.is_deleted() || !self.indexes().contains(&index) {
+            return Ok(());
+        }
+        match (&self.stored, self.files.get().and_then(|files| files.find(index))) {
+            (Some(stored), _) => self.overwrite_stored(stored, index, entry.unit)?,
+            (None, Some(file)) if self.is_batch() => file.overwrite(index, &entry.encode_batch())?,
+            (None, Some(file)) => file.overwrite(index, &entry.unit.encode())?,
+            (None, None) => return Ok(()),
         }
         writer.first = None;
         if index + 1 == self.indexes().end {

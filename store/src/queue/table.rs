@@ -3,7 +3,9 @@
 mod check;
 mod checkpointed;
 mod delete;
+mod export;
 mod flush;
+mod lite;
 mod load;
 mod recover;
 mod retention;
@@ -16,13 +18,16 @@ use std::sync::{Arc, OnceLock};
 use config::MessageStoreConfig;
 use parking_lot::{Mutex, RwLock};
 
+use self::lite::Lite;
+#[cfg(feature = "failpoints")]
+pub use self::lite::limit_lite_topics;
 pub(crate) use self::load::configured_batch_topics;
 use self::retention::RetentionIndex;
 use super::ext::QueueExt;
 use super::files::Shape;
-use super::{Queue, Shared};
+use super::{Queue, Shared, Storage};
 use crate::error::StoreError;
-use crate::lmq::is_lmq;
+use crate::lmq::{QUEUE_ID, is_lmq};
 use crate::name_case::NameCase;
 use crate::record::RecordView;
 use crate::topic_dir;
@@ -79,6 +84,8 @@ pub(crate) trait CompactedLogs: Send + Sync {
 pub struct QueueTable {
     shared: Arc<Shared>,
     topics: RwLock<HashMap<Arc<str>, ById>>,
+    /// The lite topics that are not in `topics`.
+    lite: Lite,
     name_case: NameCase,
     /// Topics whose queues have batch units (`queue.type=BatchCQ`).
     batch_topics: RwLock<HashSet<String>>,
@@ -86,7 +93,7 @@ pub struct QueueTable {
     is_batch: OnceLock<IsBatch>,
     /// Opens and deletes the compacted logs of compaction topics.
     compaction: OnceLock<Arc<dyn CompactedLogs>>,
-    /// The number of light queues, see [`crate::lmq`].
+    /// The number of light queues in `topics`, see [`crate::lmq`].
     light: AtomicUsize,
     /// The light queues that were created since the last [`QueueTable::remove_unused`], or were in use then.
     new_light: Mutex<Vec<Arc<str>>>,
@@ -116,7 +123,7 @@ type ById = BTreeMap<i32, Arc<Queue>>;
 impl QueueTable {
     /// A table without queues.
     pub fn empty(options: &TableOptions) -> QueueTable {
-        let shared = Shared {
+        let shared = Arc::new(Shared {
             simple_dir: options.root.join("consumequeue"),
             simple: Shape::new(UNIT_LEN, options.file_size),
             batch_dir: options.root.join("batchconsumequeue"),
@@ -128,10 +135,12 @@ impl QueueTable {
             fingerprint: AtomicU64::new(0),
             checkpointed: AtomicU64::new(0),
             files_missing: AtomicBool::new(false),
-        };
+            storage: Arc::new(Storage::new(&options.root.join("consumequeue"))),
+        });
         QueueTable {
             name_case: NameCase::of(&shared.simple_dir),
-            shared: Arc::new(shared),
+            lite: Lite::new(&shared),
+            shared,
             topics: RwLock::default(),
             batch_topics: RwLock::default(),
             is_batch: OnceLock::new(),
@@ -151,6 +160,11 @@ impl QueueTable {
 
     /// The queue when it exists.
     pub fn get(&self, topic: &str, id: i32) -> Option<Arc<Queue>> {
+        self.get_in_files(topic, id).or_else(|| self.get_in_database(topic, id))
+    }
+
+    #[inline]
+    fn get_in_files(&self, topic: &str, id: i32) -> Option<Arc<Queue>> {
         self.topics.read().get(topic)?.get(&id).cloned()
     }
 
@@ -163,14 +177,24 @@ impl QueueTable {
     /// Returns a queue, and creates it in memory if necessary. A queue that cannot have a directory of its own is not
     /// in the table and accepts no entries.
     pub fn get_or_create(&self, topic: &str, id: i32) -> Arc<Queue> {
-        if let Some(queue) = self.get(topic, id) {
+        // Read first: from then on no lite topic is added to `topics`.
+        let uses_database = self.lite.is_in_use();
+        if let Some(queue) = self.get_in_files(topic, id) {
             return queue;
         }
         if !topic_dir::is_possible(topic.as_bytes(), id) {
             return Arc::new(Queue::impossible(topic, id, Arc::clone(&self.shared)));
         }
+        let is_lite = lite::is_lite(topic, id);
+        if is_lite && uses_database {
+            return self.get_or_create_in_database(topic);
+        }
         let batch = self.is_batch_topic(topic);
         let mut topics = self.topics.write();
+        if is_lite && self.lite.begin_use(self.light.load(Ordering::Relaxed)) {
+            drop(topics);
+            return self.get_or_create(topic, id);
+        }
         let topic = match topics.get_key_value(topic) {
             Some((topic, _)) => Arc::clone(topic),
             None if self.name_case.conflict(topic, topics.keys().map(|known| &**known)).is_some() => {
@@ -221,26 +245,42 @@ impl QueueTable {
 
     /// The number of light queues.
     pub fn light(&self) -> usize {
-        self.light.load(Ordering::Relaxed)
+        self.light.load(Ordering::Relaxed) + self.lite.database.count()
     }
 
     /// The number of topics that have queues.
     pub(crate) fn topic_count(&self) -> usize {
-        self.topics.read().len()
+        self.topics.read().len() + self.lite.database.count()
     }
 
     /// The queues of a topic, by id.
     pub fn of_topic(&self, topic: &str) -> Vec<Arc<Queue>> {
-        self.topics.read().get(topic).map(|queues| queues.values().cloned().collect()).unwrap_or_default()
+        let in_files = self.topics.read().get(topic).map(|queues| queues.values().cloned().collect::<Vec<_>>());
+        self.get_in_database(topic, QUEUE_ID).into_iter().chain(in_files.unwrap_or_default()).collect()
     }
 
-    /// All queues.
+    /// All queues. There may be millions.
     pub fn all(&self) -> Vec<Arc<Queue>> {
+        self.all_in_files().into_iter().chain(self.all_in_database()).collect()
+    }
+
+    fn all_in_database(&self) -> impl Iterator<Item = Arc<Queue>> {
+        self.lite_topics_in_database(None, None).filter_map(|topic| self.get_in_database(&topic.queue, QUEUE_ID))
+    }
+
+    /// The queues outside of the database of lite topics.
+    pub(crate) fn all_in_files(&self) -> Vec<Arc<Queue>> {
         self.topics.read().values().flat_map(|queues| queues.values().cloned()).collect()
     }
 
     /// The topics that have queues.
     pub fn topics(&self) -> Vec<Arc<str>> {
+        let in_database = self.lite_topics_in_database(None, None).map(|topic| topic.queue);
+        self.topics_in_files().into_iter().chain(in_database).collect()
+    }
+
+    /// The topics outside of the database of lite topics.
+    pub(crate) fn topics_in_files(&self) -> Vec<Arc<str>> {
         self.topics.read().keys().cloned().collect()
     }
 

@@ -55,6 +55,12 @@ impl Recovery<'_> {
             // The queues have no entries, whatever the checkpoint says.
             _ => start,
         };
+        // A copy of a running store can have a database that is older than its checkpoint.
+        let noted = self.checkpoint.logics_phys_offset.get().cast_unsigned();
+        let in_database = self.queues.database_dispatched();
+        let from =
+            in_database.filter(|it| *it < noted).map_or(from, |it| from.min(self.record_boundary(it.max(start))));
+        self.queues.begin_recovery(if lost { 0 } else { in_database.unwrap_or(from) });
         if let Some(index) = self.index
             && (!self.stop.is_clean() || index_cut)
             && dispatcher.writes_index()
@@ -93,6 +99,7 @@ impl Recovery<'_> {
             Ok(true)
         })?;
         dispatcher.reset(hidden_from.unwrap_or_else(|| self.log.wrote().get()));
+        self.queues.end_recovery();
         self.queues.set_files_missing(false);
         self.queues.reserve_assigned_offsets()?;
         self.queues.correct_min(start)?;
@@ -167,10 +174,15 @@ impl Recovery<'_> {
     pub(crate) fn write_checkpoint(&self, dispatcher: &Dispatcher, syncer: &mut Syncer) -> Result<(), StoreError> {
         let (timestamp, phys) = dispatcher.last();
         self.queues.flush(0)?;
+        let is_committed = match self.queues.commit_database(phys) {
+            // A full disk must not prevent the startup.
+            Err(error) if error.is_no_space() => false,
+            committed => committed.map(|()| true)?,
+        };
         let indexed = self.index.map_or(Ok(0), |index| index.flush_full())?;
         self.checkpoint.index_msg_timestamp.raise(indexed);
         // The checkpoint must not be ahead of the flushed log. After a failed flush the log refuses appends.
-        if syncer.flush() {
+        if syncer.flush() && is_committed {
             self.checkpoint.logics_msg_timestamp.set(timestamp);
             self.checkpoint.logics_phys_offset.set(phys);
         }

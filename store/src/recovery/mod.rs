@@ -35,6 +35,7 @@ use crate::corruption::{FileKind, Finding, Repair};
 use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::index::Index;
+use crate::lmq::QUEUE_ID;
 use crate::progress::Progress;
 use crate::queue::{Queue, QueueTable};
 
@@ -223,7 +224,17 @@ impl Recovery<'_> {
         let last_byte = |queue: &Queue| u64::try_from(queue.max_phys() - 1).ok();
         let is_deleted =
             |queue: &Queue| last_byte(queue).is_some_and(|at| deletions.topic_deleted_after(queue.topic(), at));
-        self.queues.delete_queues(is_deleted).map(drop)
+        let mut deleted = self.queues.all_in_files().into_iter().filter(|queue| is_deleted(queue));
+        deleted.try_for_each(|queue| self.queues.delete_queue(&queue).map(drop))
+    }
+
+    /// Deletes the lite topics that the dispatch has brought back, or whose deletion was not committed.
+    pub(crate) fn delete_expired_lite_topics(&self, deletions: &Deletions) -> Result<(), StoreError> {
+        for topic in self.queues.lite_topics(None, None).filter(|topic| deletions.covers_lite_topic(topic)) {
+            self.queues.get(&topic.queue, QUEUE_ID).map_or(Ok(false), |queue| self.queues.delete_queue(&queue))?;
+            self.queues.limit_unsaved()?;
+        }
+        Ok(())
     }
 
     /// The position up to which the log is flushed. The checks of recovery began at `from`.
@@ -244,6 +255,7 @@ impl Recovery<'_> {
         let known = self.checkpoint.queue_files();
         let files = known != 0 && known != self.files.0 && !self.is_spared_by_power_loss()
             || self.queues.files_missing()
+            || self.queues.is_database_lost()
             || self.has_checkpointed_entries == Some(false);
         // Flushed queues are never ahead of the log, so this checkpoint is wrong.
         let ahead =

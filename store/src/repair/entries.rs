@@ -212,7 +212,7 @@ impl Core {
     /// The messages in each of these ranges of the commit log.
     pub(super) fn messages_in(&self, ranges: &[Range<u64>]) -> Vec<Vec<QueueRange>> {
         let mut named = vec![Vec::new(); ranges.len()];
-        for queue in self.queues.all() {
+        for queue in self.queues.all_in_files() {
             for (range, named) in ranges.iter().zip(&mut named).filter(|(_, it)| it.len() < MAX_NAMED_QUEUES) {
                 named.extend(queue.offsets_in(range.clone()).map(|offsets| QueueRange::of(&queue, offsets)));
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use config::MessageStoreConfig;
 
 use super::Store;
+use crate::background::DATABASE_FAILED;
 use crate::commitlog::{AppendLimits, Batch, DiskSpace, NextOffset, Numbers};
 use crate::error::AppendError;
 use crate::lmq;
@@ -135,6 +136,9 @@ impl Store {
         }
         let queue = |name: &str| {
             let queue = queues.get_or_create(name, lmq::QUEUE_ID);
+            if queue.is_impossible() && queues.storage().has_failed() {
+                return Err(AppendError::NotWritable(DATABASE_FAILED));
+            }
             check_name(&queue).map(|()| queue)
         };
         lmq::pieces(names).map(|name| lmq::queue_of(name).map(queue).transpose()).collect()

@@ -9,7 +9,7 @@ use super::manifest::QueueEnd;
 use super::settings::check_len;
 use super::source_file::{SourceFile, list_dirs, list_sequence};
 use crate::ctl::CtlError;
-use crate::json_file::JAVA_GUARD;
+use crate::java_guard::is_guard;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
 
@@ -26,7 +26,7 @@ pub(super) fn ends(root: &Path, config: &MessageStoreConfig) -> Result<Vec<Queue
         ),
     ];
     for (kind, entry_len, key, file_len) in kinds {
-        for topic_dir in list_dirs(&root.join(kind))?.into_iter().filter(|dir| !dir.ends_with(JAVA_GUARD)) {
+        for topic_dir in list_dirs(&root.join(kind))?.into_iter().filter(|dir| !is_guard(dir)) {
             for dir in list_dirs(&topic_dir)? {
                 let Some((topic, id)) = queue_of(&dir) else { continue };
                 let Some((file, entry)) = last_entry(&dir, entry_len)? else { continue };

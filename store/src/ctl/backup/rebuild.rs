@@ -207,7 +207,7 @@ fn recover(config: MessageStoreConfig, log_start: u64, progress: &mut Progress<'
 fn drop_deleted_topics(store: &Store, manifest: &Manifest, root: &Path) -> Result<(), CtlError> {
     let with_queues: HashSet<&str> = manifest.queues.iter().map(|end| &*end.topic).collect();
     let metadata = Metadata::read(root);
-    for topic in store.topics() {
+    for topic in store.topics_except_lite() {
         if !with_queues.contains(&*topic) && !is_lmq(&topic) && metadata.lacks_topic(&topic) {
             for queue in store.queues_of(&topic) {
                 store.forget_queue(&queue, manifest.dispatched)?;

@@ -16,12 +16,13 @@ impl QueueTable {
     /// The fingerprint for the checkpoint file.
     pub(crate) fn checkpointed_ends(&self) -> QueueEnds {
         let last_record = self.checkpointed_record.load(Ordering::Acquire);
-        QueueEnds { last_record, fingerprint: self.shared.checkpointed.load(Ordering::Acquire) }
+        let fingerprint = self.shared.checkpointed.load(Ordering::Acquire).wrapping_add(self.lite.fingerprint());
+        QueueEnds { last_record, fingerprint }
     }
 
     /// Computes the fingerprint of all queues for the records up to the one at `last_record`.
     pub(crate) fn compute_checkpointed_ends(&self, last_record: i64) -> Result<QueueEnds, StoreError> {
-        *self.flushed_since_checkpoint.lock() = self.all();
+        *self.flushed_since_checkpoint.lock() = self.all_in_files();
         self.advance_checkpointed_ends(last_record)?;
         Ok(self.checkpointed_ends())
     }

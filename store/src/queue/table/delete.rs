@@ -8,7 +8,7 @@ use super::load::{Found, directories};
 use super::{QueueTable, clamp};
 use crate::dirs::sync_dir;
 use crate::error::{StoreError, io_error};
-use crate::lmq::is_lmq;
+use crate::lmq::{QUEUE_ID, is_lmq};
 use crate::queue::Queue;
 use crate::segment::remove_dir;
 use crate::topic_dir;
@@ -35,7 +35,7 @@ impl QueueTable {
             }
         }
         self.light.fetch_sub(gone, Ordering::Relaxed);
-        gone
+        gone + self.lite.database.evict()
     }
 
     /// Deletes a topic and its files. [`Queue::is_deleted`] is true for remaining handles.
@@ -44,6 +44,7 @@ impl QueueTable {
     /// A file could not be deleted. The topic and its other files are deleted nevertheless.
     pub fn delete_topic(&self, topic: &str) -> Result<(), StoreError> {
         self.batch_topics.write().remove(topic);
+        self.get_in_database(topic, QUEUE_ID).iter().for_each(|queue| _ = self.lite.database.delete(queue));
         // The lock is held to the end: a new queue of this name must not find the old files, and its own files must
         // not be deleted.
         let mut topics = self.topics.write();
@@ -62,7 +63,10 @@ impl QueueTable {
     /// # Errors
     /// A file could not be removed.
     pub fn delete_all(&self) -> Result<(), StoreError> {
-        self.topics().iter().try_for_each(|topic| self.delete_topic(topic))
+        self.end_recovery();
+        self.lite.database.discard()?;
+        self.storage().remove_directory()?;
+        self.topics_in_files().iter().try_for_each(|topic| self.delete_topic(topic))
     }
 
     /// Deletes the files whose records are all before `min_phys`, and corrects the minimum offsets. Returns the number
@@ -71,7 +75,8 @@ impl QueueTable {
     /// # Errors
     /// The disk.
     pub fn delete_expired(&self, min_phys: u64) -> Result<usize, StoreError> {
-        self.all().iter().try_fold(0, |gone, queue| Ok(gone + queue.delete_expired(clamp(min_phys))?))
+        self.lite.database.set_log_start(clamp(min_phys))?;
+        self.all_in_files().iter().try_fold(0, |gone, queue| Ok(gone + queue.delete_expired(clamp(min_phys))?))
     }
 
     /// Deletes the queues for which `doomed` returns true, with their files. Returns the number of deleted queues.
@@ -81,8 +86,8 @@ impl QueueTable {
     pub fn delete_queues(&self, doomed: impl Fn(&Queue) -> bool) -> Result<usize, StoreError> {
         let mut gone = 0;
         let mut result = Ok(());
-        for queue in self.all().into_iter().filter(|queue| doomed(queue)) {
-            match self.delete_queue(&queue) {
+        for queue in self.all_in_files().into_iter().chain(self.all_in_database()).filter(|queue| doomed(queue)) {
+            match self.delete_queue(&queue).and_then(|deleted| self.limit_unsaved().map(|()| deleted)) {
                 Ok(deleted) => gone += usize::from(deleted),
                 Err(error) => result = Err(error),
             }
@@ -111,6 +116,9 @@ impl QueueTable {
     /// # Errors
     /// A file could not be deleted; the queue is removed from the table nevertheless.
     pub(crate) fn delete_queue(&self, queue: &Queue) -> Result<bool, StoreError> {
+        if queue.is_in_database() {
+            return Ok(self.lite.database.delete(queue));
+        }
         let mut topics = self.topics.write();
         let Some(queues) = topics.get_mut(queue.topic()) else { return Ok(false) };
         if queues.get(&queue.id()).is_none_or(|known| !std::ptr::eq(&**known, queue)) {

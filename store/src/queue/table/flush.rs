@@ -17,6 +17,9 @@ const SYNC_ALL_QUEUES: usize = 256;
 impl QueueTable {
     /// Notes that a queue has units to flush.
     pub(crate) fn note_dirty(&self, queue: &Arc<Queue>) {
+        if queue.is_in_database() {
+            return;
+        }
         if queue.mark_dirty() {
             self.dirty.lock().push(Arc::clone(queue));
         }

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{QueueTable, TableOptions};
 use crate::error::{StoreError, io_error};
-use crate::json_file::{JAVA_GUARD, JsonFile, Loaded};
+use crate::java_guard::is_guard;
+use crate::json_file::{JsonFile, Loaded};
 use crate::lmq::is_lmq;
 use crate::name_case::NameCase;
 use crate::queue::{Queue, listing};
@@ -23,7 +24,7 @@ pub(super) struct Found {
 }
 
 impl QueueTable {
-    /// Loads every queue that has a directory. No file is mapped.
+    /// Loads every queue that has a directory, and opens the database of lite topics. No file is mapped.
     ///
     /// `known` is the [`QueueTable::fingerprint`] of the expected files, or 0. With many queues, listing their
     /// directories takes longer than opening the first file of each queue. The directories are therefore listed
@@ -32,6 +33,12 @@ impl QueueTable {
     /// # Errors
     /// A file that does not fit the configuration, or the system's refusal.
     pub fn load(options: &TableOptions, known: u64) -> Result<QueueTable, StoreError> {
+        let table = QueueTable::load_files(options, known)?;
+        table.load_database()?;
+        Ok(table)
+    }
+
+    fn load_files(options: &TableOptions, known: u64) -> Result<QueueTable, StoreError> {
         let mut truncated = false;
         if known != 0 {
             let table = QueueTable::load_by(options, false)?;
@@ -146,7 +153,7 @@ fn find(dir: &Path, batch: bool) -> Result<Vec<Found>, StoreError> {
 
 /// The names of the directories in a directory; empty when it does not exist.
 pub(super) fn directories(dir: &Path) -> Result<Vec<String>, StoreError> {
-    Ok(opened(dir)?.into_iter().flat_map(|(_, names)| names).filter(|name| name != JAVA_GUARD).collect())
+    Ok(opened(dir)?.into_iter().flat_map(|(_, names)| names).filter(|name| !is_guard(name.as_ref())).collect())
 }
 
 /// A directory and the names of the directories in it; `None` when it does not exist.

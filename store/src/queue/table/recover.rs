@@ -39,7 +39,7 @@ impl QueueTable {
         if self.converting.load(Ordering::Acquire) {
             return QueueTable::CONVERSION_FINGERPRINT;
         }
-        self.shared.fingerprint.load(Ordering::Acquire) | 1 << 63
+        self.shared.fingerprint.load(Ordering::Acquire).wrapping_add(self.lite.fingerprint()) | 1 << 63
     }
 
     /// A number that identifies the ends of the queues, never 0. When it differs from the number at the last clean
@@ -89,6 +89,7 @@ impl QueueTable {
     /// # Errors
     /// The disk.
     pub fn truncate_dirty(&self, phys: u64) -> Result<(), StoreError> {
+        self.truncate_database(phys)?;
         self.each(|queue| queue.truncate_dirty(clamp(phys)))
     }
 
@@ -97,6 +98,7 @@ impl QueueTable {
     /// # Errors
     /// The disk.
     pub fn correct_min(&self, min_phys: u64) -> Result<(), StoreError> {
+        self.lite.database.set_log_start(clamp(min_phys))?;
         self.each(|queue| queue.correct_min(clamp(min_phys)))
     }
 

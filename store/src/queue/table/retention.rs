@@ -32,6 +32,8 @@ impl QueueTable {
         dispatched: u64,
         mut clean: impl FnMut(&Queue) -> Option<()>,
     ) -> Option<()> {
+        // An error of the database ends the store.
+        self.lite.database.set_log_start(clamp(start)).ok()?;
         let due: Vec<_> = self.retention.lock().iter().take_while(|(first, _)| *first < start).cloned().collect();
         for entry in due {
             // Removed first: a queue that is created from now on adds its topic again.
