@@ -20,7 +20,10 @@ pub(crate) static QUEUE_LOCKS: MemoryBudget = MemoryBudget::new("queue locks", 3
 pub(crate) static STATISTICS: MemoryBudget = MemoryBudget::new("consumer statistics", 32);
 /// Lite subscriptions, with the state of their groups in each lite topic.
 pub(crate) static LITE_SUBSCRIPTIONS: MemoryBudget = MemoryBudget::new("lite subscriptions", 8);
-static LITE_QUEUES: MemoryBudget = MemoryBudget::new("lite topics", 4);
+/// The offsets in lite topics.
+pub(crate) static LITE_OFFSETS: MemoryBudget = MemoryBudget::new("offsets in lite topics", 3);
+/// Not reserved: it keeps room in [`LITE_OFFSETS`] for one group in each lite topic.
+static LITE_QUEUES: MemoryBudget = MemoryBudget::new("lite topics", 3);
 static REQUEST_BODIES: MemoryBudget = MemoryBudget::new("decoded request bodies", 16);
 static GROUPS: MemoryBudget = MemoryBudget::new("consumer groups", 16);
 static TOPICS: MemoryBudget = MemoryBudget::new("topics", 8);
@@ -38,15 +41,21 @@ pub(crate) fn check_new_topic(existing: usize) -> Result<(), LimitExceeded> {
     TOPICS.check((existing + 1) * METADATA_BYTES, Priority::Normal)
 }
 
+/// The memory for a group's offset in a lite topic, with its text during a save, by the length of both names.
+pub(crate) fn lite_offset_bytes(names_len: usize) -> usize {
+    64 + 3 * names_len
+}
+
 /// Checks that a send may create a lite topic beside the `existing` light queues. `configured` can raise the limit.
-pub(crate) fn check_new_lite_topic(existing: usize, configured: i32) -> Result<(), String> {
-    /// Bytes of a queue and its entry in the index of lite topics.
-    const LITE_TOPIC_BYTES: usize = 2560;
+pub(crate) fn check_new_lite_topic(queue: &str, existing: usize, configured: i32) -> Result<(), String> {
+    const USUAL_GROUP_LEN: usize = 16;
     let limit = usize::try_from(configured).unwrap_or(0).max(LITE_TOPICS);
     if existing >= limit {
         return Err(format!("the limit of {limit} lite topics is reached (maxLmqConsumeQueueNum)"));
     }
-    LITE_QUEUES.check((existing + 1) * LITE_TOPIC_BYTES, Priority::Normal).map_err(|error| error.to_string())
+    let bytes = lite_offset_bytes(queue.len() + USUAL_GROUP_LEN);
+    let checked = LITE_QUEUES.check((existing + 1) * bytes, Priority::Normal);
+    checked.and(LITE_OFFSETS.check(bytes, Priority::Normal)).map_err(|error| error.to_string())
 }
 
 /// Puts the limit that caused a rejection, if any, before its remark.
@@ -99,7 +108,7 @@ limits! {
     /// The number of topics from which on sends create no more. Each has an entry in the saved table and files.
     CREATED_TOPICS = 500_000;
     /// The number of light queues from which on sends create no lite topic, unless `maxLmqConsumeQueueNum` is higher.
-    LITE_TOPICS = 100_000;
+    LITE_TOPICS = 10_000_000;
     /// Pairs of a group and a topic with statistics.
     GROUP_TOPICS = 1_000_000;
     /// Locks of ordered consumers.
@@ -134,6 +143,12 @@ mod tests {
     }
 
     #[test]
+    fn the_number_of_lite_topics_is_limited() {
+        assert!(check_new_lite_topic("%LMQ%$P$a", 100_000, 20_000).is_ok());
+        assert!(check_new_lite_topic("%LMQ%$P$a", LITE_TOPICS, 20_000).unwrap_err().contains("maxLmqConsumeQueueNum"));
+    }
+
+    #[test]
     fn the_documentation_has_all_limits() {
         let text = include_str!("../../docs/operations.md");
         let (_, section) = text.split_once("## Limits for clients").unwrap();
@@ -149,6 +164,7 @@ mod tests {
             &GROUPS,
             &TOPICS,
             &LITE_QUEUES,
+            &LITE_OFFSETS,
             &LITE_SUBSCRIPTIONS,
         ] {
             assert!(section.contains(&format!("| {} | 1/{} |", budget.name, budget.divisor)), "{budget:?}");

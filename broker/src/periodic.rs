@@ -189,6 +189,8 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
 fn spawn_lite(parts: &Parts, workers: &TaskTracker, stop: &CancellationToken) {
     let (lite, token) = (parts.lite().clone(), stop.clone());
     workers.spawn(async move { lite.run(token).await });
+    let (lite, token) = (parts.lite().clone(), stop.clone());
+    workers.spawn(async move { lite.run_overflows(token).await });
     let (lite, config, token) = (parts.lite().clone(), parts.config.clone(), stop.clone());
     let interval = move || pause_of(config.load().lite_ttl_check_interval);
     workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire(&token))));

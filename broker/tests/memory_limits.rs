@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
 
-use common::{LIMIT, TestClient, message, number, pull, set};
+use common::{LIMIT, TestClient, lite, message, number, pull, set};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -61,6 +61,8 @@ impl Broker {
             "osPageCacheBusyTimeOutMills=30000",
             "cleanFileForciblyEnable=false",
             "enablePropertyFilter=true",
+            "enableLmq=true",
+            "enableMultiDispatch=true",
             "popPollingSize=1000000",
             "maxPopPollingSize=1000000",
         ];
@@ -361,5 +363,52 @@ async fn all_budgets_fit_together() {
 
     println!("{}", broker.memory());
     broker.flood(&["consumer offsets", "pop state"], 10, |at| pop(&group(at), "wide")).await;
+    broker.assert_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backlog_in_more_lite_topics_than_fit_is_counted_and_delivered_once_in_order() {
+    // More than the groups have cursors for.
+    let topics = 40 * cap_mib();
+    let mut broker = Broker::start().await;
+    let peer = TestClient::connect(broker.addr).await;
+    peer.ok(lite::create_parent(600)).await;
+    for group in ["stopped", "running"] {
+        peer.ok(lite::create_group(group, &[("lite.sub.wildcard", "true")])).await;
+        assert_eq!(lite::lag(&peer, group).await, 0);
+    }
+    lite::send_to_each(&peer, 0..topics, "first").await;
+    let mut consumed = lite::consume_wildcard(&peer, "running", topics / 4).await;
+    lite::send_to_each(&peer, 0..topics / 8, "second").await;
+    let messages = topics + topics / 8;
+    eventually(async || lite::lag(&peer, "stopped").await == messages as i64).await;
+
+    broker.process.signal("TERM");
+    assert!(broker.process.end().success());
+    (broker.process, broker.addr) = spawn(broker.dir.path());
+    let peer = TestClient::connect(broker.addr).await;
+    eventually(async || lite::lag(&peer, "running").await == (messages - consumed.len()) as i64).await;
+    consumed.extend(lite::consume_wildcard(&peer, "running", messages - consumed.len()).await);
+    eventually(async || lite::lag(&peer, "running").await == 0).await;
+    // The sort is stable.
+    consumed.sort_by_key(|(topic, _)| *topic);
+    let bodies = |topic| ["first", "second"].into_iter().take(1 + usize::from(topic < topics / 8));
+    assert!(consumed.into_iter().eq((0..topics).flat_map(|topic| bodies(topic).map(move |it| (topic, it.to_owned())))));
+    broker.assert_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn lite_topics_are_limited_to_what_a_group_can_consume() {
+    let mut broker = Broker::start().await;
+    let peer = TestClient::connect(broker.addr).await;
+    peer.ok(lite::create_parent(600)).await;
+    peer.ok(lite::create_group("G", &[("lite.sub.wildcard", "true")])).await;
+    let send = |at: usize| lite::send(&format!("{at:0240}"), "body");
+    let (created, code) = broker.flood(&["lite topics"], 200, send).await;
+    assert_eq!(code, ResponseCode::LMQ_QUOTA_EXCEEDED);
+    assert_success(&peer.call(send(created - 1)).await);
+    lite::consume_wildcard(&peer, "G", created + 1).await;
+    println!("{}", broker.memory());
     broker.assert_healthy().await;
 }

@@ -66,7 +66,7 @@ impl BacklogCounter {
             let mut topics: BTreeMap<_, _> =
                 self.consumers.subscription_times(group).into_iter().map(|(topic, at)| (topic, (at, false))).collect();
             let created_at = self.groups.created_at(group).unwrap_or(0);
-            let begun = self.offsets.topics_of(group).into_iter();
+            let begun = self.offsets.topics_except_lite(group).into_iter();
             let begun = begun.filter(|topic| self.topics.contains(topic) && self.lag.consumes(group, topic));
             topics.extend(begun.map(|topic| (topic, (created_at, true))));
             topics.retain(|topic, _| !topic.starts_with(names::RETRY_PREFIX));

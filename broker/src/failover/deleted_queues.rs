@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use store::lmq::{is_lmq, split_lite};
+use store::lmq::is_lmq;
 
 use super::master_client::SyncError;
 use super::metadata::MetadataSync;
@@ -65,17 +65,15 @@ impl MetadataSync {
     /// Adds the lite topics of a topic that the master has deleted.
     fn add_lite_topics(&self, parent: &str) {
         if self.parts.store.light_queue_count() > 0 && !is_lmq(parent) {
-            let topics = self.parts.store.topics();
-            let lite = topics.iter().filter(|topic| split_lite(topic).is_some_and(|(of, _)| of == parent));
-            self.to_compare.lock().queues.extend(lite.map(|topic| topic.to_string()));
+            let lite = self.parts.store.lite_topics(Some(parent), None);
+            self.to_compare.lock().queues.extend(lite.map(|topic| topic.queue.to_string()));
         }
     }
 
     /// Adds the next topics of the round through all topics.
     pub fn compare_next(&self) {
         // Lite topics expire here as on the master, or follow their parent.
-        let topics = self.parts.store.topics().into_iter().filter(|topic| split_lite(topic).is_none());
-        let all: BTreeSet<_> = topics.map(|topic| topic.to_string()).collect();
+        let all: BTreeSet<_> = self.parts.store.topics_except_lite().iter().map(|topic| topic.to_string()).collect();
         let mut to_compare = self.to_compare.lock();
         let behind = all.iter().filter(|topic| **topic > to_compare.turn);
         let next: Vec<_> = behind.take(BATCH).cloned().collect();

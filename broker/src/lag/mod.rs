@@ -67,13 +67,13 @@ impl ConsumerLag {
 
     /// The topics in which a group has a position and that it still consumes, with their retry topics, sorted.
     pub(crate) fn topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
-        self.consumed_topics(group, self.offsets.topics_of(group).into_iter().collect())
+        self.consumed_topics(group, self.offsets.topics_except_lite(group).into_iter().collect())
     }
 
     /// As [`ConsumerLag::topics_of`], and those that its members subscribe to without having a position.
     pub(crate) fn subscribed_topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
         let subscribed = self.consumers.membership(group).into_iter().flat_map(|it| it.subscriptions.into_keys());
-        self.consumed_topics(group, subscribed.chain(self.offsets.topics_of(group)).collect())
+        self.consumed_topics(group, subscribed.chain(self.offsets.topics_except_lite(group)).collect())
     }
 
     fn consumed_topics(&self, group: &str, mut names: BTreeSet<String>) -> Vec<Arc<Topic>> {

@@ -28,7 +28,7 @@ impl LiteTopics {
     pub(crate) fn acknowledge(&self, handle: LiteHandle<'_>) -> Result<Option<Durable>, AckError> {
         let LiteHandle { group, offset, pop_time, .. } = handle;
         let acked = self.with_unconsumed(handle, |state, name, position, _| {
-            let (since, queue) = (state.since, state.queue(name).cloned());
+            let (since, queue) = (state.since, state.queue(name));
             let Some(cursor) = state.cursor(name, group) else { return Ok(()) };
             let was_stored = || queue.is_some_and(|queue| self.parts.store.store_time(&queue, offset) <= pop_time);
             let next = match &mut cursor.delivery {

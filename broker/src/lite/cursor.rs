@@ -11,6 +11,8 @@ use crate::tables::offsets::Epoch;
 
 /// A cursor with its entries in the indexes of lag and timeouts, and the name of a lite topic without messages.
 pub(super) const CURSOR_BYTES: usize = 768;
+/// The same with the queue that it keeps in memory.
+pub(super) const PASSIVE_CURSOR_BYTES: usize = 1536;
 
 pub(super) struct Cursor {
     pub(super) group: Arc<str>,
@@ -31,7 +33,9 @@ pub(super) struct Cursor {
     pub(super) ticket: Option<Ticket>,
     pub(super) lag: Option<Lag>,
     pub(super) timeout: Option<i64>,
-    _memory: Reservation,
+    /// See [`Cursor::is_passive`].
+    is_passive: bool,
+    memory: Reservation,
 }
 
 impl Cursor {
@@ -48,8 +52,19 @@ impl Cursor {
             ticket: None,
             lag: None,
             timeout: None,
-            _memory: LITE_SUBSCRIPTIONS.reserve(CURSOR_BYTES),
+            is_passive: false,
+            memory: LITE_SUBSCRIPTIONS.reserve(CURSOR_BYTES),
         }
+    }
+
+    /// Whether only unconsumed messages keep it: it has no subscriber, and nothing is in flight.
+    pub(super) fn is_passive(&self) -> bool {
+        self.is_passive
+    }
+
+    pub(super) fn set_passive(&mut self, is_passive: bool) {
+        self.is_passive = is_passive;
+        self.memory.resize(if is_passive { PASSIVE_CURSOR_BYTES } else { CURSOR_BYTES });
     }
 }
 

@@ -9,6 +9,7 @@ use remoting::server::ConnHandle;
 
 use super::Name;
 use super::cursor::Delivery;
+use super::overflow::Overflow;
 use crate::limits::{LITE_SUBSCRIPTIONS, LimitExceeded, Priority, Reservation};
 
 const CLIENT_BYTES: usize = 1024;
@@ -22,6 +23,9 @@ pub(super) struct Group {
     pub(super) wildcard: Option<ReadyList>,
     pub(super) clients: HashMap<Arc<str>, Client>,
     pub(super) lag: GroupLag,
+    /// The number of its passive cursors.
+    pub(super) passive: usize,
+    pub(super) overflow: Option<Overflow>,
 }
 
 pub(super) struct Client {

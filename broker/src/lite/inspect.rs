@@ -10,9 +10,9 @@ use remoting::body::topic_stats::TopicOffset;
 use store::lmq::{QUEUE_ID, split_lite};
 
 use super::binding::{Binding, expiration_minutes};
-use super::state::State;
+use super::state::{State, unconsumed};
 use super::subscriptions::queue_name;
-use super::{LiteTopics, Name};
+use super::{LiteParts, LiteTopics, Name};
 use crate::message::refusal::Refusal;
 
 /// The longest list of lite topics in a response.
@@ -31,21 +31,22 @@ impl LiteTopics {
     pub(crate) fn lag(&self, group: &str) -> Option<LiteLag> {
         let binding = self.check_serving().and_then(|()| self.binding(group)).ok()?;
         let (total, in_flight, oldest) = self.update(|state, now| {
-            let lag = &state.bind(&binding, now).lag;
-            (lag.total, lag.in_flight, lag.by_age.first().map(|(_, name)| name.clone()))
+            let group = state.bind(&binding, now);
+            let listed = group.lag.by_age.first().map(|(_, name)| name.clone());
+            (group.total_lag(), group.lag.in_flight, [listed, group.overflow.as_ref().and_then(|it| it.oldest.clone())])
         });
-        let oldest = oldest.map(|name| self.lag_in(group, &name).earliest_unconsumed_timestamp);
-        Some(LiteLag { total, in_flight, oldest: oldest.filter(|time| *time >= 0) })
+        let times = oldest.iter().flatten().map(|name| self.lag_in(group, name).earliest_unconsumed_timestamp);
+        Some(LiteLag { total, in_flight, oldest: times.filter(|time| *time >= 0).min() })
     }
 
     fn lag_in(&self, group: &str, name: &str) -> LiteLagInfo {
-        let (lag, queue) =
-            self.update(|state, _| (state.cursor(name, group).and_then(|it| it.lag), state.queue(name).cloned()));
-        let stored =
-            lag.zip(queue).map(|(lag, queue)| self.parts.store.store_time(&queue, lag.offset.max(queue.min_offset())));
+        let LiteParts { store, offsets, .. } = &self.parts;
+        let queue = store.queue(name, QUEUE_ID);
+        let range = queue.as_ref().map_or(0..0, |queue| unconsumed(queue, offsets.position(group, name, QUEUE_ID)));
+        let stored = queue.filter(|_| !range.is_empty()).map(|queue| store.store_time(&queue, range.start));
         LiteLagInfo {
             earliest_unconsumed_timestamp: stored.unwrap_or(-1),
-            lag_count: lag.map_or(0, |lag| lag.count),
+            lag_count: (range.end - range.start).max(0),
             lite_topic: split_lite(name).map_or(name, |(_, name)| name).to_owned(),
         }
     }
@@ -82,7 +83,7 @@ impl LiteTopics {
         Ok(ParentTopicInfo {
             ttl: expiration_minutes(&*self.parent(parent)?),
             groups: self.groups_by_parent().remove(parent),
-            lite_topic_count: self.update(|state, _| state.parents.get(parent).map_or(0, |it| it.by_age.len())),
+            lite_topic_count: program::off_worker(|| self.parts.store.lite_topics(Some(parent), None).count()),
             lmq_num: self.parts.store.light_queue_count(),
             topic: parent.to_owned(),
         })
@@ -201,7 +202,8 @@ impl LiteTopics {
             let clients = state.bind(&binding, now).clients.values().filter(|it| client.is_none_or(|id| *it.id == *id));
             let mut names: Vec<_> = clients.flat_map(|client| client.topics.iter().cloned()).collect();
             if client.is_none() || binding.is_wildcard() {
-                names.extend(state.consumed_by(&binding));
+                state.load_backlog(group, now);
+                names.extend(state.cursors_of(group));
             }
             names
         });
@@ -214,8 +216,8 @@ impl State {
     fn subscribers(&self, parent: &str, name: &str) -> BTreeSet<ClientGroup> {
         let cursors = self.topics.get(name).into_iter().flat_map(|topic| &topic.cursors);
         let by_name = cursors.flat_map(|cursor| cursor.subscribers.iter().map(|id| (&**id, &cursor.group)));
-        let has_clients = |name: &&Name| self.groups.get(*name).is_some_and(|group| !group.clients.is_empty());
-        let wildcards = self.parents.get(parent).into_iter().flat_map(|it| &it.wildcard_groups).filter(has_clients);
+        let groups = self.parents.get(parent).into_iter().flatten().filter_map(|name| self.groups.get(name));
+        let wildcards = groups.filter(|it| it.wildcard.is_some() && !it.clients.is_empty()).map(|it| &it.name);
         let all = by_name.chain(wildcards.map(|group| ("*", group)));
         all.map(|(id, group)| ClientGroup { client_id: id.to_owned(), group: group.to_string() }).collect()
     }

@@ -49,7 +49,7 @@ impl State {
     fn restore_batch(&mut self, place: Place<'_>, mut batch: Batch, now: i64) -> Option<()> {
         let (parent, _) = split_lite(place.topic)?;
         let group = self.groups.get(place.group).filter(|group| *group.parent == *parent)?.name.clone();
-        let position = self.offsets.position(&group, place.topic, QUEUE_ID)?;
+        let position = self.offsets.positions(&group, place.topic)?.get(QUEUE_ID)?;
         batch.ack_before(position.committed);
         if batch.resume_offset() > position.committed {
             return None;

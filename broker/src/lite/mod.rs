@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `binding`, `sharding` | the settings of groups and parent topics, and the broker of a lite topic |
 //! | `state`, `cursor`, `group` | the index in memory: per lite topic, per group in it, per group and client |
+//! | `overflow` | a backlog in more lite topics than the index has room for |
 //! | `subscriptions` | subscriptions, and eviction in exclusive groups |
 //! | `receive`, `long_poll`, `ack` | ordered pops and their acknowledgements |
 //! | `journal` | batches that outlive a restart or a failover |
@@ -23,6 +24,7 @@ mod group;
 mod inspect;
 mod journal;
 mod long_poll;
+mod overflow;
 mod receive;
 mod sharding;
 mod state;
@@ -33,7 +35,6 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::{Mutex, MutexGuard};
 use store::clock::now_millis;
-use store::lmq::{QUEUE_ID, split_lite};
 use store::{Arrival, Store};
 use tokio::sync::Notify;
 
@@ -82,7 +83,8 @@ pub(crate) struct LiteTopics {
 impl LiteTopics {
     /// The index is empty until [`LiteTopics::load`].
     pub(crate) fn new(parts: LiteParts) -> LiteTopics {
-        let state = Mutex::new(State::new(parts.offsets.clone(), parts.popper.journal().clone()));
+        let journal = parts.popper.journal().clone();
+        let state = Mutex::new(State::new(parts.store.clone(), parts.offsets.clone(), journal, Arc::default()));
         LiteTopics { parts, state, waiting: LongPolling::with_tick(long_poll::TICK), alarm: Notify::new() }
     }
 
@@ -136,8 +138,6 @@ impl LiteTopics {
             true => offsets.drop_stale_lite_offsets(store),
             false => offsets.limit_lite_horizon(store.wrote().get()),
         }
-        let names = store.topics().into_iter().filter(|name| split_lite(name).is_some());
-        names.filter_map(|name| store.queue(&name, QUEUE_ID)).for_each(|queue| state.arrived(&queue, now));
         for binding in groups.names().iter().filter_map(|group| self.binding(group).ok()) {
             state.bind(&binding, now);
         }

@@ -179,7 +179,7 @@ impl State {
         let group = binding.group();
         while let Some(name) = self.next_of(group, id, pop, visited) {
             self.requeue(&name, group);
-            let Some(queue) = self.queue(&name).cloned() else {
+            let Some(queue) = self.queue(&name) else {
                 self.remove_topic(&name, now);
                 continue;
             };
@@ -208,7 +208,7 @@ impl State {
     /// Ends a claim. Returns whether the client may still have the messages that it has read.
     fn release(&mut self, claim: &Claim, group: &str, client: &str) -> bool {
         self.cursor(&claim.name, group).is_some_and(|cursor| std::mem::take(&mut cursor.is_claimed))
-            && self.queue(&claim.name).is_some_and(|queue| Arc::ptr_eq(queue, &claim.queue))
+            && self.queue(&claim.name).is_some_and(|queue| Arc::ptr_eq(&queue, &claim.queue))
             && self.offsets.position(group, &claim.name, QUEUE_ID) == Some(claim.position)
             && self.groups.get(group).is_some_and(|group| group.is_subscribed(client, &claim.name))
     }

@@ -2,18 +2,24 @@
 //!
 //! Invariant: [`State::refresh`] follows every change of a queue, a committed offset or a cursor. It alone derives the
 //! ready lists, the lag and the timeouts from them, so no event can be lost, and no operation visits other lite topics.
+//!
+//! A group has a cursor in a lite topic while it subscribes to it, or has unconsumed messages there. For a backlog in
+//! more lite topics than fit into memory see `overflow`.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use store::Queue;
+use smallvec::SmallVec;
 use store::lmq::{QUEUE_ID, split_lite};
+use store::{Queue, Store};
+use tokio::sync::Notify;
 
 use super::Name;
 use super::binding::Binding;
 use super::cursor::{Cursor, Delivery};
 use super::group::{Group, GroupLag, Lag, ReadyList, Ticket, Woken};
+use crate::limits::shrink_if_sparse;
 use crate::pop::order::Journal;
 use crate::tables::offsets::{Offsets, Position};
 
@@ -25,6 +31,9 @@ pub(super) struct RoleState {
 }
 
 pub(super) struct State {
+    pub(super) store: Arc<Store>,
+    /// Notified when a group with an overflow has room for cursors.
+    pub(super) refill: Arc<Notify>,
     pub(super) offsets: Arc<Offsets>,
     pub(super) journal: Arc<Journal>,
     /// The recent pops with an owner, by time, with their groups. Their batches may not be in the journal yet.
@@ -32,9 +41,10 @@ pub(super) struct State {
     pub(super) role: Option<RoleState>,
     /// When the index was built (ms since the epoch).
     pub(super) since: i64,
-    /// Lite topics with messages or subscribers.
+    /// The lite topics with cursors.
     pub(super) topics: HashMap<Name, Topic>,
-    pub(super) parents: HashMap<Arc<str>, Parent>,
+    /// The groups of each parent topic.
+    pub(super) parents: HashMap<Arc<str>, BTreeSet<Arc<str>>>,
     pub(super) groups: HashMap<Arc<str>, Group>,
     /// The times at which blocked lite topics are free, with their groups.
     timeouts: BTreeSet<(i64, Name, Arc<str>)>,
@@ -50,16 +60,7 @@ pub(super) struct Topic {
     pub(super) name: Name,
     /// `None` without messages.
     pub(super) queue: Option<Arc<Queue>>,
-    /// Its key in [`Parent::by_age`].
-    last_phys: i64,
     pub(super) cursors: Vec<Cursor>,
-}
-
-#[derive(Default)]
-pub(super) struct Parent {
-    /// Its lite topics with messages, by the end of their last one in the commit log. The first one expires first.
-    pub(super) by_age: BTreeSet<(i64, Name)>,
-    pub(super) wildcard_groups: BTreeSet<Arc<str>>,
 }
 
 impl Topic {
@@ -74,8 +75,10 @@ pub(super) fn unconsumed(queue: &Queue, position: Option<Position>) -> Range<i64
 }
 
 impl State {
-    pub(super) fn new(offsets: Arc<Offsets>, journal: Arc<Journal>) -> State {
+    pub(super) fn new(store: Arc<Store>, offsets: Arc<Offsets>, journal: Arc<Journal>, refill: Arc<Notify>) -> State {
         State {
+            store,
+            refill,
             offsets,
             journal,
             recent: VecDeque::new(),
@@ -95,7 +98,11 @@ impl State {
 
     /// Empties the index.
     pub(super) fn reset(&mut self, role: RoleState, now: i64) {
-        let old = std::mem::replace(self, State::new(self.offsets.clone(), self.journal.clone()));
+        let new = State::new(self.store.clone(), self.offsets.clone(), self.journal.clone(), self.refill.clone());
+        let old = std::mem::replace(self, new);
+        for topic in old.topics.values() {
+            topic.cursors.iter().for_each(|cursor| self.offsets.park(&cursor.group, &topic.name));
+        }
         (self.role, self.since, self.woken) = (Some(role), now, old.woken);
         old.groups.into_values().for_each(|group| self.close(group));
     }
@@ -108,23 +115,27 @@ impl State {
         self.topics.get_mut(name)?.cursor(group)
     }
 
-    pub(super) fn queue(&self, name: &str) -> Option<&Arc<Queue>> {
-        self.topics.get(name)?.queue.as_ref().filter(|queue| !queue.is_deleted())
+    /// The queue of a lite topic with messages.
+    pub(super) fn queue(&self, name: &str) -> Option<Arc<Queue>> {
+        match self.topics.get(name) {
+            Some(topic) => topic.queue.clone().filter(|queue| !queue.is_deleted()),
+            // One that is expiring has lost its offsets already.
+            None => self.store.queue(name, QUEUE_ID).filter(|queue| queue.max_offset() > 0 && !queue.is_retired()),
+        }
     }
 
-    /// The lite topics of a parent that have messages.
-    pub(super) fn names_of(&self, parent: &str) -> Vec<Name> {
-        self.parents.get(parent).into_iter().flat_map(|it| &it.by_age).map(|(_, name)| name.clone()).collect()
+    /// The lite topics in which a group has a cursor.
+    pub(super) fn cursors_of(&self, group: &str) -> Vec<Name> {
+        let has_cursor = |topic: &&Topic| topic.cursors.iter().any(|cursor| *cursor.group == *group);
+        self.topics.values().filter(has_cursor).map(|topic| topic.name.clone()).collect()
     }
 
     fn topic_or_insert(&mut self, name: &str) -> &mut Topic {
-        let name = self.topics.get(name).map_or_else(|| name.into(), |topic| topic.name.clone());
-        self.topics.entry(name.clone()).or_insert_with(|| Topic {
-            name,
-            queue: None,
-            last_phys: 0,
-            cursors: Vec::new(),
-        })
+        let (name, queue) = match self.topics.get(name) {
+            Some(topic) => (topic.name.clone(), None),
+            None => (name.into(), self.queue(name)),
+        };
+        self.topics.entry(name.clone()).or_insert_with(|| Topic { name, queue, cursors: Vec::new() })
     }
 
     /// Adds a cursor unless it exists. Returns the shared name of the lite topic.
@@ -148,17 +159,20 @@ impl State {
             // The store has replaced the queue: on a replica, or after CLEAN_EXPIRED_CONSUMEQUEUE.
             self.remove_topic(queue.topic(), now);
         }
-        let (topic, last_phys) = (self.topic_or_insert(queue.topic()), queue.max_phys());
-        let (name, before) = (topic.name.clone(), std::mem::replace(&mut topic.last_phys, last_phys));
-        let is_new = topic.queue.replace(queue.clone()).is_none();
-        let parent = self.parents.get_key_value(parent).map_or_else(|| parent.into(), |(name, _)| name.clone());
-        let parent = self.parents.entry(parent).or_default();
-        parent.by_age.remove(&(before, name.clone()));
-        parent.by_age.insert((last_phys, name.clone()));
-        if is_new {
-            parent.wildcard_groups.clone().iter().for_each(|group| _ = self.add_cursor(&name, group));
+        let name = queue.topic();
+        self.topics.get_mut(name).into_iter().for_each(|topic| topic.queue = Some(queue.clone()));
+        let groups = self.parents.get(parent).filter(|_| self.is_master()).into_iter().flatten();
+        let is_consumer = |group: &&Arc<str>| {
+            self.groups.get(*group).is_some_and(|it| it.wildcard.is_some())
+                || self.offsets.position(group, name, QUEUE_ID).is_some()
+        };
+        for group in groups.filter(is_consumer).cloned().collect::<SmallVec<[_; 4]>>() {
+            let is_listed = self.cursor(name, &group).is_some();
+            if !is_listed && self.groups.get_mut(&group).is_some_and(Group::admits_arrival) {
+                self.add_cursor(name, &group);
+            }
         }
-        self.refresh_all(&name, now);
+        self.refresh_all(name, now);
     }
 
     /// Removes the messages and offsets of a lite topic. Its subscriptions stay for the next one of this name.
@@ -169,9 +183,6 @@ impl State {
         }
         let Some(topic) = self.topics.get_mut(name) else { return };
         topic.queue = None;
-        if let Some(parent) = split_lite(name).and_then(|(parent, _)| self.parents.get_mut(parent)) {
-            parent.by_age.remove(&(topic.last_phys, topic.name.clone()));
-        }
         self.refresh_all(name, now);
     }
 
@@ -193,8 +204,9 @@ impl State {
     }
 
     fn remove_if_unused(&mut self, name: &str) {
-        if self.topics.get(name).is_some_and(|topic| topic.queue.is_none() && topic.cursors.is_empty()) {
+        if self.topics.get(name).is_some_and(|topic| topic.cursors.is_empty()) {
             self.topics.remove(name);
+            shrink_if_sparse(&mut self.topics);
         }
     }
 
@@ -238,7 +250,23 @@ impl State {
             cursor.timeout = timeout;
         }
 
-        let is_ready = !range.is_empty() && !cursor.is_claimed && timeout.is_none();
+        let is_active =
+            !cursor.subscribers.is_empty() || cursor.is_claimed || cursor.delivery.is_some() || timeout.is_some();
+        let has_backlog = !range.is_empty() && (position.is_some() || group.wildcard.is_some());
+        let is_passive = !is_active && has_backlog && (cursor.is_passive() || group.admits_passive());
+        if is_passive != cursor.is_passive() {
+            cursor.set_passive(is_passive);
+            if is_passive {
+                self.offsets.park(&group.name, name);
+            }
+            group.passive = if is_passive { group.passive + 1 } else { group.passive - 1 };
+        }
+        if group.needs_refill() {
+            self.refill.notify_one();
+        }
+        let is_used = is_active || is_passive;
+
+        let is_ready = is_used && !range.is_empty() && !cursor.is_claimed && timeout.is_none();
         if let Some(ticket) = cursor.ticket.take_if(|_| !is_ready) {
             group.change_lists(&cursor.subscribers, |list| list.remove(ticket));
         } else if is_ready && cursor.ticket.is_none() {
@@ -246,8 +274,6 @@ impl State {
             group.change_lists(&cursor.subscribers, |list| list.insert(ticket, name, &mut self.woken));
         }
 
-        let is_used = !cursor.subscribers.is_empty()
-            || queue.is_some() && (position.is_some() || cursor.is_claimed || group.wildcard.is_some());
         let lag = queue.filter(|_| is_used && !range.is_empty()).map(|queue| Lag {
             offset: range.start,
             phys: match cursor.lag.filter(|lag| lag.offset == range.start) {
@@ -262,6 +288,7 @@ impl State {
         }
         if !is_used {
             cursors.swap_remove(index);
+            self.offsets.park(&group.name, name);
         }
     }
 
@@ -308,36 +335,23 @@ impl State {
             wildcard: binding.is_wildcard().then(ReadyList::default),
             clients: HashMap::new(),
             lag: GroupLag::default(),
+            passive: 0,
+            overflow: None,
         };
         if known.is_none() {
             self.remove_group(&name);
             self.groups.insert(name.clone(), new_group());
-            if binding.is_wildcard() {
-                self.parents.entry(binding.parent().into()).or_default().wildcard_groups.insert(name.clone());
-            }
-            for topic in self.consumed_by(binding) {
-                self.add_cursor(&topic, &name);
-                self.refresh(&topic, &name, now);
-            }
+            self.parents.entry(binding.parent().into()).or_default().insert(name.clone());
+            self.load_backlog(&name, now);
         }
         self.groups.entry(name.clone()).or_insert_with(new_group)
-    }
-
-    /// The lite topics that a group consumes without a subscription to their name, or has consumed.
-    pub(super) fn consumed_by(&self, binding: &Binding) -> Vec<Name> {
-        if binding.is_wildcard() {
-            return self.names_of(binding.parent());
-        }
-        let names = self.offsets.topics_of(binding.group()).into_iter();
-        names.filter(|name| split_lite(name).is_some_and(|it| it.0 == binding.parent())).map(Name::from).collect()
     }
 
     /// Removes a group with its cursors and clients. Its offsets stay.
     pub(super) fn remove_group(&mut self, name: &str) {
         let Some(group) = self.groups.remove(name) else { return };
-        self.parents.get_mut(&group.parent).into_iter().for_each(|parent| _ = parent.wildcard_groups.remove(name));
-        let subscribed = group.clients.values().flat_map(|client| client.topics.iter().cloned());
-        for topic in self.names_of(&group.parent).into_iter().chain(subscribed) {
+        self.parents.get_mut(&group.parent).into_iter().for_each(|parent| _ = parent.remove(name));
+        for topic in self.cursors_of(name) {
             let Some(known) = self.topics.get_mut(&topic) else { continue };
             if let Some(mut cursor) = known.cursors.extract_if(.., |cursor| cursor.group == group.name).next() {
                 self.subscriptions -= cursor.subscribers.len();
@@ -346,6 +360,7 @@ impl State {
                 cursor.note_change(&self.journal, &topic, None);
                 cursor.timeout.into_iter().for_each(|it| _ = self.timeouts.remove(&(it, topic.clone(), name.into())));
             }
+            self.offsets.park(name, &topic);
             self.remove_if_unused(&topic);
         }
         self.close(group);

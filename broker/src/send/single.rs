@@ -76,7 +76,7 @@ impl Sender {
         let Some(queue) = lmq::lite_queue(&parent.topic_name, name) else {
             return Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, names::INVALID_LITE_TOPIC));
         };
-        match limits::check_new_lite_topic(store.light_queue_count(), config.max_lmq_consume_queue_num) {
+        match limits::check_new_lite_topic(&queue, store.light_queue_count(), config.max_lmq_consume_queue_num) {
             Err(remark) if store.queue(&queue, lmq::QUEUE_ID).is_none() => {
                 Err(Refusal::new(ResponseCode::LMQ_QUOTA_EXCEEDED, remark))
             }

@@ -121,7 +121,7 @@ impl Groups {
     fn check_case<'k>(&self, name: &str, known: impl Iterator<Item = &'k str>) -> Result<(), CaseConflict> {
         self.case_rule.check(name, known)?;
         let store = self.store.get().and_then(Weak::upgrade).filter(|store| store.name_case() == NameCase::Insensitive);
-        let topics = store.map(|store| store.topics()).unwrap_or_default();
+        let topics = store.map(|store| store.topics_except_lite()).unwrap_or_default();
         let owners = topics.iter().filter_map(|topic| {
             let rest = topic.strip_prefix(names::RETRY_PREFIX).or_else(|| topic.strip_prefix(names::DLQ_PREFIX))?;
             let (group, popped_topic) = rest.split_at_checked(name.len())?;

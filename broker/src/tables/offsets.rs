@@ -7,11 +7,13 @@
 mod ahead;
 mod changes;
 mod lite;
+mod loaded;
 mod old_journal;
 mod positions;
 mod requests;
 mod resets;
 mod snapshot;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,20 +25,22 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
-use store::lmq::{PREFIX as LMQ_PREFIX, is_lmq, split_lite};
+use store::lmq::{PREFIX as LMQ_PREFIX, QUEUE_ID as LMQ_QUEUE, is_lmq, split_lite};
 
 use self::ahead::AheadFile;
 use self::changes::Changes;
 pub(crate) use self::changes::Tracker;
+use self::loaded::LoadedFile;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Position, Positions, Rewinds};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
 use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;
-use self::snapshot::{LoadedFile, PopSnapshot, merge_light};
+use self::snapshot::{PopSnapshot, has_other_queues, merge_light};
+use self::table::Table;
 use crate::group_topics::GroupTopics;
 use crate::identity::Identity;
-use crate::limits::{LimitExceeded, Priority};
+use crate::limits::{LITE_OFFSETS, LimitExceeded, Priority, lite_offset_bytes};
 use crate::names;
 use crate::tables::saved_table::SavedTable;
 
@@ -126,12 +130,21 @@ impl Offsets {
 
     fn of(file: SavedTable, shape: Option<LoadedFile>, config: Arc<Live<BrokerConfig>>, light: bool) -> Offsets {
         let shape = shape.unwrap_or_else(|| LoadedFile { data_version: DataVersion::new(), ..LoadedFile::default() });
-        // The tables are limited by `MEMORY`.
-        let committed = Table::new(usize::MAX);
-        for (key, queues) in merge_light(shape.offset_table, shape.lmq_offset_table) {
-            if let Some((topic, group)) = split_key(&key) {
-                committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0)).lock().replace(queues);
+        let committed = Table::new();
+        let load = |key: &str, change: &dyn Fn(&mut Entry)| {
+            if let Some((topic, group)) = split_key(key) {
+                committed.with_created(group, topic, 0, |entry| change(&mut entry.lock()));
             }
+        };
+        for (key, queues) in shape.offset_table.0 {
+            load(&key, &|entry| entry.replace(queues.0.iter().copied().collect()));
+        }
+        for (key, offset) in shape.lmq_offset_table.unwrap_or_default() {
+            load(&key, &|entry| {
+                if !has_other_queues(&entry.committed()) {
+                    entry.set(LMQ_QUEUE, offset);
+                }
+            });
         }
         let offsets = Offsets {
             config,
@@ -202,33 +215,32 @@ impl Offsets {
         if let Some(positions) = self.positions(group, topic) {
             return Ok(positions);
         }
-        MEMORY.check(pair_bytes(group, topic) + queues * QUEUE_BYTES, Priority::for_new_group(queues))?;
-        Ok(Positions { offsets: self, entry: self.entry(group, topic) })
+        check_new_entry(group, topic, queues)?;
+        Ok(Positions { offsets: self, entry: self.committed.get_or_create(group, topic, self.log_end()) })
     }
 
-    fn entry(&self, group: &str, topic: &str) -> Arc<Mutex<Entry>> {
-        let log_end = self.source.get().map_or(0, |source| source.log_end());
-        self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, log_end))
+    fn log_end(&self) -> u64 {
+        self.source.get().map_or(0, |source| source.log_end())
     }
 
     /// The position of a group in a queue.
     pub(crate) fn position(&self, group: &str, topic: &str, queue_id: i32) -> Option<Position> {
-        self.committed.with(group, topic, |entry| entry.lock().get(queue_id).copied())?
+        self.committed.position(group, topic, queue_id)
     }
 
     /// Sets a position of the broker's own services, or one that recovery has found. No memory limit applies.
     pub(crate) fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
-        let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
-        self.change(&entry, |entry| entry.set(queue_id, offset));
+        self.change(group, topic, 0, |entry| entry.set(queue_id, offset));
         self.mark_changed();
         self.count_commit();
     }
 
     /// Lowers the positions that are beyond the limit for their group, topic and queue id, and returns their number. A
-    /// limit of 0 means that the queue has restarted, which pull consumers are told.
+    /// limit of 0 means that the queue has restarted, which pull consumers are told. For lite topics see
+    /// [`Offsets::drop_stale_lite_offsets`].
     pub(crate) fn rewind(&self, limit: impl Fn(&str, &str, i32) -> Option<i64>) -> usize {
         let mut count = 0;
-        for (group, topic, entry) in self.committed.all() {
+        for (group, topic, entry) in self.committed.ordinary().all() {
             let queues = entry.lock().committed();
             for (queue_id, from) in queues {
                 if let Some(to) = limit(&group, &topic, queue_id).filter(|limit| *limit < from) {
@@ -249,14 +261,9 @@ impl Offsets {
         self.committed.count()
     }
 
-    /// Each group with each topic in which it has a position.
+    /// Each group with each topic in which it has a position, without lite topics.
     pub(crate) fn pairs(&self) -> Vec<(Arc<str>, Arc<str>)> {
-        self.committed.all().into_iter().map(|(group, topic, _)| (group, topic)).collect()
-    }
-
-    /// The topics in which any group has a position.
-    pub(crate) fn consumed_topics(&self) -> BTreeSet<Arc<str>> {
-        self.committed.all().into_iter().map(|(_, topic, _)| topic).collect()
+        self.committed.ordinary().all().into_iter().map(|(group, topic, _)| (group, topic)).collect()
     }
 
     /// Stores a committed offset. It may be lower than the old one. False: the memory limit has no room for it.
@@ -283,7 +290,10 @@ impl Offsets {
         };
         let before = match self.committed.with(group, topic, store) {
             Some(stored) => stored?,
-            None => store(&self.positions_or_create(group, topic, 1)?.entry)?,
+            None => {
+                check_new_entry(group, topic, 1)?;
+                self.committed.with_created(group, topic, self.log_end(), store)?
+            }
         };
         if before.is_some_and(|before| offset < before) {
             tracing::warn!(
@@ -380,7 +390,15 @@ impl Offsets {
 
     /// The topics for which the group has committed offsets, sorted.
     pub fn topics_of(&self, group: &str) -> Vec<String> {
-        self.committed.topics_of(group)
+        let lite = self.committed.lite_entries(group.into()).map(|(topic, _)| topic.into());
+        let mut topics: Vec<_> = self.topics_except_lite(group).into_iter().chain(lite).collect();
+        topics.sort();
+        topics
+    }
+
+    /// As [`Offsets::topics_of`], without the lite topics, of which there may be millions.
+    pub(crate) fn topics_except_lite(&self, group: &str) -> Vec<String> {
+        self.committed.ordinary().topics_of(group)
     }
 
     /// The groups that have committed offsets for the topic, sorted.
@@ -398,8 +416,7 @@ impl Offsets {
     /// Replaces the committed offsets of a topic by those of another broker or tool.
     pub fn replace(&self, group: &str, topic: &str, queues: QueueOffsets) {
         // In place, because pops hold a reference.
-        let entry = self.committed.get_or_insert_with(group, topic, || Entry::new(group, topic, 0));
-        self.change(&entry, |entry| entry.replace(queues));
+        self.change(group, topic, 0, |entry| entry.replace(queues));
         self.file.changed();
     }
 
@@ -442,7 +459,7 @@ impl Offsets {
 
     /// Deletes all offsets of a group.
     pub fn remove_group(&self, group: &str) {
-        self.track_removed(self.committed.take_group(group));
+        self.track_removed(self.committed.remove_group(group));
         self.pulled.remove_group(group);
         self.reset.remove_group(group);
         self.gone.fetch_add(1, Ordering::SeqCst);
@@ -485,7 +502,7 @@ impl Offsets {
         // Held until the offset is stored: a pull that takes the reset commits a later one.
         let mut waiting = resets.lock();
         waiting.insert(queue_id, Reset::Operator(offset));
-        self.change(&self.entry(group, topic), |entry| entry.set(queue_id, offset));
+        self.change(group, topic, self.log_end(), |entry| entry.set(queue_id, offset));
         drop(waiting);
         // What the group has pulled is no longer in flight.
         self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
@@ -505,6 +522,14 @@ impl Offsets {
     }
 }
 
+/// Checks that a client may add the entry of a group in a topic with so many queues.
+fn check_new_entry(group: &str, topic: &str, queues: usize) -> Result<(), LimitExceeded> {
+    if split_lite(topic).is_some() {
+        LITE_OFFSETS.check(lite_offset_bytes(group.len() + topic.len()), Priority::Normal)?;
+    }
+    MEMORY.check(pair_bytes(group, topic) + queues * QUEUE_BYTES, Priority::for_new_group(queues))
+}
+
 /// Splits `topic@group`. Only the names of light queues and light groups can contain the separator.
 pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
     let (topic, group) = key.split_once('@')?;
@@ -518,9 +543,6 @@ pub(crate) fn split_key(key: &str) -> Option<(&str, &str)> {
 fn read(file: &SavedTable) -> Result<Option<LoadedFile>, StoreError> {
     file.load()
 }
-
-/// Positions by group, topic and queue id.
-type Table = GroupTopics<Mutex<Entry>>;
 
 #[cfg(test)]
 mod tests;

@@ -114,3 +114,45 @@ pub async fn info(peer: &TestClient, code: RequestCode, fields: &[(&str, &str)])
     let command = fields.iter().fold(Command::request(code), |command, (name, value)| command.field(name, value));
     serde_json::from_slice(&peer.ok(command).await.body).unwrap()
 }
+
+/// Sends a message to each of the lite topics with these numbers.
+pub async fn send_to_each(peer: &TestClient, numbers: std::ops::Range<usize>, body: &str) {
+    for numbers in Vec::from_iter(numbers).chunks(200) {
+        all_ok(peer, numbers.iter().map(|number| send(&number.to_string(), body))).await;
+    }
+}
+
+async fn all_ok(peer: &TestClient, requests: impl Iterator<Item = Command>) {
+    let mut opaques = Vec::new();
+    for request in requests {
+        opaques.push(peer.write(request).await);
+    }
+    for opaque in opaques {
+        let response = peer.response(opaque).await;
+        assert_eq!(response.code, 0, "{:?}", response.remark);
+    }
+}
+
+/// Pops and acknowledges so many messages as a client of a wildcard group. Returns their lite topics and bodies.
+pub async fn consume_wildcard(peer: &TestClient, group: &str, count: usize) -> Vec<(usize, String)> {
+    peer.ok(subscription("COMPLETE_ADD", (group, "c"), &[], Value::Null)).await;
+    let mut all = Vec::new();
+    while all.len() < count {
+        let popped = received(&peer.ok(set(waiting_pop((group, "c")), "maxMsgNum", 32.min(count - all.len()))).await);
+        all_ok(peer, popped.iter().map(|message| ack(group, message))).await;
+        all.extend(popped.into_iter().map(|message| (message.lite_topic.parse().unwrap(), message.body)));
+    }
+    all
+}
+
+/// The consumer lag of a group.
+pub async fn lag(peer: &TestClient, group: &str) -> i64 {
+    info(peer, RequestCode::GET_LITE_GROUP_INFO, &[("group", group), ("topK", "1")]).await["totalLagCount"]
+        .as_i64()
+        .unwrap()
+}
+
+/// The number of lite topics.
+pub async fn count(peer: &TestClient) -> u64 {
+    info(peer, RequestCode::GET_PARENT_TOPIC_INFO, &[("topic", PARENT)]).await["liteTopicCount"].as_u64().unwrap()
+}

@@ -14,6 +14,7 @@ mod forwarding;
 mod group_address;
 mod handover;
 mod large_tables;
+mod lite_topics;
 mod locks;
 mod messages;
 mod operating;

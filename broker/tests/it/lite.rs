@@ -203,15 +203,16 @@ async fn a_notification_waits_and_takes_nothing_and_deleting_the_group_ends_its_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_requests_and_quotas() {
-    let (broker, peer) = start(&[], |setup| setup.broker.max_lite_subscription_count = 2).await;
+    let (broker, peer) = start(&[], |setup| {
+        setup.broker.max_lite_subscription_count = 2;
+        (setup.store.enable_lmq_quota, setup.store.max_lmq_consume_queue_num) = (true, 1);
+    })
+    .await;
     peer.ok(lite::create_group("W", &[("lite.sub.wildcard", "true")])).await;
     peer.create_group("Plain").await;
     peer.ok(subscribe(C1, &["a", "b"])).await;
     send_all(&peer, "a", &["0"]).await;
     let message = take(&peer, pop(C1)).await.remove(0);
-    let store = &broker.running().parts().store;
-    let others: Vec<_> =
-        (1..broker::limits::LITE_TOPICS).map(|n| store.queue_or_create(&format!("%LMQ%{n}"), 0)).collect();
     for (request, code) in [
         (send("b", "0"), ResponseCode::LMQ_QUOTA_EXCEEDED),
         (send("a", "1"), ResponseCode::SUCCESS),
@@ -235,7 +236,6 @@ async fn invalid_requests_and_quotas() {
         let text = format!("{request:?}");
         assert_eq!(peer.call(request).await.code, code.0, "{text}");
     }
-    drop(others);
     broker.stop().await;
 }
 

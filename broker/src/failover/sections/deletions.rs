@@ -52,19 +52,6 @@ impl DeletionsSection {
     fn intent(&self) -> Option<Targets> {
         self.0.topics.deletion_log.intent.lock().clone()
     }
-
-    /// The name with its lite topics.
-    fn targets(&self, name: DeletedName<'_>) -> Targets {
-        let mut targets = name.targets();
-        if let DeletedName::Topic(parent) = name
-            && self.0.store.light_queue_count() > 0
-        {
-            let all = self.0.store.topics();
-            let lite = all.iter().filter(|topic| split_lite(topic).is_some_and(|(of, _)| of == parent));
-            targets.topics.extend(lite.map(|topic| topic.to_string()));
-        }
-        targets
-    }
 }
 
 impl Section for DeletionsSection {
@@ -101,7 +88,7 @@ impl Section for DeletionsSection {
         if repeated && !is_new {
             return Ok(());
         }
-        let removed = self.0.store.apply_deletion(&self.targets(name), Deletion { log_offset, time });
+        let removed = self.0.store.apply_deletion(&name.targets(), Deletion { log_offset, time });
         if let DeletedName::Topic(topic) = name
             && !self.0.topics.contains(topic)
         {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use store::lmq::split_lite;
 use store::{Store, StoreError};
 
 use crate::state_log::{ApplyError, Collected, Entries, Section, Value};
@@ -17,7 +16,7 @@ impl Section for QueueEndsSection {
     fn snapshot(&self, out: &mut Entries<'_>) {
         let start = i64::try_from(self.0.retained_start()).unwrap_or(i64::MAX);
         // A lite topic is deleted with its last message.
-        for topic in self.0.topics().iter().filter(|topic| split_lite(topic).is_none()) {
+        for topic in &self.0.topics_except_lite() {
             for queue in self.0.queues_of(topic) {
                 let end = queue.max_offset();
                 if end > 0 && queue.max_phys() <= start {

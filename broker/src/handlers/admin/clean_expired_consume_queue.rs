@@ -39,8 +39,8 @@ impl Handler for CleanExpiredConsumeQueue {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        let consumed = self.offsets.consumed_topics();
-        match self.store.delete_dead_queues(|topic| self.system.contains(topic) || consumed.contains(topic)) {
+        let is_kept = |topic: &str| self.system.contains(topic) || !self.offsets.groups_of(topic).is_empty();
+        match self.store.delete_dead_queues(is_kept) {
             Ok(queues) => {
                 tracing::info!(queues, peer = %cx.conn().client(), "queues without messages are deleted");
                 Reply::ok().into()

@@ -48,7 +48,7 @@ impl CompactedLog {
         if self.store.dispatched() < log_start {
             return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, "the commit log before logStart is not confirmed yet"));
         }
-        let queues = self.store.topics().into_iter().flat_map(|topic| self.store.queues_of(&topic));
+        let queues = self.store.topics_except_lite().into_iter().flat_map(|topic| self.store.queues_of(&topic));
         let queues = queues.filter(|queue| queue.is_compacted()).map(|queue| CompactedQueue {
             topic: queue.topic().to_owned(),
             queue_id: queue.id(),

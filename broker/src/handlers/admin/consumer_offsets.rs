@@ -19,6 +19,9 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| Arc::new(ConsumerOffsets { offsets: parts.offsets.clone() }),
 };
 
+/// A server accepts a response of 64 MiB.
+const MAX_BODY_BYTES: usize = 63 << 20;
+
 /// Answers with all offset tables.
 struct ConsumerOffsets {
     offsets: Arc<Offsets>,
@@ -28,6 +31,6 @@ impl Handler for ConsumerOffsets {
     type Request<'a> = Empty;
 
     fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
-        Reply::ok().body(self.offsets.encode(false)).into()
+        Reply::ok().body(self.offsets.encode_within(MAX_BODY_BYTES)).into()
     }
 }

@@ -91,11 +91,16 @@ impl Offsets {
         self.changes.enabled.load(Ordering::SeqCst) & tracker.bit() != 0
     }
 
+    /// The number of entries that [`Offsets::take_changes`] would visit.
+    pub(super) fn change_count(&self, tracker: Tracker) -> usize {
+        self.changes.keys[tracker as usize].lock().len()
+    }
+
     /// Visits the entries that have changed since the last call; `None` is a removed one.
     pub(crate) fn take_changes(&self, tracker: Tracker, mut visit: impl FnMut(&Key, Option<EntryValue>)) {
         let keys = std::mem::take(&mut *self.changes.keys[tracker as usize].lock());
         for key in keys {
-            let entry = self.committed.get(key.group(), key.topic());
+            let entry = self.committed.peek(key.group(), key.topic());
             if let Some(entry) = &entry {
                 entry.lock().notified.0 &= !tracker.bit();
             }
@@ -105,7 +110,7 @@ impl Offsets {
 
     /// Visits all entries.
     pub(crate) fn for_each_entry(&self, mut visit: impl FnMut(&Key, EntryValue)) {
-        for (_, _, entry) in self.committed.all() {
+        for entry in self.committed.entries() {
             let key = entry.lock().key.clone();
             visit(&key, self.value(&key, &entry));
         }
@@ -116,7 +121,7 @@ impl Offsets {
         let Some((topic, group)) = split_key(key) else { return };
         let Some(value) = value else { return self.remove_entry(group, topic) };
         self.replace_resets(group, topic, &value.resets, &value.restarted);
-        self.change(&self.entry(group, topic), |entry| {
+        self.change(group, topic, 0, |entry| {
             entry.replace(value.offsets);
             entry.joined_at = value.joined_at;
         });
@@ -141,11 +146,19 @@ impl Offsets {
         EntryValue { offsets, joined_at, resets, restarted }
     }
 
-    /// Changes an entry and tracks that.
-    pub(super) fn change<T>(&self, entry: &Mutex<Entry>, change: impl FnOnce(&mut Entry) -> T) -> T {
-        let mut entry = entry.lock();
-        self.track(&mut entry);
-        change(&mut entry)
+    /// Changes an entry and tracks that. A new one gets `joined_at`.
+    pub(super) fn change<T>(
+        &self,
+        group: &str,
+        topic: &str,
+        joined_at: u64,
+        change: impl FnOnce(&mut Entry) -> T,
+    ) -> T {
+        self.committed.with_created(group, topic, joined_at, |entry| {
+            let mut entry = entry.lock();
+            self.track(&mut entry);
+            change(&mut entry)
+        })
     }
 
     /// Tracks a change of a locked entry. If the change appends a record to the commit log, this must come first: then
@@ -159,13 +172,10 @@ impl Offsets {
     }
 
     /// Tracks entries that were removed from the table. Returns whether there is one.
-    pub(super) fn track_removed(&self, entries: impl IntoIterator<Item = Arc<Mutex<Entry>>>) -> bool {
-        let (trackers, mut any) = (self.changes.enabled.load(Ordering::Relaxed), false);
-        for entry in entries {
-            self.notify(trackers, &entry.lock().key);
-            any = true;
-        }
-        any
+    pub(super) fn track_removed(&self, keys: Vec<Key>) -> bool {
+        let trackers = self.changes.enabled.load(Ordering::Relaxed);
+        keys.iter().for_each(|key| _ = self.notify(trackers, key));
+        !keys.is_empty()
     }
 
     /// Returns the trackers that need no further notice.

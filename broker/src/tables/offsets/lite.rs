@@ -4,12 +4,30 @@
 //! may have replaced an older one, so its offsets are void. A master removes them at the expiry and needs no horizon; its
 //! file has the one of the pop snapshot.
 
-use store::lmq::{QUEUE_ID, split_lite};
-use store::{Queue, Store};
+use store::Store;
+use store::lmq::QUEUE_ID;
 
 use super::Offsets;
 
+/// The lookup of a lite topic takes as long as listing so many.
+const LOOKUP_COST: usize = 16;
+
 impl Offsets {
+    /// Frees all but the offset of a group in a lite topic in which it has no messages in flight.
+    pub(crate) fn park(&self, group: &str, topic: &str) {
+        self.committed.park(group, topic);
+    }
+
+    /// The number of lite topics in which a group has an offset.
+    pub(crate) fn lite_count(&self, group: &str) -> usize {
+        self.committed.lite_count(group)
+    }
+
+    /// The lite topics in which a group has an offset, sorted.
+    pub(crate) fn lite_topics_of(&self, group: &str) -> impl Iterator<Item = Box<str>> + use<'_> {
+        self.committed.lite_entries(group.into()).map(|(topic, _)| topic)
+    }
+
     /// Sets the horizon of offsets that were copied from the master.
     pub(crate) fn set_lite_horizon(&self, log_offset: u64) {
         *self.lite_horizon.lock() = Some(log_offset).filter(|_| self.light);
@@ -25,15 +43,30 @@ impl Offsets {
     /// start at the first message. Called when the broker becomes the master.
     pub(crate) fn drop_stale_lite_offsets(&self, store: &Store) {
         let horizon = self.lite_horizon.lock().and_then(|horizon| i64::try_from(horizon).ok()).unwrap_or(i64::MAX);
-        let is_newer = |queue: &Queue| {
-            queue.max_phys() > horizon && queue.entry(queue.min_offset()).is_some_and(|it| it.unit.phys >= horizon)
+        let is_newer = |name: &str| {
+            let first = store.queue(name, QUEUE_ID).and_then(|queue| queue.entry(queue.min_offset()));
+            first.is_some_and(|first| first.unit.phys >= horizon)
         };
         let mut dropped = false;
-        for (group, topic, entry) in self.committed.all().into_iter().filter(|it| split_lite(&it.1).is_some()) {
-            let committed = entry.lock().get(QUEUE_ID).map_or(0, |position| position.committed);
-            let queue = store.queue(&topic, QUEUE_ID);
-            if queue.is_none_or(|queue| committed > queue.max_offset() || is_newer(&queue)) {
-                dropped |= self.track_removed(self.committed.remove(&group, &topic));
+        for group in self.committed.lite_groups() {
+            // Both lists are sorted. For a group with few offsets a lookup of each is faster.
+            let is_small = self.committed.lite_count(&group) < store.light_queue_count() / LOOKUP_COST;
+            let mut topics = (!is_small).then(|| store.lite_topics(None, None).peekable());
+            for (name, slot) in self.committed.lite_entries(group.clone()) {
+                let end = match &mut topics {
+                    None => store.queue(&name, QUEUE_ID).map(|queue| (queue.max_offset(), queue.max_phys())),
+                    Some(topics) => {
+                        while topics.next_if(|topic| *topic.queue < *name).is_some() {}
+                        let topic = topics.next_if(|topic| *topic.queue == *name);
+                        topic.map(|topic| (topic.offsets.end, topic.log_end.cast_signed()))
+                    }
+                };
+                let committed = slot.position(QUEUE_ID).map_or(0, |position| position.committed);
+                let is_stale = end.is_none_or(|(end, log_end)| committed > end || log_end > horizon && is_newer(&name));
+                // A store that has failed lacks lite topics.
+                if is_stale && !store.health().may_reopen {
+                    dropped |= self.track_removed(self.committed.remove(&group, &name));
+                }
             }
         }
         *self.lite_horizon.lock() = None;

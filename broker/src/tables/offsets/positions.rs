@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use store::Queue;
+use store::lmq::QUEUE_ID;
 
 use super::changes::{Key, Notified};
 use super::{Offsets, QueueOffsets};
@@ -54,6 +55,10 @@ impl Position {
         Position { committed: offset, next_pop: offset, epoch: Epoch::next() }
     }
 
+    pub(super) fn parked(offset: i64) -> Position {
+        Position { committed: offset, next_pop: offset, epoch: Epoch::default() }
+    }
+
     /// Moves the committed offset forward.
     pub(crate) fn advance(&mut self, offset: i64) {
         self.committed = self.committed.max(offset);
@@ -81,6 +86,21 @@ impl Entry {
         let (key, memory) = (Key::new(group, topic), MEMORY.reserve(pair_bytes));
         let (notified, rewinds) = (Notified::default(), Rewinds::default());
         Mutex::new(Entry { key, notified, queues: Vec::new(), joined_at, rewinds, pair_bytes, memory })
+    }
+
+    /// The entry of a lite topic that was parked with this offset.
+    pub(super) fn unparked(group: &str, topic: &str, offset: i64) -> Mutex<Entry> {
+        let mut entry = Entry::new(group, topic, 0);
+        entry.get_mut().queues = vec![(QUEUE_ID, Position::parked(offset))];
+        entry
+    }
+
+    /// The offset of a lite topic, if the entry has nothing else.
+    pub(super) fn parked_offset(&self) -> Option<i64> {
+        match self.queues[..] {
+            [(QUEUE_ID, position)] if position.next_pop == position.committed => Some(position.committed),
+            _ => None,
+        }
     }
 
     pub(super) fn get(&mut self, queue_id: i32) -> Option<&mut Position> {

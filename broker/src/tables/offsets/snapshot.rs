@@ -7,6 +7,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
+use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize, Serializer};
 use store::StoreError;
 use store::json_file::Patch;
@@ -15,6 +16,7 @@ use store::lmq::{QUEUE_ID as LMQ_QUEUE, is_lmq};
 use super::changes::Key;
 use super::positions::Entry;
 use super::resets::{PendingResets, RestartedQueues};
+use super::table::Table;
 use super::{Offsets, QueueOffsets, Tracker, old_journal};
 use crate::tables::saved_table::{Extent, Update, encode, to_text};
 
@@ -34,39 +36,64 @@ pub(crate) trait SnapshotSource: Send + Sync {
     fn in_flight(&self) -> Vec<String>;
 }
 
-/// The part of the file that is read back.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(super) struct LoadedFile {
-    pub(super) data_version: DataVersion,
-    pub(super) journal_id: Option<u64>,
-    pub(super) lite_horizon: Option<u64>,
-    pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,
-    pub(super) offset_table: BTreeMap<String, QueueOffsets>,
-    pub(super) pending_resets: PendingResets,
-    pub(super) pop_snapshot: Option<PopSnapshot>,
-    /// Only in the journal of release 0.3.0, as `journal_id` is.
-    pub(super) removed: Vec<String>,
-    pub(super) restarted_queues: RestartedQueues,
-}
+/// With more changes than this a patch takes more memory than the text of the whole table.
+const MAX_PATCH_ENTRIES: usize = 1 << 18;
 
 /// Java's part of the file, as [`super::OffsetTables`]. It reads the offsets while it is encoded, and so needs no copy.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Tables<'a> {
     data_version: DataVersion,
-    group_topic_map: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    group_topic_map: BTreeMap<&'a str, GroupTopics<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     lmq_offset_table: Option<BTreeMap<&'a str, i64>>,
-    #[serde(serialize_with = "serialize_committed")]
-    offset_table: Vec<&'a Row>,
+    offset_table: OffsetTable<'a>,
     pull_offset_table: BTreeMap<String, QueueOffsets>,
 }
 
 type Row = (Key, Arc<Mutex<Entry>>);
 
-fn serialize_committed<S: Serializer>(rows: &[&Row], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(rows.iter().map(|(key, entry)| (key.as_str(), entry.lock().committed())))
+/// Whether an encoding has the offsets of lite topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LiteOffsets {
+    Included,
+    Omitted,
+}
+
+struct OffsetTable<'a> {
+    rows: Vec<&'a Row>,
+    /// The groups whose lite topics follow.
+    lite_groups: &'a [Arc<str>],
+    table: &'a Table,
+}
+
+impl Serialize for OffsetTable<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        for (key, entry) in &self.rows {
+            map.serialize_entry(key.as_str(), &entry.lock().committed())?;
+        }
+        for group in self.lite_groups {
+            for (topic, slot) in self.table.lite_entries(group.clone()) {
+                map.serialize_entry(&[&topic, "@", group].concat(), &slot.committed())?;
+            }
+        }
+        map.end()
+    }
+}
+
+#[derive(Default)]
+struct GroupTopics<'a> {
+    topics: BTreeSet<&'a str>,
+    /// The group, if it has lite topics.
+    lite: Option<(&'a Table, &'a Arc<str>)>,
+}
+
+impl Serialize for GroupTopics<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let lite = self.lite.into_iter().flat_map(|(table, group)| table.lite_entries(group.clone()));
+        serializer.collect_seq(lite.map(|(topic, _)| topic).chain(self.topics.iter().map(|topic| Box::from(*topic))))
+    }
 }
 
 /// The members that only FerroMQ has.
@@ -94,19 +121,33 @@ struct File<'a> {
 impl Offsets {
     /// All tables as JSON, on one line or indented by tabs as in the file.
     pub fn encode(&self, pretty: bool) -> Vec<u8> {
-        self.encode_with(None, pretty)
+        self.encode_with(None, LiteOffsets::Included, pretty)
     }
 
-    fn encode_with(&self, extras: Option<&Extras>, pretty: bool) -> Vec<u8> {
-        let row = |(_, _, entry): (_, _, Arc<Mutex<Entry>>)| (entry.lock().key.clone(), entry.clone());
-        let mut rows: Vec<Row> = self.committed.all().into_iter().map(row).collect();
+    /// As [`Offsets::encode`] on one line. A slave would reject a longer response, so that has no lite topics.
+    pub(crate) fn encode_within(&self, max_bytes: usize) -> Vec<u8> {
+        Some(self.encode(false)).filter(|text| text.len() <= max_bytes).unwrap_or_else(|| {
+            tracing::warn!("the offsets of lite topics exceed a response: only controller mode replicates so many");
+            self.encode_with(None, LiteOffsets::Omitted, false)
+        })
+    }
+
+    fn encode_with(&self, extras: Option<&Extras>, lite: LiteOffsets, pretty: bool) -> Vec<u8> {
+        let table = &self.committed;
+        let lite_groups = table.lite_groups().into_iter().filter(|_| lite == LiteOffsets::Included);
+        let (light_groups, lite_groups): (Vec<_>, Vec<_>) = lite_groups.partition(|group| self.light && is_lmq(group));
+        let of_light_groups = light_groups
+            .iter()
+            .flat_map(|group| table.lite_entries(group.clone()).map(|(topic, slot)| slot.entry(group, &topic)));
+        let entries = table.ordinary().all().into_iter().map(|(.., entry)| entry).chain(of_light_groups);
+        let mut rows: Vec<Row> = entries.map(|entry| (entry.lock().key.clone(), entry.clone())).collect();
         rows.sort_unstable_by(|left, right| left.0.as_str().cmp(right.0.as_str()));
         let pulls = self.pulled.all().into_iter();
         let mut tables = Tables {
             data_version: self.data_version(),
             group_topic_map: BTreeMap::new(),
             lmq_offset_table: self.light.then(BTreeMap::new),
-            offset_table: Vec::new(),
+            offset_table: OffsetTable { rows: Vec::new(), lite_groups: &lite_groups, table },
             pull_offset_table: pulls
                 .map(|(group, topic, it)| (format!("{topic}@{group}"), it.offsets.lock().clone()))
                 .collect(),
@@ -119,8 +160,11 @@ impl Offsets {
                     continue;
                 }
             }
-            tables.offset_table.push(row);
-            tables.group_topic_map.entry(key.group()).or_default().insert(key.topic());
+            tables.offset_table.rows.push(row);
+            tables.group_topic_map.entry(key.group()).or_default().topics.insert(key.topic());
+        }
+        for group in &lite_groups {
+            tables.group_topic_map.entry(group).or_default().lite = Some((table, group));
         }
         encode(&File { tables, extras }, pretty)
     }
@@ -203,7 +247,7 @@ impl Offsets {
         self.file.save_changes(|extent| {
             let is_tracked = self.is_tracked(Tracker::Journal);
             let extras = self.extras();
-            if extent == Extent::Changes && is_tracked {
+            if extent == Extent::Changes && is_tracked && self.change_count(Tracker::Journal) <= MAX_PATCH_ENTRIES {
                 let patch = self.encode_changes(&extras);
                 return self.pass_barrier(&extras).map(|()| Update::Changes(patch)).map_err(|_| self.not_flushed());
             }
@@ -212,7 +256,7 @@ impl Offsets {
                 self.enable_tracker(Tracker::Journal);
             }
             self.take_changes(Tracker::Journal, |_, _| ());
-            let text = self.encode_with(Some(&extras), true);
+            let text = self.encode_with(Some(&extras), LiteOffsets::Included, true);
             if let Err(log_end) = self.pass_barrier(&extras) {
                 self.ahead.save(log_end, fastjson::from_slice(&text).unwrap_or_default())?;
                 return Err(self.not_flushed());
@@ -273,7 +317,7 @@ pub(super) fn merge_light(
 }
 
 /// Whether the offsets of a light group do not fit into Java's table for them.
-fn has_other_queues(queues: &QueueOffsets) -> bool {
+pub(super) fn has_other_queues(queues: &QueueOffsets) -> bool {
     queues.keys().any(|id| *id != LMQ_QUEUE)
 }
 
