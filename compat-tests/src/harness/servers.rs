@@ -54,6 +54,10 @@ impl ServerKind {
             Self::FerroMq | Self::Release => {
                 let find = if self == Self::Release { binaries::released } else { binaries::binary };
                 let mut command = Command::new(find(server));
+                if let Ok(limit) = std::fs::read_to_string(home.join(ULIMIT_FILE)) {
+                    command = Command::new("sh");
+                    command.args(["-c", &format!("ulimit {limit} && exec \"$0\" \"$@\"")]).arg(find(server));
+                }
                 command.arg("-c").arg(conf).current_dir(directory);
                 let proxy = home.join(ProxyOptions::FILE);
                 if proxy.exists() {
@@ -90,6 +94,9 @@ impl ServerKind {
     }
 }
 
+/// Has the arguments of [`BrokerOptions::ulimit`].
+const ULIMIT_FILE: &str = "ulimit";
+
 /// Name and password of the first user of [`BrokerOptions::protected`].
 pub const ADMIN: (&str, &str) = ("rmqadmin", "12345678");
 
@@ -102,6 +109,7 @@ pub struct BrokerOptions {
     settings: Vec<(String, String)>,
     store: Option<PathBuf>,
     proxy: Option<ProxyOptions>,
+    ulimit: Option<String>,
     jvm: Vec<String>,
     start_limit: Duration,
 }
@@ -135,6 +143,7 @@ impl BrokerOptions {
             settings: settings.map(|(key, value)| (key.to_owned(), value.to_owned())).to_vec(),
             store: None,
             proxy: None,
+            ulimit: None,
             jvm: Vec::new(),
             start_limit: START_LIMIT,
         }
@@ -203,6 +212,12 @@ impl BrokerOptions {
     pub fn enable_proxy(mut self, proxy: &ProxyOptions) -> Self {
         self.proxy = Some(proxy.clone());
         self.kind(ServerKind::FerroMq)
+    }
+
+    /// Limits FerroMQ's process, as in `ulimit("-n 4096")`.
+    pub fn ulimit(mut self, arguments: &str) -> Self {
+        self.ulimit = Some(arguments.to_owned());
+        self
     }
 
     /// Uses an existing store directory instead of a new one.
@@ -352,6 +367,9 @@ impl Broker {
         }
         let file: String = lines.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         std::fs::write(scratch.join("broker.conf"), file).expect("a configuration file");
+        if let Some(limit) = &options.ulimit {
+            std::fs::write(scratch.join(ULIMIT_FILE), limit).expect("a file for the limit");
+        }
         if let Some(proxy) = &options.proxy {
             proxy.write(scratch.path());
         }

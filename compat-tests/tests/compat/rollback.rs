@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use compat_tests::harness::binaries::binary;
-use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, ServerKind, java_servers};
+use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, ServerKind, java_servers, until};
 use serde_json::{Map, Value, json};
 
 const GET_ALL_TOPIC_CONFIG: i32 = 21;
@@ -40,5 +40,49 @@ fn java_gets_the_journal_of_a_large_table_through_an_export() {
     let names = response["topicConfigTable"].as_object().unwrap().keys();
     assert_eq!(["Old", "New"].map(|prefix| names.clone().filter(|name| name.starts_with(prefix)).count()), [3000, 3]);
     assert_eq!(broker.ends("New2")[0], 1);
+    broker.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_gets_the_lite_topics_of_the_database_through_an_export() {
+    const TOPICS: usize = 1200;
+    let _permits = java_servers(1);
+    let settings = [("enableLmq", "true"), ("enableMultiDispatch", "true"), ("mappedFileSizeConsumeQueue", "2000")];
+    let mut broker = Broker::start(&BrokerOptions::new("broker-a").kind(ServerKind::FerroMq).settings(&settings), &[]);
+    broker.create_topic("P", 1, "+message.type=LITE");
+    // The last one gets two files.
+    let names = || (0..TOPICS).chain([TOPICS - 1; 149]);
+    let send_all = |broker: &Broker| {
+        let mut connection = Connection::open(&broker.address());
+        for name in names() {
+            let request = Frame::message("P", 0, "body").field("properties", format!("__LITE_TOPIC\u{1}{name}\u{2}"));
+            assert_eq!(connection.call(&request).code, 0);
+        }
+    };
+    let assert_ends = |broker: &Broker, rounds: i64| {
+        let end = |name: usize| broker.ends(&format!("%LMQ%$P${name}"))[0];
+        until("the last message", || end(TOPICS - 1) == 150 * rounds);
+        assert!((0..TOPICS - 1).all(|name| end(name) == rounds));
+    };
+    send_all(&broker);
+    broker.stop();
+
+    export_and_start_java(&mut broker);
+    assert_ends(&broker, 1);
+    send_all(&broker);
+    assert_ends(&broker, 2);
+    broker.stop();
+
+    // After a crash the database lacks the last entries, which Java takes from the commit log.
+    std::fs::remove_dir_all(broker.store().join("consumequeue")).unwrap();
+    broker.start_again_as(ServerKind::FerroMq, &[]);
+    assert_ends(&broker, 2);
+    broker.stop();
+    broker.start_again(&[]);
+    send_all(&broker);
+    broker.kill();
+    export_and_start_java(&mut broker);
+    assert_ends(&broker, 3);
     broker.stop();
 }

@@ -1,6 +1,11 @@
 //! Measures a broker with many queues: one topic with 16,384 queues, and 50,000 topics with 4 queues each. The
 //! results are the send and pull rates, compared with one topic with 4 queues, the time of a restart, and the
-//! open files, maps and memory.
+//! open files, maps and memory. The tables of `costs`, `lite` and `lite_failover` follow.
+
+mod costs;
+mod lite;
+mod lite_failover;
+mod rig;
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -42,6 +47,12 @@ pub struct Options {
     /// Measure the Java broker instead of FerroMQ
     #[structopt(long)]
     java: bool,
+    /// Number of lite topics; a tenth of it is measured too. Java gets only the tenth
+    #[structopt(long, default_value = "1000000")]
+    lite_topics: usize,
+    /// Print only these tables
+    #[structopt(long, use_delimiter = true, possible_values = &["rates", "costs", "lite", "failover"])]
+    only: Vec<String>,
 }
 
 /// Numbered topics with the same number of queues.
@@ -62,12 +73,29 @@ impl Shape {
     }
 }
 
-/// Measures both shapes and prints the results.
+/// Measures and prints the tables.
 ///
 /// # Errors
 /// The disk fails, or a connection closes.
 pub fn run(options: &Options) -> Result<(), Error> {
     let kind = if options.java { ServerKind::Java } else { ServerKind::FerroMq };
+    let is_wanted = |table: &str| options.only.is_empty() || options.only.iter().any(|only| only == table);
+    if is_wanted("rates") {
+        rates(kind, options)?;
+    }
+    if is_wanted("costs") && !options.java {
+        costs::run()?;
+    }
+    if is_wanted("lite") {
+        lite::run(kind, options.lite_topics)?;
+    }
+    if is_wanted("failover") && !options.java {
+        lite_failover::run(options.lite_topics)?;
+    }
+    Ok(())
+}
+
+fn rates(kind: ServerKind, options: &Options) -> Result<(), Error> {
     println!("| figure | one topic | {} queues | {} topics of 4 |", options.queues, options.topics);
     println!("| --- | ---: | ---: | ---: |");
     let one = Shape { name: "One", topics: 1, queues: 4 };
