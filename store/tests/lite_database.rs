@@ -109,10 +109,12 @@ impl Model {
     }
 }
 
-fn export(dir: &Dir) {
+/// Returns the error output of a failure.
+fn export(dir: &Dir) -> Result<(), String> {
     fs::write(dir.path("broker.conf"), dir.conf()).unwrap();
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_store-ctl")).arg("export").arg(dir.root()).output();
-    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_store-ctl"));
+    let output = command.arg("export").arg(dir.root()).output().unwrap();
+    if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 
 fn round(seed: u64) {
@@ -157,7 +159,7 @@ fn round(seed: u64) {
             5 => _ = fs::remove_dir_all(dir.path(GUARD)),
             6 => fs::remove_dir_all(dir.path("consumequeue")).unwrap(),
             7 => {
-                export(&dir);
+                export(&dir).unwrap();
                 assert!(!dir.path(GUARD).exists() && dir.complaints().is_none(), "{what}");
                 assert!(model.0.keys().all(|name| dir.queue_file(name, 0, 0).exists()), "{what}");
             }
@@ -297,5 +299,25 @@ fn a_full_disk_delays_a_commit_and_another_error_ends_the_store() {
         }
         store.close();
         model.check(&dir.open(), &what);
+    }
+}
+
+#[test]
+fn an_export_needs_complete_queues_and_leaves_nothing_to_rebuild() {
+    let _alone = alone();
+    let (dir, store, mut model) = filled();
+    (0..5).for_each(|number| model.send(&store, "P", 28 + number));
+    let killed = dir.copy();
+    store.close();
+    for intact in [dir, killed] {
+        for lost in [GUARD, &format!("{GUARD}/queues.redb"), "consumequeue/P"] {
+            let copy = intact.copy();
+            fs::remove_dir_all(copy.path(lost)).or_else(|_| fs::remove_file(copy.path(lost))).unwrap();
+            assert!(export(&copy).unwrap_err().contains("Start and stop the broker"), "{lost}");
+        }
+        (0..2).for_each(|_| export(&intact).unwrap());
+        let store = intact.open();
+        model.check(&store, "exported");
+        assert_eq!(store.findings(), []);
     }
 }

@@ -144,6 +144,8 @@ impl Core {
                 self.queues.delete_queue(queue)
             });
             result = result.and(deleted.map(drop));
+            // After a kill, files that the checkpoint still lists would count as lost.
+            self.note_changed_files();
             self.dispatch();
         }
         if !targets.topics.is_empty() {

@@ -1,4 +1,4 @@
-//! `store-ctl export`: puts what only FerroMQ reads into Java's files, for a rollback. It can be repeated after a failure.
+//! `store-ctl export`: puts what only FerroMQ reads into Java's files, for a rollback.
 
 use std::io::Write;
 

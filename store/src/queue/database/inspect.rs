@@ -8,7 +8,7 @@ use super::PAGE_ROWS;
 use super::backend::CopyOnWrite;
 use super::storage::{Storage, cache_bytes};
 use super::tables::{self, CHUNK_UNITS, Row, Snapshot, corrupt, guarded};
-use crate::error::{StoreError, io_error};
+use crate::error::StoreError;
 use crate::unit::Unit;
 
 /// A queue with all its units.
@@ -33,7 +33,7 @@ pub(crate) fn for_each_stored<E: From<StoreError>>(
         let what = format!("{error}. The broker rebuilds the file at startup");
         StoreError::Corrupt { path: storage.path().to_owned(), offset: 0, what }
     };
-    let file = File::open(storage.path()).and_then(CopyOnWrite::new).map_err(|it| io_error(storage.path(), it))?;
+    let file = File::open(storage.path()).and_then(CopyOnWrite::new).map_err(|error| failed(error.into()))?;
     let database = tables::open(file, cache_bytes()).map_err(failed)?;
     let snapshot = guarded(|| Snapshot::of(&database)).map_err(failed)?;
     let mut from = Bound::Unbounded;

@@ -87,7 +87,12 @@ impl Storage {
     /// Opens the file, or removes it if it is corrupt. Returns its numbers, and the number of its queues.
     pub(super) fn load(&self) -> Result<Option<(Meta, usize)>, StoreError> {
         let file = match File::options().read(true).write(true).open(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                if self.has_directory() {
+                    tracing::warn!(path = %self.path.display(), "the database of lite topics is missing");
+                }
+                return Ok(None);
+            }
             file => file.map_err(|source| io_error(&self.path, source))?,
         };
         let opened = self.open(file, &mut self.database.lock());
