@@ -43,7 +43,7 @@ pub(crate) fn check_new_topic(existing: usize) -> Result<(), LimitExceeded> {
 
 /// The memory for a group's offset in a lite topic, with its text during a save, by the length of both names.
 pub(crate) fn lite_offset_bytes(names_len: usize) -> usize {
-    64 + 3 * names_len
+    64 + 4 * names_len
 }
 
 /// Checks that a send may create a lite topic beside the `existing` light queues. `configured` can raise the limit.

@@ -132,7 +132,8 @@ pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken
 
     let offsets = parts.offsets.clone();
     let millis = u64::try_from(parts.config.load().flush_consumer_offset_interval).unwrap_or(0).max(1);
-    workers.spawn(every(FIRST_SAVE, Duration::from_millis(millis), stop.clone(), move || {
+    let interval = Duration::from_millis(millis);
+    workers.spawn(every(FIRST_SAVE.min(interval), interval, stop.clone(), move || {
         if let Err(error) = offsets.persist_if_due(Instant::now().into_std()) {
             tracing::error!(%error, "cannot save the consumers' offsets");
         }
@@ -190,7 +191,8 @@ fn spawn_lite(parts: &Parts, workers: &TaskTracker, stop: &CancellationToken) {
     let (lite, token) = (parts.lite().clone(), stop.clone());
     workers.spawn(async move { lite.run(token).await });
     let (lite, token) = (parts.lite().clone(), stop.clone());
-    workers.spawn(async move { lite.run_overflows(token).await });
+    let runtime = tokio::runtime::Handle::current();
+    workers.spawn_blocking(move || runtime.block_on(lite.run_overflows(token)));
     let (lite, config, token) = (parts.lite().clone(), parts.config.clone(), stop.clone());
     let interval = move || pause_of(config.load().lite_ttl_check_interval);
     workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire(&token))));

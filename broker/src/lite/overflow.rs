@@ -21,7 +21,7 @@ use crate::tables::offsets::Offsets;
 const MIN_PASSIVE: usize = 512;
 const MAX_PASSIVE: usize = 1 << 17;
 /// A refill adds at most so many.
-const REFILL_CURSORS: usize = 8192;
+const REFILL_CURSORS: usize = 4096;
 /// The lite topics that a refill visits between two locks of the index.
 const REFILL_STEP: usize = 256;
 /// The lite topics that a new group visits under the lock of the index. The rest is left to refills.
@@ -165,28 +165,32 @@ impl State {
 }
 
 impl LiteTopics {
-    /// Runs the refills and censuses, until `stop`.
+    /// Runs the refills and censuses, until `stop`. It blocks, and needs a thread of its own: the allocator would keep
+    /// the memory of a refill's cursors for each worker that has run one.
     pub(crate) async fn run_overflows(&self, stop: CancellationToken) {
         let refill = self.change(|state, _| state.refill.clone());
-        let mut next_census = Instant::now();
+        let (mut next_census, mut to_count) = (Instant::now(), Vec::new());
         while !stop.is_cancelled() {
             let scans = |is_wanted: fn(&Group) -> bool| -> Vec<Scan> {
                 self.change(|state, _| state.groups.values().filter(|it| is_wanted(it)).map(Scan::of).collect())
             };
             for scan in scans(Group::needs_refill) {
-                program::off_worker(|| self.refill(&scan, &stop));
+                self.refill(&scan, &stop);
             }
+            // One at a time, because refills wait meanwhile.
             let start = Instant::now();
             if start >= next_census {
-                for scan in scans(|group| group.overflow.is_some()) {
-                    program::off_worker(|| self.census(&scan, &stop));
+                if to_count.is_empty() {
+                    to_count = scans(|group| group.overflow.is_some());
+                }
+                if let Some(scan) = to_count.pop() {
+                    self.census(&scan, &stop);
                     next_census = Instant::now() + MIN_CENSUS_INTERVAL.max(start.elapsed() * CENSUS_PAUSE_FACTOR);
                 }
             }
             if scans(Group::needs_refill).is_empty() {
                 stop.run_until_cancelled(tokio::time::timeout(MIN_CENSUS_INTERVAL, refill.notified())).await;
             }
-            tokio::task::yield_now().await;
         }
     }
 

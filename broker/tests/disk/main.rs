@@ -1,8 +1,12 @@
 //! `mqbroker` processes on disks that corrupt data or lose power.
 #![allow(missing_docs)]
 
+#[path = "../common/mod.rs"]
+mod common;
+
 mod bit_rot;
 mod damage;
+mod lite_topics;
 mod loop_device;
 mod lost_messages;
 mod observe;

@@ -19,8 +19,9 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| Arc::new(ConsumerOffsets { offsets: parts.offsets.clone() }),
 };
 
-/// A server accepts a response of 64 MiB.
-const MAX_BODY_BYTES: usize = 63 << 20;
+/// For the offsets of lite topics. A server accepts a response of 64 MiB, and parsing takes several times its size.
+const MAX_LITE_BYTES: u64 = 48 << 20;
+const LITE_MEMORY_DIVISOR: u64 = 16;
 
 /// Answers with all offset tables.
 struct ConsumerOffsets {
@@ -31,6 +32,7 @@ impl Handler for ConsumerOffsets {
     type Request<'a> = Empty;
 
     fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
-        Reply::ok().body(self.offsets.encode_within(MAX_BODY_BYTES)).into()
+        let max_lite_bytes = MAX_LITE_BYTES.min(config::memory::heap_limit() / LITE_MEMORY_DIVISOR);
+        Reply::ok().body(self.offsets.encode_within(max_lite_bytes as usize)).into()
     }
 }

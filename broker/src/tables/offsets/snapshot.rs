@@ -124,12 +124,14 @@ impl Offsets {
         self.encode_with(None, LiteOffsets::Included, pretty)
     }
 
-    /// As [`Offsets::encode`] on one line. A slave would reject a longer response, so that has no lite topics.
-    pub(crate) fn encode_within(&self, max_bytes: usize) -> Vec<u8> {
-        Some(self.encode(false)).filter(|text| text.len() <= max_bytes).unwrap_or_else(|| {
-            tracing::warn!("the offsets of lite topics exceed a response: only controller mode replicates so many");
-            self.encode_with(None, LiteOffsets::Omitted, false)
-        })
+    /// As [`Offsets::encode`] on one line, but without the lite topics if they would take more than so many bytes.
+    pub(crate) fn encode_within(&self, max_lite_bytes: usize) -> Vec<u8> {
+        // The text has each name twice, and the budget counts it four times.
+        if self.committed.lite_bytes() / 2 <= max_lite_bytes {
+            return self.encode(false);
+        }
+        tracing::warn!("the offsets of lite topics exceed a response: only controller mode replicates so many");
+        self.encode_with(None, LiteOffsets::Omitted, false)
     }
 
     fn encode_with(&self, extras: Option<&Extras>, lite: LiteOffsets, pretty: bool) -> Vec<u8> {
@@ -163,7 +165,8 @@ impl Offsets {
             tables.offset_table.rows.push(row);
             tables.group_topic_map.entry(key.group()).or_default().topics.insert(key.topic());
         }
-        for group in &lite_groups {
+        // No broker reads these names back, and they would double the file.
+        for group in lite_groups.iter().filter(|_| extras.is_none()) {
             tables.group_topic_map.entry(group).or_default().lite = Some((table, group));
         }
         encode(&File { tables, extras }, pretty)

@@ -247,6 +247,11 @@ impl Table {
         self.lite.lock().get(group).map_or(0, |known| known.slots.len())
     }
 
+    /// What the entries of lite topics count in their budget.
+    pub(super) fn lite_bytes(&self) -> usize {
+        self.lite.lock().values().map(|group| group.bytes).sum()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.ordinary.count() + self.lite.lock().values().map(|group| group.slots.len()).sum::<usize>()
     }

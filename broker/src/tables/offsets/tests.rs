@@ -265,3 +265,15 @@ fn the_journal_of_release_0_3_is_replayed_once() {
     assert!(!journal.exists());
     assert_eq!(state(&load()), [Some(5), None, Some(1)]);
 }
+
+#[test]
+fn a_response_without_room_for_lite_topics_has_the_other_offsets() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = Offsets::load_light(dir.path(), Arc::default()).unwrap();
+    ["T", "%LMQ%$P$a"].into_iter().for_each(|topic| table.set("G", topic, 0, 1));
+    for (max_bytes, topics) in [(1000, &["%LMQ%$P$a", "T"][..]), (10, &["T"])] {
+        let tables: OffsetTables = remoting::body::fastjson::from_slice(&table.encode_within(max_bytes)).unwrap();
+        assert!(tables.offset_table.into_keys().eq(topics.iter().map(|topic| format!("{topic}@G"))));
+        assert!(tables.group_topic_map["G"].iter().eq(topics));
+    }
+}
