@@ -42,11 +42,6 @@ macro_rules! points {
                 self.name().starts_with("LogCut")
             }
 
-            /// Whether it is a step of the database of lite topics.
-            pub fn is_of_database(self) -> bool {
-                self.name().starts_with("Database")
-            }
-
             /// Whether it is a step of the timer's files.
             pub fn is_of_timer(self) -> bool {
                 self.name().starts_with("Timer")
@@ -87,8 +82,6 @@ points! {
     QueueSync fails "The file system of many changed queues is about to be synced.";
     QueueFile fails "Size and blocks of a new queue file are about to be synced.";
     QueueDir fails "The name of a new queue file is about to be synced.";
-    DatabaseWrite fails "A page of the database of lite topics is about to be written.";
-    DatabaseSync fails "The database of lite topics is about to be synced.";
     IndexCreate fails "An index file is about to be made.";
     IndexPlace fails "An index file that was made ahead is about to get its name.";
     IndexReserve fails "Blocks of an index file are about to be reserved.";

@@ -281,10 +281,10 @@ fn a_full_disk_delays_a_commit_and_another_error_ends_the_store() {
     let _alone = alone();
     const ENOSPC: Action = Action::Fail(28);
     for (point, action, after, is_fatal) in [
-        (Point::DatabaseWrite, ENOSPC, 0, false),
-        (Point::DatabaseWrite, ENOSPC, 2, false),
-        (Point::DatabaseWrite, Action::Fail(5), 1, true),
-        (Point::DatabaseSync, ENOSPC, 0, true),
+        (Point::QueueSpill, ENOSPC, 0, false),
+        (Point::QueueSpill, ENOSPC, 2, false),
+        (Point::QueueSpill, Action::Fail(5), 1, true),
+        (Point::QueueSync, ENOSPC, 0, true),
     ] {
         let (dir, store, mut model) = filled();
         let what = format!("{point:?} {action:?} after {after}");

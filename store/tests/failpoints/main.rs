@@ -302,7 +302,6 @@ fn every_step_is_the_last_or_fails() {
     let counts: Vec<(Point, [u64; 4])> = Point::ALL
         .iter()
         .filter(|point| !point.is_of_compaction() && !point.is_of_cut() && !point.is_of_timer())
-        .filter(|point| !point.is_of_database())
         .map(|&point| (point, std::array::from_fn(|load| hits(&dry[load], point))))
         .collect();
     let never: Vec<_> =

@@ -33,7 +33,7 @@ impl StorageBackend for Writable {
     }
 
     fn sync_data(&self) -> Result<(), BackendError> {
-        failpoint::hit(Point::DatabaseSync).map_err(of_sync)?;
+        failpoint::hit(Point::QueueSync).map_err(of_sync)?;
         failpoint::tell(Event::Syncing(&self.0, 0, self.len()?));
         self.0.sync_data().map_err(of_sync)?;
         failpoint::tell(Event::Synced(&self.0));
@@ -41,7 +41,7 @@ impl StorageBackend for Writable {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        failpoint::hit(Point::DatabaseWrite)?;
+        failpoint::hit(Point::QueueSpill)?;
         self.0.write_all_at(data, offset)?;
         failpoint::tell(Event::Written(&self.0, offset, offset + data.len() as u64));
         Ok(())
