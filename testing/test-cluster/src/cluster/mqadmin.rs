@@ -50,6 +50,10 @@ impl Mqadmin {
     pub async fn run(&self, line: &str) -> Output {
         let mut command = Command::new(test_support::binary("mqadmin"));
         command.args(line.split_whitespace()).args(["--request-timeout", "30s"]).current_dir(&self.directory);
+        if line.starts_with("doctor") && !line.contains("--max-disk") {
+            // The machine's own disk may be nearly full.
+            command.args(["--max-disk", "100"]);
+        }
         command.env_clear().env("NAMESRV_ADDR", &self.name_server);
         command
             .envs(self.user.iter().flat_map(|user| [("ROCKETMQ_ACCESS_KEY", user.0), ("ROCKETMQ_SECRET_KEY", user.1)]));
