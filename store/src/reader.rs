@@ -297,8 +297,11 @@ impl Store {
     }
 
     /// [`Store::store_time`] within [`Store::with_downloads`].
-    pub fn store_time_now(&self, queue: &Queue, offset: i64) -> i64 {
-        self.with_downloads(|| self.try_store_time(queue, offset)).unwrap_or(-1)
+    ///
+    /// # Errors
+    /// Tiered storage is unavailable.
+    pub fn store_time_now(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {
+        self.with_downloads(|| self.try_store_time(queue, offset))
     }
 
     fn try_store_time(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {

@@ -131,7 +131,8 @@ impl LiteTopics {
         if u64::try_from(queue.max_phys()).unwrap_or(0) != *log_end {
             Expiry::Changed
         } else if *log_end <= store.retained_start_of(name)
-            || stored_before > 0 && (0..stored_before).contains(&store.store_time_now(&queue, end - 1))
+            || stored_before > 0
+                && store.store_time_now(&queue, end - 1).is_ok_and(|time| (0..stored_before).contains(&time))
         {
             Expiry::Due((queue, end))
         } else {

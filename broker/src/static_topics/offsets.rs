@@ -237,7 +237,7 @@ impl Asked {
         match self {
             Asked::Max => queue.map_or(0, |queue| queue.max_offset()),
             Asked::Min => store.min_offset(topic, queue_id),
-            Asked::Earliest => queue.map_or(-1, |queue| store.store_time_now(&queue, queue.min_offset())),
+            Asked::Earliest => queue.map_or(-1, |queue| store.store_time_now(&queue, queue.min_offset()).unwrap_or(-1)),
         }
     }
 }

@@ -66,7 +66,7 @@ fn check_all(rig: &Rig) {
         let (queue, range) = (queue_of(&expected), number(&expected, "min")..number(&expected, "max"));
         assert_eq!(offsets(rig, queue.topic(), queue.id()), range.clone().collect::<Vec<_>>());
         wait_for("the minimum offset", || queue.min_offset() == range.start);
-        assert_eq!(rig.store.store_time_now(&queue, range.start), number(&expected, "earliest_store_time"));
+        assert_eq!(rig.store.store_time_now(&queue, range.start).unwrap(), number(&expected, "earliest_store_time"));
     }
     for message in list(&golden["messages"]).iter().filter(|message| message["where"] != "gone") {
         let record = rig.retry(|| rig.store.queue_record(&queue_of(message), number(message, "queueOffset"))).unwrap();

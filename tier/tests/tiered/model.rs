@@ -117,7 +117,7 @@ impl Model {
             wait_for(&format!("the minimum offset {expired} of {topic}:{id}"), || queue.min_offset() == expired as i64);
             assert_eq!(body(&rig.retry(|| rig.store.record(message.log_offset)).unwrap()), message.body);
             assert_eq!(body(&rig.retry(|| rig.store.queue_record(&queue, offset as i64)).unwrap()), message.body);
-            assert_eq!(rig.store.store_time_now(&queue, offset as i64), message.time);
+            assert_eq!(rig.store.store_time_now(&queue, offset as i64).unwrap(), message.time);
             for time in [message.time - 1, message.time, message.time + 1, 0, i64::MAX] {
                 let lower = messages.partition_point(|message| message.time < time).max(expired);
                 let lower = if topic == "Batch" { lower.min(messages.len() - 1) } else { lower };

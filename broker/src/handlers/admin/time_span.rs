@@ -8,12 +8,13 @@ use remoting::body::message_queue::MessageQueue;
 use remoting::header::QueryConsumeTimeSpan;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
-use store::Store;
+use store::{ReadError, Store};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
+use crate::message::refusal::Refusal;
 use crate::stats::now_millis;
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::TopicTable;
@@ -55,28 +56,31 @@ impl Handler for TimeSpan {
         };
         let group = request.group.unwrap_or_default();
         let spans = (0..topic.write_queue_nums).map(|id| self.span(&group, &topic.topic_name, id));
-        json(&ConsumeTimeSpans { consume_time_span_set: spans.collect() }).into()
+        match spans.collect() {
+            Ok(consume_time_span_set) => json(&ConsumeTimeSpans { consume_time_span_set }).into(),
+            Err(error) => Refusal::from(error).into(),
+        }
     }
 }
 
 impl TimeSpan {
-    fn span(&self, group: &str, topic: &str, id: i32) -> QueueTimeSpan {
+    fn span(&self, group: &str, topic: &str, id: i32) -> Result<QueueTimeSpan, ReadError> {
         let queue = self.store.queue(topic, id);
-        let time = |offset: i64| queue.as_ref().map_or(-1, |queue| self.store.store_time_now(queue, offset));
+        let time = |offset: i64| queue.as_ref().map_or(Ok(-1), |queue| self.store.store_time_now(queue, offset));
         let (min, max) = queue.as_ref().map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()));
         let consumed = self.offsets.query(group, topic, id).unwrap_or(-1);
-        let (min_time_stamp, max_time_stamp) = (time(min), time(max - 1));
-        let consume_time_stamp = if consumed > 0 { time(consumed - 1) } else { min_time_stamp };
-        QueueTimeSpan {
+        let (min_time_stamp, max_time_stamp) = (time(min)?, time(max - 1)?);
+        let consume_time_stamp = if consumed > 0 { time(consumed - 1)? } else { min_time_stamp };
+        Ok(QueueTimeSpan {
             consume_time_stamp,
             consume_time_stamp_str: local(consume_time_stamp),
-            delay_time: if consumed < max { now_millis() - time(consumed) } else { 0 },
+            delay_time: if consumed < max { now_millis() - time(consumed)? } else { 0 },
             max_time_stamp,
             max_time_stamp_str: local(max_time_stamp),
             message_queue: MessageQueue::new(topic, &self.identity.name, id),
             min_time_stamp,
             min_time_stamp_str: local(min_time_stamp),
-        }
+        })
     }
 }
 

@@ -46,7 +46,11 @@ impl TopicStatsInfo {
         let Some(queue) = self.store.queue(topic, id) else { return TopicOffset::default() };
         let max_offset = queue.max_offset().max(0);
         TopicOffset {
-            last_update_timestamp: if max_offset > 0 { self.store.store_time_now(&queue, max_offset - 1) } else { 0 },
+            last_update_timestamp: if max_offset > 0 {
+                self.store.store_time_now(&queue, max_offset - 1).unwrap_or(-1)
+            } else {
+                0
+            },
             max_offset,
             min_offset: queue.min_offset().max(0),
         }

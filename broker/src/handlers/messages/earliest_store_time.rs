@@ -9,6 +9,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::message::refusal::Refusal;
 use crate::static_topics::LogicalOffsets;
 
 pub(super) const ROUTE: Route = Route {
@@ -34,7 +35,9 @@ impl Handler for EarliestStoreTime {
             return self.logical.earliest(mapping, request.queue_id);
         }
         let queue = self.store.queue(&request.topic, request.queue_id);
-        let timestamp = queue.map_or(-1, |queue| self.store.store_time_now(&queue, queue.min_offset()));
-        Reply::ok().header(&GetEarliestMsgStoretimeResponse { timestamp }).into()
+        match queue.map_or(Ok(-1), |queue| self.store.store_time_now(&queue, queue.min_offset())) {
+            Ok(timestamp) => Reply::ok().header(&GetEarliestMsgStoretimeResponse { timestamp }).into(),
+            Err(error) => Refusal::from(error).into(),
+        }
     }
 }

@@ -42,22 +42,25 @@ struct ResumeCheckHalfMessage {
 }
 
 impl ResumeCheckHalfMessage {
-    fn resume(&self, id: Option<&str>) -> Result<(), &'static str> {
+    fn resume(&self, id: Option<&str>) -> Result<(), Refusal> {
         const NOT_THERE: &str = "Exception was thrown when putting message back to RMQ_SYS_TRANS_HALF_TOPIC.";
         const NOT_TAKEN: &str = "Put message back to RMQ_SYS_TRANS_HALF_TOPIC failed.";
-        let id = id.and_then(MessageId::parse).ok_or(NOT_THERE)?;
-        let record = self.store.record_now(id.phys_offset).map_err(|_| NOT_THERE)?;
-        let view = RecordView::parse(&record).map_err(|_| NOT_THERE)?;
+        let rejection = |remark| Refusal::new(ResponseCode::SYSTEM_ERROR, remark);
+        let id = id.and_then(MessageId::parse).ok_or(rejection(NOT_THERE))?;
+        let record = self.store.record_now(id.phys_offset).map_err(|error| Refusal::unreadable(error, NOT_THERE))?;
+        let view = RecordView::parse(&record).map_err(|_| rejection(NOT_THERE))?;
         // Java accepts any message, but the producer of an ordinary one can name any topic as its destination.
         let half = Half::of(&view);
         if !names::holds_half_messages(view.topic()) || half.destination().is_none() || half.group.is_none() {
-            return Err(NOT_TAKEN);
+            return Err(rejection(NOT_TAKEN));
         }
         let mut properties = Properties::default();
         properties.fill_from(&view, &[]);
         properties.put(Known::CheckTimes, b"0");
         let to = Destination { topic: names::HALF_TOPIC, queue_id: 0 };
-        let Forwarded::Done(_) = self.forwarder.put(&view, to, &mut properties) else { return Err(NOT_TAKEN) };
+        let Forwarded::Done(_) = self.forwarder.put(&view, to, &mut properties) else {
+            return Err(rejection(NOT_TAKEN));
+        };
         // This runs on the blocking pool, where no read batch dispatches afterwards.
         self.store.dispatch();
         tracing::info!(topic = half.topic, group = half.group, "a half message is checked again");
@@ -69,9 +72,7 @@ impl Handler for ResumeCheckHalfMessage {
     type Request<'a> = header::ResumeCheckHalfMessage<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let resumed =
-            self.resume(request.msg_id.as_deref()).map_err(|why| Refusal::new(ResponseCode::SYSTEM_ERROR, why));
-        match resumed.and_then(|()| self.sender.durable_at_end()) {
+        match self.resume(request.msg_id.as_deref()).and_then(|()| self.sender.durable_at_end()) {
             Ok(durable) => respond_when_durable(durable, Reply::ok()),
             Err(refusal) => refusal.into(),
         }
