@@ -3,6 +3,7 @@
 mod failover;
 mod open_store;
 mod tier;
+mod tier_progress;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -57,6 +58,7 @@ use crate::transaction::{CheckService, Checker, CheckerParts, Ending, EndingPart
 use crate::users::Users;
 use failover::Failover;
 use program::off_worker;
+use tier_progress::ServiceProgress;
 
 use crate::deletion::Deleter;
 
@@ -248,6 +250,8 @@ impl Parts {
             stats: stats.clone(),
             escape: Some(escape.clone()),
         }));
+        let restored = tier.as_ref().map(|tier| ServiceProgress::restored(tier, &store)).transpose()?.flatten();
+        restored.iter().try_for_each(|restored| restored.restore_timer(&store, &store_config.load()))?;
         let timer = match store_config.load().timer_wheel_enable {
             true => Some(Arc::new(Timer::load(
                 &dir,
@@ -341,6 +345,10 @@ impl Parts {
             popper.restore_offsets();
         }
         arrivals.set(&puller, &popper, &schedule, timer.as_ref());
+        if let Some((tier, restored)) = tier.as_ref().zip(restored) {
+            restored.restore_offsets(&schedule, &offsets)?;
+            tier.remove_restored_progress().map_err(std::io::Error::other)?;
+        }
         let half_queue = store.queue_or_create(names::HALF_TOPIC, 0);
         let half_states = Arc::new(HalfStates::new(store.clone(), Checker::position(&offsets, &half_queue)));
         let ops = Arc::new(OpLog::new(OpLogParts {

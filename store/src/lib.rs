@@ -62,7 +62,7 @@ pub use corruption::{FileKind, Finding, FindingCounts, QueueRange, Repair};
 pub use error::{AppendError, StoreError};
 pub use name_case::NameCase;
 pub use reader::{Deferred, Missing, ReadError};
-pub use recovery::{cut_log, delete_log};
+pub use recovery::{cut_log, delete_log, prepend_log};
 pub use repair::{CopyRequest, NoCopy, RepairError};
 pub use store::*;
 pub use watermark::{Watermark, WatermarkReader};

@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use store::{ReadError, Store};
 use thiserror::Error;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::format::{LastRecord, Manifest};
+use crate::store_file;
 
 /// Why a broker neither uploads nor deletes local files until an operator acts.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -68,19 +69,11 @@ impl Marker {
     }
 
     pub(crate) fn load(root: &Path) -> Result<Option<Marker>> {
-        let path = root.join(config::TierConfig::MARKER_FILE);
-        match std::fs::read(&path) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|error| error.to_string()),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error.to_string()),
-        }
-        .map_err(|error| Error::Local(format!("{}: {error}", path.display())))
+        store_file::load(&root.join(config::TierConfig::MARKER_FILE))
     }
 
     pub(crate) fn save(&self, root: &Path) -> Result<()> {
-        let path = root.join(config::TierConfig::MARKER_FILE);
-        let text = serde_json::to_vec(self).map_err(Error::local)?;
-        config::replace::replace(&path, &text).map_err(|error| Error::Local(format!("{}: {error}", path.display())))
+        store_file::save(&root.join(config::TierConfig::MARKER_FILE), self)
     }
 
     /// The conflict if a bucket has another tier, or none.

@@ -8,14 +8,15 @@
 //! | [`cli`] | the program `ferromq tier` |
 //! | `lib.rs`, `status` | [`Tier`], its threads, and what operators see of it |
 //! | `service` | follows the commits; on a master it uploads, summarizes and expires |
-//! | `maintenance` | keeps the local queues in step with the catalog, and deletes expired objects |
+//! | `maintenance`, `queues` | keeps the local queues in step with the catalog, and deletes expired objects |
 //! | `write/` | builds and merges spans, builds summaries, and moves the horizons of retention |
 //! | `read/` | lookups in the catalog, and the cache |
 //! | `alignment` | whether the tier continues into the local log |
 //! | `commits` | one writer at a time |
 //! | `format/` | the objects |
+//! | `progress` | what a commit knows of scheduled messages and transactions |
 //! | `java/` | the files of a Java broker's tier |
-//! | `connect`, `bucket` | requests |
+//! | `connect`, `bucket`, `store_file` | requests, and small files in the store |
 
 #![warn(unreachable_pub, clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -30,9 +31,12 @@ pub mod failpoint;
 mod format;
 mod java;
 mod maintenance;
+mod progress;
+mod queues;
 mod read;
 mod service;
 mod status;
+mod store_file;
 mod write;
 
 use std::sync::{Arc, OnceLock, mpsc};
@@ -46,6 +50,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 pub use error::Error;
+pub use progress::Progress;
 pub use status::Status;
 
 use crate::alignment::Marker;
@@ -97,6 +102,7 @@ struct Shared {
     reader: Arc<Reader>,
     started_at: Instant,
     role: OnceLock<Box<dyn Fn() -> Option<Mastership> + Send + Sync>>,
+    progress: OnceLock<Box<dyn Fn() -> Option<Progress> + Send + Sync>>,
     /// Why the last attempt to upload or to read the commits has failed.
     problem: Mutex<Option<String>>,
     /// Counts the attempts of the service, for the maintenance.
@@ -136,6 +142,7 @@ impl Tier {
             store_config,
             started_at: Instant::now(),
             role: OnceLock::new(),
+            progress: OnceLock::new(),
             problem: Mutex::default(),
             rounds: watch::Sender::new(0),
             swept: Mutex::default(),
@@ -175,6 +182,33 @@ impl Tier {
     /// Sets the function that tells whether the broker is the master. Only the first call has an effect.
     pub fn upload_while(&self, mastership: impl Fn() -> Option<Mastership> + Send + Sync + 'static) {
         let _ = self.shared.role.set(Box::new(mastership));
+    }
+
+    /// Sets the function that samples the master's progress for each upload. It may block. Only the first call has an
+    /// effect.
+    pub fn commit_progress(&self, sample: impl Fn() -> Option<Progress> + Send + Sync + 'static) {
+        let _ = self.shared.progress.set(Box::new(sample));
+    }
+
+    /// The state of the progress that a completed `roll-forward` has left in the store.
+    ///
+    /// # Errors
+    /// Its file cannot be read.
+    pub fn restored_progress(&self, store: &Store) -> Result<Option<serde_json::Value>, Error> {
+        match Progress::load_restored(&self.shared.store_config.load().root_dir())? {
+            Some(progress) if progress.log_end > store.log_range().end => {
+                self.remove_restored_progress().map(|()| None)
+            }
+            progress => Ok(progress.map(|progress| progress.state)),
+        }
+    }
+
+    /// To be called once the broker's own files have that progress.
+    ///
+    /// # Errors
+    /// The disk.
+    pub fn remove_restored_progress(&self) -> Result<(), Error> {
+        Progress::remove_restored(&self.shared.store_config.load().root_dir())
     }
 
     /// The state and the counters. Sends no request.

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use store::Store;
 
 use crate::error::{Error, Result};
-use crate::format::{Horizons, QueuePage};
+use crate::format::Horizons;
 use crate::java::Expiry;
 use crate::read::{Catalog, QueueId};
 use crate::write::expiry;
-use crate::{Shared, blocking};
+use crate::{Shared, blocking, queues};
 
 /// Replicas have read a commit by then, and no longer look for the objects that it has expired.
 const SWEEP_DELAY: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ impl Maintenance {
         let is_aligned =
             (catalog.manifest.end..=self.store.dispatched()).contains(&uploaded_end.load(Ordering::Acquire));
         if !self.has_restored_queues && log_start > 0 && is_aligned {
-            self.restore_queues(&catalog, log_start).await?;
+            self.restore_queues(&catalog).await?;
             (self.has_restored_queues, self.min_offsets_of) = (true, None);
         }
         let horizons = &catalog.manifest.horizons;
@@ -76,23 +76,8 @@ impl Maintenance {
         Ok(())
     }
 
-    /// Creates the queues that only the tier has, on a new replica or after their files were lost. Otherwise they would
-    /// begin at offset 0 again.
-    async fn restore_queues(&self, catalog: &Catalog, log_start: u64) -> Result<()> {
-        let evicted: Vec<_> = catalog.manifest.nodes.iter().filter(|node| node.start < log_start).copied().collect();
-        // The newest row of a queue counts.
-        for loaded in catalog.with_queue_tables(&evicted, 0).await?.iter().rev() {
-            for page in loaded.header.queues.iter().flat_map(|table| &table.pages) {
-                let page = catalog.cache.load::<QueuePage>(loaded.node.index(), page.extent).get().await?;
-                let (store, manifest) = (self.store.clone(), catalog.manifest.clone());
-                let restore = move || {
-                    let ends = page.rows.iter().filter_map(|row| Some((row, row.parts.last()?)));
-                    ends.filter(|(row, last)| last.log_end > manifest.start_of(&row.topic))
-                        .try_for_each(|(row, last)| store.restore_queue(&row.topic, row.id, last.end, last.log_end))
-                };
-                blocking(restore).await?.map_err(Error::local)?;
-            }
-        }
+    async fn restore_queues(&self, catalog: &Catalog) -> Result<()> {
+        queues::restore(catalog, &self.store).await?;
         let (store, java) = (self.store.clone(), self.shared.reader.java.clone());
         // All its messages count as the first byte of the log.
         let restore =

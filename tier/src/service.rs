@@ -7,18 +7,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use store::Store;
 use thiserror::Error;
 
 use crate::alignment::{self, Conflict, Marker};
 use crate::format::{Horizons, Manifest, Node};
+use crate::progress::Samples;
 use crate::read::Catalog;
 use crate::write::expiry::{self, Retention};
 use crate::write::{merge, span, summary};
 use crate::{Error, Mastership, Shared, blocking, commits};
 
 /// How often a broker looks at its role and its log.
-const TICK: Duration = Duration::from_millis(100);
+const ROLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often it reads the commits at least. A replica deletes local files only up to the last one that it has read.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The objects of replaced spans are kept for this many of those intervals.
@@ -63,6 +65,9 @@ struct Service {
     deletions_noted_at: Instant,
     /// Spans that were known to be replaced at that time.
     replaced: Option<(Instant, Vec<Node>)>,
+    samples: Samples,
+    /// The memory of the last upload while uploads are large: new pages cost more than the copy into them.
+    buffer: BytesMut,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<Marker>) {
@@ -81,8 +86,10 @@ pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<M
         expired_at: None,
         deletions_noted_at: Instant::now(),
         replaced: None,
+        samples: Samples::default(),
+        buffer: BytesMut::new(),
     };
-    let (mut backoff, mut warned_at) = (TICK, None::<Instant>);
+    let (mut backoff, mut warned_at) = (ROLE_CHECK_INTERVAL, None::<Instant>);
     loop {
         let result = service.step().await;
         let had_problem = std::mem::replace(&mut *shared.problem.lock(), result.as_ref().err().map(Problem::to_string));
@@ -92,9 +99,10 @@ pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<M
                 if had_problem.is_some() {
                     tracing::info!("tiered storage works again");
                 }
-                (backoff, warned_at) = (TICK, None);
+                (backoff, warned_at) = (ROLE_CHECK_INTERVAL, None);
                 if let Step::Idle = step {
-                    tokio::time::sleep(service.upload_delay().clamp(TICK / 20, TICK)).await;
+                    tokio::time::sleep(service.upload_delay().clamp(ROLE_CHECK_INTERVAL / 20, ROLE_CHECK_INTERVAL))
+                        .await;
                 }
             }
             Err(problem) => {
@@ -116,12 +124,13 @@ impl Service {
     }
 
     fn poll_interval(&self) -> Duration {
-        self.upload_delay().clamp(TICK, MAX_POLL_INTERVAL)
+        self.upload_delay().clamp(ROLE_CHECK_INTERVAL, MAX_POLL_INTERVAL)
     }
 
     async fn step(&mut self) -> Result<Step, Problem> {
         let master = self.shared.mastership();
-        let interval = if self.shared.reader.catalog().is_ok() { self.poll_interval() } else { TICK * 10 };
+        let interval =
+            if self.shared.reader.catalog().is_ok() { self.poll_interval() } else { ROLE_CHECK_INTERVAL * 10 };
         let is_new_master = master.is_some_and(|master| self.claimed_epoch != Some(epoch_of(master)));
         if is_new_master || self.polled_at.is_none_or(|at| at.elapsed() >= interval) {
             let latest = commits::latest(self.shared.bucket(), self.manifest.clone()).await?;
@@ -129,6 +138,9 @@ impl Service {
         }
         let manifest = self.manifest.clone().unwrap_or_else(|| Arc::new(Manifest::empty()));
         let is_unused = manifest.last_record.is_none();
+        if master.is_none() {
+            self.buffer = BytesMut::new();
+        }
         match (self.align(&manifest).await?, master) {
             (Some(Conflict::Ahead { .. }), None) => Ok(Step::Idle),
             (_, None) if is_unused => Ok(Step::Idle),
@@ -234,7 +246,8 @@ impl Service {
             next.end = self.store.log_range().start;
             next.horizons = Horizons::new(next.end, Default::default());
         }
-        self.may_have_orphans = true;
+        // The log may have been truncated since the last sample.
+        (self.may_have_orphans, self.samples) = (true, Samples::default());
         self.commit(next).await
     }
 
@@ -272,15 +285,26 @@ impl Service {
         if !is_due || Instant::now() < self.next_upload_at {
             return Ok(());
         }
-        let (store, base, started) = (self.store.clone(), next.clone(), Instant::now());
+        let (shared, started) = (self.shared.clone(), Instant::now());
+        let sample = blocking(move || shared.progress.get()?()).await?;
+        // Read again, so that the span can cover the sample.
+        let Some(master) = self.shared.mastership().filter(|now| now.epoch == master.epoch) else { return Ok(()) };
+        let (store, base, confirmed) =
+            (self.store.clone(), next.clone(), self.store.dispatched().min(master.confirmed));
+        let mut buffer = std::mem::take(&mut self.buffer);
         let build = move || {
             store.sync_log(MAX_POLL_INTERVAL).map_err(Error::local)?;
-            span::build(&store, &base, confirmed.min(store.flushed().get()), span_bytes)
+            span::build(&store, &base, confirmed.min(store.flushed().get()), span_bytes, &mut buffer)
+                .map(|built| built.map(|built| (built, buffer)))
         };
-        let Some((span, last_record)) = blocking(build).await?? else { return Ok(()) };
+        let Some(((span, last_record), buffer)) = blocking(build).await?? else { return Ok(()) };
         let node = span.upload(self.shared.bucket()).await?;
+        if node.end < confirmed && node.end - node.start >= span_bytes as u64 / 4 {
+            self.buffer = buffer;
+        }
         (next.end, next.last_record) = (node.end, Some(last_record));
         next.nodes.push(node);
+        next.progress = self.samples.add(sample, node.end).or(next.progress.take());
         // The rest of a full span is younger, and waits for more.
         self.pending_since = (node.end < confirmed).then_some(started);
         self.limit_rate(started, &node);

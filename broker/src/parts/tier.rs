@@ -28,5 +28,6 @@ pub(super) fn attach(parts: &Parts, tier: Tier) {
         // Read last: the offset must be one of this epoch.
         (!identity.role.is_slave() && identity.role.epoch() == epoch).then_some(mastership)
     });
+    tier.commit_progress(super::tier_progress::sampler(parts));
     let _ = parts.role_switch.tier.set(tier);
 }

@@ -20,6 +20,7 @@ mod import;
 mod rebuild;
 mod redelivery;
 mod replicate;
+mod resume;
 mod service;
 mod take;
 mod undelivered;
@@ -30,6 +31,7 @@ mod tests;
 
 pub use handle::RecallHandle;
 pub(crate) use replicate::TimerCheckpoint;
+pub(crate) use resume::TimerProgress;
 pub use service::{Timer, TimerParts};
 
 /// The names of the timer's properties.

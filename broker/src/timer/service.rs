@@ -11,7 +11,7 @@ use config::{Live, MessageStoreConfig};
 use parking_lot::{Condvar, Mutex};
 use remoting::body::topic::DataVersion;
 use store::record::RecordView;
-use store::timer::{CHECKPOINT_LEN, Found, Held, Marks, TimerFiles, TimerOptions, roll_window};
+use store::timer::{CHECKPOINT_LEN, Found, Marks, TimerFiles, roll_window};
 use store::{FileKind, Queue, Store, StoreError};
 
 use super::checkpoint::{CheckpointWriter, Followed, Progress};
@@ -82,21 +82,6 @@ pub(super) struct Sleep {
     pub(super) waits: bool,
 }
 
-/// The timer's topic, for checking the files.
-struct Messages<'s>(&'s Store);
-
-impl Held for Messages<'_> {
-    fn end(&self) -> u64 {
-        self.0.log_range().end
-    }
-
-    fn queue_offset(&self, phys: u64) -> Option<i64> {
-        let record = self.0.record(phys).ok()?;
-        let view = RecordView::parse(&record).ok()?;
-        (view.topic() == names::TIMER_TOPIC).then(|| view.queue_offset())
-    }
-}
-
 impl Timer {
     /// Opens the timer's files; `dir` is `config/` of the store.
     ///
@@ -105,13 +90,7 @@ impl Timer {
     pub fn load(dir: &Path, parts: TimerParts) -> Result<Timer, StoreError> {
         let config = parts.store_config.load_full();
         let root = config.root_dir();
-        let (files, mut found) = TimerFiles::open(&TimerOptions {
-            root: &root,
-            log_file_len: usize::try_from(config.mapped_file_size_timer_log).unwrap_or(0),
-            precision: i64::from(config.timer_precision_ms),
-            snapshots: config.timer_wheel_snapshot_flush,
-            held: &Messages(&parts.store),
-        })?;
+        let (files, mut found) = TimerFiles::of_store(&parts.store, &config)?;
         let counts = TimerCounts::load(dir)?;
         let queue = parts.store.queue_or_create(names::TIMER_TOPIC, 0);
         if found.marks.read_time == 0 {

@@ -24,9 +24,9 @@ pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
     half_states.move_to(position);
     read_op_topic(parts, &half_queue);
     let first_open = half_states.next_open(position, half_queue.max_offset());
-    let Some(first_open) = (first_open..half_queue.max_offset()).find_map(|at| log_offset(&half_queue, at)) else {
-        return;
-    };
+    // One that only tiered storage has precedes the whole log.
+    let position_of = |at| if at < half_queue.local_min_offset() { Some(0) } else { log_offset(&half_queue, at) };
+    let Some(first_open) = (first_open..half_queue.max_offset()).find_map(position_of) else { return };
     let (from, mut found) = (first_open.max(recorded_until), 0_u64);
     store.scan(from..u64::MAX, |_, record| {
         for offset in committed_half(store, record).into_iter().flatten() {

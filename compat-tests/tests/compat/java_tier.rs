@@ -113,16 +113,25 @@ fn both_brokers_serve_what_either_has_uploaded() {
         deliveries >= 2 * 20
     });
     send(&broker, 100);
+    // Java's recovery must pass the place of the deleted message.
+    let scheduled = Frame::message("Scheduled", 0, "late").field("properties", "TIMER_DELAY_SEC\u{1}15\u{2}");
+    let deletion = request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "Deleted");
+    for request in [scheduled, Frame::message("Deleted", 0, "gone"), deletion] {
+        assert_eq!(call(&broker, &request).code, 0);
+    }
     evict(&broker);
     let sent = bodies(&broker);
     assert_eq!(sent.len(), 890);
     assert!(export().starts_with("error"), "the broker is running");
+    assert_eq!(broker.ends("Scheduled")[0], 0);
     broker.stop();
-    assert!(export().starts_with("exported 3"));
+    let output = export();
+    assert!(output.starts_with("exported 3") && output.contains("for scheduled messages"), "{output}");
     assert!(export().starts_with("exported 0 "));
 
     broker.start_again_as(ServerKind::Java, &[]);
     assert!(bodies(&broker) == sent);
+    until("the scheduled message", || broker.ends("Scheduled")[0] == 1);
     // Java would delete a queue's tier at its next upload if the local log did not continue it.
     send(&broker, 1);
     let units = scratch.join("tier/212d6b50_DefaultCluster/broker-a/New/1/CONSUME_QUEUE");
@@ -136,5 +145,6 @@ fn both_brokers_serve_what_either_has_uploaded() {
     broker.start_again_as(ServerKind::FerroMq, &[]);
     evict(&broker);
     assert!(bodies(&broker) == sent);
+    assert_eq!(broker.ends("Scheduled")[0], 1);
     broker.stop();
 }

@@ -20,6 +20,7 @@ mod cut_off;
 mod dispatch;
 mod entries;
 pub mod log;
+mod prepend_log;
 mod resync_marker;
 
 use std::path::Path;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 
 pub use self::cut_log::{cut_log, delete_log};
 use self::log::{Checks, End, Rest, Written};
+pub use self::prepend_log::prepend_log;
 pub(crate) use self::resync_marker::ResyncMarker;
 use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;

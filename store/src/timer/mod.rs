@@ -13,6 +13,7 @@
 
 mod checkpoint;
 mod log;
+mod of_store;
 mod record;
 mod recover;
 mod rocksdb;

@@ -99,6 +99,12 @@ impl TimerFiles {
         (is_whole || deleted.contains(&first_prev) && deleted.contains(&slot.first)).then_some(positions)
     }
 
+    /// The log offset of the oldest message in a slot.
+    pub fn oldest_waiting(&self) -> Option<u64> {
+        let first = self.wheel.live_slots().map(|slot| slot.first).min()?;
+        Some(self.log.record(first.max(self.log.start().cast_signed())).map_or(0, |it| it.phys.cast_unsigned()))
+    }
+
     /// Removes all records and slots, so that the waiting messages can be taken again. Only the thread that takes
     /// messages may call it.
     ///

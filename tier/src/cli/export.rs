@@ -1,6 +1,6 @@
 //! The command that writes the tier's messages in Java's layout, before a rollback.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -8,12 +8,21 @@ use std::sync::Arc;
 use config::BrokerSetup;
 use store::record::{RecordView, sys_flag};
 
+use super::download::download;
+use super::pending::Pending;
 use super::remedies::{conflict_of, open_store};
 use super::say;
 use crate::error::{Error, Result};
 use crate::format::Manifest;
 use crate::java::{Expiry, Exporter, JavaTier};
 use crate::read::Catalog;
+
+/// Whether the commit log gets back the messages that Java's tier cannot have.
+#[derive(Clone, Copy)]
+pub(super) enum Scope {
+    Whole,
+    Partial,
+}
 
 /// Java never reads these from its tier. `SELF_TEST_TOPIC` has the state log.
 fn is_system_topic(topic: &str) -> bool {
@@ -27,7 +36,13 @@ fn follows(left: &RecordView<'_>, right: &RecordView<'_>) -> bool {
 }
 
 /// `dir` is Java's `tieredStoreFilePath`.
-pub(super) async fn export(catalog: &Catalog, setup: &BrokerSetup, dir: &Path, out: &mut dyn Write) -> Result<()> {
+pub(super) async fn export(
+    catalog: &Catalog,
+    setup: &BrokerSetup,
+    dir: &Path,
+    scope: Scope,
+    out: &mut dyn Write,
+) -> Result<()> {
     if !dir.is_dir() {
         return Err(Error::Local(format!("{} is no directory", dir.display())));
     }
@@ -42,23 +57,25 @@ pub(super) async fn export(catalog: &Catalog, setup: &BrokerSetup, dir: &Path, o
     let catalog = Catalog { manifest: Arc::new(manifest), ..catalog.clone() };
     JavaTier::open(root.clone())?.expire(&store, |_| i64::MIN, Expiry::Delete)?;
 
-    let (mut exporter, mut exported, mut batch_topics) = (Exporter::new(root.clone()), 0, BTreeSet::new());
-    let mut next_span = 0;
+    let (pending, log_start) = (Pending::read(&store, &setup.store)?, store.log_range().start);
+    // The log offset of the oldest message of each kind.
+    let mut missing = BTreeMap::new();
+    let (mut exporter, mut exported, mut next_span) = (Exporter::new(root.clone()), 0, 0);
     while let Some(span) = catalog.span_from(next_span).await? {
-        let blocks = (0..span.header.blocks.len() as u32).filter_map(|number| catalog.block(&span, number).transpose());
-        for block in blocks.collect::<Result<Vec<_>>>()? {
+        for block in catalog.blocks(&span)? {
             let block = block.get().await?;
             let mut records = Vec::new();
             for view in block.views() {
-                let (topic, flags) = (view.topic(), view.sys_flag());
+                let (topic, flags, offset) = (view.topic(), view.sys_flag(), view.phys_offset().cast_unsigned());
                 let is_hidden = [sys_flag::TRANSACTION_PREPARED, sys_flag::TRANSACTION_ROLLBACK]
                     .contains(&(flags & sys_flag::TRANSACTION));
-                let is_retained = view.phys_offset().cast_unsigned() >= catalog.manifest.start_of(topic);
-                match is_retained && !is_hidden && !is_system_topic(topic) {
-                    true if flags & sys_flag::INNER_BATCH != 0 => _ = batch_topics.insert(topic.to_owned()),
-                    true => records.push(view),
-                    false => {}
+                if is_hidden || offset < catalog.manifest.start_of(topic) {
+                    continue;
                 }
+                if let Some(kind) = (offset < log_start).then(|| pending.kind_of(&view)).flatten() {
+                    missing.entry(kind).and_modify(|first| *first = offset.min(*first)).or_insert(offset);
+                }
+                records.extend((flags & sys_flag::INNER_BATCH == 0 && !is_system_topic(topic)).then_some(view));
             }
             exported += records.chunk_by(follows).map(|run| exporter.append(run)).sum::<Result<usize>>()?;
         }
@@ -68,8 +85,15 @@ pub(super) async fn export(catalog: &Catalog, setup: &BrokerSetup, dir: &Path, o
         let (topic, id, offset) = (gap.topic, gap.queue_id, gap.next_offset);
         say(out, format_args!("queue {id} of {topic} has a gap: Java will see its messages from offset {offset} on"))?;
     }
-    for topic in batch_topics {
-        say(out, format_args!("{topic} has batch queues, whose batches are not exported"))?;
+    say(out, format_args!("exported {exported} messages to {}", root.display()))?;
+    let Some(first) = missing.values().min() else { return Ok(()) };
+    let kinds = missing.keys().map(|kind| kind.name()).collect::<Vec<_>>().join(", ");
+    if let Scope::Partial = scope {
+        return say(out, format_args!("Java will lack {kinds} before {log_start}, where the commit log begins"));
     }
-    say(out, format_args!("exported {exported} messages to {}", root.display()))
+    say(out, format_args!("Java needs the commit log from {first} on, for {kinds}"))?;
+    drop(pending);
+    drop(store);
+    let range = download(&catalog, setup, *first).await?;
+    say(out, format_args!("downloaded {} MiB of the commit log", (range.end - range.start).div_ceil(1 << 20)))
 }

@@ -1,8 +1,10 @@
 //! The program `ferromq tier`: inspects a broker's tiered storage, resolves its conflicts with the local log, and
 //! exports it for Java.
 
+mod download;
 mod export;
 mod inspect;
+mod pending;
 mod remedies;
 
 use std::ffi::OsString;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use config::BrokerSetup;
 use structopt::StructOpt;
 
+use self::export::Scope;
 use crate::alignment::Marker;
 use crate::error::{Error, Result};
 use crate::java::JavaTier;
@@ -48,6 +51,10 @@ enum Command {
         /// The Java broker's tieredStoreFilePath. By default the tier's own directory
         #[structopt(long, value_name = "DIR")]
         to: Option<PathBuf>,
+        /// Does not download the commit log files that Java needs for scheduled messages, open transactions, lite topics
+        /// and batch queues. Java then lacks those messages
+        #[structopt(long)]
+        partial: bool,
     },
 }
 
@@ -127,11 +134,13 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
             Command::RollForward { .. } => remedies::roll_forward(&catalog, &setup, out).await?,
             Command::Truncate(loss) => remedies::truncate(&catalog, &setup, loss.mode(), out).await?,
             Command::AcceptGap(loss) => remedies::accept_gap(&catalog, &setup, loss.mode(), out).await?,
-            Command::Export { to: Some(dir), .. } => export::export(&catalog, &setup, dir, out).await?,
-            Command::Export { .. } if config.is_s3() => {
+            Command::Export { to: None, .. } if config.is_s3() => {
                 return Err(Error::local("Java needs a directory: add --to DIR"));
             }
-            Command::Export { .. } => export::export(&catalog, &setup, config.path.as_ref(), out).await?,
+            Command::Export { to, partial, .. } => {
+                let scope = if *partial { Scope::Partial } else { Scope::Whole };
+                export::export(&catalog, &setup, to.as_deref().unwrap_or(config.path.as_ref()), scope, out).await?;
+            }
         }
         Ok(ExitCode::SUCCESS)
     })

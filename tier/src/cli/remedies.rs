@@ -1,22 +1,22 @@
 //! The commands that resolve a [`Conflict`]. Each opens the store, so the broker must be stopped.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 use config::{BrokerSetup, Live, MessageStoreConfig};
+use store::abort::AbortFile;
 use store::deletions::{Deletion, Targets};
 use store::record::{BLANK_MAGIC, BLANK_MIN, RecordView};
 use store::replicate::Sink;
-use store::{RecordSlice, Store, StoreOptions};
+use store::{Store, StoreOptions};
 
 use super::{Mode, say, time_text};
 use crate::alignment::{Conflict, compare};
-use crate::commits;
 use crate::error::{Error, Result};
 use crate::format::{Horizons, LastRecord, Manifest, Node};
-use crate::read::{Catalog, Loaded};
+use crate::read::Catalog;
 use crate::write::expiry;
+use crate::{commits, queues};
 
 /// Opens the store without deleting a file of it.
 pub(super) fn open_store(setup: &BrokerSetup) -> Result<Arc<Store>> {
@@ -62,7 +62,7 @@ pub(super) async fn roll_forward(catalog: &Catalog, setup: &BrokerSetup, out: &m
     if log.is_empty() || log.end < catalog.manifest.start() {
         return Err(Error::local("the tier does not begin where the commit log ends: use --last-file"));
     }
-    append(catalog, &store, log.end, out).await
+    append(catalog, setup, store, log.end, out).await
 }
 
 pub(super) async fn restore_last_file(catalog: &Catalog, setup: &BrokerSetup, out: &mut dyn Write) -> Result<()> {
@@ -70,12 +70,26 @@ pub(super) async fn restore_last_file(catalog: &Catalog, setup: &BrokerSetup, ou
     check_ahead(catalog, &store).await?;
     let (file_len, last) = (store.source().file_len(), catalog.manifest.last_record.map_or(0, |last| last.offset));
     drop(store);
+    // The broker looks there for the deliveries that the progress lacks.
+    let first =
+        catalog.manifest.progress.as_ref().map_or(last, |it| it.scan_from.max(catalog.manifest.start()).min(last));
     store::delete_log(&setup.store).map_err(Error::local)?;
-    append(catalog, &*open_store(setup)?, last - last % file_len, out).await
+    append(catalog, setup, open_store(setup)?, first - first % file_len, out).await
 }
 
 /// Appends the tier's records from a log offset on.
-async fn append(catalog: &Catalog, store: &Store, from: u64, out: &mut dyn Write) -> Result<()> {
+async fn append(
+    catalog: &Catalog,
+    setup: &BrokerSetup,
+    store: Arc<Store>,
+    from: u64,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let root = setup.store.root_dir();
+    match &catalog.manifest.progress {
+        Some(progress) => progress.save_restored(&root)?,
+        None => say(out, "the upload had not caught up yet: scheduled messages may be delivered again")?,
+    }
     store.set_copied(true).map_err(Error::local)?;
     let (mut sink, mut end, mut messages, mut missing) = (store.sink(), from, 0_u64, 0);
     let mut deletions: Vec<_> = catalog.manifest.deletions.iter().map(|(topic, offset)| (*offset, topic)).collect();
@@ -92,7 +106,7 @@ async fn append(catalog: &Catalog, store: &Store, from: u64, out: &mut dyn Write
     };
     let (mut next_span, mut time) = (from, 0);
     while let Some(span) = catalog.span_from(next_span).await? {
-        for (offset, record) in records_of(catalog, &span).await?.range(end..) {
+        for (offset, record) in catalog.records(&span).await?.range(end..) {
             delete_until(&mut sink, *offset, time)?;
             time = RecordView::parse(record).map_or(time, |view| view.store_timestamp());
             missing += fill(&mut sink, end..*offset)?;
@@ -107,21 +121,16 @@ async fn append(catalog: &Catalog, store: &Store, from: u64, out: &mut dyn Write
     delete_until(&mut sink, catalog.manifest.end, time)?;
     store.deletions().save().map_err(Error::local)?;
     store.set_copied(false).map_err(Error::local)?;
+    queues::restore(catalog, &store).await?;
     store.sync_all().map_err(Error::local)?;
+    let end = store.log_range().end;
+    store.close();
+    // As after a crash, the broker's files lack what has happened in the end of the log.
+    AbortFile::new(&root).create(end).map_err(Error::local)?;
     if missing > 0 {
         say(out, format_args!("{missing} bytes have expired in the tier: the broker will report them as corrupt"))?;
     }
-    say(out, format_args!("appended {messages} messages: the commit log ends at {}", store.log_range().end))
-}
-
-/// The records of a span that have not expired, by log offset.
-async fn records_of(catalog: &Catalog, span: &Loaded) -> Result<BTreeMap<u64, RecordSlice>> {
-    let blocks = (0..span.header.blocks.len() as u32).filter_map(|number| catalog.block(span, number).transpose());
-    let mut records = BTreeMap::new();
-    for block in blocks.collect::<Result<Vec<_>>>()? {
-        records.extend(block.get().await?.matching(|_| true));
-    }
-    Ok(records)
+    say(out, format_args!("appended {messages} messages: the commit log ends at {end}"))
 }
 
 /// Appends what lies between two records: the padding of a file, or zeros. Returns the number of those.
@@ -165,11 +174,11 @@ pub(super) async fn truncate(catalog: &Catalog, setup: &BrokerSetup, mode: Mode,
     let topics = old.horizons.topics.iter().map(|(topic, offset)| (topic.clone(), end.min(*offset)));
     next.horizons = Horizons::new(end.min(old.horizons.default), topics.collect());
     next.deletions.retain(|_, offset| *offset <= end);
+    next.progress.take_if(|progress| progress.log_end > end);
     next.unswept.extend(old.unswept.iter().map(|range| range.start..range.end.min(end)).filter(|it| !it.is_empty()));
     let kept_until = next.nodes.last().map_or(0, |node| node.end);
     commit(catalog, next).await?;
-    let all_expired = Manifest { horizons: Horizons::new(u64::MAX, BTreeMap::new()), ..Manifest::clone(old) };
-    expiry::delete_where(catalog, |node| node.end > kept_until, &all_expired).await?;
+    expiry::delete_where(catalog, |node| node.end > kept_until, &old.all_expired()).await?;
     say(out, format_args!("deleted the commit log from {end} to {} in the tier{times}", old.end))
 }
 

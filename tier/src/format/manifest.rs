@@ -9,6 +9,7 @@ use store::lmq::{is_lmq, split_lite};
 
 use super::{DataObject, Node, new_id};
 use crate::error::{Error, Result};
+use crate::progress::Progress;
 
 const FORMAT_VERSION: u32 = 1;
 
@@ -35,6 +36,9 @@ pub(crate) struct Manifest {
     pub(crate) unswept: Vec<Range<u64>>,
     /// The spans that merged ones have replaced, and whose objects may still exist.
     pub(crate) replaced: Vec<Node>,
+    /// Of a moment at which the log ended by `end`.
+    #[serde(default)]
+    pub(crate) progress: Option<Progress>,
 }
 
 /// Two logs with the same record at the same offset are the same before it.
@@ -79,6 +83,11 @@ impl Manifest {
     /// The state before the first commit.
     pub(crate) fn empty() -> Manifest {
         Manifest { format: FORMAT_VERSION, tier: new_id(), ..Manifest::default() }
+    }
+
+    /// The same nodes with all their messages expired.
+    pub(crate) fn all_expired(&self) -> Manifest {
+        Manifest { horizons: Horizons::new(u64::MAX, BTreeMap::new()), ..self.clone() }
     }
 
     /// The next commit, so far without a change.

@@ -115,10 +115,11 @@ pub(crate) struct ObjectWriter {
 }
 
 impl ObjectWriter {
-    pub(crate) fn push(&mut self, bytes: Vec<u8>) -> Extent {
+    pub(crate) fn push(&mut self, bytes: impl Into<Bytes>) -> Extent {
+        let bytes = bytes.into();
         let extent = Extent { position: self.len, len: bytes.len() as u32, crc: crc32c::crc32c(&bytes) };
         self.len += bytes.len() as u64;
-        self.parts.push(bytes.into());
+        self.parts.push(bytes);
         extent
     }
 }

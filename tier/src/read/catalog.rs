@@ -3,6 +3,7 @@
 //! A commit lists the roots. A summary has up to 16 children, so a petabyte is six levels deep, and only the pages on
 //! the way to a message are downloaded.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -136,6 +137,20 @@ impl Catalog {
         let object = span.header.objects.get(block.object as usize).ok_or_else(|| span.corrupt())?;
         let is_retained = !self.manifest.has_expired(&span.node, object);
         Ok(is_retained.then(|| self.cache.load(span.node.data(block.object), block.extent)))
+    }
+
+    /// The blocks of a span that have not expired.
+    pub(crate) fn blocks(&self, span: &Loaded) -> Result<Vec<Load<Records>>> {
+        (0..span.header.blocks.len() as u32).filter_map(|number| self.block(span, number).transpose()).collect()
+    }
+
+    /// The records in those blocks, by log offset.
+    pub(crate) async fn records(&self, span: &Loaded) -> Result<BTreeMap<u64, RecordSlice>> {
+        let mut records = BTreeMap::new();
+        for block in self.blocks(span)? {
+            records.extend(block.get().await?.matching(|_| true));
+        }
+        Ok(records)
     }
 
     /// The entries of a queue from the first one that ends after an offset.

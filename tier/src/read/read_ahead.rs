@@ -10,7 +10,7 @@ use crate::format::{Block, Location, Records};
 const MAX_RUNS: usize = 16;
 /// The blocks that begin in such a part of an object take one request.
 const WINDOW_BYTES: u64 = 4 << 20;
-const WINDOWS: usize = 3;
+const READ_AHEAD_WINDOWS: usize = 3;
 /// After this many blocks of other queues, a whole topic is taken to be read.
 const MIN_CACHED_BLOCKS: usize = 4;
 
@@ -20,7 +20,7 @@ pub(super) fn after(catalog: &Catalog, queue: &QueueId, run: &Run, entry: &Entry
         return same_queue(catalog, queue, entry.offset, bytes);
     };
     let window = |block: &Block| (block.object, block.extent.position / WINDOW_BYTES);
-    for blocks in blocks.chunk_by(|left, right| window(left) == window(right)).take(WINDOWS) {
+    for blocks in blocks.chunk_by(|left, right| window(left) == window(right)).take(READ_AHEAD_WINDOWS) {
         start(catalog, ReadAhead::NextQueues, &run.span, blocks);
     }
 }

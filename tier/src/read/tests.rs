@@ -9,7 +9,7 @@ use object_store::memory::InMemory;
 use super::{Cache, Catalog, QueueId};
 use crate::bucket::Bucket;
 use crate::format::{Extent, IndexWriter, Manifest, Node, Part, QueueRow};
-use crate::write::summary::CHILDREN;
+use crate::write::summary::CHILDREN_PER_SUMMARY;
 
 const SPAN_BYTES: u64 = 256 << 20;
 const SPANS: u64 = (1 << 50) / SPAN_BYTES;
@@ -39,8 +39,8 @@ async fn write(bucket: &Bucket, level: u32, spans: Range<u64>, wanted: &[u64]) -
     };
     if wanted.iter().any(|span| spans.contains(span)) {
         let (mut index, mut parts) = (IndexWriter::default(), Vec::from_iter((level == 0).then(|| part(&spans, 0))));
-        let len = (spans.end - spans.start) / CHILDREN as u64;
-        for number in 0..if level > 0 { CHILDREN as u64 } else { 0 } {
+        let len = (spans.end - spans.start) / CHILDREN_PER_SUMMARY as u64;
+        for number in 0..if level > 0 { CHILDREN_PER_SUMMARY as u64 } else { 0 } {
             let spans = spans.start + number * len..spans.start + (number + 1) * len;
             parts.push(part(&spans, number as u32));
             index.header.children.push(Box::pin(write(bucket, level - 1, spans, wanted)).await);
@@ -57,7 +57,7 @@ async fn write(bucket: &Bucket, level: u32, spans: Range<u64>, wanted: &[u64]) -
 #[tokio::test]
 async fn a_lookup_in_a_petabyte_takes_two_requests_for_each_level_and_bounded_memory() {
     let bucket = Arc::new(Bucket::new(Arc::new(InMemory::new()), String::new(), Default::default(), Vec::new()));
-    let (mut random, root_spans) = (fastrand::Rng::with_seed(1), (CHILDREN as u64).pow(ROOT_LEVEL));
+    let (mut random, root_spans) = (fastrand::Rng::with_seed(1), (CHILDREN_PER_SUMMARY as u64).pow(ROOT_LEVEL));
     let wanted: Vec<_> = (0..40).map(|_| random.u64(..SPANS)).collect();
     let mut manifest = Manifest { end: SPANS * SPAN_BYTES, ..Manifest::empty() };
     for start in (0..SPANS).step_by(root_spans as usize) {

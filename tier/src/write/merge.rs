@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use store::Store;
 
 use super::{NewNode, expiry, span};
 use crate::blocking;
 use crate::error::Result;
-use crate::format::{Horizons, Manifest, Node, RowCounts};
+use crate::format::{Manifest, Node, RowCounts};
 use crate::read::Catalog;
 
 /// Messages expire with their whole span (ms).
@@ -35,7 +36,7 @@ pub(crate) async fn build(
         opened => opened?.iter().map(|span| span.header.row_counts()).sum(),
     };
     let (store, base) = (store.clone(), Manifest { end: first.start, ..next.clone() });
-    let built = blocking(move || span::build(&store, &base, last.end, memory)).await?;
+    let built = blocking(move || span::build(&store, &base, last.end, memory, &mut BytesMut::new())).await?;
     // The log may have lost records since their upload, and a queue may have been created again.
     let merged = built.ok().flatten().map(|(span, _)| span).filter(|span| span.row_counts == expected);
     Ok(merged.map(|span| NewNode { node: Node { end: last.end, is_merged: true, ..span.node }, ..span }))
@@ -43,8 +44,7 @@ pub(crate) async fn build(
 
 /// Deletes the objects of spans that a commit has replaced. Can be repeated.
 pub(crate) async fn delete(catalog: &Catalog, spans: Vec<Node>) -> Result<()> {
-    let horizons = Horizons::new(u64::MAX, Default::default());
-    let manifest = Arc::new(Manifest { nodes: spans, horizons, ..Manifest::default() });
+    let manifest = Arc::new(Manifest { nodes: spans, ..Manifest::default() }.all_expired());
     expiry::delete_where(&Catalog { cache: catalog.cache.clone(), manifest: manifest.clone() }, |_| true, &manifest)
         .await
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
+use bytes::BytesMut;
 use store::Store;
 use store::remote::ScannedRecord;
 use store::unit::Entry;
@@ -58,12 +59,13 @@ struct CollectedRecord {
 }
 
 /// Builds the span that continues a manifest, for its successor `next`. It has the records that end by `limit`, as far
-/// as they fit into `memory`. Returns `None` without one. Blocks on the disk.
+/// as they fit into `memory`, and copies them into `buffer`. Returns `None` without one. Blocks on the disk.
 pub(crate) fn build(
     store: &Store,
     next: &Manifest,
     limit: u64,
     memory: usize,
+    buffer: &mut BytesMut,
 ) -> Result<Option<(NewNode, LastRecord)>> {
     let mut collected = Collected::default();
     let range = next.end..limit.min(next.end + MAX_SPAN_BYTES);
@@ -85,7 +87,13 @@ pub(crate) fn build(
     let last_record = LastRecord::new(last.offset, &bytes_of(store, last)?);
 
     let mut index = IndexWriter::default();
-    let data = collected.write_data(store, &mut index)?;
+    // Rounded up, so that the next span of about this size fits as well.
+    let bytes = collected.records.iter().map(|record| record.size).sum::<usize>();
+    buffer.clear();
+    if !buffer.try_reclaim(bytes) {
+        *buffer = BytesMut::with_capacity(bytes.next_power_of_two().min(memory).max(bytes));
+    }
+    let data = collected.write_data(store, &mut index, buffer)?;
     collected.write_tables(range.start, &mut index);
     index.header.last_record = Some(last_record);
     let row_counts = index.header.row_counts();
@@ -148,7 +156,12 @@ impl Collected {
     }
 
     /// Sorts the queues, copies their records into blocks, and notes where each one is.
-    fn write_data(&mut self, store: &Store, index: &mut IndexWriter) -> Result<Vec<ObjectWriter>> {
+    fn write_data(
+        &mut self,
+        store: &Store,
+        index: &mut IndexWriter,
+        block: &mut BytesMut,
+    ) -> Result<Vec<ObjectWriter>> {
         self.topics = HashMap::new();
         self.queues.sort_unstable_by(|left, right| (&left.topic, left.id).cmp(&(&right.topic, right.id)));
         let retentions: HashMap<_, _> = store.topic_retentions().into_iter().collect();
@@ -157,7 +170,7 @@ impl Collected {
             self.queues.iter().filter(|it| !it.records.is_empty()).map(|it| (class(it), it)).collect();
         queues.sort_by_key(|(class, _)| *class);
 
-        let mut data = DataWriter { objects: Vec::new(), block: Vec::new(), index };
+        let mut data = DataWriter { objects: Vec::new(), block, index };
         let mut file = None::<store::RecordSlice>;
         for class in queues.chunk_by(|left, right| left.0 == right.0) {
             let size = |number: &u32| self.records[*number as usize].size as u64;
@@ -251,7 +264,7 @@ impl CollectedQueue {
 /// Writes the data objects, and lists them and their blocks in the header.
 struct DataWriter<'a> {
     objects: Vec<ObjectWriter>,
-    block: Vec<u8>,
+    block: &'a mut BytesMut,
     index: &'a mut IndexWriter,
 }
 
@@ -265,8 +278,7 @@ impl DataWriter<'_> {
     fn end_block(&mut self) {
         let number = self.objects.len().saturating_sub(1) as u32;
         if let Some(object) = self.objects.last_mut().filter(|_| !self.block.is_empty()) {
-            self.block.shrink_to_fit();
-            let extent = object.push(std::mem::take(&mut self.block));
+            let extent = object.push(self.block.split());
             self.index.header.blocks.push(Block { object: number, extent });
         }
     }
@@ -276,11 +288,8 @@ impl DataWriter<'_> {
         if self.block.len() + record.len() > MAX_BLOCK_BYTES {
             self.end_block();
         }
-        if self.block.is_empty() {
-            if self.objects.last().is_some_and(|object| object.len.min(rest) >= MIN_OBJECT_BYTES) {
-                self.begin_object();
-            }
-            self.block.reserve_exact((rest as usize).min(MAX_BLOCK_BYTES).max(record.len()));
+        if self.block.is_empty() && self.objects.last().is_some_and(|object| object.len.min(rest) >= MIN_OBJECT_BYTES) {
+            self.begin_object();
         }
         let object = self.index.header.objects.last_mut();
         if let Some(object) = object.filter(|object| object.topics.last().is_none_or(|last| last != topic)) {

@@ -8,7 +8,7 @@ use crate::error::Result;
 use crate::format::{IndexWriter, Manifest, Node, PairPage, Part, QueuePage, QueueRow};
 use crate::read::{Catalog, Loaded};
 
-pub(crate) const CHILDREN: usize = 16;
+pub(crate) const CHILDREN_PER_SUMMARY: usize = 16;
 /// A table of a summary is left out if it would take more than this share of the cache's capacity.
 const MEMORY_DIVISOR: usize = 2;
 /// Keys do not collapse as queues do: each level copies them all.
@@ -21,7 +21,7 @@ type Queues = BTreeMap<(String, i32), Vec<Part>>;
 /// The first roots that should become the children of a summary.
 pub(crate) fn due(manifest: &Manifest) -> Option<Range<usize>> {
     let is_one_rank = |nodes: &[Node]| nodes.iter().all(|node| node.rank() == nodes[0].rank());
-    manifest.nodes.windows(CHILDREN).position(is_one_rank).map(|first| first..first + CHILDREN)
+    manifest.nodes.windows(CHILDREN_PER_SUMMARY).position(is_one_rank).map(|first| first..first + CHILDREN_PER_SUMMARY)
 }
 
 /// Builds the summary of consecutive roots, for the commit `next`.

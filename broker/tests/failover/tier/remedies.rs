@@ -3,11 +3,14 @@
 use std::path::Path;
 
 use remoting::{Command, RequestCode};
-use test_cluster::Cluster;
+use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
+use test_cluster::requests::{batch, create_topic, delete_topic, half_message};
+use test_cluster::{Cluster, Half};
 use test_support::Tree;
 
 use super::{await_problem, await_upload, bodies, run_tier, send, tiered};
 use crate::backup::{back_up, restore};
+use crate::common::lite;
 
 /// A broker with the messages 0 to 29, restored from a backup with the first 20. The first 10 are only in the tier.
 async fn restored_broker(cluster: &mut Cluster) {
@@ -83,6 +86,121 @@ async fn roll_forward_rebuilds_a_lost_disk() {
     }
     cluster.broker(0).stop().await;
     continues_with(&mut cluster, bodies(0..10)).await;
+}
+
+/// Leaves a delivered and a waiting message of each scheduled kind, and three transactions. Only the tier has them.
+async fn schedule_and_evict(cluster: &Cluster) -> Half {
+    let client = cluster.client(0);
+    for (topic, soon, late) in
+        [("Timed", "TIMER_DELAY_MS=100;", "TIMER_DELAY_MS=15000;"), ("Delayed", "DELAY=1;", "DELAY=2;")]
+    {
+        client.send(topic, 0, soon, "delivered").await;
+        client.send(topic, 0, late, "waiting").await;
+    }
+    let prepare = async |body| Half::of_response(&client.ok(half_message("Committed", body)).await);
+    client.ok(prepare("committed").await.end(TRANSACTION_COMMIT)).await;
+    client.ok(prepare("rolledBack").await.end(TRANSACTION_ROLLBACK)).await;
+    let open = prepare("open").await;
+    for topic in ["Timed", "Delayed"] {
+        client.wait_for_offset(topic, 0, 1).await;
+    }
+    cluster.evict_log(0).await;
+    send(&client, "T", 0..1).await;
+    await_upload(cluster, 0).await;
+    open
+}
+
+async fn delivers_the_rest_once(cluster: &Cluster, open: Half) {
+    let client = cluster.client(0);
+    client.ok(open.end(TRANSACTION_COMMIT)).await;
+    for (topic, expected) in [
+        ("Committed", ["committed", "open"]),
+        ("Timed", ["delivered", "waiting"]),
+        ("Delayed", ["delivered", "waiting"]),
+    ] {
+        client.wait_for_offset(topic, 0, 2).await;
+        assert_eq!(client.bodies(topic, 0).await, expected, "{topic}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_neither_loses_nor_repeats_scheduled_messages() {
+    let (_tier, builder) = tiered(Cluster::builder().key("messageDelayLevel", "1s 15s"));
+    let mut cluster = builder.start().await;
+    let open = schedule_and_evict(&cluster).await;
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
+    succeed(&mut cluster, "roll-forward --last-file", "appended ");
+    cluster.broker(0).start().await;
+    assert!(cluster.log_range(0).await.start > 0 && !cluster.store(0).join("config/tierProgress.json").exists());
+    // The broker's own files have the progress by now.
+    cluster.broker(0).kill();
+    cluster.broker(0).start().await;
+    for topic in ["Timed", "Delayed", "Committed"] {
+        cluster.client(0).create_topic(topic, 1).await;
+    }
+    delivers_the_rest_once(&cluster, open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn roll_forward_repeats_no_delivery_that_followed_the_backup() {
+    let (backups, (_tier, builder)) = (tempfile::tempdir().unwrap(), tiered(Cluster::builder()));
+    let mut cluster = builder.start().await;
+    cluster.client(0).send("Timed", 0, "TIMER_DELAY_MS=3000;", "delivered").await;
+    cluster.broker(0).stop().await;
+    back_up(&cluster.store(0), backups.path(), || {});
+    cluster.broker(0).start().await;
+    cluster.client(0).wait_for_offset("Timed", 0, 1).await;
+    cluster.client(0).send("Timed", 0, "TIMER_DELAY_MS=3000;", "waiting").await;
+    await_upload(&cluster, 0).await;
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
+    restore(backups.path(), None, &cluster.store(0));
+    succeed(&mut cluster, "roll-forward", "appended ");
+    cluster.broker(0).start().await;
+    cluster.client(0).wait_for_offset("Timed", 0, 2).await;
+    assert_eq!(cluster.client(0).bodies("Timed", 0).await, ["delivered", "waiting"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_brings_back_what_only_the_commit_log_can_serve() {
+    let builder = Cluster::builder().key("enableLmq", true).key("enableMultiDispatch", true);
+    let (_tier, builder) = tiered(builder.key("messageDelayLevel", "1s 15s"));
+    let mut cluster = builder.start().await;
+    let client = cluster.client(0);
+    send(&client, "Old", 0..5).await;
+    cluster.evict_log(0).await;
+    client.ok(lite::create_parent(600)).await;
+    client.ok(lite::create_group("Lite", &[("lite.sub.wildcard", "true")])).await;
+    lite::send_to_each(&client, 0..20, "lite").await;
+    client.ok(create_topic("Batches", 1).field("attributes", "+queue.type=BatchCQ")).await;
+    client.ok(batch("Batches", 0, "UNIQ_KEY=u;", &[("", "a"), ("", "b")])).await;
+    send(&client, "Deleted", 0..5).await;
+    client.ok(delete_topic("Deleted")).await;
+    let open = schedule_and_evict(&cluster).await;
+    let start = cluster.log_range(0).await.start;
+    cluster.broker(0).stop().await;
+
+    let kinds = "scheduled messages, open transactions, lite topics or light queues, batch queues";
+    succeed(&mut cluster, "export --partial", &format!("Java will lack {kinds} before {start}"));
+    succeed(&mut cluster, "export", &format!("for {kinds}\ndownloaded "));
+    assert!(!run_tier(&mut cluster, 0, "export").1.contains("download"));
+    // Java sees as much as a broker without the tier.
+    cluster.broker(0).set_key("tieredStorageLevel", "DISABLE");
+    for file in ["config/tier.json", "config/tieredStoreMetadata.json"] {
+        std::fs::remove_file(cluster.store(0).join(file)).unwrap();
+    }
+    cluster.broker(0).start().await;
+    let client = cluster.client(0);
+    assert!((1..start).contains(&cluster.log_range(0).await.start));
+    assert_eq!(lite::consume_wildcard(&client, "Lite", 20).await.len(), 20);
+    assert_eq!((client.messages("Batches", 0).await.len(), client.max_offset("Batches", 0).await), (1, 2));
+    assert_eq!((client.max_offset("Old", 0).await, client.max_offset("Deleted", 0).await), (5, 0));
+    delivers_the_rest_once(&cluster, open).await;
+    cluster.broker(0).stop().await;
+    let mut check = std::process::Command::new(test_support::binary("store-ctl"));
+    let check = check.arg("check").arg(cluster.store(0)).output().unwrap();
+    assert!(check.status.success(), "{check:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

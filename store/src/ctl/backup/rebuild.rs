@@ -22,14 +22,12 @@ use crate::ctl::deleted::Metadata;
 use crate::ctl::{CtlError, ranges, read_error, scan};
 use crate::deletions::Deletions;
 use crate::lmq::is_lmq;
-use crate::record::RecordView;
 use crate::store::{Store, StoreOptions, TopicPolicy};
-use crate::timer::{Held, TimerFiles, TimerOptions};
+use crate::timer::TimerFiles;
 use crate::unit::{Entry, Unit};
 
 /// How often the progress of the recovery is read.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 
 pub(super) struct Rebuilt {
     /// The number of consume queues. Those with files in the original store were compared with them.
@@ -116,7 +114,7 @@ pub(super) fn rebuild(
         store.set_topic_policy(topic, TopicPolicy { compaction: true, keep: None })?;
     }
     if root.join("timerlog").exists() {
-        rebuild_wheel(&store, root, &config)?;
+        rebuild_wheel(&store, &config)?;
     }
     let listed: HashSet<&str> = ends.iter().map(|end| &*end.topic).collect();
     let queues = ends.len() + store.lite_topics(None, None).filter(|topic| !listed.contains(&*topic.queue)).count();
@@ -256,36 +254,14 @@ fn has_entry(store: &Store, end: &QueueEnd) -> bool {
     })
 }
 
-fn rebuild_wheel(store: &Store, root: &Path, config: &MessageStoreConfig) -> Result<(), CtlError> {
-    let (files, _) = TimerFiles::open(&TimerOptions {
-        root,
-        log_file_len: usize::try_from(config.mapped_file_size_timer_log).unwrap_or(0),
-        precision: config.timer_precision_ms.into(),
-        snapshots: config.timer_wheel_snapshot_flush,
-        held: &TimerMessages(store),
-    })?;
+fn rebuild_wheel(store: &Store, config: &MessageStoreConfig) -> Result<(), CtlError> {
+    let (files, _) = TimerFiles::of_store(store, config)?;
     files.sync()?;
     if config.timer_wheel_snapshot_flush {
         // In this mode a Java broker reads only snapshots.
         files.wheel.snapshot(files.log.flushed())?;
     }
     Ok(())
-}
-
-struct TimerMessages<'a>(&'a Store);
-
-impl Held for TimerMessages<'_> {
-    fn end(&self) -> u64 {
-        self.0.log_range().end
-    }
-
-    fn queue_offset(&self, phys: u64) -> Option<i64> {
-        let record = self.0.record_at(phys)?;
-        RecordView::parse(&record)
-            .ok()
-            .filter(|record| record.topic() == TIMER_TOPIC)
-            .map(|record| record.queue_offset())
-    }
 }
 
 impl QueueEnd {

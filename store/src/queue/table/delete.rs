@@ -69,6 +69,15 @@ impl QueueTable {
         self.topics_in_files().iter().try_for_each(|topic| self.delete_topic(topic))
     }
 
+    /// Deletes the database, and the queues with a message after a log offset. Compacted logs stay.
+    pub(crate) fn delete_for_rebuild(&self, from: u64) -> Result<(), StoreError> {
+        self.lite.database.discard()?;
+        self.storage().remove_directory()?;
+        let mut rebuilt = self.all_in_files().into_iter().filter(|queue| queue.max_phys() > clamp(from));
+        rebuilt.try_for_each(|queue| self.delete_queue(&queue).map(drop))?;
+        self.sync_topic_dirs()
+    }
+
     /// Deletes the files whose records are all before `min_phys`, and corrects the minimum offsets. Returns the number
     /// of deleted files.
     ///

@@ -1,0 +1,111 @@
+//! The messages that Java reads only from its commit log, never from its tier.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use config::MessageStoreConfig;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use store::Store;
+use store::json_file::{JsonFile, Loaded};
+use store::record::properties::name::INNER_MULTI_DISPATCH;
+use store::record::{RecordView, sys_flag};
+use store::timer::TimerFiles;
+
+use crate::error::{Error, Result};
+
+const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+const DELAY_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
+const TRANSACTION_TOPICS: [&str; 2] = ["RMQ_SYS_TRANS_HALF_TOPIC", "RMQ_SYS_TRANS_OP_HALF_TOPIC"];
+const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
+const REVIVE_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
+const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Scheduled,
+    Transaction,
+    Popped,
+    Light,
+    Batch,
+}
+
+impl Kind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Kind::Scheduled => "scheduled messages",
+            Kind::Transaction => "open transactions",
+            Kind::Popped => "unacknowledged pops",
+            Kind::Light => "lite topics or light queues",
+            Kind::Batch => "batch queues",
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct OffsetFile<Key: Ord, Offsets> {
+    offset_table: BTreeMap<Key, Offsets>,
+}
+
+/// The saved progress of a stopped broker. After a crash it is older than the real one.
+pub(super) struct Pending<'a> {
+    store: &'a Store,
+    /// The log offset of the timer's oldest message, and the offset of the next one that it will take.
+    timer: (u64, i64),
+    delay_levels: BTreeMap<String, i64>,
+    /// By `TOPIC@GROUP` and queue id.
+    consumer_offsets: BTreeMap<String, BTreeMap<String, i64>>,
+}
+
+impl Pending<'_> {
+    pub(super) fn read<'a>(store: &'a Store, config: &MessageStoreConfig) -> Result<Pending<'a>> {
+        let (root, mut timer) = (config.root_dir(), (u64::MAX, 0));
+        if root.join("timerlog").exists() {
+            let (files, found) = TimerFiles::of_store(store, config).map_err(Error::local)?;
+            timer = (files.oldest_waiting().unwrap_or(u64::MAX), found.resume);
+        }
+        let delay_levels = offset_table(&root.join("config/delayOffset.json"))?;
+        Ok(Pending {
+            store,
+            timer,
+            delay_levels,
+            consumer_offsets: offset_table(&root.join("config/consumerOffset.json"))?,
+        })
+    }
+
+    /// Why Java needs a record in its commit log.
+    pub(super) fn kind_of(&self, view: &RecordView<'_>) -> Option<Kind> {
+        let (topic, id, offset) = (view.topic(), view.queue_id(), view.queue_offset());
+        let is_unread = |group: &str| {
+            let offsets = self.consumer_offsets.get(&format!("{topic}@{group}"));
+            offsets.and_then(|offsets| offsets.get(&id.to_string())).is_none_or(|next| offset >= *next)
+        };
+        match topic {
+            TIMER_TOPIC => {
+                let (oldest, next) = self.timer;
+                (view.phys_offset().cast_unsigned() >= oldest || offset >= next).then_some(Kind::Scheduled)
+            }
+            DELAY_TOPIC => {
+                let next = self.delay_levels.get(&id.saturating_add(1).to_string());
+                next.is_none_or(|next| offset >= *next).then_some(Kind::Scheduled)
+            }
+            _ if TRANSACTION_TOPICS.contains(&topic) => is_unread(TRANSACTION_GROUP).then_some(Kind::Transaction),
+            _ if topic.starts_with(REVIVE_PREFIX) => is_unread(REVIVE_GROUP).then_some(Kind::Popped),
+            _ if view.sys_flag() & sys_flag::INNER_BATCH != 0 => Some(Kind::Batch),
+            _ => {
+                let mut light = store::lmq::queues(view.properties().get_bytes(INNER_MULTI_DISPATCH)?);
+                light.any(|name| self.store.queue(name, store::lmq::QUEUE_ID).is_some()).then_some(Kind::Light)
+            }
+        }
+    }
+}
+
+fn offset_table<Offsets: DeserializeOwned + Default>(path: &Path) -> Result<BTreeMap<String, Offsets>> {
+    let Loaded::Text { text, .. } = JsonFile::new(path).load().map_err(Error::local)? else {
+        return Ok(BTreeMap::new());
+    };
+    let file: std::result::Result<OffsetFile<String, Offsets>, _> =
+        remoting::body::fastjson::from_file(text.as_bytes());
+    file.map(|file| file.offset_table).map_err(|error| Error::Local(format!("{}: {error}", path.display())))
+}
