@@ -11,6 +11,7 @@ use super::checkpoint::Followed;
 use super::property;
 use super::redelivery::DeliveredMessages;
 use super::service::topic_hash;
+use super::take::stored_tick;
 use super::worker::{BATCH, Worker};
 
 impl Worker<'_> {
@@ -51,9 +52,7 @@ impl Worker<'_> {
         let due = properties.get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok()).filter(|due| *due >= 0);
         let (Some(due), Some(topic)) = (due, properties.get(property::REAL_TOPIC)) else { return true };
         let wheel = &timer.files.wheel;
-        // The master took it in the tick of its store time or soon afterwards. With that tick it rolls at the
-        // same times as there.
-        let write_time = wheel.floor(view.store_timestamp());
+        let write_time = stored_tick(wheel, &view);
         let (time, _) = slot_of(due, write_time, timer.window, wheel.precision());
         if wheel.floor(time) < self.progress.read_time || self.logged.remove(&phys) {
             return true;

@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 
 use store::record::RecordView;
-use store::timer::Taken;
+use store::timer::{Taken, Wheel, slot_of};
 
 use super::checkpoint::Progress;
 use super::copy::Way;
 use super::property;
-use super::redelivery::Identity;
+use super::redelivery::{Identity, rolls};
 use super::service::topic_hash;
 use super::worker::{BATCH, Worker};
 use crate::forward::{Destination, Forwarded, destination_was_deleted};
@@ -80,17 +80,23 @@ impl Worker<'_> {
         timer.record_ahead(topic, due.saturating_sub(view.born_timestamp()));
         timer.taken.fetch_add(1, Ordering::Relaxed);
         let tick = timer.files.wheel.floor(due);
+        let Progress { read_time, delivered, queue_offset, handled, .. } = self.progress;
+        let has_begun = |slot| slot < read_time || (slot == read_time && (delivered > 0 || self.run.is_some()));
+        // A replica expects the roll at this time, however late the message is taken here.
+        let stored = stored_tick(&timer.files.wheel, &view).min(floor);
+        let (roll_time, roll) = slot_of(due, stored, timer.window, timer.files.wheel.precision());
+        if roll && has_begun(roll_time) {
+            return self.put(&view, Way { taken_at: stored, roll, now }) != Forwarded::Later;
+        }
         // An overdue message waits in its slot for earlier slots: a pop's ack must not overtake its checkpoint.
         // So does one that is taken again, whose recall may follow.
-        let Progress { read_time, delivered, queue_offset, handled, .. } = self.progress;
-        let has_slot_begun = tick < read_time || (tick == read_time && (delivered > 0 || self.run.is_some()));
-        if tick < floor && has_slot_begun && queue_offset >= handled {
+        if tick < floor && has_begun(tick) && queue_offset >= handled {
             // The recall comes too late.
             return deletes || self.put(&view, Way { taken_at: i64::MAX, roll: false, now }) != Forwarded::Later;
         }
         let message = Taken {
             due,
-            write_time: floor.min(tick),
+            write_time: if roll { stored } else { floor.min(tick) },
             phys,
             size: i32::try_from(view.size()).unwrap_or(i32::MAX),
             deletes,
@@ -121,4 +127,10 @@ impl Worker<'_> {
         // It rolled after the checkpoint, and may be due soon enough now not to roll again.
         self.delivered_before.take(view, true)
     }
+}
+
+/// The tick from which all replicas count the time until a message rolls: that of its send, or of its last roll.
+pub(super) fn stored_tick(wheel: &Wheel, view: &RecordView<'_>) -> i64 {
+    let rolled_at = view.properties().get(property::DEQUEUE_MS).and_then(|time| time.parse().ok());
+    wheel.floor(rolled_at.filter(|time| *time > 0 && rolls(view) > 0).unwrap_or(view.store_timestamp()))
 }

@@ -344,6 +344,20 @@ fn far_messages_roll() {
 }
 
 #[test]
+fn a_message_that_is_taken_late_rolls_when_a_replica_expects_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = Bench::with(&dir.path().join("a"), start(), |config| config.timer_roll_window_slot = 10);
+    let mut worker = bench.worker();
+    // Counted from now, the second would not roll at all.
+    bench.send("far", 60_500, &[]);
+    bench.send("near", 20_500, &[]);
+    settle(&mut worker, now_millis() + 15 * SECOND);
+    assert_eq!((bench.timer.queue.max_offset(), bench.timer.waiting()), (4, 2));
+    (16..62).for_each(|tick| _ = settle(&mut worker, now_millis() + tick * SECOND));
+    assert_eq!(bench.keys(), ["near", "far"]);
+}
+
+#[test]
 fn a_recall_takes_one_message_of_its_slot() {
     let dir = tempfile::tempdir().unwrap();
     let bench = Bench::open(&dir.path().join("a"), start());
