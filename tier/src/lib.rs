@@ -168,7 +168,7 @@ impl Tier {
         let _ = ready.recv_timeout(STARTUP_TIMEOUT);
     }
 
-    /// Rejects an empty store for a master without controllers. Its first messages would contradict the whole tier.
+    /// Rejects an empty store for a master. Its first messages would contradict the whole tier.
     ///
     /// # Errors
     /// The store is empty, and the tier is known to have messages.

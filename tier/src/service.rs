@@ -15,7 +15,7 @@ use crate::alignment::{self, Conflict, Marker};
 use crate::format::{Horizons, Manifest, Node};
 use crate::progress::Samples;
 use crate::read::Catalog;
-use crate::write::expiry::{self, Retention};
+use crate::write::expiry::{self, SeenRetentions};
 use crate::write::{merge, span, summary};
 use crate::{Error, Mastership, Shared, blocking, commits};
 
@@ -66,6 +66,7 @@ struct Service {
     /// Spans that were known to be replaced at that time.
     replaced: Option<(Instant, Vec<Node>)>,
     samples: Samples,
+    seen_retentions: SeenRetentions,
     /// The memory of the last upload while uploads are large: new pages cost more than the copy into them.
     buffer: BytesMut,
 }
@@ -73,6 +74,7 @@ struct Service {
 pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<Marker>) {
     let mut service = Service {
         shared: shared.clone(),
+        seen_retentions: SeenRetentions::new(&store),
         store,
         marker,
         manifest: None,
@@ -135,6 +137,7 @@ impl Service {
         if is_new_master || self.polled_at.is_none_or(|at| at.elapsed() >= interval) {
             let latest = commits::latest(self.shared.bucket(), self.manifest.clone()).await?;
             self.adopt(latest)?;
+            self.manifest.iter().for_each(|manifest| self.seen_retentions.update(&self.store, manifest));
         }
         let manifest = self.manifest.clone().unwrap_or_else(|| Arc::new(Manifest::empty()));
         let is_unused = manifest.last_record.is_none();
@@ -343,7 +346,7 @@ impl Service {
             }
         } else if config.deletes_expired && self.expired_at.is_none_or(|at| at.elapsed() >= interval) {
             self.expired_at = Some(Instant::now());
-            let retention = Retention { default: self.store.retention_time(), topics: self.store.topic_retentions() };
+            let retention = self.seen_retentions.retention(&self.store, &catalog.manifest);
             match expiry::advance(catalog, next, retention, store::clock::now_millis()).await {
                 Err(error) if error.is_corruption() => {
                     tracing::error!(%error, "retention in tiered storage has stalled")

@@ -159,6 +159,9 @@ impl RoleSwitch {
         if let NewRole::Slave { id: id @ ..=0, .. } = to {
             return Err(ChangeError::SlaveId(id));
         }
+        if let (NewRole::Elected { .. }, Some(tier)) = (&to, self.tier.get()) {
+            tier.check_master(&parts.store).map_err(std::io::Error::other)?;
+        }
         tracing::info!(epoch, ?to, "the role of the broker changes");
         let (controller_mode, writes) = (parts.ha.controller_mode(), parts.identity.role.writes());
         if controller_mode.is_some() {
@@ -249,7 +252,12 @@ impl RoleSwitch {
                 let queues = parts.store.queues_of(topic);
                 let used = queues.iter().filter(|queue| queue.max_offset() > queue.min_offset());
                 let last = used.map(|queue| queue.id()).max()?;
-                Some(TopicConfig::new(&**topic, last + 1, PERM_READ | PERM_WRITE))
+                let mut config = TopicConfig::new(&**topic, last + 1, PERM_READ | PERM_WRITE);
+                // It cannot be added later.
+                if queues.iter().any(|queue| queue.is_batch()) {
+                    config.attributes.insert("queue.type".to_owned(), "BatchCQ".to_owned());
+                }
+                Some(config)
             })
             .collect();
         if !wanted.is_empty() {

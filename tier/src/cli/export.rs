@@ -15,6 +15,7 @@ use super::say;
 use crate::error::{Error, Result};
 use crate::format::Manifest;
 use crate::java::{Expiry, Exporter, JavaTier};
+use crate::progress::Progress;
 use crate::read::Catalog;
 
 /// Whether the commit log gets back the messages that Java's tier cannot have.
@@ -45,6 +46,11 @@ pub(super) async fn export(
 ) -> Result<()> {
     if !dir.is_dir() {
         return Err(Error::Local(format!("{} is no directory", dir.display())));
+    }
+    if Progress::load_restored(&setup.store.root_dir())?.is_some() {
+        return Err(Error::local(
+            "after roll-forward, start and stop the broker first: Java would repeat scheduled messages",
+        ));
     }
     let (store, root) = (open_store(setup)?, JavaTier::root(dir, &setup.broker));
     conflict_of(&store, &catalog.manifest).map_or(Ok(()), |conflict| Err(Error::local(conflict)))?;
@@ -85,7 +91,8 @@ pub(super) async fn export(
         let (topic, id, offset) = (gap.topic, gap.queue_id, gap.next_offset);
         say(out, format_args!("queue {id} of {topic} has a gap: Java will see its messages from offset {offset} on"))?;
     }
-    say(out, format_args!("exported {exported} messages to {}", root.display()))?;
+    let already = if exported == 0 { ", which has them all" } else { "" };
+    say(out, format_args!("exported {exported} messages to {}{already}", root.display()))?;
     let Some(first) = missing.values().min() else { return Ok(()) };
     let kinds = missing.keys().map(|kind| kind.name()).collect::<Vec<_>>().join(", ");
     if let Scope::Partial = scope {

@@ -52,7 +52,7 @@ enum Command {
         #[structopt(long, value_name = "DIR")]
         to: Option<PathBuf>,
         /// Does not download the commit log files that Java needs for scheduled messages, open transactions, lite topics
-        /// and batch queues. Java then lacks those messages
+        /// and batches. Java then lacks those messages
         #[structopt(long)]
         partial: bool,
     },

@@ -37,7 +37,7 @@ impl Kind {
             Kind::Transaction => "open transactions",
             Kind::Popped => "unacknowledged pops",
             Kind::Light => "lite topics or light queues",
-            Kind::Batch => "batch queues",
+            Kind::Batch => "batches",
         }
     }
 }

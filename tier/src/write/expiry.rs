@@ -1,6 +1,6 @@
 //! Retention in two steps: a commit moves the horizons, and later a sweep deletes the objects behind them.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -16,6 +16,44 @@ use crate::read::Catalog;
 pub(crate) struct Retention {
     pub(crate) default: Duration,
     pub(crate) topics: Vec<(String, Duration)>,
+}
+
+/// Tells a retention time that was removed from one that was lost with the store.
+pub(crate) struct SeenRetentions {
+    topics: HashSet<String>,
+    log_end_at_startup: u64,
+}
+
+impl SeenRetentions {
+    pub(crate) fn new(store: &Store) -> SeenRetentions {
+        SeenRetentions { topics: HashSet::new(), log_end_at_startup: store.log_range().end }
+    }
+
+    /// Notes the present settings, and forgets the topics of which a commit knows nothing.
+    pub(crate) fn update(&mut self, store: &Store, manifest: &Manifest) {
+        self.topics.retain(|topic| manifest.horizons.topics.contains_key(topic));
+        self.topics.extend(store.topic_retentions().into_iter().map(|(topic, _)| topic));
+    }
+
+    /// The present settings. Nothing expires of a topic whose own time this broker has never known.
+    pub(crate) fn retention(&mut self, store: &Store, manifest: &Manifest) -> Retention {
+        self.update(store, manifest);
+        let is_deleted =
+            |topic| store.deletions().topic(topic).is_some_and(|it| it.log_offset >= self.log_end_at_startup);
+        let horizons = &manifest.horizons;
+        let unknown = horizons.topics.iter().filter(|(topic, offset)| {
+            **offset <= horizons.default && !self.topics.contains(*topic) && !is_deleted(topic)
+        });
+        let mut topics = store.topic_retentions();
+        for (topic, _) in unknown {
+            tracing::warn!(
+                topic,
+                "the topic has lost its retention time: nothing expires until you set it or delete the topic"
+            );
+            topics.push((topic.clone(), Duration::MAX));
+        }
+        Retention { default: store.retention_time(), topics }
+    }
 }
 
 /// The store time before which messages have expired at `now` (ms).

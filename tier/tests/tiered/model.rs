@@ -246,6 +246,16 @@ fn a_longer_retention_keeps_what_has_not_expired_and_pins_no_other_objects() {
     store::clock::manual::set(START_TIME + 500 * HOUR);
     wait_for("the expiry", || rig.objects(".data").len() == 1);
     assert_eq!((rig.bodies("T"), rig.bodies("Other")), (vec!["kept".to_owned()], vec![]));
+
+    // The setting is lost with the store, until an operator sets it again.
+    let rig = rig.restart(|_| {}).serve();
+    rig.send("Other", 0, "", "other");
+    rig.evict();
+    store::clock::manual::set(START_TIME + 900 * HOUR);
+    wait_for("the expiry", || rig.objects(".data").len() == 1);
+    assert_eq!(rig.bodies("T"), ["kept"]);
+    rig.store.set_topic_policy("T", TopicPolicy { compaction: false, keep: Some(hours(200)) }).unwrap();
+    wait_for("the expiry", || rig.objects(".data").is_empty());
 }
 
 #[test]

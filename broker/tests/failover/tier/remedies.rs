@@ -131,6 +131,7 @@ async fn a_lost_disk_neither_loses_nor_repeats_scheduled_messages() {
     cluster.broker(0).kill();
     cluster.broker(0).wipe();
     succeed(&mut cluster, "roll-forward --last-file", "appended ");
+    assert!(run_tier(&mut cluster, 0, "export").1.contains("start and stop the broker first"));
     cluster.broker(0).start().await;
     assert!(cluster.log_range(0).await.start > 0 && !cluster.store(0).join("config/tierProgress.json").exists());
     // The broker's own files have the progress by now.
@@ -140,6 +141,34 @@ async fn a_lost_disk_neither_loses_nor_repeats_scheduled_messages() {
         cluster.client(0).create_topic(topic, 1).await;
     }
     delivers_the_rest_once(&cluster, open).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_elected_empty_store_waits_for_its_roll_forward() {
+    let (_tier, builder) = tiered(Cluster::builder().controllers(1));
+    let mut cluster = builder.start().await;
+    let client = cluster.master_client().await;
+    send(&client, "T", 0..10).await;
+    cluster.evict_log(0).await;
+    client.ok(create_topic("Batches", 1).field("attributes", "+queue.type=BatchCQ")).await;
+    client.ok(batch("Batches", 0, "UNIQ_KEY=u;", &[("", "a"), ("", "b")])).await;
+    await_upload(&cluster, 0).await;
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
+    cluster.controller(0).kill();
+    cluster.controller(0).wipe();
+    cluster.start_controllers().await;
+    cluster.broker(0).start().await;
+    cluster.wait("the rejection", async || cluster.log(0).contains("the store is empty").then_some(())).await;
+    cluster.broker(0).stop().await;
+    succeed(&mut cluster, "roll-forward --last-file", "appended ");
+    cluster.broker(0).start().await;
+    let client = cluster.master_client().await;
+    send(&client, "T", 10..12).await;
+    let config = client.ok(Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", "Batches")).await;
+    assert!(String::from_utf8_lossy(&config.body).contains("BatchCQ"), "{config:?}");
+    client.wait_for_offset("T", 0, 12).await;
+    assert_eq!(client.bodies("T", 0).await, bodies(0..12));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,7 +210,7 @@ async fn an_export_brings_back_what_only_the_commit_log_can_serve() {
     let start = cluster.log_range(0).await.start;
     cluster.broker(0).stop().await;
 
-    let kinds = "scheduled messages, open transactions, lite topics or light queues, batch queues";
+    let kinds = "scheduled messages, open transactions, lite topics or light queues, batches";
     succeed(&mut cluster, "export --partial", &format!("Java will lack {kinds} before {start}"));
     succeed(&mut cluster, "export", &format!("for {kinds}\ndownloaded "));
     assert!(!run_tier(&mut cluster, 0, "export").1.contains("download"));
