@@ -87,6 +87,13 @@ pub struct Batch<'a> {
     pub inner: &'a [Inner<'a>],
 }
 
+/// What is computed of a message in a batch before the lock.
+struct Measured {
+    len: usize,
+    body_crc: u32,
+    crc_property: bool,
+}
+
 impl CommitLog {
     /// Appends one message. On return it is published.
     ///
@@ -156,15 +163,19 @@ impl CommitLog {
         limits: &AppendLimits,
         each: &mut dyn FnMut(u64),
     ) -> Result<Appended, AppendError> {
-        let mut records = smallvec::SmallVec::<[(NewRecord<'_>, usize); 8]>::with_capacity(batch.inner.len());
+        let mut record = new_record(queue, &NewMessage { properties: &[], body: &[], ..*batch.common }, limits)?;
+        let always_has_crc = record.crc_property;
+        let mut records = smallvec::SmallVec::<[Measured; 32]>::with_capacity(batch.inner.len());
         let mut total = 0;
         for inner in batch.inner {
-            let message =
-                NewMessage { flag: inner.flag, properties: inner.properties, body: inner.body, ..*batch.common };
-            let record = new_record(queue, &message, limits)?;
+            if inner.body.len() > limits.max_body {
+                return Err(AppendError::TooLarge { size: inner.body.len(), limit: limits.max_body });
+            }
+            (record.properties, record.body) = (inner.properties, inner.body);
+            record.crc_property = always_has_crc || has_zero(inner.properties);
             let len = checked_len(&record, limits)?;
             total += len;
-            records.push((record, len));
+            records.push(Measured { len, body_crc: crc32(inner.body), crc_property: record.crc_property });
         }
         if records.is_empty() || batch.common.body.len() > limits.max_body {
             return Err(AppendError::TooLarge { size: batch.common.body.len(), limit: limits.max_body });
@@ -177,15 +188,23 @@ impl CommitLog {
         let store_timestamp = self.stamp();
         // The batch is published at once: a reader sees all of it or nothing.
         let fill = |mut out: &mut [u8]| {
-            let mut phys = phys_offset;
-            for (number, (record, len)) in (0..).zip(&mut records) {
-                record.queue_offset = first + number;
-                record.phys_offset = phys as i64;
-                record.store_timestamp = store_timestamp;
-                let (now, rest) = out.split_at_mut(*len);
-                record.encode(now);
-                out = rest;
-                phys += *len as u64;
+            (record.queue_offset, record.phys_offset, record.store_timestamp) =
+                (first, phys_offset as i64, store_timestamp);
+            let mut head = None;
+            for (inner, measured) in batch.inner.iter().zip(&records) {
+                (record.flag, record.properties, record.body) = (inner.flag, inner.properties, inner.body);
+                (record.body_crc, record.crc_property) = (measured.body_crc, measured.crc_property);
+                let bytes;
+                (bytes, out) = out.split_at_mut(measured.len);
+                match head {
+                    Some(head) => record.encode_with_head(head, bytes),
+                    None => {
+                        record.encode(bytes);
+                        head = Some(&bytes[..record.head_len()]);
+                    }
+                }
+                record.queue_offset += 1;
+                record.phys_offset += measured.len as i64;
             }
         };
         let written = writer.append(total, fill);
@@ -197,7 +216,7 @@ impl CommitLog {
         written.map_err(|error| self.not_written(error))?;
 
         let mut phys = phys_offset;
-        for (_, len) in &records {
+        for Measured { len, .. } in &records {
             each(phys);
             phys += *len as u64;
         }

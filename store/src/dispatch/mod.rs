@@ -12,6 +12,7 @@ mod entry;
 mod index_feed;
 mod light;
 mod rebuild;
+mod run;
 mod skipped;
 
 use std::collections::BTreeSet;
@@ -332,11 +333,21 @@ impl Dispatcher {
             let until = ((end - segment.base()) as usize).min(bytes.len());
             while at < stop && at < segment.base() + until as u64 {
                 let rest = &bytes[(at - segment.base()) as usize..until];
-                at = match Entry::read(rest) {
+                at = match Entry::read_inlined(rest) {
                     Ok(Entry::Record(record)) => {
-                        let written = state.record(at, &record, self.has_copied_log())?;
+                        let follows = self.has_copied_log();
+                        let written = state.record(at, &record, follows)?;
                         self.note(written, at, &record);
-                        at + record.size() as u64
+                        let next = at + record.size() as u64;
+                        // Each record with a CRC property that has come from elsewhere is verified.
+                        let is_plain = written && next < stop && !(follows && log.checksums() == Checksums::Record);
+                        match state.run_after(&record, next, if is_plain { &rest[record.size()..] } else { &[] })? {
+                            Some((phys, last)) => {
+                                self.note(true, phys, &last);
+                                phys + last.size() as u64
+                            }
+                            None => next,
+                        }
                     }
                     Ok(Entry::Blank(_)) => segment.end(),
                     // The flushed end need not be the end of a record.
@@ -421,10 +432,7 @@ impl State {
                     entry.offset = offset_after_gap(log, &queue, &entry);
                 }
                 if queue.append(&entry, batch, ext.as_ref())? == Put::Written {
-                    self.queues.note_dirty(&queue);
-                    if self.arrived.is_some() && queue.mark_report_due() {
-                        self.touched.push(Arc::clone(&queue));
-                    }
+                    self.note_written(&queue);
                 }
             }
         }
@@ -433,9 +441,22 @@ impl State {
             self.put_light(phys, record, tags_code, follows)?;
         }
         self.index.put(phys, record, || Hashes { prefix: queue.key_prefix(), keys });
+        self.keep_queue(queue);
+        Ok(in_queue)
+    }
+
+    #[inline]
+    fn note_written(&mut self, queue: &Arc<Queue>) {
+        self.queues.note_dirty(queue);
+        if self.arrived.is_some() && queue.mark_report_due() {
+            self.touched.push(Arc::clone(queue));
+        }
+    }
+
+    #[inline]
+    fn keep_queue(&mut self, queue: Arc<Queue>) {
         let slot = queue.id() as usize % RECENT_QUEUES;
         self.recent[slot] = Some(queue);
-        Ok(in_queue)
     }
 
     /// Whether a topic was deleted after the record at `phys` was stored.
@@ -444,7 +465,7 @@ impl State {
         self.deletions.as_ref().is_some_and(|all| all.any_after(phys) && all.topic_deleted_after(topic(), phys))
     }
 
-    /// The queue of a record, created if necessary. The caller returns it to [`State::recent`].
+    /// The queue of a record, created if necessary. The caller passes it to [`State::keep_queue`].
     #[inline]
     fn take_queue(&mut self, record: &RecordView<'_>) -> Arc<Queue> {
         let (topic, id) = (record.topic_bytes(), record.queue_id());

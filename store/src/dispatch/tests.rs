@@ -141,6 +141,32 @@ fn what_goes_where() {
 }
 
 #[test]
+fn runs_of_a_queue_get_the_entries_and_keys_of_single_records() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let live = rig(dirs[0].path(), dirs[0].path(), None);
+    // T and U reach the same offsets, and the runs cross files of the queues and of the log.
+    for (round, length) in [1, 2, 47, 48, 49, 3, 130].into_iter().enumerate() {
+        for (topic, number) in ["T", "U"].into_iter().flat_map(|topic| (0..length).map(move |it| (topic, it))) {
+            let flag = [0, 0, sys_flag::TRANSACTION_COMMIT, sys_flag::TRANSACTION_ROLLBACK][number / 20 % 4];
+            live.append(topic, 0, flag, &[("TAGS", &number.to_string()), ("KEYS", &format!("{round}-{number}"))]);
+        }
+        live.drain();
+    }
+    let (single, mut walk) = (live.over_the_same_log(dirs[1].path()), live.log.walk(0));
+    while let Some((phys, record)) = walk.next_record() {
+        single.dispatcher.record(phys, &record).unwrap();
+    }
+    let contents = |rig: &Rig, topic: &str| {
+        let queue = rig.queues.get(topic, 0).unwrap();
+        let units: Vec<_> = (0..queue.max_offset()).map(|offset| queue.entry(offset).unwrap().unit).collect();
+        let keys: Vec<_> = (0..130).map(|number| rig.find(topic, &format!("6-{number}"))).collect();
+        (units, keys, queue.max_phys(), rig.dispatcher.last())
+    };
+    assert_eq!(["T", "U"].map(|topic| contents(&live, topic)), ["T", "U"].map(|topic| contents(&single, topic)));
+    assert_eq!(contents(&live, "U").0.len(), 260);
+}
+
+#[test]
 fn a_topic_deleted_between_two_records_gets_a_new_queue() {
     let dir = tempfile::tempdir().unwrap();
     let rig = rig(dir.path(), dir.path(), None);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
+
 use super::ext::{ExtUnit, QueueExt};
 use super::files::UnitFiles;
 use super::{Queue, Writer};
@@ -21,7 +23,42 @@ pub enum Put {
     Duplicate,
 }
 
+/// The locked end of a simple queue in files.
+pub(crate) struct Appender<'q> {
+    queue: &'q Queue,
+    writer: MutexGuard<'q, Writer>,
+    files: &'q UnitFiles,
+    offset: i64,
+    room: usize,
+}
+
+impl Appender<'_> {
+    /// The number of units that the last file can still take.
+    pub(crate) fn room(&self) -> usize {
+        self.room
+    }
+
+    /// Adds the units of consecutive records, the last of which ends at `log_end`.
+    pub(crate) fn append(mut self, units: &[[u8; UNIT_LEN]], log_end: u64) -> Result<(), StoreError> {
+        let end = self.offset + units.len() as i64;
+        self.queue.write(self.files, self.offset, units.as_flattened())?;
+        self.writer.max_phys = log_end.cast_signed();
+        self.queue.publish(end, end);
+        Ok(())
+    }
+}
+
 impl Queue {
+    /// `None` unless this is an ordinary queue that ends at `offset`, with the record that ends at `log_end`.
+    pub(crate) fn appender_at(&self, offset: i64, log_end: u64) -> Option<Appender<'_>> {
+        let is_ordinary = self.stored.is_none() && !self.is_batch() && self.compacted_log().is_none();
+        let (files, writer) = (self.files.get().filter(|_| is_ordinary)?, self.writer.lock());
+        let is_at_end = writer.max_phys == log_end.cast_signed() && self.max.load(Ordering::Relaxed) == offset;
+        let room =
+            usize::try_from(files.find(offset).filter(|_| is_at_end && !self.is_deleted())?.end() - offset).ok()?;
+        Some(Appender { queue: self, writer, files, offset, room })
+    }
+
     /// Adds the unit of a record. Records must arrive in log order.
     ///
     /// A record that ends before the end of the last listed record is a duplicate. An existing offset is not

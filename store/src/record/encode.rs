@@ -34,12 +34,7 @@ pub struct NewRecord<'a> {
 impl NewRecord<'_> {
     /// Its size in bytes.
     pub fn encoded_len(&self) -> usize {
-        BORN_HOST
-            + host_len(is_v6(self.born_host))
-            + 8
-            + host_len(is_v6(self.store_host))
-            + 4
-            + 8
+        self.head_len()
             + 4
             + self.body.len()
             + self.version.topic_len_bytes()
@@ -87,6 +82,29 @@ impl NewRecord<'_> {
         to.put_host(self.store_host);
         to.put(self.reconsume_times.to_be_bytes());
         to.put(self.prepared_transaction_offset.to_be_bytes());
+        self.encode_from_body(to);
+    }
+
+    /// The length of the fields before the body.
+    pub(crate) fn head_len(&self) -> usize {
+        BORN_HOST + host_len(is_v6(self.born_host)) + 8 + host_len(is_v6(self.store_host)) + 4 + 8
+    }
+
+    /// As [`NewRecord::encode`], given the encoded head of a record of the same batch.
+    #[inline]
+    pub(crate) fn encode_with_head(&self, head: &[u8], out: &mut [u8]) {
+        let total = out.len() as u32;
+        out[..head.len()].copy_from_slice(head);
+        out[SIZE..][..4].copy_from_slice(&total.to_be_bytes());
+        out[BODY_CRC..][..4].copy_from_slice(&self.body_crc.to_be_bytes());
+        out[FLAG..][..4].copy_from_slice(&self.flag.to_be_bytes());
+        out[QUEUE_OFFSET..][..8].copy_from_slice(&self.queue_offset.to_be_bytes());
+        out[PHYS_OFFSET..][..8].copy_from_slice(&self.phys_offset.to_be_bytes());
+        self.encode_from_body(Cursor { out, at: head.len() });
+    }
+
+    #[inline(always)]
+    fn encode_from_body(&self, mut to: Cursor<'_>) {
         to.put((self.body.len() as u32).to_be_bytes());
         to.put_slice(self.body);
         match self.version {

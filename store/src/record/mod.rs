@@ -16,5 +16,5 @@ pub use layout::{
 };
 pub use message_id::MessageId;
 pub use properties::Properties;
-pub(crate) use verify::{Checksums, FileBytes, first_malformed, has_place};
+pub(crate) use verify::{Checksums, FileBytes, first_malformed, has_place, has_position};
 pub use view::{Entry, RecordError, RecordView};

@@ -59,10 +59,14 @@ fn split_crc_property<'a>(record: &RecordView<'a>) -> Option<(&'a [u8], &'a [u8;
 /// Whether bytes have the size, queue id and queue offset of a record. It reads only their first cache line.
 #[inline]
 pub(crate) fn has_place(bytes: &[u8], queue_id: i32, queue_offset: i64) -> bool {
+    has_position(bytes, queue_id, queue_offset) && bytes[..4] == (bytes.len() as u32).to_be_bytes()
+}
+
+/// Whether bytes begin with the queue id and queue offset of a record.
+#[inline]
+pub(crate) fn has_position(bytes: &[u8], queue_id: i32, queue_offset: i64) -> bool {
     bytes.first_chunk::<PHYS_OFFSET>().is_some_and(|head| {
-        head[..4] == (bytes.len() as u32).to_be_bytes()
-            && head[QUEUE_ID..QUEUE_ID + 4] == queue_id.to_be_bytes()
-            && head[QUEUE_OFFSET..] == queue_offset.to_be_bytes()
+        head[QUEUE_ID..QUEUE_ID + 4] == queue_id.to_be_bytes() && head[QUEUE_OFFSET..] == queue_offset.to_be_bytes()
     })
 }
 
@@ -111,7 +115,7 @@ impl<'a> FileBytes<'a> {
         if let (Some(total), Some(BLANK_MAGIC)) = (u32_at(rest, 0), u32_at(rest, MAGIC_AT)) {
             return if u64::from(total) == room { Ok(Entry::Blank(total)) } else { Err(RecordError::Size { total }) };
         }
-        let record = RecordView::parse(rest)?;
+        let Entry::Record(record) = Entry::read_inlined(rest)? else { return Err(RecordError::Magic(BLANK_MAGIC)) };
         if record.phys_offset() as u64 != offset {
             return Err(RecordError::Misplaced(record.phys_offset()));
         }

@@ -50,6 +50,12 @@ impl<'a> Entry<'a> {
     /// No whole entry stands there.
     #[inline]
     pub fn read(bytes: &'a [u8]) -> Result<Entry<'a>, RecordError> {
+        Entry::read_inlined(bytes)
+    }
+
+    /// For the hottest loops. A result that is returned through memory stalls the loads that follow.
+    #[inline(always)]
+    pub(crate) fn read_inlined(bytes: &'a [u8]) -> Result<Entry<'a>, RecordError> {
         let head = bytes.first_chunk::<8>().ok_or(RecordError::Truncated)?;
         let total = u32::from_be_bytes([head[0], head[1], head[2], head[3]]);
         let magic = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
@@ -94,7 +100,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn over(bytes: &'a [u8], version: Version) -> Result<RecordView<'a>, RecordError> {
         let wrong = RecordError::Size { total: bytes.len() as u32 };
         let sys_flag = i32_at(bytes, SYS_FLAG).ok_or(wrong)?;
