@@ -149,14 +149,19 @@ fn select_within(
             // A filter does not read the body, so only the checksum that covers the properties matters.
             let checksums = if log.checksums() == Checksums::Record { Checksums::Record } else { Checksums::None };
             let found = match slice(log, rejected.as_ref().or(result.records.last()), phys, size) {
-                Some(record) if accepts(&record) => Ok((record, true)),
+                Some(record) if accepts(&record) => {
+                    // The records of a queue are scattered over the log, so their copy would mostly wait for memory.
+                    prefetch(&record);
+                    messages += i64::from(entry.count);
+                    result.add(entry.offset, record);
+                    next = entry.next_offset().max(next);
+                    continue;
+                }
                 Some(record) if verify::fits(queue, entry.offset, &record, checksums) => Ok((record, false)),
-                _ => source.record_of(queue, &entry).map(|record| (record.clone(), accepts(&record))),
+                _ => source.record_of(queue, &{ entry }).map(|record| (record.clone(), accepts(&record))),
             };
             match found {
                 Ok((record, true)) => {
-                    // The records of a queue are scattered over the log, so their copy would mostly wait for memory.
-                    prefetch(&record);
                     messages += i64::from(entry.count);
                     result.add(entry.offset, record);
                 }
@@ -197,6 +202,7 @@ fn without_ext(filter: &dyn ReadFilter, record: &[u8]) -> bool {
 }
 
 /// The bytes of a record, usually from the file of the record `before`.
+#[inline(always)]
 fn slice(log: &CommitLog, before: Option<&RecordSlice>, phys: i64, size: i32) -> Option<RecordSlice> {
     let (phys, size) = (u64::try_from(phys).ok()?, usize::try_from(size).ok().filter(|size| *size > 0)?);
     before.and_then(|before| before.near(phys, size)).or_else(|| log.slice(phys, size))

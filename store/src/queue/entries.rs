@@ -55,31 +55,34 @@ impl Entries {
         !self.extended && is_address(entry.unit.tags_code)
     }
 
+    /// `None` at the end.
+    #[inline(never)]
+    fn read_chunk(&mut self) -> Option<()> {
+        self.chunk_units = match &self.units {
+            Units::File(file) => file.read(self.next, self.end, &mut self.chunk).ok()?,
+            Units::Database(stored) => stored.read(self.next..self.end, &mut self.chunk).ok()?,
+        };
+        self.chunk_base = self.next;
+        self.chunk_next = 0;
+        self.next += self.chunk_units as i64;
+        (self.chunk_units > 0).then_some(())
+    }
+
+    /// The tags code at an address of the extension; the address if its unit is lost.
     #[cold]
-    fn look_up(&mut self, entry: &mut Entry) {
-        self.extended = self.ext.as_ref().is_some_and(|ext| ext.read(entry.unit.tags_code, &mut self.ext_unit));
-        if self.extended {
-            entry.unit.tags_code = self.ext_unit.tags_code;
-        }
+    fn look_up(&mut self, address: i64) -> i64 {
+        self.extended = self.ext.as_ref().is_some_and(|ext| ext.read(address, &mut self.ext_unit));
+        if self.extended { self.ext_unit.tags_code } else { address }
     }
 }
 
 impl Iterator for Entries {
     type Item = Entry;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Entry> {
         if self.chunk_next == self.chunk_units {
-            self.chunk_units = match &self.units {
-                Units::File(file) => file.read(self.next, self.end, &mut self.chunk).ok()?,
-                Units::Database(stored) => stored.read(self.next..self.end, &mut self.chunk).ok()?,
-            };
-            self.chunk_base = self.next;
-            self.chunk_next = 0;
-            self.next += self.chunk_units as i64;
-        }
-        if self.chunk_units == 0 {
-            return None;
+            self.read_chunk()?;
         }
         let at = self.chunk_next * self.unit_len;
         let index = self.chunk_base + self.chunk_next as i64;
@@ -87,7 +90,7 @@ impl Iterator for Entries {
         let mut entry = Entry::decode(index, self.chunk.get(at..at + self.unit_len)?)?;
         self.extended = false;
         if is_address(entry.unit.tags_code) {
-            self.look_up(&mut entry);
+            entry.unit.tags_code = self.look_up(entry.unit.tags_code);
         }
         Some(entry)
     }

@@ -30,7 +30,9 @@ const MIN_UNMAPPED_BYTES: usize = 32 << 10;
 pub(super) const MEMORY_BASE: u64 = 1 << 62;
 
 /// An append-only file. See the module's text.
+// Each slice changes the count of the `Arc`, which must not share a cache line with the fields that all readers load.
 #[derive(Debug)]
+#[repr(align(128))]
 pub struct Segment {
     map: LazyMap,
     path: PathBuf,
