@@ -126,6 +126,13 @@ pub(crate) fn append(
     true
 }
 
+/// Counts further bytes of the body in the length of a frame.
+pub(crate) fn extend_body(frame: &mut [u8], bytes: usize) {
+    if let Some(length) = frame.first_chunk_mut() {
+        *length = (u32::from_be_bytes(*length) + bytes as u32).to_be_bytes();
+    }
+}
+
 fn word(buf: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_be_bytes(*buf.get(at..)?.first_chunk::<4>()?))
 }

@@ -189,7 +189,8 @@ fn request_of<'a>(cx: &Cx<'_>, header: &'a PullMessage<'_>, lite: bool) -> Reque
 
 fn write(cx: &mut Cx<'_>, messages: &Messages) -> Outcome {
     let page = &messages.page;
-    cx.write_with(page.code, page.remark(), page, |out| append(messages, out))
+    super::vectored::write(cx, messages)
+        .unwrap_or_else(|| cx.write_with(page.code, page.remark(), page, |out| append(messages, out)))
 }
 
 /// Sends the result of a read to a waiter.

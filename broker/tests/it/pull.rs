@@ -108,6 +108,30 @@ async fn a_large_pull_is_cut_by_a_set_limit_only() {
     broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn large_runs_reach_a_slow_client_whole_and_in_order() {
+    let broker = TestBroker::start().await;
+    let peer = broker.connect().await;
+    peer.create_topic("T1", 2).await;
+    let bodies: Vec<_> = (0..400).map(|number| format!("{number:>600}")).collect();
+    for (run, queue) in bodies.chunks(50).flat_map(|run| [(run, 0), (run, 1)]) {
+        peer.ok(batch("T1", queue, "", &run.iter().map(|body| ("", &**body)).collect::<Vec<_>>())).await;
+    }
+    // More than the socket takes, with small responses in between.
+    let slow = TestClient::connect_slow(peer.addr()).await;
+    let mut requests = Vec::new();
+    for (offset, max) in (0..40).flat_map(|offset| [(offset, 1), (offset, 300)]) {
+        let request = set(pull("GP", "T1", 0, offset as i64, "*"), "maxMsgNums", max);
+        requests.push((slow.write(request).await, offset..offset + max));
+    }
+    for (opaque, range) in requests {
+        let response = slow.next(LIMIT).await.unwrap();
+        assert_eq!(response.opaque, opaque);
+        assert!(records(&response.body).iter().map(|record| &record.body).eq(&bodies[range]));
+    }
+    broker.stop().await;
+}
+
 /// Other protocols read through [`broker::pull::Puller::check`] and [`broker::pull::Puller::read`].
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_without_a_connection() {

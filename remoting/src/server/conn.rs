@@ -312,10 +312,11 @@ impl Task {
             if out.len() > EARLY_WRITE {
                 self.conn.0.send(out);
                 out.clear();
-                if self.throttled() {
-                    self.more = true;
-                    break None;
-                }
+            }
+            // The output was sent, here or by a vectored write.
+            if out.is_empty() && used < bytes.len() && self.throttled() {
+                self.more = true;
+                break None;
             }
         };
         later.start();

@@ -1,7 +1,7 @@
 //! The handle of a connection for the rest of the process: it pushes and calls, and knows the peer's addresses.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -326,9 +326,27 @@ impl ConnShared {
         }
     }
 
+    /// Whether bytes go to a socket as they are.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.endpoint.is_none() && self.outbox.lock().session.is_none()
+    }
+
+    /// As [`ConnShared::send`] on a plain connection, for frames in several parts.
+    pub(crate) fn send_vectored(&self, mut parts: &mut [IoSlice<'_>]) {
+        self.touch();
+        let outbox = self.outbox.lock();
+        // A broken socket also fails the write of the rest.
+        if let Some(socket) = outbox.socket.as_ref().filter(|_| outbox.backlog.waiting().is_empty())
+            && let Ok(written) = socket.try_write_vectored(parts)
+        {
+            IoSlice::advance_slices(&mut parts, written);
+        }
+        self.enqueue(outbox, parts.iter().map(|part| &**part));
+    }
+
     /// Writes to the socket what it accepts, and queues the rest.
-    fn write(&self, mut outbox: MutexGuard<'_, Outbox>, bytes: &[u8]) {
-        let Outbox { socket, backlog, .. } = &mut *outbox;
+    fn write(&self, outbox: MutexGuard<'_, Outbox>, bytes: &[u8]) {
+        let Outbox { socket, backlog, .. } = &*outbox;
         let mut rest = bytes;
         if backlog.waiting().is_empty() {
             match write_some(socket.as_ref(), bytes) {
@@ -339,10 +357,14 @@ impl ConnShared {
                 }
             }
         }
-        if rest.is_empty() {
-            return;
-        }
-        let fits = backlog.add(rest, self.now());
+        self.enqueue(outbox, std::iter::once(rest));
+    }
+
+    #[inline]
+    fn enqueue<'b>(&self, mut outbox: MutexGuard<'_, Outbox>, parts: impl Iterator<Item = &'b [u8]>) {
+        let backlog = &mut outbox.backlog;
+        let added = parts.filter(|part| !part.is_empty()).map(|part| backlog.add(part, self.now()));
+        let Some(fits) = added.reduce(|all, fits| all && fits) else { return };
         let queued = backlog.waiting().len();
         self.queued.store(queued, Ordering::Release);
         drop(outbox);

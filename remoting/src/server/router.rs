@@ -2,12 +2,14 @@
 
 use std::collections::HashMap;
 use std::future::Future;
+use std::io::IoSlice;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::code::{RequestCode, ResponseCode};
 use crate::fields::FieldError;
+use crate::frame;
 use crate::header::{FieldSpec, Header, WriteHeader};
 use crate::reply::{self, Reply};
 use crate::server::barrier::PendingResponses;
@@ -149,6 +151,29 @@ impl<'s> Cx<'s> {
             reply::encode(self.out, self.serialize, self.request.opaque, code.0, remark, header, body);
         }
         Outcome::Done
+    }
+
+    /// Whether [`Cx::write_vectored`] can be used: the response goes to a socket without TLS.
+    pub fn is_vectored(&self) -> bool {
+        self.pending.is_some() && !self.request.is_oneway() && self.conn.0.is_plain()
+    }
+
+    /// Like [`Cx::write`], but sends at once, and copies only the parts of the body that the socket does not accept.
+    /// Requires [`Cx::is_vectored`], and a body that fits a frame.
+    pub fn write_vectored(
+        &mut self,
+        code: ResponseCode,
+        remark: Option<&str>,
+        header: &dyn WriteHeader,
+        body: &[&[u8]],
+    ) -> Outcome {
+        let start = self.out.len();
+        let outcome = self.write(code, remark, header, &[]);
+        frame::extend_body(&mut self.out[start..], body.iter().map(|part| part.len()).sum());
+        let mut parts: Vec<_> = std::iter::once(&self.out[..]).chain(body.iter().copied()).map(IoSlice::new).collect();
+        self.conn.0.send_vectored(&mut parts);
+        self.out.clear();
+        outcome
     }
 
     /// Returns a handle to answer this request later, from any thread. Requests that wait for an event use
