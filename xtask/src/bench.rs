@@ -1,7 +1,7 @@
 //! `cargo xtask bench`.
 
 use crate::packages::{Tools, not_on_path};
-use crate::task;
+use crate::{dist, task};
 
 const VALGRIND: Tools = Tools {
     need: "Counting instructions needs Valgrind",
@@ -18,5 +18,9 @@ pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     if has("regressions") && !has("--cpu-time") && !has("--help") {
         VALGRIND.provide()?;
     }
-    Ok(task::program("rmq-bench", arguments))
+    let mut arguments = arguments.to_vec();
+    if has("report") && !has("--packaged") && !has("--help") {
+        arguments.extend(["--packaged".to_owned(), dist::compile_with_pgo()?.to_string_lossy().into_owned()]);
+    }
+    Ok(task::program("rmq-bench", &arguments))
 }

@@ -49,11 +49,12 @@ cargo xtask TASK
                    runs brokers and controller over a bad network; --help shows its arguments
   crash [ARG...]   kills a broker under load many times and checks what it kept; --rounds 300 for the long run
   soak [ARG...]    runs clients of every kind against restarts and faults for --minutes N; --help shows its arguments
-  dist [--pgo | --binary PATH] [--only ARTIFACT,...]
-                   builds tarball, deb, image and chart into target/artifacts/; --pgo adds profile-guided
+  dist [--no-pgo | --binary PATH] [--only ARTIFACT,...]
+                   builds tarball, deb, image and chart into target/artifacts/; --no-pgo leaves out profile-guided
                    optimization, --binary packs this ferromq
-  packages [--binary PATH] [--only ARTIFACT,...] [FILTER]
-                   runs dist, then installs and tests the artifacts; needs root, and installs its tools
+  packages [--no-pgo | --binary PATH] [--only ARTIFACT,...] [FILTER]
+                   runs dist, then installs and tests the artifacts; without FILTER it also runs the compatibility
+                   and crash tests against their program. Needs root, and installs its tools
   platforms [CHECK...]
                    checks the code for macOS, and runs aarch64 Linux under QEMU; CHECK is macos, aarch64 or fallbacks
 

@@ -58,11 +58,20 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     path.push(":");
     path.push(provide_validator()?);
     let dist = Dist::build(&options)?;
-    let mut tests = cargo();
     // With `--workspace` cargo chooses the features of `cargo xtask test`, and reuses its build.
-    tests.args(["test", "--locked", "--workspace", "--test", "packages", "--", "--ignored"]).args(&options.rest);
-    tests.env("FERROMQ_ARTIFACTS", &dist.artifacts).env("FERROMQ_BIN_DIR", dist.tree.join("ferromq"));
-    Ok(run(tests.env("PATH", path)).inspect_err(|message| eprintln!("{message}")).is_ok())
+    let passes = |arguments: &str, rest: &[String]| {
+        let mut tests = cargo();
+        tests.args(arguments.split(' ')).args(rest).env("PATH", &path);
+        tests.env("FERROMQ_ARTIFACTS", &dist.artifacts).env("FERROMQ_BIN_DIR", dist.tree.join("ferromq"));
+        run(&mut tests).inspect_err(|message| eprintln!("{message}")).is_ok()
+    };
+    let mut has_passed = passes("test --locked --workspace --test packages -- --ignored", &options.rest);
+    if options.rest.is_empty() {
+        // The optimized program is not the one that `cargo xtask test` has run.
+        has_passed &= passes("test --locked --workspace --test compat", &[]);
+        has_passed &= passes("run --locked --release --package compat-tests --bin rmq-crash", &[]);
+    }
+    Ok(has_passed)
 }
 
 /// Installs [`VALIDATOR`] into a virtual environment, and returns the directory of its program.

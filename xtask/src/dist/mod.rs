@@ -18,6 +18,7 @@ use std::process::Command;
 
 pub(crate) use checks::check;
 use options::{Binary, Options};
+pub(crate) use pgo::compile as compile_with_pgo;
 
 use crate::cargo::{cargo, output, program, run, target};
 

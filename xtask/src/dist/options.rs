@@ -16,8 +16,8 @@ pub(super) struct Options {
 /// Where the packed `ferromq` comes from.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) enum Binary {
-    #[default]
     Compiled,
+    #[default]
     ProfileGuided,
     /// An absolute path.
     Given(PathBuf),
@@ -25,13 +25,13 @@ pub(super) enum Binary {
 
 impl Options {
     pub(super) fn parse(arguments: &[String]) -> Result<Self, String> {
-        let mut options = Self::default();
+        let (mut options, mut has_binary) = (Self::default(), false);
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
             match argument.as_str() {
-                "--binary" | "--pgo" if options.binary != Binary::Compiled => {
-                    return Err("give only one --binary or --pgo".to_owned());
+                "--binary" | "--pgo" | "--no-pgo" if std::mem::replace(&mut has_binary, true) => {
+                    return Err("give only one of --binary, --pgo and --no-pgo".to_owned());
                 }
                 "--binary" => {
                     let path = value()?;
@@ -39,6 +39,7 @@ impl Options {
                         Binary::Given(std::fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?);
                 }
                 "--pgo" => options.binary = Binary::ProfileGuided,
+                "--no-pgo" => options.binary = Binary::Compiled,
                 "--only" => options.only.extend(value()?.split(',').map(str::to_owned)),
                 _ => options.rest.push(argument.clone()),
             }
@@ -69,14 +70,15 @@ mod tests {
         assert!(options.includes("tarball") && !options.includes("deb"));
         assert_eq!(options.rest, ["restart", "--nocapture"]);
         assert!(parse("").unwrap().includes("deb"));
+        assert_eq!(["", "--no-pgo"].map(|line| parse(line).unwrap().binary), [Binary::ProfileGuided, Binary::Compiled]);
     }
 
     #[test]
     fn mistakes_are_named() {
         assert_eq!(parse("--binary").unwrap_err(), "--binary needs a value");
         assert!(parse("--binary /no/such/file").unwrap_err().starts_with("/no/such/file: "));
-        assert_eq!(parse("--pgo --binary .").unwrap_err(), "give only one --binary or --pgo");
-        assert_eq!(parse("--binary . --pgo").unwrap_err(), "give only one --binary or --pgo");
+        assert_eq!(parse("--pgo --binary .").unwrap_err(), "give only one of --binary, --pgo and --no-pgo");
+        assert_eq!(parse("--binary . --pgo").unwrap_err(), "give only one of --binary, --pgo and --no-pgo");
         assert!(parse("--only tarball,rpm").unwrap_err().starts_with("no artifact is called rpm"));
     }
 }

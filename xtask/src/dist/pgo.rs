@@ -15,7 +15,7 @@ const TRAINING: [&str; 2] = [
 ];
 
 /// Returns the path of the optimized program.
-pub(super) fn compile() -> Result<PathBuf, String> {
+pub(crate) fn compile() -> Result<PathBuf, String> {
     let mut merge = LLVM_PROFDATA.provide()?;
     let directory = target().join("pgo");
     let (programs, raw, profile) = (directory.join("bin"), directory.join("raw"), directory.join("merged.profdata"));

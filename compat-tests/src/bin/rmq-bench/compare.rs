@@ -68,6 +68,8 @@ const ROWS: &[(&str, bool)] = &[
     ("send batch 32 cpu us", false),
     ("send batch 256 messages/s", true),
     ("send batch 256 cpu us", false),
+    ("send BatchCQ 256 messages/s", true),
+    ("send BatchCQ 256 cpu us", false),
     ("one in flight p50 us", false),
     ("one in flight p99 us", false),
     ("one in flight cpu us", false),

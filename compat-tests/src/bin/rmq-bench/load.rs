@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
+use compat_tests::harness::{Connection, Frame};
 use hdrhistogram::Histogram;
 use remoting::tls::{ClientSettings, Settings, Tls};
 use remoting::{Command, RequestCode};
@@ -74,6 +75,9 @@ pub(crate) enum Kind {
         /// Give every message a key and a unique key
         #[structopt(long)]
         keys: bool,
+        /// Create the topic with queue.type=BatchCQ, which stores a batch as one record
+        #[structopt(long)]
+        batch_queues: bool,
         /// Stop after this many requests on each connection, or at the end of the time
         #[structopt(long)]
         requests: Option<u32>,
@@ -209,7 +213,10 @@ async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
         _ if options.kafka => {
             kafka::load::run(options, started + Duration::from_secs_f64(options.secs), &counters).await?;
         }
-        Kind::Send { conns, window, size, batch, keys, requests } => {
+        Kind::Send { conns, window, size, batch, keys, batch_queues, requests } => {
+            if *batch_queues {
+                create_batch_topic(options);
+            }
             let tasks = (0..*conns as u32).map(|first| {
                 let template = |queue| send_template(options, (first + queue) % options.queues, *size, *batch, *keys);
                 let templates = (0..options.queues).map(template).collect();
@@ -327,6 +334,15 @@ pub(crate) async fn connect(broker: &str) -> std::io::Result<TcpStream> {
     }
 }
 
+fn create_batch_topic(options: &Options) {
+    let request = Frame::request(RequestCode::UPDATE_AND_CREATE_TOPIC.0).field("topic", &options.topic);
+    let request =
+        request.field("readQueueNums", options.queues).field("writeQueueNums", options.queues).field("perm", 6);
+    let request = request.field("defaultTopic", "TBW102").field("topicFilterType", "SINGLE_TAG").field("order", false);
+    let response = Connection::open(&options.broker).call(&request.field("attributes", "+queue.type=BatchCQ"));
+    assert_eq!(response.code, 0, "{response:?}");
+}
+
 pub(crate) fn send_template(options: &Options, queue: u32, size: usize, batch: usize, keys: bool) -> Template {
     let mut properties = String::from("WAIT\u{1}true\u{2}TAGS\u{1}TagA\u{2}");
     if keys {
@@ -334,6 +350,11 @@ pub(crate) fn send_template(options: &Options, queue: u32, size: usize, batch: u
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_millis();
     let batched = batch > 1;
+    let request_properties = match options.kind {
+        Kind::Send { batch_queues: true, .. } => "UNIQ_KEY\u{1}7F00000100002A9F0000000000000001\u{2}",
+        _ if batched => "",
+        _ => &properties,
+    };
     let fields = [
         ("a", "bench_producers".to_owned()),
         ("b", options.topic.clone()),
@@ -343,7 +364,7 @@ pub(crate) fn send_template(options: &Options, queue: u32, size: usize, batch: u
         ("f", "0".to_owned()),
         ("g", now.to_string()),
         ("h", "0".to_owned()),
-        ("i", if batched { String::new() } else { properties.clone() }),
+        ("i", request_properties.to_owned()),
         ("j", "0".to_owned()),
         ("k", "false".to_owned()),
         ("l", "16".to_owned()),

@@ -81,6 +81,12 @@ impl Target {
                 &["send", "--batch", batch, "--window", "4"],
             )?;
         }
+        // Kafka has only this kind of topic.
+        self.throughput(
+            "send BatchCQ 256",
+            "BenchBatchCq",
+            &["send", "--batch", "256", "--window", "4", "--batch-queues"],
+        )?;
         let figures = self.throughput("one in flight", "BenchOne", &["send", "--conns", "1", "--window", "1"])?;
         self.add_latency("one in flight", &figures);
         self.load("BenchPull", &BACKLOG)?;

@@ -1,7 +1,7 @@
 //! A bar chart of the CPU time per message, in SVG. Each load has a panel with its own linear scale.
 
 use super::table::{LOADS, rounded};
-use super::{Broker, Results};
+use super::{Broker, Figure, Results};
 
 /// The names of the loads in the chart.
 const CHARTED: [&str; 9] = [
@@ -15,7 +15,7 @@ const CHARTED: [&str; 9] = [
     "send with TLS and ACLs",
     "all in sync",
 ];
-/// In the order of [`Broker::ALL`].
+/// Of Java, Kafka and the package of FerroMQ.
 const COLOURS: [&str; 3] = ["#8c959f", "#4c8fd6", "#d9541e"];
 const COLUMNS: usize = 3;
 // In pixels.
@@ -37,19 +37,24 @@ pub(super) fn svg(results: &Results) -> String {
     );
     for (number, (label, name)) in LOADS.into_iter().filter(|(_, name)| CHARTED.contains(name)).enumerate() {
         let (x, y) = (MARGIN_PIXELS + number % COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + number / COLUMNS * PANEL_HEIGHT);
-        let panel = panel(&label.replace('`', ""), results.medians(&format!("{name} cpu us")));
+        let panel = panel(&label.replace('`', ""), results.figures(&format!("{name} cpu us")));
         out += &format!("<g transform='translate({x} {y})'>\n{panel}</g>\n");
     }
     out + "</svg>\n"
 }
 
-fn panel(title: &str, values: [Option<f64>; 3]) -> String {
+fn panel(title: &str, [java, kafka, _, packaged]: [Option<Figure>; 4]) -> String {
+    let values = [java, kafka, packaged].map(|figure| figure.map(|figure| figure.median));
     let largest = values.into_iter().flatten().fold(f64::MIN_POSITIVE, f64::max);
-    let bars = Broker::ALL.into_iter().zip(COLOURS).zip(values).filter_map(|(style, value)| Some((style, value?)));
+    let bars = [Broker::Java.name(), Broker::Kafka.name(), "FerroMQ".to_owned()]
+        .into_iter()
+        .zip(COLOURS)
+        .zip(values)
+        .filter_map(|(style, value)| Some((style, value?)));
     let mut out = format!("<text y='12' font-weight='bold'>{title}</text>\n");
-    for (line, ((broker, colour), value)) in (1..).zip(bars) {
+    for (line, ((name, colour), value)) in (1..).zip(bars) {
         let (top, width) = (line * LINE_HEIGHT, (value / largest * MAX_BAR_WIDTH).ceil() as usize);
-        let (baseline, value_x, name, value) = (top + 12, LABEL_WIDTH + width + 5, broker.name(), rounded(value));
+        let (baseline, value_x, value) = (top + 12, LABEL_WIDTH + width + 5, rounded(value));
         out += &format!(
             "<text y='{baseline}'>{name}</text><rect x='{LABEL_WIDTH}' y='{top}' width='{width}' height='15' \
              fill='{colour}'/><text x='{value_x}' y='{baseline}'>{value}</text>\n"

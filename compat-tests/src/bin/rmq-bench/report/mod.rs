@@ -5,6 +5,9 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use compat_tests::harness::binaries::workspace;
@@ -13,7 +16,7 @@ use structopt::StructOpt;
 
 use crate::figures::median;
 use crate::kafka::server::{self as kafka, Kafka};
-use crate::servers::{Servers, scratch};
+use crate::servers::{Servers, Store, scratch};
 use crate::suite::{self, Rows, Target};
 use crate::warm::Filler;
 use crate::{recovery, replicate};
@@ -39,6 +42,12 @@ pub struct Options {
     /// GiB of the commit log that is recovered
     #[structopt(long, default_value = "10")]
     gib: u64,
+    /// The `ferromq` of a package. `cargo xtask bench report` builds it
+    #[structopt(long, value_name = "PATH", required_unless = "round")]
+    packaged: Option<PathBuf>,
+    /// Measures only the programs in FERROMQ_BIN_DIR, once, and prints the figures as JSON
+    #[structopt(long, hidden = true)]
+    round: bool,
 }
 
 /// A column of the tables.
@@ -46,17 +55,21 @@ pub struct Options {
 enum Broker {
     Java,
     Kafka,
-    FerroMq,
+    /// Built with `--release`.
+    Release,
+    /// With profile-guided optimization.
+    Packaged,
 }
 
 impl Broker {
-    const ALL: [Broker; 3] = [Broker::Java, Broker::Kafka, Broker::FerroMq];
+    const ALL: [Broker; 4] = [Broker::Java, Broker::Kafka, Broker::Release, Broker::Packaged];
 
     fn name(self) -> String {
         match self {
             Broker::Java => "Java 5.5.0".to_owned(),
             Broker::Kafka => format!("Kafka {}", kafka::VERSION),
-            Broker::FerroMq => "FerroMQ".to_owned(),
+            Broker::Release => "FerroMQ `--release`".to_owned(),
+            Broker::Packaged => "FerroMQ package".to_owned(),
         }
     }
 }
@@ -70,10 +83,24 @@ impl Results {
         rows.into_iter().for_each(|(name, value)| self.0.entry((broker, name)).or_default().push(value));
     }
 
-    /// The medians of a figure, in the order of [`Broker::ALL`].
-    fn medians(&self, figure: &str) -> [Option<f64>; 3] {
-        Broker::ALL.map(|broker| self.0.get(&(broker, figure.to_owned())).cloned().map(median))
+    /// A figure in the order of [`Broker::ALL`].
+    fn figures(&self, name: &str) -> [Option<Figure>; 4] {
+        Broker::ALL.map(|broker| {
+            let values = self.0.get(&(broker, name.to_owned()))?;
+            let extreme = |pick| values.iter().copied().reduce(pick);
+            Some(Figure {
+                median: median(values.clone()),
+                range: extreme(f64::min as fn(_, _) -> _)?..=extreme(f64::max)?,
+            })
+        })
     }
+}
+
+/// One broker's results of one measurement.
+#[derive(Clone)]
+struct Figure {
+    median: f64,
+    range: RangeInclusive<f64>,
 }
 
 /// Runs the rounds, and rewrites the tables and the chart.
@@ -81,10 +108,17 @@ impl Results {
 /// # Errors
 /// A server does not start, a load fails, or the manual cannot be written.
 pub fn run(options: &Options) -> Result<(), Error> {
+    let Some(packaged) = options.packaged.as_ref().filter(|_| !options.round) else {
+        let filler = Filler::new(&scratch().join("round"))?;
+        filler.fill()?;
+        let rows = measure_rocketmq(ServerKind::FerroMq, Duration::from_secs(options.secs), &filler)?;
+        println!("{}", serde_json::to_string(&rows)?);
+        return Ok(());
+    };
     let page = workspace().join(PAGE);
     // Fails before the measurement rather than after it.
     replace_generated(&fs::read_to_string(&page)?, "")?;
-    let results = measure(options)?;
+    let results = measure(options, &packaged.canonicalize()?)?;
     let (rounds, secs, gib) = (options.rounds, options.secs, options.gib);
     let method = format!("`cargo xtask bench report --rounds {rounds} --secs {secs} --gib {gib}`\non {}.", hardware()?);
     let generated = format!("\n{method}\n\n{}\n", table::markdown(&results));
@@ -95,7 +129,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
     Ok(())
 }
 
-fn measure(options: &Options) -> Result<Results, Error> {
+fn measure(options: &Options, packaged: &Path) -> Result<Results, Error> {
     let duration = Duration::from_secs(options.secs);
     let filler = Filler::new(&scratch())?;
     let mut results = Results::default();
@@ -106,7 +140,8 @@ fn measure(options: &Options) -> Result<Results, Error> {
             let rows = match broker {
                 Broker::Java => measure_rocketmq(ServerKind::Java, duration, &filler)?,
                 Broker::Kafka => measure_kafka(duration)?,
-                Broker::FerroMq => measure_rocketmq(ServerKind::FerroMq, duration, &filler)?,
+                Broker::Release => measure_rocketmq(ServerKind::FerroMq, duration, &filler)?,
+                Broker::Packaged => measure_packaged(packaged, options)?,
             };
             results.add(broker, rows);
         }
@@ -115,11 +150,26 @@ fn measure(options: &Options) -> Result<Results, Error> {
     eprintln!("crash recovery of {} GiB", options.gib);
     let killed = recovery::KilledStore::fill(options.gib, RECOVERED_BODY_SIZE)?;
     for _ in 0..options.rounds.get() {
-        for (broker, kind) in [(Broker::Java, ServerKind::Java), (Broker::FerroMq, ServerKind::FerroMq)] {
+        for (broker, kind) in [(Broker::Java, ServerKind::Java), (Broker::Release, ServerKind::FerroMq)] {
             results.add(broker, vec![("recovery ms".to_owned(), killed.recover(kind, &[])?.as_secs_f64() * 1e3)]);
         }
     }
     Ok(results)
+}
+
+/// In a process of its own, because a process finds all programs in one directory.
+fn measure_packaged(ferromq: &Path, options: &Options) -> Result<Rows, Error> {
+    let programs = Store(scratch().join("packaged"));
+    let _ = fs::remove_dir_all(&programs.0);
+    fs::create_dir_all(&programs.0)?;
+    for name in ["mqbroker", "mqnamesrv", "mqcontroller"] {
+        std::os::unix::fs::symlink(ferromq, programs.0.join(name))?;
+    }
+    let mut round = Command::new(std::env::current_exe()?);
+    round.args(["report", "--round", "--secs", &options.secs.to_string()]).env("FERROMQ_BIN_DIR", &programs.0);
+    let output = round.stderr(Stdio::inherit()).output()?;
+    serde_json::from_slice(&output.stdout)
+        .map_err(|_| format!("the round of the package failed: {}", output.status).into())
 }
 
 fn measure_kafka(duration: Duration) -> Result<Rows, Error> {

@@ -1,13 +1,14 @@
 //! The tables of the report, in Markdown.
 
-use super::{Broker, Results};
+use super::{Broker, Figure, Results};
 
 /// The label of each load, and its name in the results.
-pub(super) const LOADS: [(&str, &str); 14] = [
+pub(super) const LOADS: [(&str, &str); 15] = [
     ("send", "send 128 B"),
     ("send 1 KiB", "send 1 KiB"),
     ("send batches of 32", "send batch 32"),
     ("send batches of 256", "send batch 256"),
+    ("the same in a `BatchCQ` topic", "send BatchCQ 256"),
     ("synchronous send", "one in flight"),
     ("pull 32", "pull 32"),
     ("pull 1,024", "pull 1024"),
@@ -36,31 +37,53 @@ const COSTS: [(&str, &str); 12] = [
     ("end-to-end latency of pops, p99, µs", "end to end with pops p99 us"),
 ];
 
+/// Picks the better of two values.
+type Better = fn(f64, f64) -> f64;
+
 pub(super) fn markdown(results: &Results) -> String {
-    let [java, kafka, ours] = Broker::ALL.map(Broker::name);
-    let mut out =
-        format!("| load | messages/s: {java} | {kafka} | {ours} | CPU µs per message: Java | Kafka | {ours} |\n");
-    out += &format!("| --- |{}\n", " ---: |".repeat(6));
-    for (label, name) in LOADS {
-        let throughput = cells(results.medians(&format!("{name} messages/s")), f64::max);
-        out += &format!("| {label} |{throughput}{}\n", cells(results.medians(&format!("{name} cpu us")), f64::min));
+    let loads = |unit: &str| LOADS.map(|(label, name)| (label, format!("{name} {unit}"))).to_vec();
+    let tables: [(_, _, Better); 3] = [
+        ("CPU µs per message", loads("cpu us"), f64::min),
+        ("messages/s", loads("messages/s"), f64::max),
+        ("measurement", COSTS.map(|(label, name)| (label, name.to_owned())).to_vec(), f64::min),
+    ];
+    let (mut out, mut lost) = (String::new(), Vec::new());
+    for (title, rows, better) in tables {
+        out += &format!("| {title} | {} |\n", Broker::ALL.map(Broker::name).join(" | "));
+        out += &format!("| --- |{}\n", " ---: |".repeat(Broker::ALL.len()));
+        for (label, name) in rows {
+            let figures = results.figures(&name);
+            out += &format!("| {label} |{}\n", cells(&figures, better));
+            let unit = if title == "measurement" { String::new() } else { format!(" ({title})") };
+            lost.extend(is_lost(&figures, better).then(|| format!("{label}{unit}")));
+        }
+        out.push('\n');
     }
-    out += &format!("\n| measurement | {java} | {kafka} | {ours} |\n| --- |{}\n", " ---: |".repeat(3));
-    for (label, name) in COSTS {
-        out += &format!("| {label} |{}\n", cells(results.medians(name), f64::min));
+    match lost.is_empty() {
+        true => out + "The package loses no row.\n",
+        false => out + &format!("Java or Kafka is ahead of the package in: {}.\n", lost.join("; ")),
     }
-    out
 }
 
-/// The best value is bold.
-fn cells(values: [Option<f64>; 3], better: fn(f64, f64) -> f64) -> String {
-    let best = values.into_iter().flatten().reduce(better);
-    let cell = |value: Option<f64>| match value.map(rounded) {
-        None => " |".to_owned(),
-        Some(text) if value == best => format!(" **{text}** |"),
-        Some(text) => format!(" {text} |"),
+fn is_lost(figures: &[Option<Figure>; 4], better: Better) -> bool {
+    let [java, kafka, release, packaged] = figures.clone().map(|figure| figure.map(|figure| figure.median));
+    let ours = packaged.or(release);
+    ours.is_some_and(|ours| java.into_iter().chain(kafka).any(|other| better(ours, other) != ours))
+}
+
+/// The best median is bold.
+fn cells(figures: &[Option<Figure>], better: Better) -> String {
+    let best = figures.iter().flatten().map(|figure| figure.median).reduce(better);
+    let cell = |figure: &Option<Figure>| {
+        let Some(Figure { median, range }) = figure else { return " |".to_owned() };
+        let bold = if Some(*median) == best { "**" } else { "" };
+        let range = match [range.start(), range.end()].map(|value| rounded(*value)) {
+            [low, high] if low == high => String::new(),
+            [low, high] => format!(" ({low}–{high})"),
+        };
+        format!(" {bold}{}{bold}{range} |", rounded(*median))
     };
-    values.map(cell).concat()
+    figures.iter().map(cell).collect()
 }
 
 /// Two significant digits below 100, and three from there on, with thousands separators.
@@ -88,7 +111,9 @@ mod tests {
         let texts = [0.0, 0.0437, 1.84, 19.4, 824.4, 1607.0, 999_999.0, 12_949_000.0].map(rounded);
         assert_eq!(texts, ["0", "0.044", "1.8", "19", "824", "1,610", "1,000,000", "12,900,000"]);
         assert_eq!([0.997, 9.96, 99.7].map(rounded), ["1.0", "10", "100"]);
-        assert_eq!(cells([Some(2.5), Some(0.4), Some(0.7)], f64::min), " 2.5 | **0.40** | 0.70 |");
-        assert_eq!(cells([Some(200.0), None, Some(100.0)], f64::max), " **200** | | 100 |");
+        let exact = |median| Some(Figure { median, range: median..=median });
+        let figures = [exact(2.5), exact(0.4), None, Some(Figure { median: 0.7, range: 0.6..=0.9 })];
+        assert_eq!(cells(&figures, f64::min), " 2.5 | **0.40** | | 0.70 (0.60–0.90) |");
+        assert!(is_lost(&figures, f64::min) && !is_lost(&[exact(1.0), None, exact(2.0), None], f64::max));
     }
 }
