@@ -4,6 +4,7 @@ mod audit;
 mod cluster;
 mod corruption;
 mod group;
+mod production;
 #[cfg(test)]
 mod tests;
 mod tier;
@@ -15,6 +16,7 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
+pub use self::production::{MIN_OPEN_FILES, missed_items};
 use crate::CommandLine;
 use crate::audit::Audit;
 use crate::snapshot::{GroupState, Snapshot};
@@ -277,6 +279,22 @@ causes! {
     Draining = "draining", "Draining";
     /// A broker cannot upload to its tiered storage.
     StalledUpload = "stalled-upload", "Stalled upload";
+    /// A broker acknowledges messages before their fsync.
+    AsyncFlush = "async-flush", "Asynchronous flush";
+    /// A master acknowledges messages before a replica has them.
+    AsyncReplication = "async-replication", "Asynchronous replication";
+    /// A replica group cannot lose a broker.
+    TooFewReplicas = "too-few-replicas", "Too few replicas";
+    /// A broker does not check users or permissions.
+    NoAuthentication = "no-authentication", "No authentication";
+    /// A broker accepts plaintext, or has a self-signed certificate.
+    NoTls = "no-tls", "No TLS";
+    /// The messages of the retention time do not fit on a broker's disk.
+    RetentionExceedsDisk = "retention-exceeds-disk", "Retention exceeds the disk";
+    /// A broker may open few files.
+    LowOpenFileLimit = "low-open-file-limit", "Low open file limit";
+    /// A broker does not report what an item of the production checklist needs.
+    NotChecked = "not-checked", "Not checked";
 }
 
 impl Serialize for Cause {

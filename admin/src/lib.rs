@@ -30,6 +30,7 @@ mod outcomes;
 mod paging;
 mod partial;
 pub mod producer;
+pub mod production;
 pub mod redrive;
 pub mod replication;
 mod restriction;

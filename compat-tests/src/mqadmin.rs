@@ -17,9 +17,18 @@ pub struct Mode {
     pub not: bool,
 }
 
-/// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, and the port
-/// for gRPC routes.
-pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
+/// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, the port for
+/// gRPC routes, and those of `doctor --production`.
+pub const EXTRA_ENTRIES: [&str; 8] = [
+    "brokerVersion",
+    "getTransferedTps",
+    "grpcPort",
+    "accessControl",
+    "tlsEnforced",
+    "tlsSelfSigned",
+    "maxOpenFiles",
+    "commitLogDiskBytes",
+];
 
 /// Returns the parts of an output that are compared.
 pub fn counted(mode: Mode, output: &Output) -> Vec<String> {

@@ -4,6 +4,7 @@ mod alter;
 mod doctor;
 mod drain;
 mod file;
+mod production;
 
 use remoting::RequestCode;
 use serde_json::Value;

@@ -69,6 +69,16 @@ pub const TIER_PROBLEM_ENTRY: &str = "tierProblem";
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
 /// The entry with the number of downloads that have found a corrupt or missing object; 0 if none has lately.
 pub const TIER_CORRUPT_READS_ENTRY: &str = "tierCorruptReads";
+/// The entry that is `true` if the broker checks the user and the permissions of sends, pulls and pops.
+pub const ACCESS_CONTROL_ENTRY: &str = "accessControl";
+/// The entry that is `true` if the broker rejects plaintext connections.
+pub const TLS_ENFORCED_ENTRY: &str = "tlsEnforced";
+/// The entry that is `true` if the broker has no certificate but the one that it makes itself.
+pub const TLS_SELF_SIGNED_ENTRY: &str = "tlsSelfSigned";
+/// The entry with the broker's limit of file descriptors.
+pub const MAX_OPEN_FILES_ENTRY: &str = "maxOpenFiles";
+/// The entry with the total size of the file systems that hold the commit log.
+pub const COMMIT_LOG_DISK_ENTRY: &str = "commitLogDiskBytes";
 
 /// The corrupt data that a broker has found in its store.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

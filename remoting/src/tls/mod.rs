@@ -67,8 +67,13 @@ impl Tls {
     }
 
     /// Whether connections without TLS are refused.
-    pub(crate) fn is_enforced(&self) -> bool {
+    pub fn is_enforced(&self) -> bool {
         self.settings.server.mode == Mode::Enforcing
+    }
+
+    /// Whether the accepting side makes its certificate itself.
+    pub fn is_self_signed(&self) -> bool {
+        self.settings.server.identity.is_none()
     }
 
     /// Whether the accepting side takes TLS.

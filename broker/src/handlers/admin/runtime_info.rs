@@ -1,18 +1,22 @@
 //! GET_BROKER_RUNTIME_INFO (28): the statistics of the broker, as a table of strings.
 
 use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
-    CORRUPTION_ENTRY, CorruptionReport, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
+    ACCESS_CONTROL_ENTRY, COMMIT_LOG_DISK_ENTRY, CORRUPTION_ENTRY, CorruptionReport, MAX_OPEN_FILES_ENTRY,
+    TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
 use remoting::header::{DEAD_REPLICAS, Empty, REPLICA_GROUP_ADDRESS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::tls::Tls;
+use rustix::process::{Resource, getrlimit};
 use store::record::RecordView;
 use store::{FileKind, Repair, Store, disk};
 
@@ -26,8 +30,17 @@ use crate::namesrv_link::NamesrvLink;
 use crate::schedule::Schedule;
 use crate::stats::{BYTES, DayTotals, MESSAGES, Stats, Traffic, now_millis};
 use crate::timer::Timer;
+use crate::users::Users;
 
 const MAX_LISTED_FINDINGS: usize = 32;
+/// The usual requests that write or read messages.
+const MESSAGE_REQUESTS: [RequestCode; 5] = [
+    RequestCode::SEND_MESSAGE,
+    RequestCode::SEND_MESSAGE_V2,
+    RequestCode::SEND_BATCH_MESSAGE,
+    RequestCode::PULL_MESSAGE,
+    RequestCode::POP_MESSAGE,
+];
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_RUNTIME_INFO,
@@ -47,6 +60,8 @@ pub(super) const ROUTE: Route = Route {
             link: parts.link.clone(),
             controllers: parts.controller_link.clone(),
             role_switch: parts.role_switch.clone(),
+            users: parts.users.clone(),
+            tls: parts.identity.tls.clone(),
         })
     },
 };
@@ -64,6 +79,8 @@ struct RuntimeInfo {
     controllers: Option<Arc<ControllerLink>>,
     /// Has the tier.
     role_switch: Arc<RoleSwitch>,
+    users: Arc<Users>,
+    tls: Option<Arc<Tls>>,
 }
 
 impl Handler for RuntimeInfo {
@@ -75,6 +92,7 @@ impl Handler for RuntimeInfo {
         self.files(&mut table);
         self.delays(&mut table);
         self.queues(&mut table);
+        self.production(&mut table);
         // Other brokers name this port in their routes for gRPC clients.
         table.add("grpcPort", self.link.grpc_port());
         if let Some(address) = self.link.group_address() {
@@ -160,6 +178,24 @@ impl RuntimeInfo {
         if let Some(disk) = Disk::of(&config.store_path_root_dir) {
             let capacity = format!("Total : {}, Free : {}.", human(disk.total), human(disk.free));
             table.add("commitLogDirCapacity", capacity);
+        }
+    }
+
+    /// What `doctor --production` cannot tell from the configuration.
+    fn production(&self, table: &mut Table) {
+        let checks = &self.users.checks;
+        let is_checked = |code: &RequestCode| checks.needs_login(code.0) && checks.needs_rights(code.0);
+        table.add(ACCESS_CONTROL_ENTRY, MESSAGE_REQUESTS.iter().all(is_checked));
+        table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
+        table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
+        table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
+        let directories = self.store_config.load().commit_log_dirs();
+        let disks: BTreeMap<_, _> = directories
+            .iter()
+            .filter_map(|path| Some((path.metadata().ok()?.dev(), Disk::of(path.to_str()?)?.total)))
+            .collect();
+        if !disks.is_empty() {
+            table.add(COMMIT_LOG_DISK_ENTRY, disks.values().sum::<u64>());
         }
     }
 

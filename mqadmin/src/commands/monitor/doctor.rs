@@ -1,5 +1,6 @@
 //! `doctor`: checks the cluster, and explains consumer lag.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
@@ -7,8 +8,10 @@ use std::time::{Duration, Instant};
 use admin::audit::Audit;
 use admin::diagnosis::units::{self, counted};
 use admin::diagnosis::{
-    Cause, Finding, OBSERVATION_TIME, Severity, Subject, Thresholds, diagnose_audited, needs_rates,
+    Cause, Finding, MIN_OPEN_FILES, OBSERVATION_TIME, Severity, Subject, Thresholds, diagnose_audited, missed_items,
+    needs_rates,
 };
+use admin::production::BrokerSettings;
 use admin::snapshot::{BrokerState, Gap, GroupState, Missing, Scope, Snapshot};
 use admin::text::one_line;
 use admin::{Error, time};
@@ -28,11 +31,15 @@ pub(super) const DOCTOR: Command =
             Opt::added("fail-on", "the lowest severity that is unhealthy: info, warning or critical; default: warning"),
             Opt::added("wait", "checks again until the result is healthy, for at most this time, such as 5m"),
             Opt::added_flag("quick", "does not measure rates, which some causes need"),
+            Opt::added_flag("production", "also reports each item of the production checklist that a broker misses"),
+            Opt::added("min-open-files", "with --production, the open file limit that brokers need; default: 65536"),
         ])
-        .at_most_one_of(&["g", "t"])
+        .at_most_one_of(&["g", "t", "production"])
         .details(
             "Healthy means that producers can send, every subscription gets its messages, and the servers agree.\n\
              If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
+             --production checks flush, acknowledgements, replicas, authentication, TLS, retention against disk size, \
+             and the open file limit. It needs Get on the cluster.\n\
              Exit code: 0 healthy, 3 unhealthy, 1 if not everything could be checked.",
         );
 
@@ -64,6 +71,7 @@ struct Check<'a> {
     topic: Option<&'a str>,
     thresholds: Thresholds,
     fail_on: Severity,
+    min_open_files: u64,
 }
 
 async fn doctor(context: &Context) -> Result<(), Failure> {
@@ -77,7 +85,11 @@ async fn doctor(context: &Context) -> Result<(), Failure> {
         let observed = time::between(*first_timestamp.get_or_insert(snapshot.timestamp), snapshot.timestamp);
         let mut audit = sampler.admin.audit(&snapshot, &sampler.scope).await;
         check.topic.into_iter().for_each(|topic| audit.retain_topic(topic));
-        let report = check.report(&snapshot, &audit);
+        let settings = match context.has("production") {
+            true => sampler.admin.broker_settings(&snapshot).await,
+            false => BrokerSettings::default(),
+        };
+        let report = check.report(&snapshot, &audit, &settings);
         let is_measuring = !context.has("quick")
             && observed < OBSERVATION_TIME
             && report.groups.iter().any(|group| needs_rates(group, &check.thresholds));
@@ -109,17 +121,20 @@ impl<'a> Check<'a> {
         let severities = [Severity::Info, Severity::Warning, Severity::Critical];
         let severity = |name: &str| severities.into_iter().find(|severity| severity.to_string() == name);
         let fail_on = context.read("fail-on", "info, warning or critical", severity)?.unwrap_or(Severity::Warning);
-        Ok(Check { group: context.get("g"), topic: context.get("t"), thresholds, fail_on })
+        let min_open_files = context.parse("min-open-files")?.unwrap_or(MIN_OPEN_FILES);
+        Ok(Check { group: context.get("g"), topic: context.get("t"), thresholds, fail_on, min_open_files })
     }
 
-    fn report<'s>(&self, snapshot: &'s Snapshot, audit: &'s Audit) -> Report<'s> {
+    fn report<'s>(&self, snapshot: &'s Snapshot, audit: &'s Audit, settings: &'s BrokerSettings) -> Report<'s> {
         let is_selected = |group: &&GroupState| self.topic.is_none_or(|topic| group.consumes(topic));
         let groups: Vec<_> = snapshot.groups.iter().filter(is_selected).collect();
         let names: HashSet<_> = groups.iter().map(|group| &group.name).collect();
         let mut findings = diagnose_audited(snapshot, audit, &self.thresholds);
         findings.retain(|finding| !matches!(&finding.subject, Subject::Group { name } if !names.contains(name)));
+        findings.extend(missed_items(snapshot, settings, &self.thresholds, self.min_open_files));
+        findings.sort_by_key(|finding| Reverse(finding.severity));
         let matters = |gap: &&Gap| self.topic.is_none() || gap.what != Missing::BrokerStatus;
-        let gaps: Vec<_> = snapshot.gaps.iter().chain(&audit.gaps).filter(matters).collect();
+        let gaps: Vec<_> = snapshot.gaps.iter().chain(&audit.gaps).chain(&settings.gaps).filter(matters).collect();
         let status = match () {
             () if snapshot.name_servers.iter().all(|server| server.error.is_some()) => Status::Unknown,
             () if findings.iter().any(|finding| self.fails(finding)) => Status::Unhealthy,

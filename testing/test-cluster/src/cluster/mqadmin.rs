@@ -11,6 +11,7 @@ pub struct Mqadmin {
     name_server: String,
     directory: PathBuf,
     user: Option<(&'static str, &'static str)>,
+    has_tls: bool,
 }
 
 /// What a command has printed.
@@ -31,6 +32,7 @@ impl Cluster {
             name_server: self.name_server.addr().to_string(),
             directory: self.dir.path().to_owned(),
             user: self.admin,
+            has_tls: false,
         }
     }
 }
@@ -39,6 +41,11 @@ impl Mqadmin {
     /// Signs as another user.
     pub fn as_user(&self, user: (&'static str, &'static str)) -> Mqadmin {
         Mqadmin { user: Some(user), ..self.clone() }
+    }
+
+    /// Connects with TLS, and accepts any certificate.
+    pub fn with_tls(&self) -> Mqadmin {
+        Mqadmin { has_tls: true, ..self.clone() }
     }
 
     /// Returns the path of a file that commands name without a directory.
@@ -55,6 +62,7 @@ impl Mqadmin {
             command.args(["--max-disk", "100"]);
         }
         command.env_clear().env("NAMESRV_ADDR", &self.name_server);
+        command.envs(self.has_tls.then_some(("JAVA_OPT_EXT", "-Dtls.enable=true")));
         command
             .envs(self.user.iter().flat_map(|user| [("ROCKETMQ_ACCESS_KEY", user.0), ("ROCKETMQ_SECRET_KEY", user.1)]));
         let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();

@@ -1,0 +1,71 @@
+//! Whether acknowledged messages survive a power loss and the loss of a machine.
+
+use super::Configured;
+use crate::diagnosis::units::counted;
+use crate::diagnosis::{Cause, Finding, Severity};
+
+fn has_controller(broker: &Configured<'_>) -> bool {
+    broker.is_set("enableControllerMode", "true")
+}
+
+/// Whether the master acknowledges a send only when another broker has it too.
+fn waits_for_a_replica(broker: &Configured<'_>) -> bool {
+    let is_two_or_more = |key| broker.key::<u32>(key).is_some_and(|replicas| replicas >= 2);
+    if has_controller(broker) {
+        return broker.is_set("allAckInSyncStateSet", "true") && is_two_or_more("minInSyncReplicas");
+    }
+    let may_go_alone = broker.is_set("enableSlaveActingMaster", "true")
+        && broker.is_set("enableAutoInSyncReplicas", "true")
+        && !is_two_or_more("minInSyncReplicas");
+    broker.is_set("brokerRole", "SYNC_MASTER") && is_two_or_more("inSyncReplicas") && !may_go_alone
+}
+
+/// Without a controller a slave accepts no sends.
+fn may_accept_sends(broker: &Configured<'_>) -> bool {
+    broker.state.is_master() || has_controller(broker)
+}
+
+pub(super) fn flush(broker: &Configured<'_>) -> Option<Finding> {
+    if !may_accept_sends(broker) || broker.is_set("flushDiskType", "SYNC_FLUSH") {
+        return None;
+    }
+    let (severity, summary) = match waits_for_a_replica(broker) {
+        true => (Severity::Info, "A power loss of all replicas at once loses the newest acknowledged messages."),
+        false => (Severity::Warning, "A power loss loses the newest acknowledged messages."),
+    };
+    let finding = Finding { severity, ..broker.warning(Cause::AsyncFlush, summary) };
+    Some(finding.evidence(broker.lines(&["flushDiskType"])).advice("Set flushDiskType=SYNC_FLUSH, and restart."))
+}
+
+pub(super) fn acknowledgements(broker: &Configured<'_>) -> Option<Finding> {
+    if !may_accept_sends(broker) || waits_for_a_replica(broker) {
+        return None;
+    }
+    let (keys, advice): (&[&str], _) = match has_controller(broker) {
+        true => (
+            &["allAckInSyncStateSet", "minInSyncReplicas"],
+            "Set allAckInSyncStateSet=true and minInSyncReplicas=2 on every replica, and restart.",
+        ),
+        false if broker.is_set("enableAutoInSyncReplicas", "true") => (
+            &["brokerRole", "inSyncReplicas", "enableAutoInSyncReplicas", "minInSyncReplicas"],
+            "Set brokerRole=SYNC_MASTER, inSyncReplicas=2 and minInSyncReplicas=2, and restart.",
+        ),
+        false => (
+            &["brokerRole", "inSyncReplicas"],
+            "Once it has a slave, set brokerRole=SYNC_MASTER and inSyncReplicas=2, and restart.",
+        ),
+    };
+    let finding = broker.warning(Cause::AsyncReplication, "It acknowledges messages that no other broker has.");
+    Some(finding.evidence(broker.lines(keys)).advice(advice))
+}
+
+/// `running` includes the master, which alone gets the finding.
+pub(super) fn replicas(broker: &Configured<'_>, running: usize) -> Option<Finding> {
+    let (needed, advice) = match has_controller(broker) {
+        true => (3, "Run three brokers with this brokerName, so that two are in sync after a failure."),
+        false => (2, "Add a slave (brokerRole=SLAVE), or run three brokers with enableControllerMode=true."),
+    };
+    let summary = format!("Its replica group has {}, and needs {needed}.", counted(running as u64, "broker"));
+    (broker.state.is_master() && running < needed)
+        .then(|| broker.warning(Cause::TooFewReplicas, summary).advice(advice))
+}

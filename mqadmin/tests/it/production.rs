@@ -1,0 +1,85 @@
+//! `doctor --production` reports each item of the checklist that a broker misses.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde_json::Value;
+use test_cluster::Cluster;
+
+use crate::{assert_has, fill, start};
+
+const DOCTOR: &str = "doctor --production --quick --max-lag 1h";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_default_brokers_miss_every_item() {
+    let (cluster, mqadmin) = start(Cluster::builder().key("fileReservedTime", i32::MAX), 1).await;
+    for broker in cluster.all() {
+        // A megabyte in an hour makes two petabytes in that retention time.
+        let client = cluster.client(broker);
+        for _ in 0..10 {
+            client.send("orders", 0, "", &"m".repeat(100_000)).await;
+        }
+    }
+    mqadmin.ok("doctor --quick --max-lag 1h").await;
+
+    let doctor = format!("{DOCTOR} --min-open-files {}", i64::MAX);
+    let report: Value = serde_json::from_str(&mqadmin.exits(3, &format!("{doctor} --json")).await.stdout).unwrap();
+    let findings = report["findings"].as_array().unwrap();
+    let items = [
+        ("async-flush", "flushDiskType=SYNC_FLUSH"),
+        ("async-replication", "inSyncReplicas=2"),
+        ("too-few-replicas", "brokerRole=SLAVE"),
+        ("no-authentication", "authenticationEnabled=true"),
+        ("no-tls", "tls.server.mode=enforcing"),
+        ("retention-exceeds-disk", "fileReservedTime"),
+        ("low-open-file-limit", "LimitNOFILE"),
+    ];
+    let checklist = include_str!("../../../docs/production-checklist.md");
+    for (cause, setting) in items {
+        let of_item = findings.iter().filter(|finding| finding["cause"] == cause);
+        let with_setting = of_item.filter(|finding| finding["advice"].as_str().unwrap().contains(setting));
+        let brokers: BTreeSet<_> = with_setting.map(|finding| finding["subject"]["name"].as_str().unwrap()).collect();
+        assert_eq!(brokers, ["bk1", "bk2"].into(), "{cause} in {findings:#?}");
+        assert_has(checklist, &[cause]);
+    }
+    assert_has(&mqadmin.exits(3, &doctor).await.stdout, &["flushDiskType=ASYNC_FLUSH", "Unhealthy: 0 critical, 14"]);
+    mqadmin.ok(&format!("{doctor} --fail-on critical")).await;
+    mqadmin.exits(2, &format!("{doctor} -g billing")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_controller_mode_every_replica_must_wait_for_another() {
+    let builder = Cluster::builder().replicas(2).controllers(1).key("minInSyncReplicas", 1);
+    let (cluster, mqadmin) = start(builder, 1).await;
+    fill(&cluster, cluster.master_of(0).await, "orders", 1, 1).await;
+    let text = mqadmin.exits(3, DOCTOR).await.stdout;
+    assert_eq!(text.matches("- minInSyncReplicas=1").count(), 4, "{text}");
+    assert_eq!(text.matches("has 2 brokers, and needs 3").count(), 2, "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secured_cluster_passes_for_a_user_with_get_on_the_cluster() {
+    let certificates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../remoting/tests/tls");
+    let builder = Cluster::builder()
+        .masters(2)
+        .replicas(2)
+        .authentication()
+        .keys("flushDiskType=SYNC_FLUSH\ntls.server.mode=enforcing\ntls.enable=true\ntls.server.keyPassword=123456")
+        .key("tls.server.certPath", certificates.join("server.pem").display())
+        .key("tls.server.keyPath", certificates.join("server.key").display());
+    // The cluster's own client has no TLS.
+    let mut cluster = builder.without_starting_brokers().await;
+    cluster.all().for_each(|broker| cluster.broker(broker).spawn());
+    let (mqadmin, doctor) = (cluster.mqadmin().with_tls(), format!("{DOCTOR} --min-open-files 256 --min-brokers 4"));
+    mqadmin.ok(&format!("{doctor} --wait 60s --fail-on info")).await;
+
+    let name = test_cluster::CLUSTER_NAME;
+    for (user, resource) in [("monitor", format!("Cluster:{name}")), ("app", "Topic:orders".to_owned())] {
+        mqadmin.ok(&format!("createUser -c {name} -u {user} -p secret")).await;
+        mqadmin.ok(&format!("createAcl -c {name} -s User:{user} -r {resource} -a Get -d Allow")).await;
+    }
+    // A slave may have overwritten its users with those that it had fetched before.
+    let passed = mqadmin.as_user(("monitor", "secret")).ok(&format!("{doctor} --wait 60s")).await;
+    assert_has(&passed.stdout, &["Healthy: 0 critical, 0 warnings; checked 4 brokers"]);
+    assert_has(&mqadmin.as_user(("app", "secret")).exits(1, &doctor).await.stderr, &["the check is incomplete"]);
+}
