@@ -50,7 +50,7 @@ tests:
           - exp_labels: {job: rocketmq, instance: i, severity: warning}
             exp_annotations:
               summary: i is near its limit of open files
-              description: New connections will be rejected. See docs/install.md#open-file-limit.
+              description: New connections will be rejected. See docs/operations.md#open-file-limit.
 
   - name: BrokerRejectsWrites
     interval: 1m

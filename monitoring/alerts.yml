@@ -23,7 +23,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is near its limit of open files"
-          description: New connections will be rejected. See docs/install.md#open-file-limit.
+          description: New connections will be rejected. See docs/operations.md#open-file-limit.
 
       - alert: BrokerRejectsWrites
         expr: rocketmq_storage_takes_messages == 0
