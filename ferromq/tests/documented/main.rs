@@ -1,10 +1,12 @@
-//! Compares the manual with the programs, and checks its links.
+//! Compares the manual with the programs, runs its guides, and checks its links and its length.
 //!
 //! `UPDATE_DOCS=1 cargo test --workspace --test documented` rewrites the generated parts.
 #![allow(missing_docs)]
 
 mod cli;
 mod configuration;
+mod guides;
+mod length;
 mod links;
 mod page;
 mod requests;

@@ -42,3 +42,14 @@ pub(crate) fn assert_current(name: &str, parts: &[(&str, String)]) {
     std::fs::write(&temporary, wanted).unwrap();
     std::fs::rename(temporary, path).unwrap();
 }
+
+/// Returns the pages that the index links to under a heading, also under its subheadings.
+pub(crate) fn listed_under(heading: &str) -> Vec<String> {
+    let index = read("README.md");
+    let level = |line: &str| line.len() - line.trim_start_matches('#').len();
+    let mut lines = index.lines().skip_while(|line| level(line) == 0 || line[level(line)..].trim() != heading);
+    let own = level(lines.next().unwrap_or_else(|| panic!("docs/README.md lacks the heading {heading}")));
+    let section = lines.take_while(|line| !(1..=own).contains(&level(line)));
+    let links = section.flat_map(|line| line.split("](").skip(1));
+    links.filter_map(|rest| Some(rest.split_once(')')?.0.to_owned())).collect()
+}

@@ -18,7 +18,7 @@ pub use http::http_get;
 pub use level::{Level, by_level};
 pub use load_balancer::LoadBalancer;
 pub use permits::{Permits, Semaphore};
-pub use ports::{FreePort, free_port};
+pub use ports::{FreePort, free_broker_port, free_port};
 pub use process::Process;
 pub use programs::{binary, target, workspace};
 pub use s3_server::S3Server;

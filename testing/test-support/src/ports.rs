@@ -9,6 +9,7 @@ use tokio::net::TcpSocket;
 pub struct FreePort {
     number: u16,
     _reserved: TcpSocket,
+    _vip: Option<TcpSocket>,
 }
 
 /// Returns a free port.
@@ -20,7 +21,22 @@ pub fn free_port() -> FreePort {
     // With this option several sockets have the same port, as long as only one listens.
     socket.set_reuseaddr(true).expect("a socket that shares its port");
     socket.bind((Ipv4Addr::UNSPECIFIED, 0).into()).expect("a free port");
-    FreePort { number: socket.local_addr().expect("a bound socket").port(), _reserved: socket }
+    FreePort { number: socket.local_addr().expect("a bound socket").port(), _reserved: socket, _vip: None }
+}
+
+/// Returns a free port for a broker, whose VIP channel is two below it.
+///
+/// # Panics
+/// There is none.
+pub fn free_broker_port() -> FreePort {
+    loop {
+        let (port, vip) = (free_port(), TcpSocket::new_v4().expect("a socket"));
+        // The option is set after binding, so that a port which another test has reserved is rejected.
+        if vip.bind((Ipv4Addr::UNSPECIFIED, port.number - 2).into()).is_ok() {
+            vip.set_reuseaddr(true).expect("a socket that shares its port");
+            return FreePort { _vip: Some(vip), ..port };
+        }
+    }
 }
 
 impl FreePort {

@@ -8,8 +8,8 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
-use test_support::{FreePort, Process, binary, eventually, free_port, until};
-use tokio::net::{TcpSocket, TcpStream};
+use test_support::{FreePort, Process, binary, eventually, free_broker_port, free_port, until};
+use tokio::net::TcpStream;
 
 /// How much of each log a failed test prints.
 const PRINTED_LOG_LINES: usize = 150;
@@ -51,7 +51,6 @@ struct Ports {
     /// Replication of a broker, gRPC of a proxy.
     second: FreePort,
     metrics: FreePort,
-    _vip: TcpSocket,
 }
 
 /// Addresses, files and settings.
@@ -280,14 +279,6 @@ impl Drop for Server {
 
 impl Ports {
     fn reserve() -> Ports {
-        loop {
-            // A broker's VIP channel is two below its port.
-            let (remoting, vip) = (free_port(), TcpSocket::new_v4().unwrap());
-            // The option is set after binding, so that a port which another test has reserved is rejected.
-            if vip.bind((Ipv4Addr::UNSPECIFIED, remoting.number() - 2).into()).is_ok() {
-                vip.set_reuseaddr(true).unwrap();
-                return Ports { remoting, second: free_port(), metrics: free_port(), _vip: vip };
-            }
-        }
+        Ports { remoting: free_broker_port(), second: free_port(), metrics: free_port() }
     }
 }

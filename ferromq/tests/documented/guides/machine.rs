@@ -1,0 +1,214 @@
+//! The machines of the guides, 10.0.0.1 to 10.0.0.6: each is a directory and a set of free ports on loopback.
+//!
+//! A script gets their addresses and paths in place of the page's. A line that begins with `systemctl` starts or stops
+//! a process of the test; `cargo xtask packages` tests the real units.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use test_support::{FreePort, Process, free_broker_port, wait_for};
+
+const MACHINE_COUNT: usize = 6;
+const PORTS: [u16; 6] = [9876, 9878, 10911, 10912, 5557, 5558];
+const DIRECTORIES: [&str; 3] = ["/etc/ferromq", "/var/lib/ferromq", "/var/backups"];
+const PROGRAMS: [&str; 6] = ["ferromq", "mqadmin", "mqbroker", "mqcontroller", "mqnamesrv", "store-ctl"];
+const PRINTED_LOG_LINES: usize = 15;
+
+/// Small files, and settings with which a busy machine or a nearly full disk changes no response.
+const BROKER_KEYS: [&str; 11] = [
+    "mappedFileSizeCommitLog=1048576",
+    "mappedFileSizeConsumeQueue=6000",
+    "mappedFileSizeTimerLog=1048576",
+    "maxHashSlotNum=1000",
+    "maxIndexNum=4000",
+    "shutdownWaitTimeSeconds=0",
+    "osPageCacheBusyTimeOutMills=30000",
+    "slaveTimeout=10000",
+    "syncFlushTimeout=30000",
+    "cleanFileForciblyEnable=false",
+    "metricsPromExporterHost=127.0.0.1",
+];
+
+/// Keeps exported variables between scripts. There is one user, and the host's disk and limits must not matter.
+const PRELUDE: &str = r#"set -e -o pipefail
+exec 2>&1
+source ~/variables
+trap 'export -p > ~/variables' EXIT
+chown() { :; }
+runuser() { shift 3; "$@"; }
+scp() { cp "$@"; }
+mqadmin() {
+  [ "$1" != doctor ] || set -- "$@" --max-disk 100 --min-open-files 256
+  command mqadmin "$@" --request-timeout 30s
+}
+"#;
+
+pub(super) struct Network {
+    /// By machine and name. They end before their files are removed.
+    processes: BTreeMap<(usize, String), Process>,
+    /// By machine and the port on the page.
+    ports: BTreeMap<(usize, u16), FreePort>,
+    directory: TempDir,
+}
+
+impl Network {
+    pub(super) fn new() -> Network {
+        let ports = (1..=MACHINE_COUNT).flat_map(|machine| PORTS.map(|port| ((machine, port), free_broker_port())));
+        let network =
+            Network { processes: BTreeMap::new(), ports: ports.collect(), directory: TempDir::new().unwrap() };
+        fs::create_dir(network.bin()).unwrap();
+        for program in PROGRAMS {
+            symlink(env!("CARGO_BIN_EXE_ferromq"), network.bin().join(program)).unwrap();
+        }
+        for machine in 1..=MACHINE_COUNT {
+            for directory in DIRECTORIES {
+                fs::create_dir_all(network.path(machine, directory)).unwrap();
+            }
+            fs::write(network.path(machine, "/variables"), format!("export N={machine} IP=127.0.0.1\n")).unwrap();
+        }
+        network
+    }
+
+    /// Returns the exit code of a script, and its output with the addresses and paths of the page.
+    pub(super) fn run(&mut self, machine: usize, script: &str) -> (Option<i32>, String) {
+        let is_systemctl = |line: &str| line.starts_with("systemctl ");
+        let (lines, mut printed) = (Vec::from_iter(script.lines()), String::new());
+        for part in lines.chunk_by(|one, next| !is_systemctl(one) && !is_systemctl(next)) {
+            if is_systemctl(part[0]) {
+                self.systemctl(machine, part[0]);
+                continue;
+            }
+            let output = self.shell(machine, &part.join("\n")).output().unwrap();
+            printed += &self.as_on_page(machine, &String::from_utf8_lossy(&output.stdout));
+            if !output.status.success() {
+                return (output.status.code(), printed);
+            }
+        }
+        (Some(0), printed)
+    }
+
+    /// Starts the command in the last line of a script. Waits for the banner if it is `ferromq`.
+    pub(super) fn start_in_terminal(&mut self, script: &str) {
+        let mut command = format!("exec {}", script.lines().last().unwrap());
+        let is_server = command.starts_with("exec ferromq");
+        if is_server {
+            let [namesrv, broker, replication] = [9876, 10911, 10912].map(|port| &self.ports[&(1, port)]);
+            write!(command, " --bind 127.0.0.1 --namesrv-port {namesrv} --listen-port {broker}").unwrap();
+            write!(command, " --set haListenPort={replication} --set {}", BROKER_KEYS.join(" --set ")).unwrap();
+        }
+        let name = format!("terminal-{}", self.processes.len());
+        self.spawn(1, &name, &command);
+        wait_for("the banner", || !is_server || self.log(1, &name).contains("Ctrl-C"));
+    }
+
+    fn systemctl(&mut self, machine: usize, line: &str) {
+        let action = line.split(' ').nth(1).unwrap();
+        assert!(matches!(action, "start" | "stop" | "restart") || line.contains("able --now "), "{line}");
+        for server in line.split(' ').filter_map(|word| word.strip_prefix("ferromq-")) {
+            if !matches!(action, "start" | "enable") {
+                let mut process = self.processes.remove(&(machine, server.to_owned())).expect(line);
+                process.signal("TERM");
+                assert!(process.end().success(), "{line}:\n{}", self.log(machine, server));
+            }
+            if !matches!(action, "stop" | "disable") {
+                self.configure(machine, server);
+                // As the unit does, this uses the package's home directory, and none of the shell's variables.
+                let command = format!("mq{server} -c /etc/ferromq/{server}.conf");
+                let environment = "PATH=\"$PATH\" HOME=\"$HOME\" JAVA_OPT=-Duser.home=/var/lib/ferromq";
+                self.spawn(machine, server, &format!("exec env -i {environment} {command}"));
+            }
+        }
+    }
+
+    /// Sets the server's ports in its file.
+    fn configure(&self, machine: usize, server: &str) {
+        let port = |key: &str, port: u16| format!("{key}={}", self.ports[&(machine, port)]);
+        let mut keys = vec!["bindAddress=127.0.0.1".to_owned()];
+        match server {
+            "namesrv" => keys.push(port("listenPort", 9876)),
+            "controller" => {
+                keys.extend([port("metricsPromExporterPort", 5558), "metricsPromExporterHost=127.0.0.1".to_owned()]);
+            }
+            _ => {
+                keys.extend([port("listenPort", 10911), port("haListenPort", 10912)]);
+                keys.push(port("metricsPromExporterPort", 5557));
+                keys.extend(BROKER_KEYS.map(str::to_owned));
+            }
+        }
+        let file = self.path(machine, &format!("/etc/ferromq/{server}.conf"));
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        let is_replaced = |line: &str| keys.iter().any(|key| key.split('=').next() == line.split('=').next());
+        let lines = text.lines().filter(|line| !is_replaced(line)).chain(keys.iter().map(String::as_str));
+        fs::write(file, lines.collect::<Vec<_>>().join("\n") + "\n").unwrap();
+    }
+
+    fn spawn(&mut self, machine: usize, name: &str, script: &str) {
+        let log = File::options().create(true).append(true).open(self.path(machine, &format!("/{name}.log")));
+        let child = self.shell(machine, script).stdout(log.unwrap()).spawn().unwrap();
+        assert!(self.processes.insert((machine, name.to_owned()), Process(child)).is_none(), "{name} was running");
+    }
+
+    fn shell(&self, machine: usize, script: &str) -> Command {
+        let (home, mut bash) = (self.path(machine, ""), Command::new("bash"));
+        let path = format!("{}:{}", self.bin().display(), std::env::var("PATH").unwrap());
+        bash.env_clear().env("PATH", path).env("HOME", &home).current_dir(&home).stdin(Stdio::null());
+        bash.args(["--norc", "-c", &format!("{PRELUDE}{}", self.on_loopback(machine, script))]);
+        bash
+    }
+
+    fn on_loopback(&self, machine: usize, script: &str) -> String {
+        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8");
+        for directory in DIRECTORIES {
+            // The mark stands for a machine, which an address before it can name.
+            script = script.replace(directory, &format!("\0:{directory}"));
+        }
+        for other in 1..=MACHINE_COUNT {
+            script = script.replace(&format!("10.0.0.{other}:\0:"), &self.path(other, "").display().to_string());
+        }
+        script = script.replace("\0:", &self.path(machine, "").display().to_string());
+        for ((other, port), free) in &self.ports {
+            script = script.replace(&format!("10.0.0.{other}:{port}"), &format!("127.0.0.1:{free}"));
+        }
+        for port in PORTS {
+            script =
+                script.replace(&format!("localhost:{port}"), &format!("127.0.0.1:{}", self.ports[&(machine, port)]));
+        }
+        assert!(!script.contains("10.0.0.") && !script.contains("localhost"), "an address is left in:\n{script}");
+        script
+    }
+
+    fn as_on_page(&self, machine: usize, printed: &str) -> String {
+        let printed = printed.replace(&self.path(machine, "").display().to_string(), "");
+        self.ports.iter().fold(printed, |text, ((machine, port), free)| {
+            text.replace(&format!("127.0.0.1:{free}"), &format!("10.0.0.{machine}:{port}"))
+        })
+    }
+
+    fn bin(&self) -> PathBuf {
+        self.directory.path().join("bin")
+    }
+
+    fn path(&self, machine: usize, path: &str) -> PathBuf {
+        self.directory.path().join(format!("machine-{machine}{path}"))
+    }
+
+    fn log(&self, machine: usize, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.path(machine, &format!("/{name}.log"))).unwrap_or_default()).into_owned()
+    }
+}
+
+impl Drop for Network {
+    fn drop(&mut self) {
+        for (machine, name) in self.processes.keys().filter(|_| std::thread::panicking()) {
+            let log = self.as_on_page(*machine, &self.log(*machine, name));
+            let lines = Vec::from_iter(log.lines());
+            let tail = lines[lines.len().saturating_sub(PRINTED_LOG_LINES)..].join("\n");
+            println!("---- {name} on machine {machine} ----\n{tail}");
+        }
+    }
+}

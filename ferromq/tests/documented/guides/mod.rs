@@ -1,0 +1,106 @@
+//! Runs the `sh` blocks of the tutorial and the guides, and compares their output. CONTRIBUTING.md has the rules.
+
+mod blocks;
+mod machine;
+mod output;
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use test_support::LIMIT;
+
+use self::blocks::{Block, Place};
+use self::machine::Network;
+use crate::page;
+
+/// In the order of the index; they build on one cluster.
+const CLUSTER_GUIDES: [&str; 8] = [
+    "deploy-cluster.md",
+    "secure-cluster.md",
+    "monitor-cluster.md",
+    "changes.md",
+    "backup.md",
+    "upgrade.md",
+    "production-checklist.md",
+    "corrupt-disk.md",
+];
+/// Each begins with no server.
+const SINGLE_SERVER_GUIDES: [&str; 2] = ["install.md", "lite-topics.md"];
+const TUTORIAL: &str = "tutorial.md";
+/// Its steps need an S3 server, which only the tests of tiered storage have.
+const TIER_GUIDE: &str = "tiered-storage.md";
+
+const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
+
+fn follow(network: &mut Network, page: &str) {
+    for block in blocks::read(&page::read(page)).iter().filter(|block| block.is_run) {
+        let start = Instant::now();
+        match &block.place {
+            Place::Terminal => network.start_in_terminal(&block.script),
+            Place::Machines(machines) => machines.clone().for_each(|machine| run(network, machine, page, block)),
+        }
+        println!("{page}:{}: {:.1?}", block.line, start.elapsed());
+    }
+}
+
+fn run(network: &mut Network, machine: usize, page: &str, block: &Block) {
+    if let Some(script) = &block.preparation {
+        assert_eq!(network.run(machine, script).0, Some(0), "{page}:{}: {script}", block.line);
+    }
+    let start = Instant::now();
+    loop {
+        let (code, printed) = network.run(machine, &block.script);
+        let missing = output::missing_line(&block.output, &printed);
+        if code == Some(block.exit_code) && missing.is_none() {
+            return;
+        }
+        assert!(
+            block.is_repeated && start.elapsed() < LIMIT,
+            "{page}:{} on machine {machine}:\n{}\nexit code {code:?}, missing line {missing:?} in:\n{printed}",
+            block.line,
+            block.script
+        );
+        std::thread::sleep(REPEAT_INTERVAL);
+    }
+}
+
+#[test]
+fn the_guides_lead_to_a_production_cluster() {
+    let mut network = Network::new();
+    for page in CLUSTER_GUIDES {
+        follow(&mut network, page);
+    }
+}
+
+#[test]
+fn the_guides_for_one_server_work() {
+    for page in SINGLE_SERVER_GUIDES {
+        follow(&mut Network::new(), page);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_tutorial_works() {
+    let (installer, sdk) =
+        (page::root().join("testing/python-clients/install.sh"), test_support::target().join("tutorial-sdk"));
+    assert!(Command::new("sh").arg(installer).arg(&sdk).status().unwrap().success());
+    let mut network = Network::new();
+    let link = format!("ln -s '{0}' .venv; export PYTHONPATH='{0}/site'", sdk.display());
+    assert_eq!(network.run(1, &link).0, Some(0));
+    let pinned = std::fs::read_to_string(page::root().join("examples/python/requirements.txt")).unwrap();
+    assert!(page::read(TUTORIAL).contains(pinned.trim()), "the tutorial does not install {pinned}");
+    follow(&mut network, TUTORIAL);
+}
+
+#[test]
+fn every_other_block_says_why_it_is_not_run() {
+    let pages = [page::listed_under("Start"), page::listed_under("Guides")].concat();
+    let others = [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE]].concat();
+    assert!(others.iter().all(|page| pages.iter().any(|listed| listed == page)), "the index has only {pages:?}");
+    for page in pages.iter().filter(|page| !others.contains(&page.as_str())) {
+        for block in blocks::read(&page::read(page)) {
+            assert!(!block.is_run, "{page}:{}: no test runs this block", block.line);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! The manual stays short, and its index has every page. Words are counted as `wc -w` does, markup included.
+
+use crate::page;
+
+const MAX_PATH_WORDS: usize = 9_500;
+const MAX_USER_WORDS: usize = 30_000;
+const GENERATED: [&str; 3] = ["cli.md", "configuration.md", "mqadmin-reference.md"];
+
+fn count_words(pages: &[String]) -> usize {
+    pages.iter().map(|name| page::read(name).split_whitespace().count()).sum()
+}
+
+/// Returns the pages in `docs/` or a folder of it, by their path below `docs/`.
+fn pages_in(folder: &str) -> Vec<String> {
+    let entries = std::fs::read_dir(page::root().join("docs").join(folder)).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "md"));
+    paths.map(|path| format!("{folder}{}", path.file_name().unwrap().display())).collect()
+}
+
+#[test]
+fn the_path_from_install_to_production_is_short() {
+    let words = count_words(&[page::listed_under("Start"), page::listed_under("From install to production")].concat());
+    assert!(words < MAX_PATH_WORDS, "Start and the core guides have {words} words");
+}
+
+#[test]
+fn the_pages_for_users_are_short() {
+    let mut pages = pages_in("");
+    pages.retain(|name| !GENERATED.contains(&name.as_str()));
+    pages.push("../README.md".to_owned());
+    let words = count_words(&pages);
+    assert!(words < MAX_USER_WORDS, "the pages for users have {words} words");
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let listed = ["Start", "Guides", "Reference", "Internals"].map(page::listed_under).concat();
+    let mut missing = [pages_in(""), pages_in("internals/")].concat();
+    missing.retain(|name| name != "README.md" && !listed.contains(name));
+    assert!(missing.is_empty(), "docs/README.md lacks {missing:?}");
+}
