@@ -68,6 +68,14 @@ pub(super) fn old_grpc_client() -> ClassPath {
     download("java-grpc-client-5.0.3", include_str!("old-grpc-client-pom.xml"))
 }
 
+/// Downloads the Java remoting client 4.2.0 once.
+///
+/// # Panics
+/// Maven is missing or fails.
+pub fn oldest_client() -> ClassPath {
+    download("java-client-4.2.0", include_str!("oldest-client-pom.xml"))
+}
+
 /// Compiles a program of `java-clients/grpc` against `api` if it has changed, and returns it with `libraries`.
 ///
 /// # Panics

@@ -1,8 +1,10 @@
 //! Runs the Java scenarios against real servers, with different clients and header layouts, and with restarts
 //! of servers.
 
+use std::process::Command;
+
 use compat_tests::harness::{
-    Broker, BrokerOptions, ClientVersion, Namesrv, Running, Scenarios, Scratch, Servers, until,
+    Broker, BrokerOptions, ClientVersion, Namesrv, Running, Scenarios, Scratch, Servers, binaries, maven, until,
 };
 use test_support::Level;
 
@@ -34,6 +36,23 @@ fn core_scenarios_with_the_5_3_3_client() {
 fn core_scenarios_with_the_4_9_8_client() {
     let servers = servers();
     Scenarios::new(&servers.namesrv()).version(ClientVersion::V4_9_8).run("core");
+    servers.stop();
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_4_2_0_client_sends_and_consumes() {
+    let (classes, home, servers) = (maven::oldest_client(), Scratch::new(), servers());
+    let broker = servers.broker.as_ref().expect("a broker");
+    broker.create_topic("plain", 4, "");
+    broker.create_topic("ordered", 1, "");
+    let mut java = Command::new("java");
+    java.args(["-XX:TieredStopAtLevel=1", "-cp", &classes.path]).arg(format!("-Duser.home={}", home.path().display()));
+    // Its version of Netty reads private fields of the JDK.
+    java.args(["--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED"]);
+    java.arg(binaries::workspace().join("java-clients/oldest/OldestClient.java")).arg(servers.namesrv());
+    let output = java.output().expect("java runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     servers.stop();
 }
 
