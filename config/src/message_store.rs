@@ -409,7 +409,7 @@ pub struct MessageStoreConfig {
     "topicQueueLockNum" topic_queue_lock_num: i32 = 32, inert,
         "Number of locks that the queues share.";
     "readUnCommitted" read_un_committed: bool = false, dynamic,
-        "With allAckInSyncStateSet, let consumers read messages before they are replicated.";
+        "In controller mode, let consumers read messages before they are replicated.";
     "putConsumeQueueDataByFileChannel" put_consume_queue_data_by_file_channel: bool = true, inert,
         "Write consume queues by system calls.";
     "rocksdbCQDoubleWriteEnable" rocksdb_cq_double_write_enable: bool = false, inert,

@@ -82,14 +82,15 @@ async fn epochs(context: &Context) -> Result<(), Failure> {
     })
 }
 
-pub(super) const RESET_MASTER_FLUSH_OFFSET: Command =
-    Command::new("resetMasterFlushOffset", "Sets the master's flush offset that a slave has recorded", |context| {
-        Box::pin(reset_flush_offset(context))
-    })
-    .options(&[
-        Opt::value("b", "brokerAddr", "the slave, as HOST:PORT"),
-        Opt::value("o", "offset", "the offset in the commit log"),
-    ]);
+pub(super) const RESET_MASTER_FLUSH_OFFSET: Command = Command::new(
+    "resetMasterFlushOffset",
+    "Sets a slave's recorded flush offset, or lets it discard confirmed messages",
+    |context| Box::pin(reset_flush_offset(context)),
+)
+.options(&[
+    Opt::value("b", "brokerAddr", "the slave, as HOST:PORT"),
+    Opt::value("o", "offset", "the offset in the commit log"),
+]);
 
 async fn reset_flush_offset(context: &Context) -> Result<(), Failure> {
     let (address, offset) = (context.required("b")?, context.parse_required("o")?);
