@@ -17,6 +17,8 @@ const MACHINE_COUNT: usize = 6;
 const PORTS: [u16; 6] = [9876, 9878, 10911, 10912, 5557, 5558];
 const DIRECTORIES: [&str; 3] = ["/etc/ferromq", "/var/lib/ferromq", "/var/backups"];
 const PROGRAMS: [&str; 6] = ["ferromq", "mqadmin", "mqbroker", "mqcontroller", "mqnamesrv", "store-ctl"];
+/// Some scripts wait without a limit.
+const SCRIPT_SHELL: [&str; 3] = ["timeout", "180", "bash"];
 const PRINTED_LOG_LINES: usize = 15;
 
 /// Small files, and settings with which a busy machine or a nearly full disk changes no response.
@@ -83,7 +85,7 @@ impl Network {
                 self.systemctl(machine, part[0]);
                 continue;
             }
-            let output = self.shell(machine, &part.join("\n")).output().unwrap();
+            let output = self.shell(&SCRIPT_SHELL, machine, &part.join("\n")).output().unwrap();
             printed += &self.as_on_page(machine, &String::from_utf8_lossy(&output.stdout));
             if !output.status.success() {
                 return (output.status.code(), printed);
@@ -149,15 +151,15 @@ impl Network {
 
     fn spawn(&mut self, machine: usize, name: &str, script: &str) {
         let log = File::options().create(true).append(true).open(self.path(machine, &format!("/{name}.log")));
-        let child = self.shell(machine, script).stdout(log.unwrap()).spawn().unwrap();
+        let child = self.shell(&["bash"], machine, script).stdout(log.unwrap()).spawn().unwrap();
         assert!(self.processes.insert((machine, name.to_owned()), Process(child)).is_none(), "{name} was running");
     }
 
-    fn shell(&self, machine: usize, script: &str) -> Command {
-        let (home, mut bash) = (self.path(machine, ""), Command::new("bash"));
+    fn shell(&self, program: &[&str], machine: usize, script: &str) -> Command {
+        let (home, mut bash) = (self.path(machine, ""), Command::new(program[0]));
         let path = format!("{}:{}", self.bin().display(), std::env::var("PATH").unwrap());
         bash.env_clear().env("PATH", path).env("HOME", &home).current_dir(&home).stdin(Stdio::null());
-        bash.args(["--norc", "-c", &format!("{PRELUDE}{}", self.on_loopback(machine, script))]);
+        bash.args(&program[1..]).args(["--norc", "-c", &format!("{PRELUDE}{}", self.on_loopback(machine, script))]);
         bash
     }
 
