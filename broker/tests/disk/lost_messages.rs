@@ -96,3 +96,18 @@ async fn progress_waits_for_the_store_pool() {
     let scheduled = async || client.bodies("T", 0).await.iter().filter(|body| *body == "scheduled").count();
     assert_eq!(cluster.wait("the messages", async || Some(scheduled().await).filter(|count| *count >= 20)).await, 20);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_pull_delivers_no_zeros_for_unreadable_pages() {
+    let cluster = Cluster::builder().start().await;
+    let body = "x".repeat(100_000);
+    for _ in 0..2 {
+        cluster.client(0).send("T", 0, "", &body).await;
+    }
+    // The second record keeps its header, which is all that a pull verifies of a recent one.
+    let log = std::fs::File::options().write(true).open(cluster.store(0).join(format!("commitlog/{:020}", 0)));
+    log.unwrap().set_len(128 << 10).unwrap();
+    let pull = async || TestClient::new(cluster.addr(0)).try_call(requests::pull("G", "T", 0, 0, "*")).await.ok();
+    let records = test_cluster::responses::records(&cluster.wait("a response", pull).await.body);
+    assert!(records.len() == 1 && records[0].body == body, "{} records", records.len());
+}
