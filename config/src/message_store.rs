@@ -281,7 +281,7 @@ pub struct MessageStoreConfig {
     "enableMultiDispatch" enable_multi_dispatch: bool = false, static,
         "Dispatch a message to the LMQs that it names.";
     "maxLmqConsumeQueueNum" max_lmq_consume_queue_num: i32 = 20000, dynamic,
-        "Maximum number of LMQs with enableLmqQuota. A value above 100,000 also raises the limit for lite topics.";
+        "Maximum number of LMQs with enableLmqQuota. A value above 10,000,000 also raises the limit for lite topics.";
     "enableLmqQuota" enable_lmq_quota: bool = false, dynamic,
         "Apply maxLmqConsumeQueueNum.";
     "enableScheduleAsyncDeliver" enable_schedule_async_deliver: bool = false, inert,

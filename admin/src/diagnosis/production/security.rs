@@ -9,8 +9,8 @@ pub(super) fn authentication(broker: &Configured<'_>) -> Option<Finding> {
     let Some(is_checked) = broker.entry::<bool>(ACCESS_CONTROL_ENTRY) else {
         return Some(broker.not_checked("whether it checks users and permissions"));
     };
-    let advice = "Set authenticationEnabled=true and authorizationEnabled=true, and whitelist no sends or pulls; see \
-                  docs/secure-cluster.md.";
+    let advice = "Follow docs/secure-cluster.md: it sets authenticationEnabled=true and authorizationEnabled=true with \
+                  their providers and the first user. Their whitelists must exempt no sends or pulls.";
     let summary = "It does not check the user and the permissions of every client.";
     (!is_checked).then(|| broker.warning(Cause::NoAuthentication, summary).advice(advice))
 }
@@ -29,5 +29,6 @@ pub(super) fn tls(broker: &Configured<'_>) -> Option<Finding> {
             "tls.server.mode=enforcing, tls.server.certPath and tls.server.keyPath",
         ),
     };
-    Some(broker.warning(Cause::NoTls, summary).advice(format!("Set {keys}; see docs/secure-cluster.md.")))
+    let advice = format!("Follow docs/secure-cluster.md: it sets {keys}, and TLS for all other servers and the tools.");
+    Some(broker.warning(Cause::NoTls, summary).advice(advice))
 }

@@ -339,8 +339,11 @@ fn create_batch_topic(options: &Options) {
     let request =
         request.field("readQueueNums", options.queues).field("writeQueueNums", options.queues).field("perm", 6);
     let request = request.field("defaultTopic", "TBW102").field("topicFilterType", "SINGLE_TAG").field("order", false);
-    let response = Connection::open(&options.broker).call(&request.field("attributes", "+queue.type=BatchCQ"));
-    assert_eq!(response.code, 0, "{response:?}");
+    let mut broker = Connection::open(&options.broker);
+    // Rejected if an earlier load has created the topic.
+    let response = broker.call(&request.field("attributes", "+queue.type=BatchCQ"));
+    let config = broker.call(&Frame::request(RequestCode::GET_TOPIC_CONFIG.0).field("topic", &options.topic));
+    assert!(String::from_utf8_lossy(&config.body).contains("BatchCQ"), "{response:?}");
 }
 
 pub(crate) fn send_template(options: &Options, queue: u32, size: usize, batch: usize, keys: bool) -> Template {
