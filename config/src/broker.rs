@@ -32,8 +32,8 @@ pub struct BrokerConfig {
     "recoverConcurrently" recover_concurrently: bool = false, inert,
         "Recover the consume queues in several threads at startup.", important;
     "brokerPermission" broker_permission: i32 = 6, dynamic,
-        "Permission of the whole broker: 2 write, 4 read, 6 both. Without write permission it leaves the producers' \
-         routes, but still stores remoting sends to unordered topics.";
+        "Permission of the whole broker: 2 write, 4 read, 6 both. Without 2 it leaves the producers' routes, but still \
+         stores unordered remoting sends.";
     "defaultTopicQueueNums" default_topic_queue_nums: i32 = 8, dynamic,
         "Maximum number of queues of an automatically created topic.";
     "autoCreateTopicEnable" auto_create_topic_enable: bool = true, dynamic,

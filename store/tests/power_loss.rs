@@ -301,6 +301,24 @@ fn timed_messages_survive_a_failed_sync_and_a_power_loss() {
 }
 
 #[test]
+fn records_that_the_timer_has_removed_stay_away_after_a_power_loss() {
+    let _one = ONE.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    for seed in 0..8 {
+        let dir = Dir::new();
+        let mut timer = Timer::open(&dir.root());
+        timer.take(200);
+        timer.save().unwrap();
+        let device = Device::over(&dir.root());
+        timer.files.discard().unwrap();
+        timer.taken = 0;
+        timer.save().unwrap();
+        let lost = device.cut(&mut Random(seed), |image| Dir::new().holding(image));
+        drop(timer);
+        assert_eq!(Timer::open(&lost.root()).files.log.end(), 0, "seed {seed}");
+    }
+}
+
+#[test]
 fn synced_messages_survive_a_power_loss() {
     let _one = ONE.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
     let Some(rounds) = play(14, round) else { return };

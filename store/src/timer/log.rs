@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -24,6 +24,8 @@ pub struct TimerLog {
     flushed: AtomicU64,
     /// Held during a flush, whose position must not outlive [`TimerLog::clear`].
     flushing: Mutex<()>,
+    /// Until the next flush a power loss can bring removed records back.
+    is_truncated: AtomicBool,
 }
 
 impl TimerLog {
@@ -35,7 +37,13 @@ impl TimerLog {
         TimerLog::check_files(&dir, file_len)?;
         let segments = SegmentSeq::load(dir, file_len)?;
         let flushed = AtomicU64::new(segments.first().map_or(0, |first| first.base()));
-        Ok(TimerLog { segments, writer: Mutex::new(None), flushed, flushing: Mutex::default() })
+        Ok(TimerLog {
+            segments,
+            writer: Mutex::new(None),
+            flushed,
+            flushing: Mutex::default(),
+            is_truncated: false.into(),
+        })
     }
 
     /// Validates the files for [`TimerLog::load`], without changing any.
@@ -170,6 +178,7 @@ impl TimerLog {
     /// The disk.
     pub fn truncate(&self, end: u64) -> Result<(), StoreError> {
         *self.writer.lock() = None;
+        self.is_truncated.store(true, Ordering::Release);
         self.segments.truncate(end)
     }
 
@@ -186,6 +195,11 @@ impl TimerLog {
     /// The device failed.
     pub fn flush(&self) -> Result<u64, StoreError> {
         let _flushing = self.flushing.lock();
+        if let Some(last) = self.segments.last().filter(|_| self.is_truncated.load(Ordering::Acquire)) {
+            last.flush(0..last.len()).and_then(|()| last.sync_all()).map_err(|source| io_error(last.path(), source))?;
+            crate::dirs::sync_dir(self.segments.dir()).map_err(|source| io_error(self.segments.dir(), source))?;
+        }
+        self.is_truncated.store(false, Ordering::Release);
         let (from, to) = (self.flushed.load(Ordering::Acquire), self.end());
         for segment in self.segments.snapshot().iter().filter(|segment| segment.end() > from && segment.base() < to) {
             let error = |source| io_error(segment.path(), source);
