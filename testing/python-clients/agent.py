@@ -155,7 +155,9 @@ def serve(line: str) -> None:
     try:
         write(request, "ok", execute(request, operation, dict(pair.split("=", 1) for pair in pairs)))
     except Exception as error:
-        write(request, "error", {"text": " ".join(f"{type(error).__name__}: {error}".split())})
+        # The SDK's cleanup after a failed startup raises an error of its own.
+        cause = f" (after {error.__context__!r})" if error.__context__ else ""
+        write(request, "error", {"text": " ".join(f"{type(error).__name__}: {error}{cause}".split())})
 
 
 def main() -> None:
