@@ -17,18 +17,16 @@ pub struct Mode {
     pub not: bool,
 }
 
-/// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, the port for
-/// gRPC routes, and those of `doctor --production`.
-pub const EXTRA_ENTRIES: [&str; 8] = [
-    "brokerVersion",
-    "getTransferedTps",
-    "grpcPort",
-    "accessControl",
-    "tlsEnforced",
-    "tlsSelfSigned",
-    "maxOpenFiles",
-    "commitLogDiskBytes",
-];
+/// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, and the port
+/// for gRPC routes.
+pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
+/// The further ones, which `doctor --production` reads.
+const PRODUCTION_ENTRIES: [&str; 5] =
+    ["accessControl", "tlsEnforced", "tlsSelfSigned", "maxOpenFiles", "commitLogDiskBytes"];
+
+pub(crate) fn is_extra_entry(name: &str) -> bool {
+    EXTRA_ENTRIES.contains(&name) || PRODUCTION_ENTRIES.contains(&name)
+}
 
 /// Returns the parts of an output that are compared.
 pub fn counted(mode: Mode, output: &Output) -> Vec<String> {
@@ -45,7 +43,7 @@ pub fn counted(mode: Mode, output: &Output) -> Vec<String> {
     }
     if mode.keys {
         counted.iter_mut().for_each(|line| *line = key(&line.replace("{broker}", "BROKER")));
-        counted.retain(|key| !key.split(' ').next_back().is_some_and(|entry| EXTRA_ENTRIES.contains(&entry)));
+        counted.retain(|key| !key.split(' ').next_back().is_some_and(is_extra_entry));
     }
     if mode.sorted || mode.keys {
         counted.sort();

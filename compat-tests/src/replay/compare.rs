@@ -12,7 +12,7 @@ use store::record::RecordView;
 
 use super::contents::records;
 use super::session::Frame;
-use crate::mqadmin::EXTRA_ENTRIES;
+use crate::mqadmin::is_extra_entry;
 
 /// Addresses of the recording and of this run that count as equal.
 #[derive(Clone, Debug, Default)]
@@ -231,7 +231,7 @@ fn compare_settings(before: &str, now: &str) -> Vec<Difference> {
 /// Returns the names of a table's entries; paths of this run are normalized.
 fn keys(table: &Value) -> Value {
     let names = table["table"].as_object().into_iter().flat_map(|table| table.keys());
-    let names = names.filter(|name| !EXTRA_ENTRIES.contains(&name.as_str()));
+    let names = names.filter(|name| !is_extra_entry(name));
     names.map(|name| Value::from(name.split_once("Ratio_").map_or(name.as_str(), |(head, _)| head))).collect()
 }
 
