@@ -36,7 +36,9 @@ async fn wait_for_bodies(cluster: &Cluster, broker: usize, expected: &[impl AsRe
     let client = cluster.client(broker);
     let has_all = async || (client.max_offset("T", 0).await == expected.len() as i64).then_some(());
     cluster.wait("all messages", has_all).await;
-    assert!(client.bodies("T", 0).await.iter().map(String::as_str).eq(expected.iter().map(AsRef::as_ref)));
+    // A replica has a message before it may deliver it.
+    let expected: Vec<&str> = expected.iter().map(AsRef::as_ref).collect();
+    cluster.wait("their delivery", async || (client.bodies("T", 0).await == expected).then_some(())).await;
 }
 
 /// Waits until a broker that was started has registered and sends heartbeats.
