@@ -37,8 +37,9 @@ async fn wait_for_bodies(cluster: &Cluster, broker: usize, expected: &[impl AsRe
     let has_all = async || (client.max_offset("T", 0).await == expected.len() as i64).then_some(());
     cluster.wait("all messages", has_all).await;
     // A replica has a message before it may deliver it.
-    let expected: Vec<&str> = expected.iter().map(AsRef::as_ref).collect();
-    cluster.wait("their delivery", async || (client.bodies("T", 0).await == expected).then_some(())).await;
+    let delivered = async || Some(client.bodies("T", 0).await).filter(|bodies| bodies.len() >= expected.len());
+    let bodies = cluster.wait("their delivery", delivered).await;
+    assert_eq!(bodies, expected.iter().map(AsRef::as_ref).collect::<Vec<&str>>());
 }
 
 /// Waits until a broker that was started has registered and sends heartbeats.
