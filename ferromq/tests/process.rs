@@ -136,8 +136,10 @@ const GET_NAMESRV_CONFIG: i32 = 319;
 fn it_stops_cleanly_with_unread_output() {
     for signal in ["TERM", "INT", "HUP"] {
         let dir = tempfile::tempdir().unwrap();
-        let mut command = ferromq(dir.path());
-        command.stderr(Stdio::piped());
+        // If the tests run under `nohup`, the program would inherit an ignored SIGHUP.
+        let mut command = Command::new("env");
+        command.current_dir(dir.path()).env_remove("NAMESRV_ADDR").stderr(Stdio::piped());
+        command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_ferromq")]);
         let (mut ferromq, output) = Ferromq::run_unread(command);
         drop((output, ferromq.process.0.stderr.take()));
         let abort = dir.path().join("ferromq-data/abort");
