@@ -1,5 +1,6 @@
 """Calls the Python gRPC SDK for the compatibility tests. compat-tests/src/harness/sdk/agent.rs has the protocol."""
 
+import asyncio
 import itertools
 import os
 import sys
@@ -22,6 +23,7 @@ from rocketmq import (
     TransactionResolution,
 )
 from rocketmq.grpc_protocol import FilterType
+from rocketmq.v5.client.connection import RpcClient
 
 Fields = dict[str, str]
 Client: TypeAlias = Producer | SimpleConsumer | PushConsumer | LitePushConsumer
@@ -121,6 +123,8 @@ def execute(request: str, operation: str, fields: Fields) -> Fields:
     if operation == "start":
         clients[name] = create(fields)
     client = clients[name]
+    # If a route arrives before the SDK has added its callback, this thread opens the telemetry stream and needs a loop.
+    asyncio.set_event_loop(RpcClient.get_channel_io_loop())
     match operation:
         case "start":
             client.startup()
