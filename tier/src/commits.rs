@@ -48,12 +48,15 @@ pub(crate) async fn commit(bucket: &Bucket, next: Manifest) -> Result<Arc<Manife
     latest(bucket, own).await?.ok_or_else(|| Error::Missing(DIRECTORY.to_owned()))
 }
 
-/// Deletes old commits now and then.
-pub(crate) async fn prune(bucket: &Bucket, newest: &Manifest) -> Result<()> {
-    if newest.sequence.is_multiple_of(RETAINED_COMMITS as u64) {
-        for sequence in sequences(bucket).await?.into_iter().rev().skip(RETAINED_COMMITS).rev() {
-            bucket.delete(&name(sequence)).await?;
-        }
+/// Whether it is time for [`prune`], if the previous one has succeeded.
+pub(crate) fn is_prune_due(newest: &Manifest) -> bool {
+    newest.sequence.is_multiple_of(RETAINED_COMMITS as u64)
+}
+
+/// Deletes old commits.
+pub(crate) async fn prune(bucket: &Bucket) -> Result<()> {
+    for sequence in sequences(bucket).await?.into_iter().rev().skip(RETAINED_COMMITS).rev() {
+        bucket.delete(&name(sequence)).await?;
     }
     Ok(())
 }

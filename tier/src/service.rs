@@ -269,11 +269,15 @@ impl Service {
         self.adopt(Some(latest.clone()))?;
         let is_own = latest.attempt == attempt;
         self.claimed_epoch = if is_own { Some(epoch) } else { self.claimed_epoch };
-        if self.may_have_orphans || !is_own {
+        let needs_cleanup = self.may_have_orphans || !is_own;
+        if needs_cleanup {
             commits::delete_orphans(shared.bucket(), &latest).await?;
             self.may_have_orphans = false;
         }
-        commits::prune(shared.bucket(), &latest).await?;
+        // A failure or a stop may have come between a commit and its pruning.
+        if needs_cleanup || commits::is_prune_due(&latest) {
+            commits::prune(shared.bucket()).await?;
+        }
         Ok(if is_own { Step::Busy } else { Step::Idle })
     }
 

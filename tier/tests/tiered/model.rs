@@ -228,6 +228,23 @@ fn summaries_of_summaries_keep_every_message_and_few_commits() {
     assert!(rig.objects("").iter().filter(|name| name.contains("/commits/")).count() <= 32);
 }
 
+/// The writer cannot know whether the failure has interrupted a deletion.
+#[test]
+fn old_commits_are_deleted_after_a_failure() {
+    let _clock = own_clock();
+    let rig = Rig::new(0).serve();
+    let commits = || rig.objects("").iter().filter(|name| name.contains("/commits/")).count();
+    while commits() < 24 {
+        rig.send("T", 0, "", "before");
+        rig.await_upload();
+    }
+    rig.bucket.set_fault(Fault::Outage);
+    rig.send("T", 0, "", "during");
+    rig.await_problem("an injected fault");
+    rig.bucket.set_fault(Fault::None);
+    wait_for("the deletion of old commits", || commits() < 24);
+}
+
 #[test]
 fn a_longer_retention_keeps_what_has_not_expired_and_pins_no_other_objects() {
     let _clock = own_clock();
