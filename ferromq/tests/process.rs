@@ -64,7 +64,18 @@ impl Ferromq {
 }
 
 fn ferromq(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ferromq"));
+    isolated(env!("CARGO_BIN_EXE_ferromq"), dir)
+}
+
+/// Runs the program through another one, which gets its path after `arguments`.
+fn ferromq_through(launcher: &str, arguments: &[&str], dir: &Path) -> Command {
+    let mut command = isolated(launcher, dir);
+    command.args(arguments).arg(env!("CARGO_BIN_EXE_ferromq"));
+    command
+}
+
+fn isolated(program: &str, dir: &Path) -> Command {
+    let mut command = Command::new(program);
     command.current_dir(dir).env_remove("NAMESRV_ADDR").env_remove("FERROMQ_LOG").env_remove("ROCKETMQ_SERIALIZE_TYPE");
     command
 }
@@ -137,9 +148,8 @@ fn it_stops_cleanly_with_unread_output() {
     for signal in ["TERM", "INT", "HUP"] {
         let dir = tempfile::tempdir().unwrap();
         // If the tests run under `nohup`, the program would inherit an ignored SIGHUP.
-        let mut command = Command::new("env");
-        command.current_dir(dir.path()).env_remove("NAMESRV_ADDR").stderr(Stdio::piped());
-        command.args(["--default-signal=HUP", env!("CARGO_BIN_EXE_ferromq")]);
+        let mut command = ferromq_through("env", &["--default-signal=HUP"], dir.path());
+        command.stderr(Stdio::piped());
         let (mut ferromq, output) = Ferromq::run_unread(command);
         drop((output, ferromq.process.0.stderr.take()));
         let abort = dir.path().join("ferromq-data/abort");
@@ -173,9 +183,7 @@ fn unread_logs_do_not_block_requests() {
 #[test]
 fn it_survives_its_terminal_under_nohup() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::new("sh");
-    command.current_dir(dir.path()).env_remove("NAMESRV_ADDR");
-    command.args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ferromq")]);
+    let command = ferromq_through("sh", &["-c", "trap '' HUP; exec \"$0\" \"$@\""], dir.path());
     let ferromq = Ferromq::run(command);
     ferromq.process.signal("HUP");
     assert_eq!(call(ferromq.says("broker"), BROKER_CONFIG).0, 0);
@@ -185,9 +193,7 @@ fn it_survives_its_terminal_under_nohup() {
 #[test]
 fn it_may_open_as_many_files_as_the_system_allows() {
     let dir = tempfile::tempdir().unwrap();
-    let mut command = Command::new("sh");
-    command.current_dir(dir.path()).env_remove("NAMESRV_ADDR");
-    command.args(["-c", "ulimit -Sn 256; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ferromq")]);
+    let command = ferromq_through("sh", &["-c", "ulimit -Sn 256; exec \"$0\" \"$@\""], dir.path());
     let ferromq = Ferromq::run(command);
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", ferromq.process.0.id())).unwrap();
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap();

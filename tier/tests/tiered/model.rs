@@ -50,6 +50,10 @@ fn configure(rig: Rig) -> Rig {
     rig.serve()
 }
 
+fn commits(rig: &Rig) -> usize {
+    rig.objects("").iter().filter(|name| name.contains("/commits/")).count()
+}
+
 fn retention_of(topic: &str) -> i64 {
     TOPICS.iter().find(|(name, _)| *name == topic).map_or(100, |(_, hours)| *hours) * HOUR
 }
@@ -225,7 +229,7 @@ fn summaries_of_summaries_keep_every_message_and_few_commits() {
     assert!(gets() - before < 40, "{} requests", gets() - before);
     assert_eq!(rig.bodies("Rare"), ["3", "103", "203"]);
     assert_eq!(rig.bodies("T"), bodies);
-    assert!(rig.objects("").iter().filter(|name| name.contains("/commits/")).count() <= 32);
+    assert!(commits(&rig) <= 32);
 }
 
 /// The writer cannot know whether the failure has interrupted a deletion.
@@ -233,8 +237,7 @@ fn summaries_of_summaries_keep_every_message_and_few_commits() {
 fn old_commits_are_deleted_after_a_failure() {
     let _clock = own_clock();
     let rig = Rig::new(0).serve();
-    let commits = || rig.objects("").iter().filter(|name| name.contains("/commits/")).count();
-    while commits() < 24 {
+    while commits(&rig) < 24 {
         rig.send("T", 0, "", "before");
         rig.await_upload();
     }
@@ -242,7 +245,7 @@ fn old_commits_are_deleted_after_a_failure() {
     rig.send("T", 0, "", "during");
     rig.await_problem("an injected fault");
     rig.bucket.set_fault(Fault::None);
-    wait_for("the deletion of old commits", || commits() < 24);
+    wait_for("the deletion of old commits", || commits(&rig) < 24);
 }
 
 #[test]
