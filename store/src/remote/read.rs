@@ -85,18 +85,21 @@ pub(crate) fn entry(remote: &dyn RemoteLog, queue: &Queue, offset: i64) -> Resul
 /// [`Queue::offset_by_time`] over both tiers.
 pub(crate) fn offset_by_time(log: &CommitLog, queue: &Queue, time: i64, bound: Bound) -> Result<i64, ReadError> {
     let local = |time, bound| query::offset_by_time(queue, log, time, bound);
-    let Some(remote) = log.remote().filter(|_| !queue.is_compacted()) else { return Ok(local(time, bound)) };
+    // Before the checks below, which tell whether a file that it has needed was deleted.
+    let found = local(time, bound);
+    let Some(remote) = log.remote().filter(|_| !queue.is_compacted()) else { return Ok(found) };
     let since = if bound == Bound::Upper { time.saturating_add(1) } else { time };
-    let (min, first_local) = (queue.min_offset(), local(since, Bound::Lower));
+    let (min, first_local) =
+        (queue.min_offset(), if bound == Bound::Lower { found } else { local(since, Bound::Lower) });
     if first_local <= min || query::store_time(queue, log, first_local - 1) >= 0 {
-        return Ok(local(time, bound));
+        return Ok(found);
     }
     let Some(first) = remote.first_since(queue, since)?.filter(|first| *first < first_local).or_else(|| {
-        // The last local message of a batch queue is also the answer if it is older.
-        let is_local = (0..since).contains(&query::store_time(queue, log, first_local));
-        (!is_local).then_some(first_local)
+        // The last local entry of a batch queue is also the answer if it is older. It may outlive its record.
+        let is_older = queue.entry(first_local).is_some_and(|entry| (1..since).contains(&entry.store_timestamp));
+        (!is_older).then_some(first_local)
     }) else {
-        return Ok(local(time, bound));
+        return Ok(found);
     };
     let wants_previous = bound == Bound::Upper || queue.is_batch() && first == queue.max_offset();
     let previous = if wants_previous && first > min { entry(remote, queue, first - 1)? } else { None };
