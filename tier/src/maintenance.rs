@@ -1,12 +1,12 @@
 //! The work that walks through the catalog, apart from the uploads: the ends and the minimum offsets of the local
 //! queues, and the deletion of expired objects.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use store::Store;
+use store::{Queue, Store};
 
 use crate::error::{Error, Result};
 use crate::format::Horizons;
@@ -27,6 +27,9 @@ struct Maintenance {
     has_restored_queues: bool,
     /// The horizons for which the minimum offsets are exact.
     min_offsets_of: Option<Horizons>,
+    /// The addresses of the queues whose first message is only in the tier. Their minimum offset moves only with the
+    /// horizons; that of the others also when a local file with expired messages is deleted.
+    starting_in_tier: HashSet<usize>,
     queues_checked_at: Instant,
 }
 
@@ -34,9 +37,14 @@ struct Maintenance {
 pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, is_ready: mpsc::Sender<()>) {
     tokio::spawn(sweep(shared.clone()));
     let (mut rounds, mut is_ready) = (shared.rounds.subscribe(), Some(is_ready));
-    let queues_checked_at = Instant::now();
-    let mut maintenance =
-        Maintenance { shared, store, has_restored_queues: false, min_offsets_of: None, queues_checked_at };
+    let mut maintenance = Maintenance {
+        shared,
+        store,
+        has_restored_queues: false,
+        min_offsets_of: None,
+        starting_in_tier: HashSet::new(),
+        queues_checked_at: Instant::now(),
+    };
     let _ = rounds.wait_for(|rounds| *rounds > 0).await;
     loop {
         let result = maintenance.step().await;
@@ -66,11 +74,10 @@ impl Maintenance {
             self.queues_checked_at = Instant::now();
             let has_moved = self.expire_java_tier().await > 0 || has_moved;
             self.min_offsets_of = None;
-            let mut queues = self.store.evicted_queues();
-            queues.retain(|queue| has_moved || !queue.knows_remote_min());
-            // Neighbours share the pages of the catalog.
-            queues.sort_by(|left, right| (left.topic(), left.id()).cmp(&(right.topic(), right.id())));
-            self.update_min_offsets(&queues).await?;
+            if has_moved {
+                self.starting_in_tier.clear();
+            }
+            self.update_min_offsets().await?;
             self.min_offsets_of = Some(horizons.clone());
         }
         Ok(())
@@ -109,15 +116,26 @@ impl Maintenance {
         })
     }
 
-    async fn update_min_offsets(&self, queues: &[Arc<store::Queue>]) -> Result<()> {
-        for queue in queues {
+    async fn update_min_offsets(&mut self) -> Result<()> {
+        let address = |queue: &Arc<Queue>| Arc::as_ptr(queue).addr();
+        // A new queue may have the address of a deleted one.
+        let is_exact = |queue: &Arc<Queue>| queue.knows_remote_min() && self.starting_in_tier.contains(&address(queue));
+        let (exact, mut queues): (Vec<_>, Vec<_>) = self.store.evicted_queues().into_iter().partition(is_exact);
+        self.starting_in_tier = exact.iter().map(address).collect();
+        // Neighbours share the pages of the catalog.
+        queues.sort_by(|left, right| (left.topic(), left.id()).cmp(&(right.topic(), right.id())));
+        for queue in &queues {
             // In this order: all that the queue has lost locally is in that catalog, or has expired.
             let java_min = self.shared.reader.java_queue(queue).map_or(i64::MAX, |java| java.offsets().start);
-            let other_min = queue.local_min_offset().min(java_min);
-            match self.shared.reader.catalog()?.min_offset(&QueueId::of(queue)).await {
-                Ok(remote_min) => queue.expire_remote_before(remote_min.map_or(other_min, |min| min.min(other_min))),
-                Err(error) if error.is_corruption() => queue.expire_remote_before(0),
+            let local_min = queue.local_min_offset();
+            let min = match self.shared.reader.catalog()?.min_offset(&QueueId::of(queue)).await {
+                Ok(remote_min) => remote_min.unwrap_or(i64::MAX).min(java_min).min(local_min),
+                Err(error) if error.is_corruption() => 0,
                 Err(error) => return Err(error),
+            };
+            queue.expire_remote_before(min);
+            if min < local_min {
+                self.starting_in_tier.insert(address(queue));
             }
         }
         Ok(())

@@ -43,6 +43,8 @@ struct Model {
 }
 
 fn configure(rig: Rig) -> Rig {
+    // During this pause the queues still have the entries of a deleted file.
+    rig.config.update(&[("deleteCommitLogFilesInterval", "200")]).unwrap();
     for (topic, retention) in [TOPICS[1], TOPICS[2]] {
         rig.store.set_topic_policy(topic, TopicPolicy { compaction: false, keep: Some(hours(retention)) }).unwrap();
     }
@@ -95,7 +97,7 @@ impl Model {
         self.expired_at = self.now;
         for ((topic, id), messages) in &self.queues {
             let (expired, queue) = (self.expired(topic, messages), rig.store.queue(topic, *id).unwrap());
-            wait_for("the expiry", || queue.min_offset() == expired as i64);
+            wait_for(&format!("the expiry of {topic}:{id}"), || queue.min_offset() == expired as i64);
         }
     }
 
@@ -246,6 +248,22 @@ fn old_commits_are_deleted_after_a_failure() {
     rig.await_problem("an injected fault");
     rig.bucket.set_fault(Fault::None);
     wait_for("the deletion of old commits", || commits(&rig) < 24);
+}
+
+#[test]
+fn the_minimum_offset_passes_messages_that_have_expired_before_their_eviction() {
+    let _clock = own_clock();
+    let rig = Rig::new(0).serve();
+    rig.send("T", 0, "", "evicted");
+    rig.send("Other", 0, "", "evicted");
+    rig.evict();
+    rig.send("T", 0, "", "local");
+    rig.await_upload();
+    store::clock::manual::set(START_TIME + 101 * HOUR);
+    let min_offsets = || ["T", "Other"].map(|topic| rig.store.min_offset(topic, 0));
+    wait_for("the expiry", || min_offsets() == [1, 1]);
+    rig.evict();
+    wait_for("the expiry of the local message", || min_offsets() == [2, 1]);
 }
 
 #[test]

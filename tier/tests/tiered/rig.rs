@@ -30,6 +30,7 @@ pub fn own_clock() -> MutexGuard<'static, ()> {
 pub struct Rig {
     pub tier: Tier,
     pub store: Arc<Store>,
+    pub config: Arc<Live<MessageStoreConfig>>,
     pub bucket: Arc<MemoryBucket>,
     pub role: Arc<Mutex<Option<Mastership>>>,
     pub dir: TempDir,
@@ -83,11 +84,11 @@ impl Rig {
         // Each broker's records have its own address.
         static PORT: AtomicU16 = AtomicU16::new(1);
         let store_host = ([127, 0, 0, 1], PORT.fetch_add(1, Ordering::Relaxed)).into();
-        let options = StoreOptions { config, store_host, arrived: None, filter_bits: None };
+        let options = StoreOptions { config: config.clone(), store_host, arrived: None, filter_bits: None };
         let store = Store::open_tiered(options, false, tier.remote_log()).unwrap();
         tier.start(&store);
         let role = Arc::new(Mutex::new(role));
-        Rig { tier, store, bucket, role, dir }
+        Rig { tier, store, config, bucket, role, dir }
     }
 
     /// Until then the broker acts as a replica.
