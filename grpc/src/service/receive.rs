@@ -110,7 +110,7 @@ impl Service {
         let consumer = Consumer { caller, session: &session, group: group_name, topic, route: &route };
         let has_other_brokers = route.brokers.len() > 1 && !is_lite;
         if has_other_brokers {
-            self.sync_group_start(consumer, &broker).await?;
+            self.sync_group_start(consumer, &broker, start + polling_time).await?;
         }
 
         let origin = Origin::new(group_name, (topic, named_broker, queue.id), attempt_id);

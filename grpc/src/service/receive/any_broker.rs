@@ -69,11 +69,12 @@ impl Service {
         name: &str,
         request: Receive<'_>,
     ) -> Result<Option<Received>, Error> {
+        let deadline = Instant::now() + request.timeout;
         let broker = self.backend.broker(name, consumer.topic).await?;
         if notification::watch(broker.clone(), consumer.caller, &request).await? == Availability::Nothing {
             return Ok(None);
         }
-        self.sync_group_start(consumer, &broker).await?;
+        self.sync_group_start(consumer, &broker, deadline).await?;
         let deliveries = broker.receive(consumer.caller, &Receive { timeout: Duration::ZERO, ..request }).await?;
         Ok((!deliveries.is_empty()).then_some((broker, deliveries)))
     }

@@ -3,29 +3,32 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use remoting::header::{GROUP_CREATED_AT, HAS_OFFSETS};
 use remoting::{Command, RequestCode};
+use tokio::time::Instant;
 
 use super::Consumer;
 use crate::Error;
 use crate::backend::Broker;
 use crate::service::Service;
-
-/// How long each broker may take.
-const BROKER_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::service::request::BROKER_TIMEOUT;
 
 impl Service {
     /// Does nothing after its first success for a client. Brokers that are not in the route are left out.
     ///
     /// # Errors
-    /// A broker does not respond, so that a receive might skip messages.
-    pub(super) async fn sync_group_start(&self, consumer: Consumer<'_>, broker: &Arc<dyn Broker>) -> Result<(), Error> {
+    /// A broker does not respond until `deadline`, the end of the long poll, so that a receive might skip messages.
+    pub(super) async fn sync_group_start(
+        &self,
+        consumer: Consumer<'_>,
+        broker: &Arc<dyn Broker>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let key = BuildHasherDefault::<DefaultHasher>::new().hash_one((consumer.group, consumer.topic, broker.name()));
         if !consumer.session.has_started(key) {
-            match Box::pin(self.send_creation_time(consumer, broker)).await {
+            match Box::pin(self.send_creation_time(consumer, broker, deadline)).await {
                 Ok(()) => consumer.session.set_started(key),
                 Err(error) if error.is_transient() => return Err(error),
                 // The receive reports it.
@@ -35,16 +38,21 @@ impl Service {
         Ok(())
     }
 
-    async fn send_creation_time(&self, consumer: Consumer<'_>, broker: &Arc<dyn Broker>) -> Result<(), Error> {
+    async fn send_creation_time(
+        &self,
+        consumer: Consumer<'_>,
+        broker: &Arc<dyn Broker>,
+        deadline: Instant,
+    ) -> Result<(), Error> {
         let Consumer { caller, group, topic, .. } = consumer;
         let request = Command::request(RequestCode::SYNC_GROUP_CREATION_TIME);
         let request = request.field("consumerGroup", group).field("topic", topic);
+        let timeout = || deadline.saturating_duration_since(Instant::now()).max(BROKER_TIMEOUT);
         // Java's brokers reject the request.
-        if broker.call(caller, request.clone(), BROKER_TIMEOUT).await?.get(HAS_OFFSETS) != Some("false") {
+        if broker.call(caller, request.clone(), timeout()).await?.get(HAS_OFFSETS) != Some("false") {
             return Ok(());
         }
-        let ask =
-            async |name| self.backend.broker(name, topic).await?.call(caller, request.clone(), BROKER_TIMEOUT).await;
+        let ask = async |name| self.backend.broker(name, topic).await?.call(caller, request.clone(), timeout()).await;
         let mut times = Vec::new();
         for response in join_all(consumer.brokers_besides(broker.name()).map(ask)).await {
             match response {
@@ -54,7 +62,7 @@ impl Service {
             }
         }
         if let Some(earliest) = times.into_iter().min() {
-            Error::check(broker.call(caller, request.field(GROUP_CREATED_AT, earliest), BROKER_TIMEOUT).await?)?;
+            Error::check(broker.call(caller, request.field(GROUP_CREATED_AT, earliest), timeout()).await?)?;
         }
         Ok(())
     }
