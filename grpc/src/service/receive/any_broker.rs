@@ -48,7 +48,7 @@ impl Service {
     /// Returns only when it has messages.
     async fn watch(&self, consumer: Consumer<'_>, name: &str, request: &Receive<'_>, deadline: Instant) -> Received {
         while let Some(timeout) = deadline.checked_duration_since(Instant::now()) {
-            match self.receive_when_notified(consumer, name, Receive { timeout, ..*request }).await {
+            match self.receive_when_notified(consumer, name, Receive { timeout, ..*request }, deadline).await {
                 Ok(Some(received)) => return received,
                 Ok(None) => {}
                 Err(error) => {
@@ -68,8 +68,8 @@ impl Service {
         consumer: Consumer<'_>,
         name: &str,
         request: Receive<'_>,
+        deadline: Instant,
     ) -> Result<Option<Received>, Error> {
-        let deadline = Instant::now() + request.timeout;
         let broker = self.backend.broker(name, consumer.topic).await?;
         if notification::watch(broker.clone(), consumer.caller, &request).await? == Availability::Nothing {
             return Ok(None);
