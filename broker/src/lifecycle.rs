@@ -337,7 +337,7 @@ fn free_port(ip: IpAddr) -> std::io::Result<u16> {
         let step = NEXT.fetch_add(10, Ordering::Relaxed);
         let port = (FIRST + std::process::id().wrapping_mul(7919).wrapping_add(step) % COUNT) as u16;
         let addresses = [(ip, port - VIP_DISTANCE), (ip, port), (listen::all_addresses(), port + 1)];
-        let open = |address: (IpAddr, u16)| remoting::server::listen(address.into());
+        let open = |address: (IpAddr, u16)| remoting::server::Listener::open(address.into());
         match addresses.into_iter().map(open).collect::<std::io::Result<Vec<_>>>() {
             Ok(_) => return Ok(port),
             Err(error) => last = Some(error),

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use config::setup::{check_directory, check_file};
 use config::{MetricsExporterType, NettyServerConfig};
 use parking_lot::Mutex;
+use remoting::server::Listener;
 use tracing::Level;
 
 use crate::metrics::{Export, Exported, Port, Settings};
@@ -45,7 +46,7 @@ impl Report {
             let is_any = other.ip().is_unspecified() || address.ip().is_unspecified();
             address.port() != 0 && other.port() == address.port() && (is_any || other.ip() == address.ip())
         };
-        let bound = match remoting::server::listen(address) {
+        let bound = match Listener::open(address) {
             _ if self.addresses.iter().any(overlaps) => {
                 Err(io::Error::new(ErrorKind::AddrInUse, "the configuration uses this port twice"))
             }

@@ -27,6 +27,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 
+use remoting::server::Listener;
 use tokio_util::sync::CancellationToken;
 
 use self::app::App;
@@ -89,7 +90,7 @@ fn run(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
     let result = runtime.block_on(async {
         let address = settings.address;
-        let listener = remoting::server::listen(address).map_err(|source| StartError::Listen { address, source })?;
+        let listener = Listener::open(address).map_err(|source| StartError::Listen { address, source })?;
         let address = listener.local_addr()?;
         if let Some(tls) = settings.tls.clone() {
             tokio::spawn(tls.watch(stop.clone()));

@@ -11,8 +11,8 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use remoting::server::{Priority, accept};
-use tokio::net::{TcpListener, TcpStream};
+use remoting::server::{Listener, Priority, accept};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -31,7 +31,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONNECTION_AGE: Duration = Duration::from_secs(60);
 
 /// Serves until it is dropped, which closes all connections.
-pub(crate) async fn serve(listener: TcpListener, app: Arc<App>) {
+pub(crate) async fn serve(listener: Listener, app: Arc<App>) {
     let mut connections = JoinSet::new();
     let mut peers: HashMap<tokio::task::Id, IpAddr> = HashMap::new();
     loop {

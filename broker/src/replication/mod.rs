@@ -111,7 +111,7 @@ impl Ha {
     /// Accepts slaves on `listener` and sends them the log, until `stop`. As in Java a slave has slaves, too: while
     /// the master of the group changes they go on copying.
     pub async fn serve(&self, listener: TcpListener, stop: CancellationToken) {
-        let serve = self.slaves.clone().serve(listener, stop.clone());
+        let serve = self.slaves.clone().serve(listener.into(), stop.clone());
         match self.controller_mode() {
             None => serve.await,
             Some(controller_mode) => _ = tokio::join!(serve, controller_mode.run(&stop)),

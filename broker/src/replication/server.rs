@@ -19,10 +19,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
-use remoting::server::{Priority, accept, unmapped};
+use remoting::server::{Listener, Priority, accept, unmapped};
 use store::replicate::Source;
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -104,7 +104,7 @@ impl Slaves {
     }
 
     /// Accepts slaves until `stop`, and then closes their connections.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener, stop: CancellationToken) {
+    pub async fn serve(self: Arc<Self>, listener: Listener, stop: CancellationToken) {
         let tasks = TaskTracker::new();
         loop {
             let (stream, addr) = tokio::select! {

@@ -17,9 +17,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use remoting::server::{Priority, accept};
+use remoting::server::{Listener, Priority, accept};
 use thiserror::Error;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -66,8 +66,8 @@ impl<S: Exported> Port<S> {
         let keys = NettyServerConfig { bind_address: host.to_owned(), listen_port: port, ..Default::default() };
         let wrong = |_| BadPort(format!("metricsPromExporterHost={host}, metricsPromExporterPort={port}: no address"));
         let addr = listen::address(&keys).map_err(wrong)?;
-        let listener = remoting::server::listen(addr)
-            .map_err(|error| BadPort(format!("metricsPromExporterPort: {addr}: {error}")))?;
+        let listener =
+            Listener::open(addr).map_err(|error| BadPort(format!("metricsPromExporterPort: {addr}: {error}")))?;
         tracing::info!(%addr, "metrics are exported");
         let exported = Arc::default();
         let task = tokio::spawn(serve(listener, Arc::clone(&exported)));
@@ -87,7 +87,7 @@ impl<S: Exported> Port<S> {
     }
 }
 
-async fn serve<S: Exported>(listener: TcpListener, exported: Arc<OnceLock<Arc<S>>>) {
+async fn serve<S: Exported>(listener: Listener, exported: Arc<OnceLock<Arc<S>>>) {
     let (mut connections, scrapes) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_SCRAPES)));
     loop {
         tokio::select! {

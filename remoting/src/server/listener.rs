@@ -1,11 +1,47 @@
 //! Opening ports: those of a [`Server`](super::Server), and those that other code serves.
 
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
+use std::ops::Deref;
 
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::TcpListener;
 
 use super::ServerOptions;
+
+/// A listening socket whose port is free as soon as it is dropped.
+#[derive(Debug)]
+pub struct Listener(TcpListener);
+
+impl Listener {
+    /// Opens a port like [`listen`].
+    ///
+    /// # Errors
+    /// The error of the system, such as an address in use or a missing permission.
+    pub fn open(addr: SocketAddr) -> std::io::Result<Listener> {
+        listen(addr).map(Listener)
+    }
+}
+
+impl From<TcpListener> for Listener {
+    fn from(socket: TcpListener) -> Listener {
+        Listener(socket)
+    }
+}
+
+impl Deref for Listener {
+    type Target = TcpListener;
+
+    fn deref(&self) -> &TcpListener {
+        &self.0
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is starting shares the socket until its `exec`.
+        let _ = SockRef::from(&self.0).shutdown(Shutdown::Read);
+    }
+}
 
 /// Opens a port that no [`Server`](super::Server) serves, such as the one for replicas. `[::]` takes IPv4 as well. Call
 /// it inside a tokio runtime.
@@ -53,5 +89,17 @@ mod tests {
         for host in ["127.0.0.1", "::1"] {
             TcpStream::connect((host, port)).await.unwrap();
         }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_dropped_listener_frees_its_port_although_a_child_process_shares_the_socket() {
+        let port = test_support::free_port();
+        let addr = SocketAddr::from(([127, 0, 0, 1], port.number()));
+        let listener = Listener::open(addr).unwrap();
+        let _inherited = SockRef::from(&*listener).try_clone().unwrap();
+        drop(listener);
+        assert_eq!(TcpStream::connect(addr).await.unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+        Listener::open(addr).unwrap();
     }
 }

@@ -30,7 +30,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -41,7 +41,7 @@ pub use cancellation::{POLL_ID, cancel_long_poll};
 pub use detached::Detached;
 pub use go_away::GoAway;
 pub use handle::{CallError, ConnHandle, Protocol};
-pub use listener::listen;
+pub use listener::{Listener, listen};
 pub use meter::Meter;
 pub use reply_to::ReplyTo;
 pub use reservation::Reservation;
@@ -107,7 +107,7 @@ pub(crate) const QUEUE_LIMIT_FACTOR: usize = 16;
 
 /// A server whose port is open.
 pub struct Server {
-    listener: TcpListener,
+    listener: Listener,
     local: SocketAddr,
     options: ServerOptions,
     shared: Arc<Shared>,
@@ -121,7 +121,7 @@ impl Server {
     /// # Errors
     /// The error of the system, such as an address in use or a missing permission.
     pub fn bind(options: ServerOptions, router: Arc<Router>) -> std::io::Result<Server> {
-        let listener = listener::open(&options)?;
+        let listener = Listener::from(listener::open(&options)?);
         let local = listener.local_addr()?;
         let lanes = Lanes::new(options.budget.clone());
         let (max_frame, high_water, tls) = (options.max_frame, options.high_water, options.tls.clone());
