@@ -118,6 +118,19 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
         if is_current(&value) {
             return Ok(value);
         }
+        self.replace_outdated(key, is_current, load).await
+    }
+
+    /// Replaces an error, or a value that is not `is_current`, however recently it was loaded.
+    pub(super) async fn replace_outdated<F>(
+        &self,
+        key: &str,
+        is_current: impl Fn(&V) -> bool,
+        load: impl FnOnce() -> F,
+    ) -> Result<V, Error>
+    where
+        F: Future<Output = Result<V, LoadError>> + Send + 'static,
+    {
         let is_usable = |entry: &Entry<V>| {
             let has_just_failed = entry.attempted > entry.loaded && entry.attempted.elapsed() < MIN_LOAD_INTERVAL;
             has_just_failed || entry.result.as_ref().is_ok_and(&is_current)

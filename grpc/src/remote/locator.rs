@@ -60,27 +60,37 @@ impl Locator {
 
     /// All brokers. A restarted name server knows none at first, which does not replace the cached ones.
     pub(super) async fn brokers(self: &Arc<Self>) -> Result<Arc<ClusterInfo>, Error> {
-        let load = || {
-            let (locator, last) = (self.clone(), self.brokers.peek(""));
-            async move {
-                let decode = |body: &[u8]| match fastjson::from_slice::<ClusterInfo>(body).map_err(malformed)? {
-                    cluster if cluster.broker_addr_table.is_empty() => {
-                        Err(Error::new(Code::InternalServerError, "no broker is registered with the name server"))
-                    }
-                    cluster => Ok(cluster),
-                };
-                let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
-                let brokers = locator.load(request, decode, last.as_ref()).await?;
-                // A broker that has left or returned is in many routes.
-                if locator.has_new_route.swap(false, Ordering::Relaxed)
-                    || last.is_some_and(|last| last.value.broker_addr_table != brokers.value.broker_addr_table)
-                {
-                    locator.routes.invalidate_all();
-                }
-                Ok(brokers)
+        Ok(self.brokers.get("", || self.clone().load_brokers()).await?.value)
+    }
+
+    async fn load_brokers(self: Arc<Self>) -> Result<Listed<ClusterInfo>, LoadError> {
+        let decode = |body: &[u8]| match fastjson::from_slice::<ClusterInfo>(body).map_err(malformed)? {
+            cluster if cluster.broker_addr_table.is_empty() => {
+                Err(Error::new(Code::InternalServerError, "no broker is registered with the name server"))
             }
+            cluster => Ok(cluster),
         };
-        Ok(self.brokers.get("", load).await?.value)
+        let (request, last) = (Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), self.brokers.peek(""));
+        let brokers = self.load(request, decode, last.as_ref()).await?;
+        // A broker that has left or returned is in many routes.
+        if self.has_new_route.swap(false, Ordering::Relaxed)
+            || last.is_some_and(|last| last.value.broker_addr_table != brokers.value.broker_addr_table)
+        {
+            self.routes.invalidate_all();
+        }
+        Ok(brokers)
+    }
+
+    /// Loads the brokers again if one of a route has registered since, so that requests that follow the route find it.
+    async fn learn_brokers_of(self: &Arc<Self>, route: &TopicRouteData) {
+        let is_complete = |brokers: &Listed<ClusterInfo>| {
+            let mut names = route.broker_datas.iter().filter_map(|broker| broker.broker_name.as_ref());
+            names.all(|name| brokers.value.broker_addr_table.contains_key(name))
+        };
+        if !self.brokers.peek("").is_some_and(|brokers| is_complete(&brokers)) {
+            // The route is still of use for the other brokers.
+            let _ = self.brokers.replace_outdated("", is_complete, || self.clone().load_brokers()).await;
+        }
     }
 
     /// Whether a name server has ever listed a broker.
@@ -114,6 +124,7 @@ impl Locator {
             async move {
                 let decode = |body: &[u8]| fastjson::from_slice(body).map_err(malformed);
                 let route = locator.load(request, decode, last.as_ref()).await?;
+                locator.learn_brokers_of(&route.value).await;
                 locator.has_new_route.fetch_or(last.is_none_or(|last| last.value != route.value), Ordering::Relaxed);
                 Ok(route)
             }

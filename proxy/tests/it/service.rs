@@ -5,7 +5,7 @@ use std::time::Duration;
 use grpc::proto::{self, Code};
 use remoting::RequestCode;
 use serde_json::json;
-use test_cluster::Cluster;
+use test_cluster::{Cluster, TestClient};
 use test_support::eventually;
 
 use crate::requests::{queue_request, start_at_zero, topic};
@@ -46,6 +46,32 @@ async fn a_proxy_that_starts_first_serves_two_brokers_on_both_ports() {
     }
     bodies.sort();
     assert_eq!(bodies, ["m0", "m1", "m2", "m3"]);
+    proxy.stop().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_send_reaches_a_broker_that_has_just_registered() {
+    let mut cluster = Cluster::builder().masters(2).start().await;
+    let topics = ["T0", "T1"];
+    for (broker, name) in topics.into_iter().enumerate() {
+        cluster.create_topic(topic(name, "NORMAL"), [broker]).await;
+        cluster.broker(broker).stop().await;
+    }
+    let mut proxy = cluster.start_proxy(json!({})).await;
+    let client = connect(proxy.grpc_addr(), "c1").await;
+    let (gateway, name_server) = (TestClient::connect(proxy.addr()).await, cluster.name_server_client());
+    for (broker, name) in topics.into_iter().enumerate() {
+        cluster.broker(broker).spawn();
+        // An unknown broker makes the proxy load the list of brokers as often as it may.
+        let is_registered = async || {
+            let request = queue_request(RequestCode::GET_MAX_OFFSET, "G", name).field("bname", "unknown");
+            assert_ne!(gateway.call(request).await.code, 0);
+            name_server.route(name).await.is_some()
+        };
+        eventually(is_registered).await;
+        assert_eq!(send(&client, message(name, "m")).await.offset, 0);
+    }
     proxy.stop().await;
     cluster.stop().await;
 }
