@@ -7,7 +7,7 @@ use remoting::{RequestCode, ResponseCode};
 use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_PREPARED};
 use test_cluster::requests::{self, message, request, set};
 use test_cluster::responses::json;
-use test_cluster::{Cluster, Half};
+use test_cluster::{Cluster, Half, read_metadata};
 use test_support::by_level;
 
 use crate::damage::{self, Damage};
@@ -142,7 +142,7 @@ async fn an_edited_file_counts_and_is_protected_from_then_on() {
     cluster.client(0).create_group("G").await;
     cluster.broker(0).stop().await;
     let config = cluster.store(0).join("config");
-    let read = |name: &str| std::fs::read_to_string(config.join(name)).unwrap();
+    let read = |name: &str| read_metadata(&config.join(name));
     std::fs::write(config.join("topics.json"), read("topics.json").replace(":37,", ":73,")).unwrap();
     std::fs::write(config.join("subscriptionGroup.json"), read("subscriptionGroup.json").replace("\"G\"", "\"H\""))
         .unwrap();

@@ -6,7 +6,7 @@ use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
 use serde_json::{Map, Value, json};
 use test_cluster::requests::{delete_group, delete_topic};
-use test_cluster::{Cluster, Fault, TestClient};
+use test_cluster::{Cluster, Fault, TestClient, read_metadata};
 
 use crate::backup::{back_up, restore};
 
@@ -77,7 +77,7 @@ async fn changes_of_large_tables_survive_a_crash_and_a_backup_without_a_rewrite(
     for number in 0..2 {
         change(&cluster.client(0), number).await;
     }
-    let files = || TABLES.map(|table| std::fs::read_to_string(store.join("config").join(table)).unwrap());
+    let files = || TABLES.map(|table| read_metadata(&store.join("config").join(table)));
     let before = files();
     change(&cluster.client(0), 2).await;
     let is_journaled = |table: &&str| journal(&store, table).is_some_and(|it| it.contains("new2") && it.len() < 10_000);

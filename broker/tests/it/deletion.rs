@@ -8,6 +8,7 @@ use config::{BrokerRole, BrokerSetup};
 use remoting::{Command, RequestCode, ResponseCode};
 use store::NewMessage;
 use store::record::MessageId;
+use test_cluster::read_metadata;
 use test_cluster::requests::{delete_group, delete_topic};
 use test_support::{eventually, until};
 
@@ -123,7 +124,7 @@ async fn retries_are_deleted_with_the_offsets_of_their_group() {
     peer.send("%RETRY%G", 0, "", "due").await;
     send_back(&peer, "G", "waiting").await;
     peer.ok(delete_group("G")).await;
-    assert!(!fs::read_to_string(root(&broker).join("config/consumerOffset.json")).unwrap().contains("@G\""));
+    assert!(!read_metadata(&root(&broker).join("config/consumerOffset.json")).contains("@G\""));
     recreate(&peer, "T").await;
     let peer = restart(&mut broker, lose_queues).await;
     send_back(&peer, "G", "new").await;
@@ -253,10 +254,10 @@ async fn an_interrupted_deletion_happens_entirely_or_not_at_all() {
             let peer = restart(&mut broker, drop).await;
             let config = root(&broker).join("config");
             let unsaved = steps[done..].iter().map(|name| config.join(name));
-            let unsaved: Vec<_> = unsaved.map(|path| (fs::read(&path).unwrap(), path)).collect();
+            let unsaved: Vec<_> = unsaved.map(|path| (read_metadata(&path), path)).collect();
             peer.ok(request.clone()).await;
             let interrupt = |dir| {
-                unsaved.iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+                unsaved.iter().for_each(|(text, path)| fs::write(path, text).unwrap());
                 fs::write(config.join("deletions.json"), pending).unwrap();
                 lose_queues(dir);
             };
@@ -295,7 +296,7 @@ async fn a_deletion_does_not_cover_messages_that_replace_a_truncated_log() {
     peer.send("T", 0, "", "old").await;
     let tail = log_offset(&peer.send("T", 0, "", &"x".repeat(2000)).await);
     recreate(&peer, "T").await;
-    let outdated = fs::read(file(&root(&broker))).unwrap();
+    let outdated = read_metadata(&file(&root(&broker)));
     let config = broker.running().parts().store_config.load_full();
     let peer = restart(&mut broker, |_| _ = store::cut_log(&config, tail).unwrap()).await;
     peer.send("T", 0, "", "new").await;

@@ -16,7 +16,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome, Router, Server, ServerOptions
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 use store::Queue;
 use tempfile::TempDir;
-use test_cluster::requests;
+use test_cluster::{read_metadata, requests};
 use test_support::until;
 use tokio_util::sync::CancellationToken;
 
@@ -132,7 +132,7 @@ async fn h_05_a_slave_refuses_messages_and_copies_the_tables() {
         [("topics.json", "\"New\""), ("subscriptionGroup.json", "\"G-old\""), ("consumerOffset.json", "Old@G-old")]
     {
         let path = group.dir.path().join("store-1/config").join(file);
-        assert!(std::fs::read_to_string(&path).unwrap().contains(text), "{file}");
+        assert!(read_metadata(&path).contains(text), "{file}");
     }
     group.stop().await;
 }
@@ -521,7 +521,7 @@ async fn tables_in_pages_and_all_others() {
     assert_eq!(of_slave.groups.names(), of_master.groups.names());
     assert!(of_slave.groups.is_forbidden("Group-1", "Topic-1", 0));
     assert_eq!(of_slave.request_modes.encode(), of_master.request_modes.encode());
-    let saved = std::fs::read_to_string(group.dir.path().join("store-1/config/delayOffset.json")).unwrap();
+    let saved = read_metadata(&group.dir.path().join("store-1/config/delayOffset.json"));
     assert!(saved.contains("1:1"), "{saved}");
     group.stop().await;
 }

@@ -7,6 +7,7 @@
 mod client;
 mod cluster;
 mod half;
+mod metadata;
 pub mod requests;
 pub mod responses;
 
@@ -15,3 +16,4 @@ pub use cluster::{
     ADMIN, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Mqadmin, Output, Proxy, Server,
 };
 pub use half::Half;
+pub use metadata::read_metadata;
