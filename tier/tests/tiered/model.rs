@@ -109,7 +109,9 @@ impl Model {
                 let wanted = retained().filter(|(_, message)| tag.is_none_or(|tag| tag == message.tag));
                 wanted.map(|(offset, message)| (offset, message.body.clone())).collect()
             };
-            wait_for("a restored queue", || expired == messages.len() || rig.store.queue(topic, *id).is_some());
+            if expired < messages.len() {
+                rig.await_queue(topic, *id);
+            }
             assert_eq!(rig.read(topic, *id, &All), expected(None), "{topic}:{id}");
             assert_eq!(rig.read(topic, *id, &Tag(TAGS[0])), expected(Some(TAGS[0])), "{topic}:{id}");
             if let Some(last) = expired.checked_sub(1) {

@@ -129,6 +129,13 @@ impl Rig {
         wait_for("the upload", || self.tier.status().lag_bytes == 0);
     }
 
+    /// Waits for a queue that may have to be restored from the tier. It exists a moment before it has its offsets.
+    pub fn await_queue(&self, topic: &str, id: i32) -> Arc<store::Queue> {
+        let restored = || self.store.queue(topic, id).filter(|queue| queue.max_offset() > 0);
+        wait_for(&format!("the restored queue {topic}:{id}"), || restored().is_some());
+        restored().unwrap()
+    }
+
     /// Begins a new file, and returns its offset.
     pub fn roll(&self) -> u64 {
         let next = (self.store.log_range().end / FILE_BYTES + 1) * FILE_BYTES;

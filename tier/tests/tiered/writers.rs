@@ -20,7 +20,8 @@ fn a_new_replica_serves_the_history_without_downloading_it() {
     master.evict();
     let replica = master.replica().serve();
     replica.copy_from(&master);
-    wait_for("the queues", || ["T", "%LMQ%$T$lite"].iter().all(|topic| replica.store.queue(topic, 0).is_some()));
+    replica.await_queue("T", 0);
+    replica.await_queue("%LMQ%$T$lite", 0);
     assert!(replica.tier.status().downloaded_bytes < 25_000, "{:?}", replica.tier.status());
     assert_eq!((replica.bodies("T"), replica.bodies("%LMQ%$T$lite")), (bodies.clone(), bodies));
     assert_eq!(replica.tier.status().requests[0], ("put", 0));
