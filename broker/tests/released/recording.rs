@@ -44,6 +44,9 @@ pub struct Manifest {
     #[serde(rename = "ports")]
     _ports: Option<IgnoredAny>,
     pub ended: i64,
+    /// Whether the archive has each of these paths.
+    #[serde(default)]
+    pub files: ByName<bool>,
     pub topics: ByName<Value>,
     pub groups: ByName<Value>,
     pub routes: ByName<Value>,

@@ -98,6 +98,9 @@ impl Store {
         let status = std::process::Command::new("tar").arg("xzf").arg(&archive).current_dir(&dir).status().unwrap();
         assert!(status.success(), "{}", archive.display());
         let manifest: Manifest = recording::read(&archive.with_extension("").with_extension("json"));
+        for (path, exists) in &manifest.files {
+            assert_eq!(dir.path().join(path).exists(), *exists, "{path} in {}", archive.display());
+        }
         let files = Files::write(dir.path(), &manifest.settings, &ByName::new());
         restore_backup(dir.path());
         Store { archive, manifest, files, cluster: None, dir }
@@ -109,6 +112,8 @@ impl Store {
         self.check_epochs().await;
         self.check_metadata().await;
         self.check_messages(&ByName::new()).await;
+        let findings = self.cluster().broker.parts().store.findings();
+        assert!(findings.is_empty(), "files were rebuilt instead of read: {findings:?}");
         self.check_users().await;
         self.check_pops_in_flight().await;
         self
