@@ -73,7 +73,8 @@ impl Deleter {
         if self.topics.retry_owners.get(topic) == Some(Ownership::Shared) {
             // `mqadmin deleteSubGroup` deletes the group's retry topic by name.
             self.split_shared_retry_topics();
-            if let Some(group) = self.retries.pop_groups(topic).find(|group| self.has_unconsumed(group, topic)) {
+            let may_need = |group: &&str| self.store.awaits_restore() || self.has_unconsumed(group, topic);
+            if let Some(group) = self.retries.pop_groups(topic).find(may_need) {
                 return Err(DeleteError::InUse(group.to_owned()));
             }
         }

@@ -35,6 +35,7 @@ pub mod lock;
 mod name_case;
 mod open;
 mod options;
+mod pending_restore;
 mod progress;
 mod query;
 pub mod queue;

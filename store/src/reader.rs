@@ -59,12 +59,16 @@ enum Awaited {
     /// With the number of changes of the findings that the reader has seen.
     Repair(u64),
     Download(FetchId),
+    Restore,
 }
 
 impl Missing {
+    /// The queue awaits its offsets from tiered storage.
+    pub(crate) const RESTORE: Missing = Missing(Awaited::Restore);
+
     /// Whether the data is in tiered storage, and not corrupt.
     pub fn is_remote(self) -> bool {
-        matches!(self.0, Awaited::Download(_))
+        matches!(self.0, Awaited::Download(_) | Awaited::Restore)
     }
 }
 
@@ -73,6 +77,7 @@ impl fmt::Display for Missing {
         f.write_str(match self.0 {
             Awaited::Repair(_) => "the stored message is being repaired",
             Awaited::Download(_) => "the message cannot be read from tiered storage now",
+            Awaited::Restore => "the queue awaits its offsets from tiered storage",
         })
     }
 }
@@ -133,6 +138,7 @@ impl Store {
     /// # Errors
     /// See [`ReadError`].
     pub fn queue_record(&self, queue: &Queue, offset: i64) -> Result<RecordSlice, ReadError> {
+        self.check_restored(queue.topic(), queue.id())?;
         if !(0..queue.max_offset()).contains(&offset) {
             return Err(ReadError::NoRecord);
         }
@@ -199,6 +205,10 @@ impl Store {
         let limits = ReadLimits::of(&core.options.config.load(), core.dispatcher.has_copied_log());
         if let Some(compacted) = queue.compacted_log() {
             compacted.read(&limits, request, result);
+        } else if queue.awaits_restore() {
+            result.begin(0, 0);
+            result.next_offset = request.offset;
+            return Err(Missing::RESTORE.into());
         } else {
             let mut selected = Ok(());
             let mut select = || selected = read::select(queue, source, &limits, request, filter, result);
@@ -224,6 +234,7 @@ impl Store {
             (Awaited::Repair(changes), _) => _ = log.corruption.changes.reached(changes + 1).await,
             (Awaited::Download(fetch), Some(remote)) => remote.fetched(fetch).await,
             (Awaited::Download(_), None) => {}
+            (Awaited::Restore, _) => self.core().queues.restore().ended().await,
         }
     }
 
@@ -301,6 +312,7 @@ impl Store {
     /// # Errors
     /// Tiered storage is unavailable.
     pub fn store_time_now(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {
+        self.check_restored(queue.topic(), queue.id())?;
         self.with_downloads(|| self.try_store_time(queue, offset))
     }
 
@@ -319,6 +331,7 @@ impl Store {
     /// # Errors
     /// Tiered storage is unavailable.
     pub fn search_offset(&self, queue: &Queue, timestamp: i64, bound: Bound) -> Result<i64, ReadError> {
+        self.check_restored(queue.topic(), queue.id())?;
         self.with_downloads(|| remote::read::offset_by_time(&self.core().log, queue, timestamp, bound))
     }
 

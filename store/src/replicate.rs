@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::background::Core;
 pub use crate::commitlog::CopyError;
 use crate::commitlog::Located;
+use crate::error::AppendError;
 use crate::record::first_malformed;
 use crate::segment::SegmentSlice;
 use crate::store::Store;
@@ -105,6 +106,10 @@ impl Sink {
     pub fn append(&mut self, offset: u64, records: &[u8]) -> Result<(), CopyError> {
         self.core.throttle(records.len());
         let begins = self.core.log.range().is_empty();
+        if begins && offset > 0 && self.core.log.remote().is_some() {
+            self.core.queues.restore().mark().map_err(AppendError::NoSpace)?;
+            self.core.queues.restore().begin_if_marked();
+        }
         self.core.log.append_copy(offset, records)?;
         if begins {
             // The log has no records before it to dispatch.

@@ -66,6 +66,10 @@ impl Store {
         let uploaded = core.log.remote.get_or_init(|| remote).clone();
         core.retention_holds.lock().insert("tiered storage", Arc::new(move || Some(uploaded.uploaded_end())));
         core.queues.set_has_remote();
+        match core.log.range().start {
+            0 => core.queues.restore().end()?,
+            _ => core.queues.restore().begin_if_marked(),
+        }
         Store::start(core)
     }
 

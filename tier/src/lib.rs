@@ -158,6 +158,14 @@ impl Tier {
     /// Begins to follow the commits, and waits a moment for the first ones. The store must know the topics' retention
     /// times by now. Only the first call has an effect.
     pub fn start(&self, store: &Arc<Store>) {
+        // Before the first upload only Java's tier can have further queues, and they are known without a request.
+        if self.marker.is_none()
+            && !store.awaits_restore()
+            && store.dispatched() >= store.log_range().end
+            && let Err(error) = queues::restore_java(&self.shared.reader.java, store)
+        {
+            tracing::error!(%error, "cannot create the queues of Java's tier, trying again");
+        }
         let (is_ready, ready) = mpsc::channel::<()>();
         if let Some(runtime) = &*self.runtime.lock()
             && self.shared.reader.store.set(Arc::downgrade(store)).is_ok()

@@ -64,7 +64,8 @@ impl Maintenance {
         // A queue with a local record must exist by now.
         let is_aligned =
             (catalog.manifest.end..=self.store.dispatched()).contains(&uploaded_end.load(Ordering::Acquire));
-        if !self.has_restored_queues && log_start > 0 && is_aligned {
+        let is_due = !self.has_restored_queues || self.store.awaits_restore();
+        if is_due && (1..=catalog.manifest.end).contains(&log_start) && is_aligned {
             self.restore_queues(&catalog).await?;
             (self.has_restored_queues, self.min_offsets_of) = (true, None);
         }
@@ -86,10 +87,9 @@ impl Maintenance {
     async fn restore_queues(&self, catalog: &Catalog) -> Result<()> {
         queues::restore(catalog, &self.store).await?;
         let (store, java) = (self.store.clone(), self.shared.reader.java.clone());
-        // All its messages count as the first byte of the log.
-        let restore =
-            move || java.queues().try_for_each(|it| store.restore_queue(&it.topic, it.id, it.offsets().end, 1));
-        blocking(restore).await?.map_err(Error::local)
+        blocking(move || queues::restore_java(&java, &store).and_then(|()| store.end_restore()))
+            .await?
+            .map_err(Error::local)
     }
 
     /// Returns the number of expired messages.

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use store::Store;
+use store::{Store, StoreError};
 
 use crate::blocking;
 use crate::error::{Error, Result};
 use crate::format::QueuePage;
+use crate::java::JavaTier;
 use crate::read::Catalog;
 
 /// The store must have dispatched its log up to the end of the catalog.
@@ -28,4 +29,9 @@ pub(crate) async fn restore(catalog: &Catalog, store: &Arc<Store>) -> Result<()>
         }
     }
     Ok(())
+}
+
+/// Creates the queues that only Java's tier has. All its messages count as the first byte of the log.
+pub(crate) fn restore_java(java: &JavaTier, store: &Store) -> std::result::Result<(), StoreError> {
+    java.queues().try_for_each(|queue| store.restore_queue(&queue.topic, queue.id, queue.offsets().end, 1))
 }

@@ -66,11 +66,11 @@ impl BacklogCounter {
         }
     }
 
-    /// The sum of the ends of all queues in which messages wait; `None` while the dispatch is behind.
+    /// The sum of the ends of all queues in which messages wait; `None` while the dispatch or a restore is behind.
     fn appended_messages(&self) -> Option<i64> {
         let log_end = self.store.wrote().get();
         self.store.catch_up();
-        if self.store.dispatched() < log_end {
+        if self.store.dispatched() < log_end || self.store.awaits_restore() {
             return None;
         }
         let waiting = [names::HALF_TOPIC, names::TIMER_TOPIC, names::SCHEDULE_TOPIC];

@@ -34,6 +34,9 @@ const LAST_TABLES_LIMIT: Duration = Duration::from_secs(1);
 /// clients time out after three seconds.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a new master waits for the queues that only tiered storage has, so that it recovers their pops too.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The role that a broker gets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NewRole {
@@ -230,6 +233,7 @@ impl RoleSwitch {
                 }
                 _ => Ok(()),
             })?;
+            parts.store.wait_for_restore(RESTORE_TIMEOUT);
             if was_polling || lacks_tables {
                 self.create_unknown_topics();
             }

@@ -5,6 +5,7 @@ use store::lmq::QUEUE_ID;
 use super::LiteTopics;
 use super::state::State;
 use super::subscriptions::queue_name;
+use crate::message::refusal::Refusal;
 use crate::pop::order::Acked;
 use crate::pop::{AckError, Redelivery};
 use crate::send::Durable;
@@ -88,6 +89,7 @@ impl LiteTopics {
         let binding = self.binding_to(handle.parent, handle.group)?;
         self.check_serving()?;
         let name = queue_name(handle.parent, handle.lite_topic)?;
+        self.parts.store.check_restored(&name, QUEUE_ID).map_err(Refusal::from)?;
         self.update(|state, now| {
             state.bind(&binding, now);
             let end = state.queue(&name).map_or(0, |queue| queue.max_offset());

@@ -236,6 +236,7 @@ impl Change<'_> {
     /// Moves the group's offset. Messages in flight no longer block the lite topic then.
     fn seek(&mut self, name: &str, option: OffsetOption) -> Result<(), Refusal> {
         let (store, offsets) = (&self.lite.parts.store, &self.lite.parts.offsets);
+        store.check_restored(name, QUEUE_ID)?;
         let Some(queue) = self.state.queue(name) else { return Ok(()) };
         let committed = offsets.position(&self.group, name, QUEUE_ID).map(|position| position.committed);
         let target = match option.kind {

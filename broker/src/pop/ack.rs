@@ -79,6 +79,7 @@ impl Popper {
 
     /// Checks that the message of a handle is in a readable queue.
     fn check_handle(&self, handle: &ReceiptHandle<'_>) -> Result<(), AckError> {
+        self.parts.store.check_restored(&handle.topic, handle.queue_id).map_err(Refusal::from)?;
         let topic = self.parts.topics.get(&handle.topic).filter(|topic| handle.queue_id < topic.read_queue_nums);
         let queue = topic.and_then(|_| self.parts.store.queue(&handle.topic, handle.queue_id));
         let is_stored = queue.is_some_and(|queue| (queue.min_offset()..queue.max_offset()).contains(&handle.offset));

@@ -144,6 +144,10 @@ impl<'a> Scan<'a> {
 
     fn queue(&mut self, source: Source<'_>) -> Result<(), Refusal> {
         let (popper, queue) = (self.popper, &source.queue.queue);
+        if let Err(ReadError::Unavailable(missing)) = popper.parts.store.check_restored(queue.topic(), queue.id()) {
+            self.popped.download.get_or_insert(missing);
+            return Ok(());
+        }
         let unread = || (queue.max_offset() - popper.next_offset(&source.queue.group, queue)).max(0);
         // A slave that acts as the master cannot write checkpoints.
         let can_pop = popper.is_master() || self.fetch.attempt_id.is_some() && popper.check_role().is_ok();

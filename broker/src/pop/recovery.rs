@@ -231,13 +231,15 @@ impl Popper {
     /// rebuilt after all its messages have expired.
     fn rewind_positions(&self) -> usize {
         let store = &self.parts.store;
-        let has_expired = store.retained_start() > 0;
+        let has_expired = store.awaits_restore() || store.retained_start() > 0;
         self.parts.offsets.rewind(|group, topic, queue_id| {
             let end = || store.queue(topic, queue_id).map_or(0, |queue| queue.max_offset());
+            let saved = || self.parts.offsets.query(group, topic, queue_id).unwrap_or(0);
+            let clamp = |next| store.clamp_position(topic, queue_id, next);
             match group {
                 // Its offset is that of the last record that is done.
-                REVIVE_GROUP => Some(end() - 1),
-                _ => (has_expired && end() == 0).then_some(0),
+                REVIVE_GROUP => Some(clamp(saved().saturating_add(1)) - 1),
+                _ => (has_expired && end() == 0).then(|| clamp(saved())),
             }
         })
     }

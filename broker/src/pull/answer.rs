@@ -39,6 +39,7 @@ impl Puller {
         let offsets = queue.map_or(0..=0, |queue| queue.min_offset()..=queue.max_offset());
         header.sys_flag & COMMIT != 0
             || !offsets.contains(&header.queue_offset)
+            || self.parts.store.check_restored(&header.topic, header.queue_id).is_err()
             || !self.parts.topics.contains(&header.topic)
     }
 

@@ -117,9 +117,13 @@ impl Puller {
             return reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark);
         }
         let store = &self.parts.store;
-        let queue = match request.lite_topic {
+        let lite = request.lite_topic.map(|lite| format!("{}${}${lite}", names::LMQ_PREFIX, request.topic));
+        if let Err(error) = store.check_restored(lite.as_deref().unwrap_or(request.topic), request.queue_id) {
+            return reject(ResponseCode::SYSTEM_BUSY, error.to_string());
+        }
+        let queue = match lite {
             None => Some(topic.queue(store, request.queue_id)),
-            Some(lite) => store.queue(&format!("{}${}${lite}", names::LMQ_PREFIX, request.topic), request.queue_id),
+            Some(lite) => store.queue(&lite, request.queue_id),
         };
         let group_pulls = topic.pull_cache.of(request.topic, &group, &self.parts.offsets, &self.parts.stats);
         Ok(Checked { topic, group, queue, filter, group_pulls, broadcaster })

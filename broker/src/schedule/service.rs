@@ -141,7 +141,7 @@ impl Schedule {
         let mut state = self.state.lock();
         for (level, queue) in (1..).zip(&self.queues) {
             let saved = state.offset(level);
-            let offset = saved.max(queue.min_offset()).min(queue.max_offset());
+            let offset = self.parts.store.clamp_position(queue.topic(), queue.id(), saved.max(queue.min_offset()));
             if saved != offset {
                 tracing::warn!(
                     level,

@@ -75,7 +75,7 @@ impl Cleaner {
             }
         }
         let is_empty = |first: &Item| {
-            let Some(broker) = first.bname.as_deref() else { return false };
+            let Some(broker) = first.bname.as_deref().filter(|_| !self.store.awaits_restore()) else { return false };
             let offsets = if broker == mapping.broker() {
                 self.store.queue(mapping.topic(), first.queue_id).map_or_else(TopicOffset::default, |queue| {
                     TopicOffset {

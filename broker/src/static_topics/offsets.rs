@@ -12,6 +12,7 @@ use remoting::server::Outcome;
 use remoting::{BoundaryType, Command, Reply, RequestCode, ResponseCode};
 use store::Store;
 
+use crate::message::refusal::Refusal;
 use crate::namesrv_link::other_masters::{OtherMasters, PeerError, number};
 use crate::tables::offsets::Offsets;
 use crate::tables::static_topics::{Led, Mapping, StaticTopics, items};
@@ -89,6 +90,9 @@ impl LogicalOffsets {
     ) -> Outcome {
         let topic = led.mapping().topic();
         if led.mapping().is_ours(&item) {
+            if let Err(error) = self.store.check_restored(topic, item.queue_id) {
+                return Refusal::from(error).into();
+            }
             let found = asked.here(&self.store, topic, item.queue_id);
             return Reply::ok().header(&answer(&item, found)).into();
         }
@@ -106,6 +110,12 @@ impl LogicalOffsets {
             Ok(led) => led,
             Err(outcome) => return outcome,
         };
+        let mut own_items = led.items().iter().filter(|item| led.mapping().is_ours(item));
+        if let Err(error) =
+            own_items.try_for_each(|item| self.store.check_restored(led.mapping().topic(), item.queue_id))
+        {
+            return Refusal::from(error).into();
+        }
         let (timestamp, upper) = (request.timestamp, request.boundary_type == Some(BoundaryType::Upper));
         let (other_masters, store) = (self.other_masters.clone(), self.store.clone());
         later(async move {

@@ -100,8 +100,8 @@ impl Timer {
         if found.marks.ours.is_none() {
             super::import::from_rocksdb(&root, &parts.store, &files, window, &mut found)?;
         }
-        found.resume = found.resume.max(queue.min_offset()).min(queue.max_offset());
-        found.handled = found.handled.min(queue.max_offset());
+        found.resume = parts.store.clamp_position(names::TIMER_TOPIC, 0, found.resume.max(queue.min_offset()));
+        found.handled = parts.store.clamp_position(names::TIMER_TOPIC, 0, found.handled);
         let timer = Timer {
             window,
             progress: Mutex::new(Progress::of(&found, &parts.store, files.wheel.total())),

@@ -145,6 +145,7 @@ impl<'t> Worker<'t> {
 
     /// Whether there was work; `None`: a step has failed.
     fn steps(&mut self, now: i64, floor: i64) -> Option<bool> {
+        self.timer.parts.store.check_restored(self.timer.queue.topic(), 0).ok()?;
         match self.timer.lead() {
             Lead::Ours => {}
             Lead::Others(other) => return Some(self.follow(&other)),

@@ -107,6 +107,9 @@ impl Checker {
         self.flush_ops();
         let half_queue = self.parts.half_states.queue();
         let op_queue = self.parts.store.queue_or_create(names::OP_HALF_TOPIC, 0);
+        if half_queue.awaits_restore() || op_queue.awaits_restore() {
+            return;
+        }
         // The order matters: ends that the op topic lists up to its end belong to half messages before the end
         // of the half topic. Entries above that are damaged and would end a later half message.
         let op_end = op_queue.max_offset();

@@ -169,7 +169,8 @@ impl Core {
             self.flusher.sync();
         }
         self.catch_up();
-        if self.log.remote().is_some() && !self.dispatcher.has_copied_log() && !self.queues.of_topic(topic).is_empty() {
+        let may_have_queues = self.queues.restore().is_pending() || !self.queues.of_topic(topic).is_empty();
+        if self.log.remote().is_some() && !self.dispatcher.has_copied_log() && may_have_queues {
             // Otherwise the queues would be restored from tiered storage.
             let deletion = Deletion { log_offset: self.dispatcher.position(), time: now_millis() };
             self.deletions.record(

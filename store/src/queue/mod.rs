@@ -51,6 +51,7 @@ use crate::compacted::CompactionLog;
 use crate::error::StoreError;
 use crate::index::KeyHash;
 use crate::lmq::LiteTopic;
+use crate::pending_restore::PendingRestore;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
 
@@ -76,6 +77,7 @@ pub(crate) struct Shared {
     pub(crate) storage: Arc<Storage>,
     /// Tiered storage is on.
     pub(crate) has_remote: AtomicBool,
+    pub(crate) restore: PendingRestore,
 }
 
 impl Shared {
@@ -226,6 +228,12 @@ impl Queue {
     /// The lowest readable queue offset with a local entry.
     pub fn local_min_offset(&self) -> i64 {
         self.min_stored_offset().max(self.hidden.load(Ordering::Relaxed))
+    }
+
+    /// Whether the queue is empty, but may yet get its offsets from tiered storage. Ask before reading the offsets.
+    #[inline]
+    pub fn awaits_restore(&self) -> bool {
+        self.shared.restore.is_pending() && self.max_offset() == 0
     }
 
     /// Whether [`Queue::expire_remote_before`] has been called.

@@ -29,6 +29,7 @@ use super::{Queue, Shared, Storage};
 use crate::error::StoreError;
 use crate::lmq::{QUEUE_ID, is_lmq};
 use crate::name_case::NameCase;
+use crate::pending_restore::PendingRestore;
 use crate::record::RecordView;
 use crate::topic_dir;
 use crate::unit::{BATCH_UNIT_LEN, UNIT_LEN};
@@ -136,6 +137,7 @@ impl QueueTable {
             checkpointed: AtomicU64::new(0),
             files_missing: AtomicBool::new(false),
             has_remote: AtomicBool::new(false),
+            restore: PendingRestore::new(&options.root),
             storage: Arc::new(Storage::new(&options.root.join("consumequeue"))),
         });
         QueueTable {
@@ -288,6 +290,11 @@ impl QueueTable {
     /// Makes the minimum offsets cover tiered storage.
     pub(crate) fn set_has_remote(&self) {
         self.shared.has_remote.store(true, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn restore(&self) -> &PendingRestore {
+        &self.shared.restore
     }
 
     /// Whether queues are being rebuilt or converted, so that they may lack entries.

@@ -2,6 +2,8 @@
 
 use std::ops::ControlFlow;
 
+use config::TierConfig;
+
 use super::Recovery;
 use crate::commitlog::bytes_of;
 use crate::dispatch::{Dispatcher, is_in_queue};
@@ -47,6 +49,9 @@ impl Recovery<'_> {
         let missing = (!lost && !self.stop.is_clean()).then(|| self.missing_entries(from));
         lost |= missing.as_ref().is_some_and(|missing| missing.gap);
         self.queues.set_files_missing(lost);
+        if (lost || self.queues.max_phys() < 0) && start > 0 && self.root.join(TierConfig::MARKER_FILE).exists() {
+            self.queues.restore().mark().map_err(|source| io_error(self.root, source))?;
+        }
         let from = match u64::try_from(self.queues.max_phys()) {
             Ok(in_queues) if !lost => {
                 let from = missing.map_or(in_queues, |missing| missing.first.min(in_queues));

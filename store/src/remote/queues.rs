@@ -7,6 +7,7 @@ use crate::dispatch::Arrival;
 use crate::error::StoreError;
 use crate::lmq::{LiteTopic, split_lite};
 use crate::queue::Queue;
+use crate::reader::{Missing, ReadError};
 use crate::store::Store;
 use crate::unit::{Entry, Unit};
 
@@ -32,6 +33,59 @@ impl Store {
         let mut queues = self.core().queues.all_in_files();
         queues.retain(|queue| queue.min_offset() < queue.min_stored_offset());
         queues
+    }
+
+    /// Whether the store may lack queues that only the remote log knows, until [`Store::end_restore`].
+    #[inline]
+    pub fn awaits_restore(&self) -> bool {
+        self.core().queues.restore().is_pending()
+    }
+
+    /// Blocks while the store [awaits a restore](Store::awaits_restore), at most for `timeout`.
+    pub fn wait_for_restore(&self, timeout: Duration) {
+        self.core().queues.restore().wait(timeout);
+    }
+
+    /// Checks that the offsets of a queue, or its absence, can be trusted from now on. It usually costs one load.
+    ///
+    /// # Errors
+    /// The queue is missing or empty, and may yet be restored.
+    #[inline]
+    pub fn check_restored(&self, topic: &str, id: i32) -> Result<(), ReadError> {
+        match self.awaits_restore() && self.queue(topic, id).is_none_or(|queue| queue.awaits_restore()) {
+            true => Err(Missing::RESTORE.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Limits a reader's saved offset to the end of its queue. It stays if the queue awaits its restore; a queue that
+    /// the remote log lacks then begins there, so that the reader skips no new message.
+    pub fn clamp_position(&self, topic: &str, id: i32, saved: i64) -> i64 {
+        let mut positions = self.core().queues.restore().positions.lock();
+        // A client can commit any offset, but the log has had more bytes than messages.
+        if self.check_restored(topic, id).is_err() && (1..self.log_range().start.cast_signed()).contains(&saved) {
+            positions.push((topic.to_owned(), id, saved));
+            return saved;
+        }
+        saved.min(self.queue(topic, id).map_or(0, |queue| queue.max_offset()))
+    }
+
+    /// Makes the queues of [`Store::restore_queue`] durable, and lets the remaining empty ones serve requests.
+    ///
+    /// # Errors
+    /// The disk has failed or is full. The call can be repeated.
+    pub fn end_restore(&self) -> Result<(), StoreError> {
+        let restore = self.core().queues.restore();
+        let mut positions = restore.positions.lock();
+        positions.sort_unstable();
+        // The highest position in a queue comes first, and the others have no effect.
+        for (topic, id, next) in positions.iter().rev() {
+            self.restore_queue(topic, *id, *next, self.log_range().start)?;
+        }
+        let Some(_change) = self.core().begin_change().filter(|_| restore.is_pending()) else { return Ok(()) };
+        self.sync_all()?;
+        *positions = Vec::new();
+        restore.end()
     }
 
     /// Creates a queue whose messages are all in the remote log, unless it exists or was deleted. `next` is the offset

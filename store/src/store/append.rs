@@ -139,7 +139,7 @@ impl Store {
             if queue.is_impossible() && queues.storage().has_failed() {
                 return Err(AppendError::NotWritable(DATABASE_FAILED));
             }
-            check_name(&queue).map(|()| queue)
+            check_queue(&queue).map(|()| queue)
         };
         lmq::pieces(names).map(|name| lmq::queue_of(name).map(queue).transpose()).collect()
     }
@@ -198,7 +198,7 @@ impl Store {
         message: &NewMessage<'_>,
         config: &MessageStoreConfig,
     ) -> Result<AppendLimits, AppendError> {
-        check_name(queue)?;
+        check_queue(queue)?;
         self.core.throttle(message.body.len() + message.properties.len());
         if config.fast_fail_if_no_buffer_in_store_pool && self.core.log.pool_remaining() == Some(0) {
             return Err(AppendError::NoSpace(io::Error::other("no free buffer in the store pool")));
@@ -218,9 +218,12 @@ fn names_offsets(text: &[u8]) -> bool {
     Properties::new(text).get_bytes(name::INNER_MULTI_QUEUE_OFFSET).is_some()
 }
 
-fn check_name(queue: &Queue) -> Result<(), AppendError> {
+fn check_queue(queue: &Queue) -> Result<(), AppendError> {
     if queue.is_impossible() {
         return Err(AppendError::Name { topic: queue.topic().to_owned(), queue: queue.id() });
+    }
+    if queue.awaits_restore() {
+        return Err(AppendError::NotWritable("the queue awaits its offsets from tiered storage"));
     }
     Ok(())
 }

@@ -57,7 +57,8 @@ fn check_all(rig: &Rig) {
     let golden = expected();
     let list = |value: &Value| value.as_array().unwrap().clone();
     let number = |value: &Value, name: &str| value[name].as_i64().unwrap();
-    let queue_of = |value: &Value| rig.await_queue(value["topic"].as_str().unwrap(), number(value, "queueId") as i32);
+    let queue_of =
+        |value: &Value| rig.queue(value["topic"].as_str().unwrap(), number(value, "queueId") as i32).unwrap();
     for expected in list(&golden["queues"]) {
         let (queue, range) = (queue_of(&expected), number(&expected, "min")..number(&expected, "max"));
         assert_eq!(offsets(rig, queue.topic(), queue.id()), range.clone().collect::<Vec<_>>());

@@ -109,9 +109,6 @@ impl Model {
                 let wanted = retained().filter(|(_, message)| tag.is_none_or(|tag| tag == message.tag));
                 wanted.map(|(offset, message)| (offset, message.body.clone())).collect()
             };
-            if expired < messages.len() {
-                rig.await_queue(topic, *id);
-            }
             assert_eq!(rig.read(topic, *id, &All), expected(None), "{topic}:{id}");
             assert_eq!(rig.read(topic, *id, &Tag(TAGS[0])), expected(Some(TAGS[0])), "{topic}:{id}");
             if let Some(last) = expired.checked_sub(1) {
@@ -179,6 +176,7 @@ fn every_read_matches_the_model() {
                     };
                     rig.evict();
                     rig = configure(rig.restart(lose_queues));
+                    assert!(rig.queue("Unused", 0).is_none());
                     model.check(&rig);
                     model.queues.retain(|(topic, id), _| rig.store.queue(topic, *id).is_some());
                 }

@@ -129,11 +129,10 @@ impl Rig {
         wait_for("the upload", || self.tier.status().lag_bytes == 0);
     }
 
-    /// Waits for a queue that may have to be restored from the tier. It exists a moment before it has its offsets.
-    pub fn await_queue(&self, topic: &str, id: i32) -> Arc<store::Queue> {
-        let restored = || self.store.queue(topic, id).filter(|queue| queue.max_offset() > 0);
-        wait_for(&format!("the restored queue {topic}:{id}"), || restored().is_some());
-        restored().unwrap()
+    /// Looks a queue up as a client does, which repeats a rejected request and trusts any other response.
+    pub fn queue(&self, topic: &str, id: i32) -> Option<Arc<store::Queue>> {
+        self.retry(|| self.store.check_restored(topic, id)).unwrap();
+        self.store.queue(topic, id)
     }
 
     /// Begins a new file, and returns its offset.
@@ -184,7 +183,7 @@ impl Rig {
 
     /// The offsets and bodies of a queue's messages from its minimum offset on.
     pub fn read(&self, topic: &str, id: i32, filter: &dyn ReadFilter) -> Vec<(i64, String)> {
-        let Some(queue) = self.store.queue(topic, id) else { return Vec::new() };
+        let Some(queue) = self.queue(topic, id) else { return Vec::new() };
         let (mut found, mut read, mut offset) = (Vec::new(), ReadResult::default(), 0);
         while offset < queue.max_offset() {
             let request = ReadRequest { offset, max_messages: 7, max_bytes: i32::MAX };

@@ -19,9 +19,11 @@ fn a_new_replica_serves_the_history_without_downloading_it() {
     bodies.iter().for_each(|body| _ = master.send("T", 0, "INNER_MULTI_DISPATCH=%LMQ%$T$lite;", body));
     master.evict();
     let replica = master.replica().serve();
+    replica.bucket.set_fault(Fault::Hang);
     replica.copy_from(&master);
-    replica.await_queue("T", 0);
-    replica.await_queue("%LMQ%$T$lite", 0);
+    assert!(replica.store.check_restored("T", 0).is_err() && replica.store.check_restored("Filler", 0).is_ok());
+    replica.bucket.set_fault(Fault::None);
+    assert_eq!(replica.queue("T", 0).unwrap().max_offset(), bodies.len() as i64);
     assert!(replica.tier.status().downloaded_bytes < 25_000, "{:?}", replica.tier.status());
     assert_eq!((replica.bodies("T"), replica.bodies("%LMQ%$T$lite")), (bodies.clone(), bodies));
     assert_eq!(replica.tier.status().requests[0], ("put", 0));

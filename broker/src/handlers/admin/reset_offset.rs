@@ -189,6 +189,7 @@ impl ResetOffset {
 
     /// The offset of a queue for a time; the maximum offset for a negative time.
     fn by_time(&self, topic: &str, id: i32, timestamp: i64) -> Result<i64, Reply> {
+        self.store.check_restored(topic, id).map_err(Refusal::from)?;
         let Some(queue) = self.store.queue(topic, id).filter(|_| timestamp >= 0) else {
             return Ok(self.end(topic, id));
         };

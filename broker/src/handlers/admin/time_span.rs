@@ -65,6 +65,7 @@ impl Handler for TimeSpan {
 
 impl TimeSpan {
     fn span(&self, group: &str, topic: &str, id: i32) -> Result<QueueTimeSpan, ReadError> {
+        self.store.check_restored(topic, id)?;
         let queue = self.store.queue(topic, id);
         let time = |offset: i64| queue.as_ref().map_or(Ok(-1), |queue| self.store.store_time_now(queue, offset));
         let (min, max) = queue.as_ref().map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()));

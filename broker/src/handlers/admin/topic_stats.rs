@@ -14,6 +14,7 @@ use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::json;
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
+use crate::message::refusal::Refusal;
 use crate::stats::Stats;
 use crate::tables::topics::TopicTable;
 
@@ -66,6 +67,9 @@ impl Handler for TopicStatsInfo {
             return Reply::error(ResponseCode::TOPIC_NOT_EXIST, remark).into();
         };
         let queues = topic.write_queue_nums.max(topic.read_queue_nums);
+        if let Err(error) = (0..queues).try_for_each(|id| self.store.check_restored(&topic.topic_name, id)) {
+            return Refusal::from(error).into();
+        }
         let offsets = (0..queues).map(|id| {
             let queue = MessageQueue::new(&topic.topic_name, &self.identity.name, id);
             (ObjectKey(queue), self.queue(&topic.topic_name, id))

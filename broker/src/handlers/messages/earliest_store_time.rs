@@ -34,6 +34,9 @@ impl Handler for EarliestStoreTime {
         if let Some(mapping) = self.logical.topics.find(&request.topic, request.lo) {
             return self.logical.earliest(mapping, request.queue_id);
         }
+        if let Err(error) = self.store.check_restored(&request.topic, request.queue_id) {
+            return Refusal::from(error).into();
+        }
         let queue = self.store.queue(&request.topic, request.queue_id);
         match queue.map_or(Ok(-1), |queue| self.store.store_time_now(&queue, queue.min_offset())) {
             Ok(timestamp) => Reply::ok().header(&GetEarliestMsgStoretimeResponse { timestamp }).into(),

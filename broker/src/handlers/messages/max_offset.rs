@@ -9,6 +9,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::message::refusal::Refusal;
 use crate::pull::Puller;
 use crate::static_topics::LogicalOffsets;
 
@@ -37,6 +38,9 @@ impl Handler for MaxOffset {
         self.store.catch_up();
         if let Some(mapping) = self.logical.topics.find(&request.topic, request.lo) {
             return self.logical.max(mapping, request.queue_id);
+        }
+        if let Err(error) = self.store.check_restored(&request.topic, request.queue_id) {
+            return Refusal::from(error).into();
         }
         let offset =
             self.store.queue(&request.topic, request.queue_id).map_or(0, |queue| self.puller.max_offset(&queue));

@@ -9,6 +9,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::message::refusal::Refusal;
 use crate::static_topics::LogicalOffsets;
 
 pub(super) const ROUTE: Route = Route {
@@ -32,6 +33,9 @@ impl Handler for MinOffset {
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         if let Some(mapping) = self.logical.topics.find(&request.topic, request.lo) {
             return self.logical.min(mapping, request.queue_id);
+        }
+        if let Err(error) = self.store.check_restored(&request.topic, request.queue_id) {
+            return Refusal::from(error).into();
         }
         let offset = self.store.min_offset(&request.topic, request.queue_id);
         cx.write(ResponseCode::SUCCESS, None, &GetMinOffsetResponse { offset }, &[])

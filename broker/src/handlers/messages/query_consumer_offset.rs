@@ -9,6 +9,7 @@ use store::Store;
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::message::refusal::Refusal;
 use crate::pull::starts_in_memory;
 use crate::static_topics::LogicalOffsets;
 use crate::tables::offsets::Offsets;
@@ -62,6 +63,9 @@ impl Handler for QueryConsumerOffset {
         let committed = self.offsets.query(&request.consumer_group, &request.topic, queue_id);
         if let Some(offset) = committed.filter(|offset| *offset >= 0) {
             return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
+        }
+        if let Err(error) = self.store.check_restored(&request.topic, queue_id) {
+            return Refusal::from(error).into();
         }
         let why = if request.set_zero_if_not_found == Some(false) {
             "Not found, do not set to zero, maybe this group boot first"

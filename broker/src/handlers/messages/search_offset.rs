@@ -36,6 +36,9 @@ impl Handler for SearchOffset {
         if let Some(mapping) = self.logical.topics.find(&request.topic, request.lo) {
             return self.logical.search(mapping, &request);
         }
+        if let Err(error) = self.store.check_restored(&request.topic, request.queue_id) {
+            return Refusal::from(error).into();
+        }
         let bound = if request.boundary_type == Some(BoundaryType::Upper) { Bound::Upper } else { Bound::Lower };
         let queue = match request.lite_topic.as_deref().filter(|topic| !topic.trim().is_empty()) {
             None => self.store.queue(&request.topic, request.queue_id),

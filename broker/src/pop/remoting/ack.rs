@@ -46,6 +46,7 @@ impl Popper {
         };
         let kind = TopicKind::from_flag(&ack.retry).ok_or_else(|| illegal("getRetry fail, format is wrong"))?;
         let topic = kind.name(&ack.topic, &ack.group);
+        self.parts.store.check_restored(&topic, ack.queue_id)?;
         let Some(queue) = self.parts.store.queue(&topic, ack.queue_id) else { return Ok(None) };
         let range = queue.min_offset()..=queue.max_offset();
         let bits = ack.offsets().ok_or_else(|| illegal("the bit set of the acknowledged messages cannot be read"))?;
@@ -100,6 +101,7 @@ impl Popper {
         if !(0..settings.read_queue_nums).contains(&queue_id) {
             return Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, settings.illegal_queue(queue_id, conn.peer())));
         }
+        self.parts.store.check_restored(topic, queue_id)?;
         Ok(self.parts.store.queue(topic, queue_id).map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset())))
     }
 

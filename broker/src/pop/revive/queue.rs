@@ -57,7 +57,8 @@ pub struct Tools<'a> {
 impl ReviveQueue {
     /// Goes on after the committed offset, or at the end of a queue that has lost its last records.
     pub fn new(queue: Arc<Queue>, offsets: &Offsets) -> ReviveQueue {
-        let done = offsets.query(REVIVE_GROUP, queue.topic(), queue.id()).unwrap_or(-1).min(queue.max_offset() - 1);
+        let end = if queue.awaits_restore() { i64::MAX } else { queue.max_offset() };
+        let done = offsets.query(REVIVE_GROUP, queue.topic(), queue.id()).unwrap_or(-1).min(end - 1);
         ReviveQueue {
             queue,
             open: OpenCheckPoints::default(),

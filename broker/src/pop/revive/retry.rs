@@ -148,6 +148,7 @@ impl Retry {
     /// The message at a queue offset, or what is to be done without it.
     fn record(&self, point: &CheckPoint<'_>, offset: i64) -> Result<RecordSlice, Retried> {
         let store = &self.parts.store;
+        store.check_restored(&point.topic, point.queue_id).map_err(|_| Retried::Later)?;
         let queue = store.queue(&point.topic, point.queue_id).ok_or(Retried::Gone)?;
         store.with_downloads(|| store.queue_record(&queue, offset)).map_err(|error| {
             match self.parts.forwarder.unreadable(Some(&point.topic), offset, error) {

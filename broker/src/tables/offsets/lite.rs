@@ -47,6 +47,7 @@ impl Offsets {
             let first = store.queue(name, QUEUE_ID).and_then(|queue| queue.entry(queue.min_offset()));
             first.is_some_and(|first| first.unit.phys >= horizon)
         };
+        let may_lack_topics = store.awaits_restore();
         let mut dropped = false;
         for group in self.committed.lite_groups() {
             // Both lists are sorted. For a group with few offsets a lookup of each is faster.
@@ -62,7 +63,13 @@ impl Offsets {
                     }
                 };
                 let committed = slot.position(QUEUE_ID).map_or(0, |position| position.committed);
-                let is_stale = end.is_none_or(|(end, log_end)| committed > end || log_end > horizon && is_newer(&name));
+                let is_stale = match end {
+                    None | Some((0, _)) if may_lack_topics => {
+                        store.clamp_position(&name, QUEUE_ID, committed) < committed
+                    }
+                    None => true,
+                    Some((end, log_end)) => committed > end || log_end > horizon && is_newer(&name),
+                };
                 // A store that has failed lacks lite topics.
                 if is_stale && !store.health().may_reopen {
                     dropped |= self.track_removed(self.committed.remove(&group, &name));

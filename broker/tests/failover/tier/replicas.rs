@@ -1,9 +1,10 @@
 //! Replicas that have never had the old messages.
 
+use remoting::RequestCode;
 use test_cluster::requests::pop;
 use test_cluster::{Cluster, Fault};
 
-use super::{bodies, send, tiered};
+use super::{bodies, queue_request, send, tiered};
 use crate::common::lite;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,6 +55,10 @@ async fn a_wiped_slave_serves_the_whole_history() {
     cluster.broker(1).kill();
     cluster.broker(1).wipe();
     cluster.broker(1).start().await;
-    cluster.client(1).wait_for_own_offset("T", 0, 50).await;
+    cluster.wait_for_equal_logs(&[0, 1]).await;
+    let client = cluster.client(1);
+    let retry =
+        async || Some(client.call(queue_request(RequestCode::GET_MAX_OFFSET, "T")).await).filter(|it| it.code == 0);
+    assert_eq!(cluster.wait("a response", retry).await.get("offset"), Some("50"));
     assert_eq!(cluster.client(1).bodies("T", 0).await, bodies(0..50));
 }

@@ -1,0 +1,69 @@
+//! A broker that starts while its tier cannot be read.
+
+use std::fs;
+
+use remoting::{RequestCode, ResponseCode};
+use test_cluster::Cluster;
+use test_cluster::requests::{ack, message, pop, pull};
+
+use super::{bodies, queue_request, send, tiered};
+use crate::common::lite;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_queues_reject_requests_until_they_have_their_offsets() {
+    let (tier, builder) = tiered(Cluster::builder().key("enableLmq", true).key("enableMultiDispatch", true));
+    let mut cluster = builder.start().await;
+    let client = cluster.client(0);
+    let deferrals = ["DELAY=1;", "TIMER_DELAY_MS=500;"];
+    send(&client, "T", 0..5).await;
+    client.ok(lite::create_parent(600)).await;
+    client.ok(lite::send("old", "0")).await;
+    client.create_topic("Expired", 1).await;
+    client.create_group("G").await;
+    let positions = [("T", 3), ("Expired", 7), (&lite::queue("old"), 1)];
+    for (topic, offset) in positions {
+        client.commit_offset("G", topic, 0, offset).await;
+    }
+    for deferral in deferrals {
+        client.ok(message("Due", 0, deferral, "old")).await;
+    }
+    client.wait_for_offset("Due", 0, 2).await;
+    cluster.evict_log(0).await;
+    client.ok(lite::send("local", "0")).await;
+    cluster.broker(0).stop().await;
+    fs::remove_dir_all(cluster.store(0).join("consumequeue")).unwrap();
+    fs::rename(tier.path().join("ferromq"), tier.path().join("away")).unwrap();
+    // The second startup finds the queue files as the first one has left them.
+    cluster.broker(0).start().await;
+    cluster.broker(0).stop().await;
+    cluster.broker(0).start().await;
+
+    let client = cluster.client(0);
+    let deferred = deferrals.map(|deferral| message("Filler", 0, deferral, "early"));
+    for request in [message("T", 0, "", "early"), lite::send("old", "early")].into_iter().chain(deferred) {
+        let response = client.call(request).await;
+        assert_eq!(response.code, ResponseCode::SERVICE_NOT_AVAILABLE.0, "{response:?}");
+    }
+    let end = || queue_request(RequestCode::GET_MAX_OFFSET, "T");
+    for request in [pull("G", "T", 0, 3, "*"), pop("G", "T", 0), ack("G", "T", "3 1 1 0 0 bk1 0 3"), end()] {
+        let response = client.call(request).await;
+        assert_eq!(response.code, ResponseCode::SYSTEM_BUSY.0, "{response:?}");
+    }
+    client.ok(lite::send("local", "1")).await;
+    client.ok(pull("G", &lite::queue("local"), 0, 1, "*")).await;
+
+    fs::rename(tier.path().join("away"), tier.path().join("ferromq")).unwrap();
+    let retry = async || (client.call(message("New", 0, "", "0")).await.code == 0).then_some(());
+    cluster.wait("the restore", retry).await;
+    send(&client, "T", 5..6).await;
+    assert_eq!(client.bodies("T", 0).await, bodies(0..6));
+    for (topic, offset) in positions {
+        assert_eq!(client.offset("G", topic, 0).await, Some(offset), "{topic}");
+    }
+    assert_eq!(client.max_offset("Expired", 0).await, 7, "the group would skip the next messages");
+    for deferral in deferrals {
+        client.ok(message("Due", 0, deferral, "new")).await;
+    }
+    client.wait_for_offset("Due", 0, 4).await;
+    assert_eq!(client.bodies("Due", 0).await, ["old", "old", "new", "new"]);
+}

@@ -1,0 +1,72 @@
+//! Whether the store may lack queues that only tiered storage knows: queue files were lost, or a replica's log begins
+//! after the first message. Until the restore has ended, no empty queue can tell its next offset.
+//!
+//! Crash: the empty file `queues-incomplete` is durable before a checkpoint accepts the remaining queues, and is removed
+//! when the restored ones are durable.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::dirs::sync_parent;
+use crate::error::{StoreError, io_error};
+use crate::failpoint::{self, Event};
+use crate::segment::remove;
+use crate::watermark::Watermark;
+
+/// The values of the watermark that readers wait for.
+const PENDING: u64 = 0;
+const ENDED: u64 = 1;
+
+/// The state of the restore of a store's queues.
+#[derive(Debug)]
+pub(crate) struct PendingRestore {
+    marker: PathBuf,
+    state: Watermark,
+    /// The topics, queue ids and offsets that [`crate::Store::clamp_position`] has kept. The restore ends under this lock.
+    pub(crate) positions: Mutex<Vec<(String, i32, i64)>>,
+}
+
+impl PendingRestore {
+    pub(crate) fn new(root: &Path) -> PendingRestore {
+        let marker = root.join("queues-incomplete");
+        PendingRestore { marker, state: Watermark::new(ENDED), positions: Mutex::default() }
+    }
+
+    #[inline]
+    pub(crate) fn is_pending(&self) -> bool {
+        self.state.get() == PENDING
+    }
+
+    pub(crate) async fn ended(&self) {
+        self.state.reached(ENDED).await;
+    }
+
+    pub(crate) fn wait(&self, timeout: Duration) {
+        self.state.wait(ENDED, timeout);
+    }
+
+    /// Creates the marker file. Only [`PendingRestore::begin_if_marked`] gives it an effect, so tools ignore it.
+    pub(crate) fn mark(&self) -> std::io::Result<()> {
+        File::create(&self.marker)?;
+        failpoint::tell(Event::Created(&self.marker));
+        sync_parent(&self.marker)
+    }
+
+    pub(crate) fn begin_if_marked(&self) {
+        if self.marker.exists() {
+            tracing::warn!("empty queues reject requests until their offsets are restored from tiered storage");
+            self.state.reset(PENDING);
+        }
+    }
+
+    pub(crate) fn end(&self) -> Result<(), StoreError> {
+        if self.marker.exists() {
+            remove(&self.marker).map_err(|source| io_error(&self.marker, source))?;
+        }
+        self.state.advance(ENDED);
+        Ok(())
+    }
+}
