@@ -31,7 +31,8 @@ impl LiteTopics {
         let acked = self.with_unconsumed(handle, |state, name, position, _| {
             let (since, queue) = (state.since, state.queue(name));
             let Some(cursor) = state.cursor(name, group) else { return Ok(()) };
-            let was_stored = || queue.is_some_and(|queue| self.parts.store.store_time(&queue, offset) <= pop_time);
+            let was_stored =
+                || queue.is_some_and(|queue| (0..=pop_time).contains(&self.parts.store.store_time(&queue, offset)));
             let next = match &mut cursor.delivery {
                 Some(delivery) => match delivery.batch.ack(offset, pop_time) {
                     Acked::Commit(next) => next,

@@ -226,11 +226,11 @@ impl Popper {
     }
 
     /// Whether a handle is from before this broker became the master, and no deletion or reset has voided it. A
-    /// message that is younger than the pop has taken the offset of a lost one.
+    /// message that is younger than the pop has taken the offset of a lost one, and one of unknown age may have.
     fn is_from_last_run(&self, place: Place<'_>, handle: &Handle<'_>, offset: i64) -> bool {
         let store = &self.parts.store;
         let is_older = |queue: Arc<store::Queue>| {
-            offset < queue.max_offset() && store.store_time(&queue, offset) <= handle.pop_time
+            offset < queue.max_offset() && (0..=handle.pop_time).contains(&store.store_time(&queue, offset))
         };
         Timestamp(handle.pop_time) < *self.serving_since.lock()
             && store.queue(place.topic, place.queue_id).is_some_and(is_older)

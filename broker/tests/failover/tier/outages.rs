@@ -67,3 +67,28 @@ async fn lost_queues_reject_requests_until_they_have_their_offsets() {
     client.wait_for_offset("Due", 0, 4).await;
     assert_eq!(client.bodies("Due", 0).await, ["old", "old", "new", "new"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_receipt_handle_acknowledges_no_message_of_unknown_age() {
+    let (tier, builder) = tiered(Cluster::builder().key("enableLmq", true).key("enableMultiDispatch", true));
+    let mut cluster = builder.start().await;
+    let client = cluster.client(0);
+    send(&client, "T", 0..1).await;
+    client.create_group("G").await;
+    client.commit_offset("G", "T", 0, 0).await;
+    client.ok(lite::create_parent(600)).await;
+    client.ok(lite::create_group("Lite", &[])).await;
+    client.ok(lite::send("a", "0")).await;
+    client.commit_offset("Lite", &lite::queue("a"), 0, 0).await;
+    cluster.evict_log(0).await;
+    cluster.broker(0).stop().await;
+    fs::remove_dir_all(tier.path().join("ferromq")).unwrap();
+    cluster.broker(0).start().await;
+
+    // This ordered pop is older than both messages, so it has taken others that a crash has lost.
+    let handle = "0 1 60000 999 0 bk1 0 0";
+    let client = cluster.client(0);
+    client.ack("G", "T", handle).await;
+    client.ok(ack("Lite", lite::PARENT, handle).field("liteTopic", "a")).await;
+    assert_eq!([client.offset("G", "T", 0).await, client.offset("Lite", &lite::queue("a"), 0).await], [Some(0); 2]);
+}
