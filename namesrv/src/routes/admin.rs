@@ -85,7 +85,7 @@ impl Routes {
 
     /// All topics.
     pub fn all_topics(&self) -> TopicList {
-        list(self.topics.names(|_| true))
+        self.list(|_| true)
     }
 
     /// The topics of the brokers of a cluster.
@@ -93,7 +93,7 @@ impl Routes {
         let brokers = self.brokers.load();
         let empty = BTreeSet::new();
         let names = brokers.clusters.get(cluster).unwrap_or(&empty);
-        list(self.topics.names(|topic| topic.queues.iter().any(|queue| names.contains(&queue.broker_name))))
+        self.list(|topic| topic.queues.iter().any(|queue| names.contains(&queue.broker_name)))
     }
 
     /// Returns the names of clusters and brokers, because a broker has a topic with each of these names, and
@@ -108,17 +108,17 @@ impl Routes {
 
     /// Topics of a unit.
     pub fn unit_topics(&self) -> TopicList {
-        list(self.topics.names(|topic| flags(topic) & FLAG_UNIT != 0))
+        self.list(|topic| flags(topic) & FLAG_UNIT != 0)
     }
 
     /// Topics that consumers of a unit read.
     pub fn unit_sub_topics(&self) -> TopicList {
-        list(self.topics.names(|topic| flags(topic) & FLAG_UNIT_SUB != 0))
+        self.list(|topic| flags(topic) & FLAG_UNIT_SUB != 0)
     }
 
     /// Topics of no unit that consumers of a unit read.
     pub fn unit_sub_ununit_topics(&self) -> TopicList {
-        list(self.topics.names(|topic| flags(topic) & (FLAG_UNIT | FLAG_UNIT_SUB) == FLAG_UNIT_SUB))
+        self.list(|topic| flags(topic) & (FLAG_UNIT | FLAG_UNIT_SUB) == FLAG_UNIT_SUB)
     }
 
     /// Returns the members of a broker name; the list is empty if the name is unknown.
@@ -131,10 +131,14 @@ impl Routes {
             cluster: cluster.map(str::to_owned),
         }
     }
-}
 
-fn list(topic_list: Vec<String>) -> TopicList {
-    TopicList { broker_addr: None, topic_list }
+    /// Lists the wanted topics that have a route.
+    fn list(&self, is_wanted: impl Fn(&Topic) -> bool) -> TopicList {
+        let brokers = self.brokers.load();
+        let has_route =
+            |topic: &Topic| topic.queues.iter().any(|queue| brokers.by_name.contains_key(&queue.broker_name));
+        TopicList { broker_addr: None, topic_list: self.topics.names(|topic| has_route(topic) && is_wanted(topic)) }
+    }
 }
 
 /// Returns the flags that the topic has on its first broker.

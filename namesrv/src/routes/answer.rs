@@ -75,7 +75,7 @@ impl Routes {
     fn build(&self, entry: &Topic, topic: &str, rules: RouteRules, master: MasterAddress) -> Option<TopicRouteData> {
         let shows_groups = master == MasterAddress::OfGroup && !topic.starts_with(SYNC_MEMBER_PREFIX);
         let brokers = self.brokers.load();
-        let mut route = TopicRouteData { queue_datas: entry.queues.clone(), ..TopicRouteData::default() };
+        let mut route = TopicRouteData::default();
         for queue in &entry.queues {
             let Some(broker) = brokers.by_name.get(&queue.broker_name) else { continue };
             for addr in broker.addrs.values() {
@@ -87,6 +87,7 @@ impl Routes {
             if let Some(address) = brokers.group_address(broker).filter(|_| shows_groups) {
                 data.broker_addrs.insert(MASTER_ID, address.clone());
             }
+            route.queue_datas.push(queue.clone());
             route.broker_datas.push(data);
         }
         if route.broker_datas.is_empty() {

@@ -10,8 +10,8 @@
 //! entry. A writer first publishes and then counts; a reader first reads the count. So a cached answer is never
 //! older than its epoch.
 //!
-//! A registration publishes the broker before its topics, and a removal removes the topics first. A concurrent
-//! reader may miss topics, but never sees a topic without its broker.
+//! A registration publishes a broker after its topics, and a removal withdraws the broker first. Readers ignore the
+//! queues of a broker that is not listed, so a broker and its routes appear and vanish together.
 
 mod admin;
 mod answer;

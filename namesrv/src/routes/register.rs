@@ -216,7 +216,10 @@ impl Routes {
                 brokers.filters.insert(instance.clone(), filters);
             }
         }
-        self.publish(brokers);
+        if registration.acting_master == Some(true) && members.of(registration.name).next().is_some() {
+            // A writable topic has no acting master, so its route needs the address of the real one first.
+            self.publish(brokers.edit());
+        }
 
         let changed = self.live.find(&instance).is_none_or(|live| live.version != wrapper.data_version);
         let (mut moved, mut left_out) = (false, 0);
@@ -236,6 +239,7 @@ impl Routes {
                 left_out += self.put_mappings(&mut members, &body);
             }
         }
+        self.publish(brokers);
         let timeout = registration.timeout_millis.unwrap_or(DEFAULT_TIMEOUT_MILLIS);
         let version = wrapper.data_version;
         let (live, former) =

@@ -379,7 +379,7 @@ fn routes_are_complete_while_brokers_change() {
                 for name in names {
                     if let Some(bytes) = world.routes.encoded_route(name, PLAIN, true) {
                         let route: TopicRouteData = remoting::body::fastjson::from_slice(&bytes).unwrap();
-                        assert!(!route.broker_datas.is_empty() && !route.queue_datas.is_empty());
+                        assert!(!route.broker_datas.is_empty() && route.queue_datas.len() == route.broker_datas.len());
                         assert!(route.broker_datas.iter().all(|broker| broker.broker_addrs.len() == 1));
                     }
                 }
@@ -391,6 +391,28 @@ fn routes_are_complete_while_brokers_change() {
         let route: TopicRouteData = remoting::body::fastjson::from_slice(&bytes).unwrap();
         assert_eq!(route.broker_datas.len(), 2);
     }
+}
+
+#[test]
+fn a_broker_appears_and_vanishes_together_with_its_routes() {
+    let world = world();
+    let routes = &world.routes;
+    let visible = || (routes.brokers().by_name.len(), routes.all_topics().topic_list.len());
+    let mut full = body(&[("T1", 6), ("T2", 6)], 1);
+    let mappings = &mut full.topic_config_serialize_wrapper.topic_queue_mapping_info_map;
+    mappings.insert("T1".to_owned(), TopicQueueMappingInfo::default());
+    // The lock of the mappings stops a change halfway.
+    let visible_during = |change: &(dyn Fn() + Sync), topics| {
+        std::thread::scope(|scope| {
+            let _mappings = routes.mappings.write();
+            scope.spawn(change);
+            test_support::wait_for("a part of the change", || routes.topics().len() == topics);
+            visible()
+        })
+    };
+    assert_eq!(visible_during(&|| _ = world.register(&registration("b", 0, "a:1"), full.clone()), 2), (0, 0));
+    assert_eq!(visible(), (1, 2));
+    assert_eq!(visible_during(&|| routes.unregister(&Instance::new("c", "a:1"), "b", 0, false), 1), (0, 0));
 }
 
 /// Two registrations that a Java 5.5.0 broker sent 30 seconds apart. They differ only in the time of the

@@ -113,6 +113,7 @@ impl Routes {
         let (addrs, acting_master) = (broker.addrs.clone(), broker.acting_master);
         if addrs.is_empty() {
             remove_name(&mut brokers, name);
+            self.publish(brokers.edit());
             let topics: Vec<Arc<str>> = members.of(name).cloned().collect();
             for topic in &topics {
                 self.remove_queue(members, name, topic);
