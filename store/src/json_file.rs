@@ -1,10 +1,10 @@
 //! The files under `config/`: one JSON text each, with the previous text beside it as `NAME.bak`, and a checksum and a
 //! copy of the current text as `NAME.copy`.
 //!
-//! A save writes `NAME.tmp` and syncs it, renames `NAME` to `NAME.bak`, or keeps it as `NAME.damaged` when it is
-//! corrupt, renames `NAME.tmp` to `NAME` and syncs the directory ([`config::replace`](mod@config::replace)). So one of
-//! the two names always has a complete text, and a corrupt `NAME` never replaces the backup. Java reads and writes the
-//! same two names. The copy is written last.
+//! A save writes `NAME.tmp` and syncs it, renames it to `NAME` and syncs the directory
+//! ([`config::replace`](mod@config::replace)). A hard link keeps the previous text, which becomes `NAME.bak`, or
+//! `NAME.damaged` when it is corrupt. So `NAME` always has a complete text; without hard links it is renamed first, and
+//! one of the two names has. Java reads and writes the same two names. The copy is written last.
 //!
 //! `NAME` is corrupt if it cannot be parsed, or if it has the modification time of the last save and other bytes. With
 //! another time it was written by Java or by hand, and counts. For a corrupt `NAME` a load takes the copy, and fails if

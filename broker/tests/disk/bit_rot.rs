@@ -147,8 +147,8 @@ async fn an_edited_file_counts_and_is_protected_from_then_on() {
     std::fs::write(config.join("subscriptionGroup.json"), read("subscriptionGroup.json").replace("\"G\"", "\"H\""))
         .unwrap();
     cluster.broker(0).start().await;
-    let has_copies =
-        || read("topics.json.copy").contains(":73,") && read("subscriptionGroup.json.copy").contains("\"H\"");
+    let has = |copy: &str, text| std::fs::read_to_string(config.join(copy)).is_ok_and(|copy| copy.contains(text));
+    let has_copies = || has("topics.json.copy", ":73,") && has("subscriptionGroup.json.copy", "\"H\"");
     cluster.wait("the copies", async || has_copies().then_some(())).await;
     assert_eq!(findings(&cluster, 0, "").await, 0);
 }

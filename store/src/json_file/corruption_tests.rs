@@ -199,6 +199,16 @@ fn a_crash_while_a_corrupt_file_is_replaced_keeps_the_copy_usable() {
 }
 
 #[test]
+fn the_file_and_a_separate_backup_exist_in_the_middle_of_a_save() {
+    let saved = Saved::of(&[OLD, NEW]);
+    saved.open().keep_backup(None).unwrap();
+    assert_eq!([saved.read(""), saved.read(".bak")], [NEW, OLD]);
+    saved.open().save("{}").unwrap();
+    assert_eq!([saved.read(""), saved.read(".bak")], ["{}", NEW]);
+    assert!(!saved.path(".bak.tmp").exists());
+}
+
+#[test]
 fn a_save_succeeds_without_its_copy() {
     let saved = Saved::of(&[]);
     fs::create_dir(saved.path(".copy")).unwrap();

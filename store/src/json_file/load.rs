@@ -111,7 +111,7 @@ impl JsonFile {
 
     fn report(&self, defect: &Defect) {
         match defect {
-            // The file is missing for a moment during each save.
+            // Without hard links the file is missing for a moment during each save.
             Defect::Missing if beside(&self.path, ".tmp").exists() || self.path.exists() => {}
             Defect::Missing => findings::report(&self.path, "missing"),
             Defect::Unreadable(error) => findings::report(&self.path, &error.to_string()),

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
@@ -16,6 +17,10 @@ use super::{JsonFile, Verdict, blank, is_media_error, read_with_time};
 use crate::dirs::{create_dir, sync_parent};
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Event, Point};
+
+/// The suffix of a hard link to the previous text, which becomes the backup once `NAME` is replaced. `NAME.bak` itself
+/// must never be a link to `NAME`: after a crash, a program that writes in place would change both.
+const NEXT_BACKUP: &str = ".bak.tmp";
 
 impl JsonFile {
     /// Replaces the text; the previous one becomes the backup when it was whole. On disk when it returns.
@@ -138,6 +143,10 @@ impl JsonFile {
                 // The fsync of the directory covers this, so a power loss leaves no outdated copy. An error repeats
                 // when the new copy is written.
                 let _ = self.copy.iter().try_for_each(CopyFile::remove);
+                let link = beside(to, NEXT_BACKUP);
+                if saving.backup_crc.is_some() && link.exists() {
+                    rename(&link, &beside(to, ".bak"))?;
+                }
                 failpoint::hit(Point::JsonDir)?;
             }
             Step::SyncedDir(dir) => failpoint::tell(Event::SyncedDir(dir)),
@@ -145,7 +154,7 @@ impl JsonFile {
         Ok(())
     }
 
-    /// Makes `NAME` the backup and returns its CRC-32, unless it is missing or corrupt.
+    /// Keeps `NAME` for the backup and returns its CRC-32, unless it is missing or corrupt.
     pub(super) fn keep_backup(&self, verdict: Option<Verdict>) -> io::Result<Option<u32>> {
         let intact_crc = match read_with_time(&self.path) {
             Ok(Some((bytes, mtime))) if !blank(&bytes) => {
@@ -161,16 +170,14 @@ impl JsonFile {
         };
         failpoint::hit(Point::JsonBackup)?;
         // An operator may still repair a corrupt text.
-        let kept = beside(&self.path, if intact_crc.is_some() { ".bak" } else { ".damaged" });
-        if intact_crc.is_none() {
-            // A corrupt file stays until it is replaced: a load ignores the copy if neither it nor a backup exists.
-            let _ = fs::remove_file(&kept);
-            if fs::hard_link(&self.path, &kept).is_ok() {
-                return Ok(None);
-            }
+        let suffixes = if intact_crc.is_some() { [NEXT_BACKUP, ".bak"] } else { [".damaged"; 2] };
+        let [link, kept] = suffixes.map(|suffix| beside(&self.path, suffix));
+        // The file stays until it is replaced, unless the file system has no hard links.
+        let _ = fs::remove_file(&link);
+        match fs::hard_link(&self.path, &link) {
+            Ok(()) => failpoint::tell(Event::Created(&link)),
+            Err(_) => rename(&self.path, &kept)?,
         }
-        fs::rename(&self.path, &kept)?;
-        failpoint::tell(Event::Renamed(&self.path, &kept));
         Ok(intact_crc)
     }
 }
@@ -183,6 +190,10 @@ struct Saving<'a> {
     stamped: Option<io::Result<Metadata>>,
     /// Of a new backup.
     backup_crc: Option<u32>,
+}
+
+fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to).map(|()| failpoint::tell(Event::Renamed(from, to)))
 }
 
 fn write_halves(file: &mut File, bytes: &[u8]) -> io::Result<()> {

@@ -102,7 +102,10 @@ pub fn check_names(what: &str, dir: &Dir, queues: &[(&str, i32)]) {
     ];
     let other: Vec<_> = names(&root).into_iter().filter(|name| !known.contains(&name.as_str())).collect();
     // The next save overwrites the file of an interrupted one.
-    assert!(other.iter().all(|name| name == "position-checkpoint.tmp"), "{what}: {other:?}");
+    assert!(
+        other.iter().all(|name| matches!(&**name, "position-checkpoint.tmp" | "position-checkpoint.bak.tmp")),
+        "{what}: {other:?}"
+    );
 }
 
 /// Checks the parts of the queues. The units match the records of the log file in order. After the last unit a
