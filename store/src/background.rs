@@ -36,6 +36,7 @@ use crate::index::Index;
 use crate::lock::StoreLock;
 use crate::options::StoreOptions;
 use crate::queue::QueueTable;
+use crate::remote_log::RemoteLog;
 use crate::retention::Retention;
 use crate::wakeup::Wakeup;
 
@@ -78,6 +79,7 @@ pub(crate) struct Core {
     /// Replaces [`StoreOptions::store_host`], see [`crate::Store::correct_store_host`].
     pub(crate) store_host: OnceLock<SocketAddr>,
     pub(crate) log: Arc<CommitLog>,
+    pub(crate) remote: Option<Arc<dyn RemoteLog>>,
     pub(crate) queues: Arc<QueueTable>,
     pub(crate) index: Option<Arc<Index>>,
     pub(crate) dispatcher: Dispatcher,
@@ -147,6 +149,7 @@ impl Core {
             options,
             store_host: OnceLock::new(),
             log,
+            remote: None,
             queues,
             index,
             dispatcher,

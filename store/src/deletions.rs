@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -20,6 +21,7 @@ use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::json_file::{JsonFile, Parsed, Patch};
 use crate::lmq::{LiteTopic, is_lmq, split_lite};
+use crate::remote_log::{RemoteLog, retained_start};
 
 /// There is room for so many deletions of topics, of light queues, and of groups with any memory.
 const MIN_DELETIONS: usize = 50_000;
@@ -61,6 +63,8 @@ pub struct Deletions {
     max_offset: AtomicU64,
     dirty: AtomicBool,
     saving: Mutex<()>,
+    /// A deletion is also kept while tiered storage has messages that it covers.
+    pub(crate) remote: OnceLock<Arc<dyn RemoteLog>>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -206,7 +210,7 @@ impl Deletions {
             if is_due {
                 unsaved.extend(prune(
                     entries,
-                    log.retained_start(None)..log.range().start,
+                    retained_start(log, self.remote.get().map(Arc::as_ref), None)..log.range().start,
                     deletion.time,
                     max_deletions(),
                 ));
@@ -268,6 +272,7 @@ impl Deletions {
         }
         let deletions = Deletions {
             file,
+            remote: OnceLock::new(),
             max_offset: AtomicU64::new(table.entries().map(|entry| entry.log_offset).max().unwrap_or(0)),
             table: RwLock::new(table),
             dirty: AtomicBool::new(changed || has_journal),

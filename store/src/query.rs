@@ -1,13 +1,9 @@
 //! Looking for messages by key, and by store time.
 
-use std::ops::ControlFlow;
-
 use crate::commitlog::CommitLog;
-use crate::index::{Index, KeyKind, Keys};
+use crate::index::{KeyKind, Keys};
 use crate::queue::{Bound, Queue};
-use crate::read::Source;
 use crate::record::RecordView;
-use crate::types::{QueryResult, RecordSlice};
 use crate::unit::Unit;
 
 /// The number of entries that a search by time skips to find a readable record.
@@ -24,35 +20,6 @@ pub(crate) struct KeyQuery<'a> {
     /// Store time in ms, both ends included. The index keeps seconds, so up to a second more on either side is found.
     pub(crate) begin: i64,
     pub(crate) end: i64,
-}
-
-/// Returns the records with the key, in log order. The index has only hashes, so the keys of the records are
-/// compared. Expired and corrupt records are left out.
-pub(crate) fn by_key(index: &Index, source: Source<'_>, query: &KeyQuery<'_>) -> QueryResult {
-    let hash = Index::hash(query.topic, query.key, query.kind);
-    let mut found: Vec<(i64, RecordSlice)> = Vec::new();
-    if query.max > 0 {
-        index.visit(hash, query.begin, query.end, |phys| {
-            // A crash can leave a record in the index twice, one entry behind the other.
-            if found.iter().all(|(other, _)| *other != phys)
-                && let Some(record) = u64::try_from(phys).ok().and_then(|phys| source.local_record(phys).ok())
-                && has_key(&record, query)
-            {
-                found.push((phys, record));
-            }
-            if found.len() < query.max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        });
-    }
-    if found.is_empty() {
-        return QueryResult::default();
-    }
-    found.sort_by_key(|(phys, _)| *phys);
-    let files = index.files();
-    QueryResult {
-        records: found.into_iter().map(|(_, record)| record).collect(),
-        last_update_timestamp: files.last().map_or(0, |file| file.end_timestamp()),
-        last_update_phys_offset: files.last().map_or(0, |file| file.end_phys()),
-    }
 }
 
 pub(crate) fn has_key(record: &[u8], query: &KeyQuery<'_>) -> bool {

@@ -3,16 +3,19 @@
 //! Statuses, next offsets and limits are those of Java's `getMessage`, because clients act on them. A read takes no
 //! lock of the append path, and allocates only when the reused result must grow.
 
+mod lookup;
+pub(crate) mod remote;
 mod verify;
 
 use std::ops::Range;
 
+pub(crate) use self::lookup::by_key;
 use crate::commitlog::CommitLog;
 use crate::limits::ReadLimits;
 use crate::queue::{Queue, QueueTable, is_address};
-use crate::reader::{Missing, ReadError};
+use crate::read_error::{Missing, ReadError};
 use crate::record::{Checksums, RecordView};
-use crate::remote;
+use crate::remote_log::RemoteLog;
 use crate::segment::prefetch;
 use crate::types::{ReadFilter, ReadRequest, ReadResult, ReadStatus, RecordSlice};
 use crate::unit::Entry;
@@ -27,6 +30,7 @@ const FILTER_READ_AHEAD_ENTRIES: usize = 1024;
 pub(crate) struct Source<'a> {
     pub(crate) log: &'a CommitLog,
     pub(crate) queues: &'a QueueTable,
+    pub(crate) remote: Option<&'a dyn RemoteLog>,
 }
 
 /// Whether a read from an offset on has to wait for the disk. If so, the system begins to read what later reads need.
@@ -107,11 +111,9 @@ fn select_within(
     'files: while result.bytes == 0 && next < result.max_offset && files < limits.files {
         files += 1;
         let Some(mut entries) = queue.entries(next) else {
-            match log.remote() {
+            match source.remote {
                 Some(_) if next != request.offset => break,
-                Some(remote)
-                    if let Some(next) = remote::read::select(remote, queue, limits, request, filter, result)? =>
-                {
+                Some(remote) if let Some(next) = remote::select(remote, queue, limits, request, filter, result)? => {
                     return Ok(next);
                 }
                 _ => {}
@@ -271,7 +273,7 @@ mod tests {
             bytes: 7,
             suggest_slave: true,
         };
-        let source = Source { log: &rig.log, queues: &rig.queues };
+        let source = Source { log: &rig.log, queues: &rig.queues, remote: None };
         select(queue, source, limits, &request, filter, &mut result).unwrap();
         source.verify(queue, request.offset, &mut result).unwrap();
         assert_eq!(result.bytes, result.records.iter().map(|record| record.len()).sum::<usize>());

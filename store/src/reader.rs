@@ -4,23 +4,19 @@
 //! the reader must keep its position. After that it is *corrupt*, and reads of a queue skip it. A message in tiered
 //! storage is unavailable until it is downloaded.
 
-use std::fmt;
 use std::ops::{ControlFlow, Range};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use thiserror::Error;
-
 use crate::background::Core;
-use crate::commitlog::{Scanned, bytes_of};
-use crate::corruption::Repair;
+use crate::commitlog::Scanned;
 use crate::index::KeyKind;
 use crate::limits::ReadLimits;
 use crate::query::{self, KeyQuery};
 use crate::queue::{Bound, Queue};
 use crate::read::{self, Source};
-use crate::record::{Entry, RecordError, RecordView};
-use crate::remote::{self, FetchId};
+use crate::read_error::{Awaited, Missing, ReadError};
+use crate::record::RecordView;
+use crate::remote_log::{RemoteLog, retained_start};
 use crate::store::Store;
 use crate::types::{All, QueryResult, ReadFilter, ReadRequest, ReadResult, RecordSlice};
 
@@ -28,71 +24,6 @@ use crate::types::{All, QueryResult, ReadFilter, ReadRequest, ReadResult, Record
 const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a blocking read waits for tiered storage. Clients wait 3 s for a response.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Why a read yields no record.
-#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ReadError {
-    /// Retention or a deletion has removed it.
-    #[error("the message has expired")]
-    Expired,
-    /// No record begins at the offset.
-    #[error("no message is stored at this offset")]
-    NoRecord,
-    /// No copy of it is intact.
-    #[error("the stored message is corrupt: {0}")]
-    Corrupt(RecordError),
-    /// It cannot be read now. The read is to be repeated after [`Store::fetch`].
-    #[error("{0}")]
-    Unavailable(Missing),
-    /// A query by key has found nothing in the part of tiered storage that one query may search.
-    #[error("the time range covers too much of tiered storage: narrow it")]
-    SearchLimit,
-}
-
-/// What a reader of unavailable data waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missing(Awaited);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Awaited {
-    /// With the number of changes of the findings that the reader has seen.
-    Repair(u64),
-    Download(FetchId),
-    Restore,
-}
-
-impl Missing {
-    /// The queue awaits its offsets from tiered storage.
-    pub(crate) const RESTORE: Missing = Missing(Awaited::Restore);
-
-    /// Whether the data is in tiered storage, and not corrupt.
-    pub fn is_remote(self) -> bool {
-        matches!(self.0, Awaited::Download(_) | Awaited::Restore)
-    }
-}
-
-impl fmt::Display for Missing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.0 {
-            Awaited::Repair(_) => "the stored message is being repaired",
-            Awaited::Download(_) => "the message cannot be read from tiered storage now",
-            Awaited::Restore => "the queue awaits its offsets from tiered storage",
-        })
-    }
-}
-
-impl From<FetchId> for Missing {
-    fn from(fetch: FetchId) -> Missing {
-        Missing(Awaited::Download(fetch))
-    }
-}
-
-impl From<FetchId> for ReadError {
-    fn from(fetch: FetchId) -> ReadError {
-        ReadError::Unavailable(fetch.into())
-    }
-}
 
 /// The records of a read are not in memory, and are not verified yet. See [`Store::read_queue_or_defer`].
 #[derive(Debug)]
@@ -111,12 +42,6 @@ impl Deferred {
     pub fn finish(self, store: &Store, queue: &Queue, result: &mut ReadResult) -> Result<(), ReadError> {
         store.core().log.read_ahead(&result.records, &self.next);
         Ok(store.core().source().verify(queue, self.offset, result)?)
-    }
-}
-
-impl From<Missing> for ReadError {
-    fn from(missing: Missing) -> ReadError {
-        ReadError::Unavailable(missing)
     }
 }
 
@@ -230,7 +155,7 @@ impl Store {
     /// lock meanwhile, and repeats the read.
     pub async fn fetch(&self, missing: Missing) {
         let log = &self.core().log;
-        match (missing.0, log.remote()) {
+        match (missing.0, self.core().remote()) {
             (Awaited::Repair(changes), _) => _ = log.corruption.changes.reached(changes + 1).await,
             (Awaited::Download(fetch), Some(remote)) => remote.fetched(fetch).await,
             (Awaited::Download(_), None) => {}
@@ -247,7 +172,7 @@ impl Store {
         loop {
             let result = read();
             let (Err(ReadError::Unavailable(Missing(Awaited::Download(fetch)))), Some(remote)) =
-                (&result, log.remote())
+                (&result, self.core().remote())
             else {
                 return result;
             };
@@ -280,12 +205,12 @@ impl Store {
 
     /// The offset of the commit log before which all messages have expired.
     pub fn retained_start(&self) -> u64 {
-        self.core().log.retained_start(None)
+        retained_start(self.log(), self.core().remote(), None)
     }
 
     /// The same for the messages of a topic.
     pub fn retained_start_of(&self, topic: &str) -> u64 {
-        self.core().log.retained_start(Some(topic))
+        retained_start(self.log(), self.core().remote(), Some(topic))
     }
 
     /// [`Store::read_queue`] for a caller that cannot wait for a repair. It finds no message at an unavailable one.
@@ -318,9 +243,9 @@ impl Store {
 
     fn try_store_time(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {
         let log = &self.core().log;
-        match (query::store_time(queue, log, offset), log.remote()) {
+        match (query::store_time(queue, log, offset), self.core().remote()) {
             (-1, Some(remote)) if (queue.min_offset()..queue.max_offset()).contains(&offset) => {
-                Ok(remote::read::entry(remote, queue, offset)?.map_or(-1, |entry| entry.store_timestamp))
+                Ok(read::remote::entry(remote, queue, offset)?.map_or(-1, |entry| entry.store_timestamp))
             }
             (time, _) => Ok(time),
         }
@@ -332,7 +257,7 @@ impl Store {
     /// Tiered storage is unavailable.
     pub fn search_offset(&self, queue: &Queue, timestamp: i64, bound: Bound) -> Result<i64, ReadError> {
         self.check_restored(queue.topic(), queue.id())?;
-        self.with_downloads(|| remote::read::offset_by_time(&self.core().log, queue, timestamp, bound))
+        self.with_downloads(|| read::remote::offset_by_time(self.core().source(), queue, timestamp, bound))
     }
 
     /// The newest records of a topic with a key or a tag, stored within `time` (ms), in log order; at most `max` and
@@ -352,11 +277,11 @@ impl Store {
         let Some(index) = &core.index else { return Ok(QueryResult::default()) };
         let max = max.min(usize::try_from(core.options.config.load().max_msgs_num_batch).unwrap_or(0));
         let query = KeyQuery { topic, key, kind, max, begin: time.start, end: time.end.saturating_sub(1) };
-        let mut result = query::by_key(index, core.source(), &query);
+        let mut result = read::by_key(index, core.source(), &query);
         let mut completed = Ok(());
-        if let Some(remote) = core.log.remote() {
+        if let Some(remote) = core.remote() {
             let log = core.deletions.topic(topic).map_or(0, |deletion| deletion.log_offset)..core.log.range().start;
-            core.log.block(&mut || completed = remote::read::complete_query(remote, &query, log.clone(), &mut result));
+            core.log.block(&mut || completed = read::remote::complete_query(remote, &query, log.clone(), &mut result));
         }
         completed.map(|()| result)
     }
@@ -365,59 +290,11 @@ impl Store {
 impl Core {
     #[inline]
     pub(crate) fn source(&self) -> Source<'_> {
-        Source { log: &self.log, queues: &self.queues }
-    }
-}
-
-impl Source<'_> {
-    /// See [`Store::record`].
-    pub(crate) fn record(self, offset: u64) -> Result<RecordSlice, ReadError> {
-        match (self.local_record(offset), self.log.remote()) {
-            (Err(ReadError::Expired), Some(remote)) => remote.record(offset)?.ok_or(ReadError::Expired),
-            (read, _) => read,
-        }
+        Source { log: &self.log, queues: &self.queues, remote: self.remote() }
     }
 
-    /// The same without tiered storage.
-    pub(crate) fn local_record(self, offset: u64) -> Result<RecordSlice, ReadError> {
-        let missing = self.missing();
-        let Some(segment) = self.log.segments().find(offset) else {
-            return Err(if offset < self.log.wrote().get() { ReadError::Expired } else { ReadError::NoRecord });
-        };
-        let file = bytes_of(&segment);
-        let error = match file.entry(offset, self.log.checksums()) {
-            Ok(Entry::Record(record)) => {
-                let start = (offset - file.start) as usize;
-                return segment.slice(start..start + record.size()).ok_or(ReadError::NoRecord);
-            }
-            Ok(Entry::Blank(_)) => return Err(ReadError::NoRecord),
-            Err(error) => error,
-        };
-        // Only a queue knows that a record begins here: a body can look like one.
-        let rest = file.bytes.get((offset - file.start) as usize..).unwrap_or_default();
-        if self.queues.has_entry_for(rest, offset) {
-            self.log.report(&segment, offset);
-        }
-        Err(self.corrupt_at(offset, error, missing).unwrap_or(ReadError::NoRecord))
-    }
-
-    /// The error for a record in a range that is known to be corrupt.
-    pub(crate) fn corrupt_at(self, offset: u64, error: RecordError, missing: Missing) -> Option<ReadError> {
-        Some(match self.log.corruption.range_in(offset..offset.saturating_add(1))? {
-            (_, Repair::Pending) => ReadError::Unavailable(missing),
-            _ => self.corrupt(error),
-        })
-    }
-
-    /// Counts a failed read.
-    pub(crate) fn corrupt(self, error: RecordError) -> ReadError {
-        self.log.corruption.failed_reads.fetch_add(1, Ordering::Relaxed);
-        ReadError::Corrupt(error)
-    }
-
-    /// To be taken before the look at the data, so that no change is missed.
-    #[inline]
-    pub(crate) fn missing(self) -> Missing {
-        Missing(Awaited::Repair(self.log.corruption.changes.get()))
+    /// Returns tiered storage, if it is on.
+    pub(crate) fn remote(&self) -> Option<&dyn RemoteLog> {
+        self.remote.as_deref()
     }
 }

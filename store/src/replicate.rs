@@ -106,7 +106,7 @@ impl Sink {
     pub fn append(&mut self, offset: u64, records: &[u8]) -> Result<(), CopyError> {
         self.core.throttle(records.len());
         let begins = self.core.log.range().is_empty();
-        if begins && offset > 0 && self.core.log.remote().is_some() {
+        if begins && offset > 0 && self.core.remote().is_some() {
             self.core.queues.restore().mark().map_err(AppendError::NoSpace)?;
             self.core.queues.restore().begin_if_marked();
         }

@@ -112,7 +112,7 @@ fn is_old(queue: &Queue, log: &CommitLog, offset: i64, end: i64, cutoff: i64) ->
             // Fillers have no store timestamp.
             if !entry.unit.is_filler() {
                 let time = query::time_from(queue, log, entry.offset.max(at));
-                return time < cutoff && (time >= 0 || log.remote().is_none());
+                return time < cutoff && (time >= 0 || !queue.is_tiered());
             }
             at = entry.next_offset();
         }

@@ -23,7 +23,7 @@ pub use crate::queue::Queue;
 pub use crate::read::copy_record;
 use crate::record::RecordView;
 pub use crate::record::batch::Inner;
-use crate::remote::RemoteLog;
+use crate::remote_log::RemoteLog;
 pub use crate::types::*;
 use crate::watermark::{Watermark, WatermarkReader};
 
@@ -62,9 +62,10 @@ impl Store {
         is_replica: bool,
         remote: Arc<dyn RemoteLog>,
     ) -> Result<Arc<Store>, StoreError> {
-        let core = Core::open(options, is_replica)?;
-        let uploaded = core.log.remote.get_or_init(|| remote).clone();
-        core.retention_holds.lock().insert("tiered storage", Arc::new(move || Some(uploaded.uploaded_end())));
+        let mut core = Core::open(options, is_replica)?;
+        core.remote = Some(remote.clone());
+        core.deletions.remote.get_or_init(|| remote.clone());
+        core.retention_holds.lock().insert("tiered storage", Arc::new(move || Some(remote.uploaded_end())));
         core.queues.set_has_remote();
         match core.log.range().start {
             0 => core.queues.restore().end()?,
@@ -130,7 +131,7 @@ impl Store {
     /// The lite topics of one parent or of all that have had a message, in the order of their queues' names, from the one
     /// after a name on. It reads them in pages, and ends early if the store fails.
     pub fn lite_topics(&self, parent: Option<&str>, after: Option<&str>) -> impl Iterator<Item = LiteTopic> + use<'_> {
-        let has_remote = self.core.log.remote().is_some();
+        let has_remote = self.core.remote().is_some();
         self.core.queues.lite_topics(parent, after).map(move |mut topic| {
             topic.offsets.start = if has_remote { 0 } else { topic.offsets.start };
             topic

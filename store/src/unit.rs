@@ -67,6 +67,8 @@ impl Unit {
 
 /// Bytes of a unit in the queue of a batch topic.
 pub const BATCH_UNIT_LEN: usize = 46;
+/// The next offset of a queue that is being deleted: above all valid offsets.
+pub(crate) const RETIRED: i64 = 1 << 62;
 
 /// A unit with its queue offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -170,7 +170,7 @@ impl Core {
         }
         self.catch_up();
         let may_have_queues = self.queues.restore().is_pending() || !self.queues.of_topic(topic).is_empty();
-        if self.log.remote().is_some() && !self.dispatcher.has_copied_log() && may_have_queues {
+        if self.remote().is_some() && !self.dispatcher.has_copied_log() && may_have_queues {
             // Otherwise the queues would be restored from tiered storage.
             let deletion = Deletion { log_offset: self.dispatcher.position(), time: now_millis() };
             self.deletions.record(

@@ -19,6 +19,7 @@ use crate::record::batch::Inner;
 use crate::record::{BLANK_MIN, NewRecord, Version, crc32, sys_flag, write_blank};
 use crate::segment::{Segment, SegmentWriter, Stage};
 use crate::types::{Appended, NewMessage};
+use crate::unit::RETIRED;
 
 /// The longest property string that its 2-byte length field allows (signed, in Java).
 const MAX_PROPERTIES: usize = i16::MAX as usize;
@@ -29,8 +30,6 @@ const OUTSIDE_BODY: usize = 64 * 1024;
 const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// How long an append waits for the lock at all: its holder stands still while the device takes no writes.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// The next offset of a queue that is being deleted: above all valid offsets.
-pub(crate) const RETIRED: i64 = 1 << 62;
 /// How long a refusal waits for records that are written and not published. Only a dead thread takes so long.
 const PUBLISH_LIMIT: Duration = Duration::from_secs(30);
 

@@ -24,7 +24,6 @@ use std::sync::{Arc, OnceLock};
 use config::MessageStoreConfig;
 use parking_lot::Mutex;
 
-pub(crate) use self::append::RETIRED;
 pub(crate) use append::DiskSpace;
 pub use append::{AppendLimits, Batch, NextOffset};
 pub use copy::CopyError;
@@ -38,7 +37,6 @@ use self::dirs::NewFiles;
 use crate::corruption::Corruption;
 use crate::error::StoreError;
 use crate::record::Checksums;
-use crate::remote::RemoteLog;
 use crate::segment::{Segment, SegmentSeq, SegmentSlice, SegmentWriter};
 use crate::wakeup::Wakeup;
 use crate::watermark::Watermark;
@@ -69,7 +67,6 @@ pub struct CommitLog {
     pub(crate) corruption: Corruption,
     /// Runs long waits.
     block: OnceLock<fn(&mut dyn FnMut())>,
-    pub(crate) remote: OnceLock<Arc<dyn RemoteLog>>,
 }
 
 /// The state that the append lock protects.
@@ -158,7 +155,6 @@ impl CommitLog {
             checksums: Checksums::Body,
             corruption: Corruption::default(),
             block: OnceLock::new(),
-            remote: OnceLock::new(),
         }
     }
 
@@ -201,16 +197,6 @@ impl CommitLog {
         let segment = self.segments.find(offset)?;
         let start = (offset - segment.base()) as usize;
         segment.slice(start..start.checked_add(len)?)
-    }
-
-    /// Tiered storage, if it is on.
-    pub(crate) fn remote(&self) -> Option<&dyn RemoteLog> {
-        self.remote.get().map(Arc::as_ref)
-    }
-
-    /// The offset before which the messages of a topic, or of all topics, have expired in both tiers.
-    pub(crate) fn retained_start(&self, topic: Option<&str>) -> u64 {
-        self.remote().map_or(u64::MAX, |remote| remote.expired_before(topic)).min(self.range().start)
     }
 
     /// The bytes from an offset to the end of its file or of the log; `None` at the end and outside of the log.

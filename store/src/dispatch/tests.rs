@@ -9,9 +9,9 @@ use super::*;
 use crate::commitlog::{AppendLimits, NextOffset, Numbers};
 use crate::index::tags_code;
 use crate::index::{Geometry, KeyKind};
-use crate::query::{self, KeyQuery};
+use crate::query::KeyQuery;
 use crate::queue::TableOptions;
-use crate::read::Source;
+use crate::read::{Source, by_key};
 use crate::record::properties::{self, name};
 use crate::types::NewMessage;
 
@@ -110,12 +110,12 @@ impl Rig {
     }
 
     fn source(&self) -> Source<'_> {
-        Source { log: &self.log, queues: &self.queues }
+        Source { log: &self.log, queues: &self.queues, remote: None }
     }
 
     fn find(&self, topic: &str, key: &str) -> usize {
         let query = KeyQuery { topic, key, kind: KeyKind::Key, max: 64, begin: 0, end: i64::MAX };
-        query::by_key(&self.index, self.source(), &query).records.len()
+        by_key(&self.index, self.source(), &query).records.len()
     }
 }
 
@@ -137,7 +137,7 @@ fn what_goes_where() {
         assert_eq!(rig.find("T", key), records, "{key}");
     }
     let tag = KeyQuery { topic: "T", key: "TagA", kind: KeyKind::Tag, max: 9, begin: 0, end: i64::MAX };
-    assert_eq!(query::by_key(&rig.index, rig.source(), &tag).records.len(), 1);
+    assert_eq!(by_key(&rig.index, rig.source(), &tag).records.len(), 1);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn i_03_the_newest_up_to_a_limit() {
     rig.drain();
     for max in [0, 1, 32, 64] {
         let query = KeyQuery { topic: "T", key: "dup", kind: KeyKind::Key, max, begin: 0, end: i64::MAX };
-        let found = query::by_key(&rig.index, rig.source(), &query);
+        let found = by_key(&rig.index, rig.source(), &query);
         let offsets: Vec<u64> = found.records.iter().map(|record| record.offset()).collect();
         assert_eq!(offsets, all[70 - max..]);
         let last = if max == 0 { 0 } else { all[69] as i64 };

@@ -53,7 +53,7 @@ use crate::index::KeyHash;
 use crate::lmq::LiteTopic;
 use crate::pending_restore::PendingRestore;
 use crate::topic_dir;
-use crate::unit::{BATCH_UNIT_LEN, Entry, UNIT_LEN};
+use crate::unit::{BATCH_UNIT_LEN, Entry, RETIRED, UNIT_LEN};
 
 /// The data that all queues of a table share: directories, file layouts, and whether files are missing.
 #[derive(Debug)]
@@ -220,9 +220,13 @@ impl Queue {
 
     /// Lowest readable queue offset. With tiered storage it may be too low, until that has been asked.
     pub fn min_offset(&self) -> i64 {
-        let has_remote = self.shared.has_remote.load(Ordering::Relaxed) && !self.is_compacted();
+        let has_remote = self.is_tiered() && !self.is_compacted();
         let remote_min = if has_remote { self.remote_min.load(Ordering::Relaxed) } else { i64::MAX };
         self.min_stored_offset().min(remote_min).max(self.hidden.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn is_tiered(&self) -> bool {
+        self.shared.has_remote.load(Ordering::Relaxed)
     }
 
     /// The lowest readable queue offset with a local entry.
@@ -299,7 +303,7 @@ impl Queue {
 
     /// Whether the queue is deleted, or about to be: it accepts no more messages.
     pub fn is_retired(&self) -> bool {
-        self.is_deleted() || self.next.load(Ordering::Relaxed) >= crate::commitlog::RETIRED
+        self.is_deleted() || self.next.load(Ordering::Relaxed) >= RETIRED
     }
 
     #[inline]

@@ -1,13 +1,12 @@
 //! Compares the records of a read with their queue entries, and decides what a mismatch means.
 
-use super::Source;
+use super::{Source, remote};
 use crate::commitlog::bytes_of;
 use crate::corruption::{FileKind, Finding, QueueRange, Repair};
 use crate::dispatch::entry_in;
 use crate::queue::Queue;
-use crate::reader::{Missing, ReadError};
+use crate::read_error::{Missing, ReadError};
 use crate::record::{self, Checksums, RecordError, RecordView, has_place};
-use crate::remote;
 use crate::types::{ReadResult, ReadStatus, RecordSlice};
 use crate::unit::Entry;
 
@@ -68,8 +67,8 @@ impl Source<'_> {
         match queue.entries(offset).and_then(|mut entries| entries.next()) {
             _ if offset < queue.min_offset() || queue.is_deleted() => Err(ReadError::Expired),
             Some(entry) => self.record_of(queue, &entry),
-            None if let Some(remote) = self.log.remote().filter(|_| offset < queue.max_offset()) => {
-                remote::read::queue_record(remote, queue, offset)
+            None if let Some(remote) = self.remote.filter(|_| offset < queue.max_offset()) => {
+                remote::queue_record(remote, queue, offset)
             }
             None => Err(ReadError::NoRecord),
         }
@@ -84,9 +83,9 @@ impl Source<'_> {
     /// The file of a record is deleted before the entry is.
     #[cold]
     fn without_local_record(self, queue: &Queue, entry: &Entry, missing: Missing) -> Result<RecordSlice, ReadError> {
-        match (self.why_unreadable(queue, entry, missing), self.log.remote()) {
+        match (self.why_unreadable(queue, entry, missing), self.remote) {
             (ReadError::Expired, Some(remote)) if !queue.is_deleted() => {
-                remote::read::queue_record(remote, queue, entry.offset)
+                remote::queue_record(remote, queue, entry.offset)
             }
             (error, _) => Err(error),
         }

@@ -7,20 +7,20 @@ use crate::dispatch::Arrival;
 use crate::error::StoreError;
 use crate::lmq::{LiteTopic, split_lite};
 use crate::queue::Queue;
-use crate::reader::{Missing, ReadError};
+use crate::read_error::{Missing, ReadError};
 use crate::store::Store;
 use crate::unit::{Entry, Unit};
 
 impl Store {
     /// Whether tiered storage is on.
     pub fn is_tiered(&self) -> bool {
-        self.core().log.remote().is_some()
+        self.core().remote().is_some()
     }
 
     /// The retention time over both tiers, of topics without their own.
     pub fn retention_time(&self) -> Duration {
         let hours = u64::try_from(self.core().options.config.load().file_reserved_time).unwrap_or(0);
-        Duration::from_secs(hours * 3600).max(self.core().log.remote().map_or(Duration::ZERO, |it| it.retention_time()))
+        Duration::from_secs(hours * 3600).max(self.core().remote().map_or(Duration::ZERO, |it| it.retention_time()))
     }
 
     /// The topics that have their own retention time.

@@ -9,7 +9,7 @@ use crate::dispatch::{DelayLevels, is_in_queue, light_entries, queue_entry, tags
 use crate::index::{Hashes, Keys};
 use crate::lmq::{self, QUEUE_ID};
 use crate::read::Source;
-use crate::reader::ReadError;
+use crate::read_error::ReadError;
 use crate::record::{RecordView, sys_flag};
 use crate::store::Store;
 use crate::unit::Entry;

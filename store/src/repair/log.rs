@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::commitlog::{CommitLog, Located, bytes_of};
 use crate::corruption::Repair;
 use crate::error::{StoreError, io_error};
-use crate::reader::ReadError;
+use crate::read_error::ReadError;
 use crate::record::{BLANK_MIN, Entry, FileBytes, RecordError, RecordView};
 use crate::store::Store;
 use crate::types::RecordSlice;
@@ -145,7 +145,7 @@ impl Store {
     /// # Errors
     /// [`ReadError::Unavailable`] if it cannot be asked now; any other if it has no copy.
     pub fn remote_copy(&self, request: &CopyRequest) -> Result<Vec<u8>, ReadError> {
-        let remote = self.core().log.remote().ok_or(ReadError::NoRecord)?;
+        let remote = self.core().remote().ok_or(ReadError::NoRecord)?;
         let end = request.end.min(request.start + MAX_COPY_BYTES).min(remote.uploaded_end());
         let mut copy = Vec::new();
         while let at = request.start + copy.len() as u64

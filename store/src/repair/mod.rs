@@ -10,7 +10,7 @@ use std::time::Duration;
 pub use self::log::{CopyRequest, NoCopy, RepairError};
 use crate::corruption::{FileKind, Finding, FindingCounts, Repair};
 use crate::json_file;
-use crate::reader::Missing;
+use crate::read_error::Missing;
 use crate::store::Store;
 
 impl Store {

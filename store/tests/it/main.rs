@@ -20,6 +20,7 @@ mod faults;
 mod faults_random;
 mod golden;
 mod java_records;
+mod layers;
 mod log_dirs;
 mod names;
 mod odd_contents;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::{KeySearch, RemoteLog};
-use crate::commitlog::CommitLog;
+use super::Source;
 use crate::limits::ReadLimits;
 use crate::query::{self, KeyQuery};
 use crate::queue::{Bound, Queue};
-use crate::reader::{Missing, ReadError};
+use crate::read_error::{Missing, ReadError};
 use crate::record::RecordView;
+use crate::remote_log::{KeySearch, RemoteLog};
 use crate::types::{QueryResult, ReadFilter, ReadRequest, ReadResult, ReadStatus, RecordSlice};
 use crate::unit::{Entry, UNIT_LEN};
 
@@ -83,11 +83,12 @@ pub(crate) fn entry(remote: &dyn RemoteLog, queue: &Queue, offset: i64) -> Resul
 }
 
 /// [`Queue::offset_by_time`] over both tiers.
-pub(crate) fn offset_by_time(log: &CommitLog, queue: &Queue, time: i64, bound: Bound) -> Result<i64, ReadError> {
+pub(crate) fn offset_by_time(source: Source<'_>, queue: &Queue, time: i64, bound: Bound) -> Result<i64, ReadError> {
+    let log = source.log;
     let local = |time, bound| query::offset_by_time(queue, log, time, bound);
     // Before the checks below, which tell whether a file that it has needed was deleted.
     let found = local(time, bound);
-    let Some(remote) = log.remote().filter(|_| !queue.is_compacted()) else { return Ok(found) };
+    let Some(remote) = source.remote.filter(|_| !queue.is_compacted()) else { return Ok(found) };
     let since = if bound == Bound::Upper { time.saturating_add(1) } else { time };
     let (min, first_local) =
         (queue.min_offset(), if bound == Bound::Lower { found } else { local(since, Bound::Lower) });
