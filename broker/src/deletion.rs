@@ -147,10 +147,11 @@ impl Deleter {
         }
     }
 
-    /// See [`RetryTopics::split_shared`]. Does nothing on a slave.
+    /// See [`RetryTopics::split_shared`]. Does nothing on a slave, or while the store may lack queues.
     pub(crate) fn split_shared_retry_topics(&self) {
         let _running = self.topics.deletion_lock.running.lock();
         if !self.identity.role.is_slave()
+            && !self.store.awaits_restore()
             && let Err(error) = self.retries.split_shared()
         {
             tracing::error!(%error, "cannot move retries out of a shared retry topic, trying again");
