@@ -11,12 +11,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::java::{Java, NewArchive};
 use super::jvms;
 
-/// A running program. Dropping it kills the process; during a panic it also prints the log.
+/// A running program. Dropping it kills the process, and fails the test if the program has logged a panic. A failed
+/// test prints the log.
 pub struct Process {
     name: String,
     child: Child,
     log: PathBuf,
     archive: Option<NewArchive>,
+    expects_panic: bool,
 }
 
 impl Process {
@@ -40,7 +42,7 @@ impl Process {
             .stderr(errors)
             .spawn()
             .unwrap_or_else(|error| panic!("{name} ({:?}) does not start: {error}", command.get_program()));
-        Self { name: name.to_owned(), child, log: log.to_owned(), archive: None }
+        Self { name: name.to_owned(), child, log: log.to_owned(), archive: None, expects_panic: false }
     }
 
     /// Like [`Process::start`], for a Java program.
@@ -70,6 +72,11 @@ impl Process {
         let mut process = Self::spawn(name, command, Some(Stdio::piped()), log);
         let (input, output) = process.child.stdin.take().zip(process.child.stdout.take()).expect("pipes");
         (process, input, output)
+    }
+
+    /// Keeps a panic in the program's log from failing the test.
+    pub fn expect_panic(&mut self) {
+        self.expects_panic = true;
     }
 
     /// Returns the process id.
@@ -140,6 +147,8 @@ impl Drop for Process {
         let _ = self.child.wait();
         if std::thread::panicking() {
             print_end(&self.name, &self.log());
+        } else if !self.expects_panic {
+            test_support::assert_no_panic(&self.name, &self.log());
         }
     }
 }

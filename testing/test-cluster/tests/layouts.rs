@@ -116,3 +116,27 @@ async fn the_example_of_the_contributing_guide_works() {
     let (example, _) = guide.split_once("```rust\n").unwrap().1.split_once("```").unwrap();
     assert!(example.lines().all(|line| include_str!("layouts.rs").contains(line)), "the guide has another example");
 }
+
+/// Runs a shell in place of a broker. The shell's `-c` fails, after it has printed the line of a panic.
+async fn cluster_with_a_logged_panic() -> Cluster {
+    let mut cluster = Cluster::builder().without_starting_brokers().await;
+    let broker = cluster.broker(0);
+    let script = broker.config_file().with_file_name("panic.sh");
+    std::fs::write(&script, "echo 'ERROR program::logs: panicked at src/job.rs:1:1:'").unwrap();
+    broker.set_program(Some("bash".as_ref()));
+    broker.set_env("BASH_ENV", script.to_str().unwrap());
+    broker.spawn();
+    broker.wait_for_exit().await;
+    cluster
+}
+
+#[tokio::test]
+#[should_panic(expected = "has logged a panic")]
+async fn a_logged_panic_fails_the_test() {
+    cluster_with_a_logged_panic().await;
+}
+
+#[tokio::test]
+async fn an_expected_panic_does_not_fail_the_test() {
+    cluster_with_a_logged_panic().await.broker(0).expect_panic();
+}

@@ -5,6 +5,7 @@
 mod http;
 mod level;
 mod load_balancer;
+mod panics;
 mod permits;
 mod ports;
 mod process;
@@ -17,6 +18,7 @@ mod wait;
 pub use http::http_get;
 pub use level::{Level, by_level};
 pub use load_balancer::LoadBalancer;
+pub use panics::assert_no_panic;
 pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_broker_port, free_port};
 pub use process::Process;

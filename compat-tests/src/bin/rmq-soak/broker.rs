@@ -89,7 +89,8 @@ impl Broker {
     pub fn start(&mut self) -> io::Result<()> {
         let mut command = self.limit.command(&binary("mqbroker"));
         command.arg("-c").arg(self.configuration()).env("ROCKETMQ_HOME", &self.home).current_dir(&self.home);
-        self.process = Some(Process::start("mqbroker", command, &self.log()));
+        // The run reports panics at its end.
+        self.process.insert(Process::start("mqbroker", command, &self.log())).expect_panic();
         let start = Instant::now();
         while Connection::try_open(&self.addresses.broker.to_string()).is_err() {
             if let Some(status) = self.exit_status() {

@@ -8,7 +8,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use serde_json::Value;
-use test_support::{FreePort, Process, binary, eventually, free_broker_port, free_port, until};
+use test_support::{FreePort, Process, assert_no_panic, binary, eventually, free_broker_port, free_port, until};
 use tokio::net::TcpStream;
 
 /// How much of each log a failed test prints.
@@ -33,7 +33,8 @@ impl Program {
     }
 }
 
-/// A name server, controller, broker or proxy. Dropping it kills the process; a failed test also prints its log.
+/// A name server, controller, broker or proxy. Dropping it kills the process, and fails the test if the server has
+/// logged a panic. A failed test prints the log.
 pub struct Server {
     program: Program,
     path: PathBuf,
@@ -41,6 +42,8 @@ pub struct Server {
     keys: BTreeMap<String, Value>,
     process: Option<Process>,
     is_frozen: bool,
+    expects_panic: bool,
+    env: BTreeMap<String, String>,
     ports: Ports,
     /// The ports of a broker's `--enable-proxy`.
     proxy_ports: Option<[FreePort; 2]>,
@@ -59,7 +62,18 @@ impl Server {
     pub(super) fn new(program: Program, dir: PathBuf) -> Server {
         std::fs::create_dir(&dir).unwrap();
         let (path, keys, ports) = (program.path(), BTreeMap::new(), Ports::reserve());
-        let mut server = Server { program, path, dir, keys, process: None, is_frozen: false, ports, proxy_ports: None };
+        let mut server = Server {
+            program,
+            path,
+            dir,
+            keys,
+            process: None,
+            is_frozen: false,
+            expects_panic: false,
+            env: BTreeMap::new(),
+            ports,
+            proxy_ports: None,
+        };
         let (store, stored_config) = (server.store(), server.dir.join("stored.properties"));
         let paths = match program {
             Program::NameServer => {
@@ -122,6 +136,16 @@ impl Server {
 
     pub(super) fn set_json_key(&mut self, key: &str, value: Value) {
         self.keys.insert(key.to_owned(), value);
+    }
+
+    /// Sets an environment variable from the next startup on. The server also inherits the test's variables.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.env.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Keeps a panic in the server's log from failing the test.
+    pub fn expect_panic(&mut self) {
+        self.expects_panic = true;
     }
 
     /// Gives a broker `--enable-proxy` from its next startup on. `keys` is an object with keys of `rmq-proxy.json`.
@@ -189,7 +213,7 @@ impl Server {
         for variable in ["NAMESRV_ADDR", "FERROMQ_LOG_FILE", "ROCKETMQ_HOME", "JAVA_OPT", "JAVA_OPT_EXT"] {
             command.env_remove(variable);
         }
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        command.envs(&self.env).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         self.process = Some(Process(command.spawn().unwrap()));
     }
 
@@ -273,6 +297,8 @@ impl Drop for Server {
             let lines: Vec<_> = log.lines().collect();
             let tail = lines[lines.len().saturating_sub(PRINTED_LOG_LINES)..].join("\n");
             println!("---- log of {} ----\n{tail}", self.name());
+        } else if !self.expects_panic {
+            assert_no_panic(&self.name(), &self.log());
         }
     }
 }
