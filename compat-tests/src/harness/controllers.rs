@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
+use test_cluster::Program;
 
 use super::frame::{Connection, Frame};
-use super::process::Process;
-use super::scratch::Scratch;
-use super::servers::{ServerKind, ask, wait_for_answer};
-use super::{ports, until};
+use super::instance::{Instance, ask};
+use super::{ServerKind, ports, until};
 
 const CONTROLLER_GET_REPLICA_INFO: i32 = 1004;
 const CONTROLLER_GET_METADATA_INFO: i32 = 1005;
@@ -40,11 +39,7 @@ pub struct Replicas {
 
 /// A running controller.
 pub struct Controller {
-    process: Process,
-    kind: ServerKind,
-    jvm: Vec<String>,
-    port: u16,
-    scratch: Scratch,
+    instance: Instance,
 }
 
 impl Controller {
@@ -62,14 +57,13 @@ impl Controller {
         members: usize,
         settings: &[(&str, &str)],
     ) -> (String, Vec<Self>) {
-        let ports: Vec<u16> = others.iter().copied().chain((0..members).map(|_| ports::broker_port())).collect();
-        let peers: Vec<String> = ports.iter().enumerate().map(|(id, port)| format!("n{id}-127.0.0.1:{port}")).collect();
-        let peers = peers.join(";");
-        let started = ports.iter().enumerate().skip(others.len()).map(|(id, port)| {
-            let own = format!("controllerDLegerPeers={peers}\ncontrollerDLegerSelfId=n{id}\n");
-            Self::spawn(kind, *port, own, &[], settings)
-        });
-        let mut group: Vec<Self> = started.collect();
+        let mut group: Vec<_> = (0..members).map(|_| Self::new(kind)).collect();
+        let addresses = others.iter().map(|port| format!("127.0.0.1:{port}")).chain(group.iter().map(Self::address));
+        let peers = Vec::from_iter(addresses.enumerate().map(|(id, address)| format!("n{id}-{address}"))).join(";");
+        for (id, Self { instance }) in (others.len()..).zip(&mut group) {
+            instance.server.set_keys(&format!("controllerDLegerPeers={peers}\ncontrollerDLegerSelfId=n{id}"));
+            instance.spawn(settings);
+        }
         group.iter_mut().for_each(Self::wait);
         until("a leader of the controllers", || group.iter().any(|member| member.leader().is_some()));
         (peers, group)
@@ -77,36 +71,28 @@ impl Controller {
 
     /// Starts Java's controller with its other engine (`controllerType=jRaft`).
     pub fn start_jraft(settings: &[(&str, &str)]) -> Self {
-        let (port, raft) = (ports::broker_port(), ports::broker_port());
-        let own = format!(
-            "controllerType=jRaft\njRaftServerId=127.0.0.1:{raft}\njRaftInitConf=127.0.0.1:{raft}\n\
-             jRaftControllerRPCAddr=127.0.0.1:{port}\n"
-        );
-        let mut controller = Self::spawn(ServerKind::Java, port, own, &JRAFT_JVM, settings);
+        let mut controller = Self::new(ServerKind::Java);
+        let raft = format!("127.0.0.1:{}", ports::broker_port());
+        let server = &mut controller.instance.server;
+        server.set_keys(&format!("controllerType=jRaft\njRaftServerId={raft}\njRaftInitConf={raft}"));
+        server.set_key("jRaftControllerRPCAddr", server.addr());
+        server.set_jvm_options(&JRAFT_JVM);
+        controller.instance.spawn(settings);
         controller.wait();
         until("a leader of the controllers", || controller.leader().is_some());
         controller
     }
 
-    fn spawn(kind: ServerKind, port: u16, own: String, jvm: &[&str], settings: &[(&str, &str)]) -> Self {
-        let scratch = Scratch::new();
-        let home = scratch.path().display();
-        let mut file = format!(
-            "listenPort={port}\ncontrollerDLegerGroup=controllers\nmappedFileSize=1048576\n\
-             controllerStorePath={home}/controller\nconfigStorePath={home}/stored.conf\n{own}"
-        );
-        for (key, value) in settings {
-            file.push_str(&format!("{key}={value}\n"));
-        }
-        std::fs::write(scratch.join("controller.conf"), file).expect("a configuration file");
-        let jvm: Vec<String> = jvm.iter().map(|option| (*option).to_owned()).collect();
-        let process = kind.spawn("mqcontroller", "controller.conf", "JSON", &jvm, &scratch);
-        Self { process, kind, jvm, port, scratch }
+    fn new(kind: ServerKind) -> Self {
+        let mut instance = Instance::new(Program::Controller, kind, "JSON");
+        instance.server.set_key("listenPort", instance.server.addr().port());
+        instance.server.set_keys("controllerDLegerGroup=controllers\nmappedFileSize=1048576");
+        Self { instance }
     }
 
     /// Returns its address.
     pub fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.instance.address()
     }
 
     /// Returns the address of the leader that it knows.
@@ -136,36 +122,34 @@ impl Controller {
 
     /// Returns its output so far.
     pub fn log(&self) -> String {
-        self.process.log()
+        self.instance.server.log()
     }
 
     /// Stops it with SIGTERM and checks its exit code.
     #[track_caller]
     pub fn stop(&mut self) {
-        let status = self.process.terminate(LIMIT);
-        self.kind.check_stopped("the controller", status);
+        self.instance.server.stop_blocking();
     }
 
     /// Kills it with SIGKILL.
     #[track_caller]
     pub fn kill(&mut self) {
-        self.process.kill();
+        self.instance.kill();
     }
 
     /// Restarts it on the same port and files.
     pub fn start_again(&mut self) {
-        self.process = self.kind.spawn("mqcontroller", "controller.conf", "JSON", &self.jvm, &self.scratch);
+        self.instance.server.respawn();
         self.wait();
     }
 
     /// Starts the other implementation on the same port, with the same configuration file.
     pub fn start_again_as(&mut self, kind: ServerKind) {
-        self.kind = kind;
+        self.instance.select(kind);
         self.start_again();
     }
 
     fn wait(&mut self) {
-        let address = self.address();
-        wait_for_answer("the controller", &mut self.process, &address, CONTROLLER_GET_METADATA_INFO, LIMIT);
+        self.instance.wait_for_response(CONTROLLER_GET_METADATA_INFO, LIMIT);
     }
 }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::java::Java;
 use super::maven;
-use super::process::{Process, print_end};
+use super::process::Process;
 use super::scratch::Scratch;
 
 /// The shared processes by name.
@@ -111,7 +111,7 @@ impl Run {
 impl Drop for Run {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            print_end(&self.name, &self.log());
+            test_support::print_log_end(&self.name, &self.log());
             // A failed run may go on and leave clients behind. Later runs get a new process; this one ends with its last
             // run.
             let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);

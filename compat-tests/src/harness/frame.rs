@@ -132,6 +132,13 @@ impl Frame {
     }
 }
 
+/// Converts a request of `test_cluster::requests`.
+impl From<remoting::Command> for Frame {
+    fn from(request: remoting::Command) -> Self {
+        Self { fields: request.fields.into_iter().collect(), body: request.body.into(), ..Self::request(request.code) }
+    }
+}
+
 fn number(from: &mut &[u8], size: usize) -> i32 {
     let bytes = from.split_off(..size).expect("a number");
     bytes.iter().fold(0, |sum, byte| (sum << 8) | i32::from(*byte))
@@ -203,6 +210,15 @@ impl Connection {
             }
         }
         panic!("no answer to {request:?}");
+    }
+
+    /// Like [`Connection::call`], for a request that must succeed.
+    #[track_caller]
+    pub fn ok(&mut self, request: impl Into<Frame>) -> Frame {
+        let request = request.into();
+        let response = self.call(&request);
+        assert_eq!(response.code, 0, "request {} {:?}: {:?}", request.code, request.fields, response.remark);
+        response
     }
 
     /// Returns the next frame; `None` if the peer closes the connection or `limit` passes.

@@ -1,8 +1,6 @@
-//! Limits and counts the JVMs of the tests. Too many Java servers at a time starve each other into timeouts.
+//! Limits the JVMs of the tests. Too many Java servers at a time starve each other into timeouts.
 
 use std::cell::Cell;
-use std::fs::File;
-use std::io::Write;
 use std::sync::LazyLock;
 
 use test_support::{Permits, Semaphore};
@@ -31,14 +29,4 @@ pub(super) fn assert_permitted() {
     let is_test = std::thread::current().name().is_some_and(|name| name.contains("::"));
     let is_permitted = HAS_PERMITS.get() || !is_test || ServerKind::chosen() == ServerKind::Java;
     assert!(is_permitted, "begin the test with `let _permits = java_servers(COUNT);`");
-}
-
-/// Appends a line for a started JVM to the file in `COMPAT_JVMS`.
-pub(super) fn count(name: &str) {
-    let file =
-        std::env::var_os("COMPAT_JVMS").and_then(|path| File::options().create(true).append(true).open(path).ok());
-    if let Some(mut file) = file {
-        // The count is optional, so an error does not fail the test.
-        let _ = file.write_all(format!("{name}\n").as_bytes());
-    }
 }

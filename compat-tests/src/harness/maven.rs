@@ -1,14 +1,18 @@
 //! Files that Maven builds or downloads: the scenario programs with their clients, the Java servers, and the proxy.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
-use rustix::fs::{FlockOperation, flock};
+pub(super) use test_support::maven::lock;
+use test_support::maven::{artifacts, download, maven, modified, rocketmq_proxy, rocketmq_servers, run};
 
 use super::binaries::{target, workspace};
 use super::java::ClassPath;
+
+/// The version of the Java servers that decides what is right.
+pub(super) const REFERENCE_VERSION: &str = "5.5.0";
 
 /// Builds `java-clients` for one version of the client if a source is newer than its jar.
 ///
@@ -36,7 +40,7 @@ pub fn scenarios(version: &str) -> ClassPath {
 /// # Panics
 /// Maven is missing or fails.
 pub fn reference() -> ClassPath {
-    download("java-reference-5.5.0", include_str!("reference-pom.xml"))
+    rocketmq_servers(REFERENCE_VERSION)
 }
 
 /// Downloads the jars of the Java proxy (5.5.0) once.
@@ -44,7 +48,7 @@ pub fn reference() -> ClassPath {
 /// # Panics
 /// Maven is missing or fails.
 pub fn proxy() -> ClassPath {
-    download("java-proxy-5.5.0", include_str!("proxy-pom.xml"))
+    rocketmq_proxy(REFERENCE_VERSION)
 }
 
 /// Downloads the jars of the Kafka broker once.
@@ -52,7 +56,7 @@ pub fn proxy() -> ClassPath {
 /// # Panics
 /// Maven is missing or fails.
 pub fn kafka() -> ClassPath {
-    download("kafka", include_str!("kafka-pom.xml"))
+    artifacts("kafka", "org.apache.kafka", &["kafka_2.13"], "4.4.0")
 }
 
 /// Downloads the newest Java gRPC SDK once.
@@ -65,7 +69,7 @@ pub fn grpc_client() -> ClassPath {
 
 /// Downloads the Java gRPC SDK 5.0.3 once.
 pub(super) fn old_grpc_client() -> ClassPath {
-    download("java-grpc-client-5.0.3", include_str!("old-grpc-client-pom.xml"))
+    artifacts("java-grpc-client", "org.apache.rocketmq", &["rocketmq-client-java"], "5.0.3")
 }
 
 /// Downloads the Java remoting client 4.2.0 once.
@@ -91,51 +95,6 @@ pub fn grpc_program(name: &str, api: &ClassPath, libraries: &ClassPath) -> Class
         run(command);
     }
     ClassPath { path: format!("{}:{}", directory.display(), libraries.path), built }
-}
-
-/// Downloads the dependencies of a pom into a directory of the target directory.
-fn download(name: &str, pom: &str) -> ClassPath {
-    let directory = target().join(name);
-    let complete = directory.join(".complete");
-    let _lock = lock("java-reference");
-    let file = directory.join("pom.xml");
-    if !complete.exists() || fs::read_to_string(&file).ok().as_deref() != Some(pom) {
-        // The jars of other versions must go.
-        let _ = fs::remove_dir_all(&directory);
-        fs::create_dir_all(&directory).expect("a directory for the jars");
-        fs::write(&file, pom).expect("a pom");
-        let mut command = maven();
-        command.args(["-q", "-B", "-f"]).arg(&file).arg("dependency:copy-dependencies");
-        command.arg(format!("-DoutputDirectory={}", directory.display()));
-        run(command);
-        fs::write(&complete, "").expect("a mark");
-    }
-    ClassPath { path: format!("{}/*", directory.display()), built: complete }
-}
-
-/// A run of a few seconds needs half the CPU time without the optimizing compiler.
-fn maven() -> Command {
-    let mut command = Command::new("mvn");
-    command.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {}", std::env::var("MAVEN_OPTS").unwrap_or_default()));
-    command
-}
-
-fn run(mut command: Command) {
-    match command.status() {
-        Ok(status) => assert!(status.success(), "{command:?}: {status}"),
-        Err(error) => panic!("{command:?}: {error}. The compatibility tests need a JDK (11 or newer) and Maven."),
-    }
-}
-
-/// Takes a lock that is held until the file is dropped, so that only one test process builds at a time.
-pub(super) fn lock(name: &str) -> File {
-    let file = File::create(target().join(format!("{name}.lock"))).expect("a lock file");
-    flock(&file, FlockOperation::LockExclusive).expect("a lock");
-    file
-}
-
-pub(super) fn modified(path: &Path) -> SystemTime {
-    fs::metadata(path).and_then(|file| file.modified()).expect("a source file")
 }
 
 pub(super) fn newest(directory: &Path) -> SystemTime {

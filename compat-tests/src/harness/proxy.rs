@@ -1,29 +1,20 @@
 //! `mqproxy` of FerroMQ and of Java, and the file `rmq-proxy.json`.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
-
 use serde_json::{Value, json};
+use test_cluster::Program;
 
-use super::java::Java;
-use super::process::Process;
-use super::scratch::Scratch;
+use super::instance::Instance;
 use super::servers::{ADMIN, ServerKind};
-use super::{binaries, jvms, maven, ports, until};
-
-const STOP_LIMIT: Duration = Duration::from_secs(180);
+use super::{binaries, ports};
 
 /// The contents of `rmq-proxy.json`, with free ports.
 #[derive(Clone, Debug)]
 pub struct ProxyOptions {
-    settings: Value,
+    pub(super) settings: Value,
     port: u16,
 }
 
 impl ProxyOptions {
-    pub(super) const FILE: &str = "rmq-proxy.json";
-
     /// Creates options for the cluster `DefaultCluster`.
     pub fn new() -> Self {
         let port = ports::broker_port();
@@ -65,13 +56,6 @@ impl ProxyOptions {
     pub fn remoting(&self) -> String {
         format!("127.0.0.1:{}", self.port + 1)
     }
-
-    /// Writes the file into a directory and returns its path.
-    pub(super) fn write(&self, directory: &Path) -> PathBuf {
-        let path = directory.join(Self::FILE);
-        std::fs::write(&path, self.settings.to_string()).expect("a configuration file");
-        path
-    }
 }
 
 impl Default for ProxyOptions {
@@ -82,16 +66,13 @@ impl Default for ProxyOptions {
 
 /// A proxy in cluster mode.
 pub struct Proxy {
-    process: Process,
-    kind: ServerKind,
-    _home: Scratch,
+    instance: Instance,
 }
 
 impl Proxy {
     /// Starts one and waits for its startup line.
     pub fn start(kind: ServerKind, options: &ProxyOptions, namesrv: &str) -> Self {
-        let home = Scratch::new();
-        let log = home.join("proxy.log");
+        let mut instance = Instance::new(Program::Proxy, kind, "JSON");
         // Java's proxy takes seconds to create a certificate.
         let tls = binaries::workspace().join("remoting/tests/tls");
         let options = (options.clone().set("proxyMode", "cluster").set("namesrvAddr", namesrv))
@@ -99,39 +80,21 @@ impl Proxy {
             .set("tlsKeyPassword", "123456")
             .set("tlsKeyPath", tls.join("server.key").to_str())
             .set("tlsCertPath", tls.join("server.pem").to_str());
-        let file = options.write(home.path());
-        let arguments = [Path::new("-pc"), &file];
-        let mut process = match kind {
-            ServerKind::FerroMq | ServerKind::Release => {
-                let mut command = Command::new(binaries::binary("mqproxy"));
-                command.args(arguments).current_dir(home.path()).env("RMQ_PROXY_HOME", home.path());
-                Process::start("mqproxy", command, &log)
-            }
-            ServerKind::Java => {
-                jvms::assert_permitted();
-                let user_home = format!("-Duser.home={}", home.path().display());
-                let jvm = ["-Xmx512m", "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED", &user_home].map(str::to_owned);
-                let java = Java::short(&maven::proxy(), "org.apache.rocketmq.proxy.ProxyStartup", &jvm);
-                let java = java.arguments(arguments).directory(home.path()).env("RMQ_PROXY_HOME", home.path());
-                Process::start_java("Java's proxy", java, &log)
-            }
-        };
-        until("the proxy's startup", || {
-            assert!(process.ended().is_none(), "{}", process.log());
-            process.log().contains("startup successfully")
-        });
-        Self { process, kind, _home: home }
+        for (key, value) in options.settings.as_object().expect("an object") {
+            instance.server.set_json_key(key, value.clone());
+        }
+        instance.server.spawn();
+        instance.server.process_mut().wait_for_output("startup successfully");
+        Self { instance }
     }
 
     /// Stops FerroMQ's proxy with SIGTERM and checks its exit code. Java's is killed: it would wait a minute for its
     /// clients and transactions.
     #[track_caller]
     pub fn stop(mut self) {
-        match self.kind {
-            ServerKind::FerroMq | ServerKind::Release => {
-                self.kind.check_stopped("the proxy", self.process.terminate(STOP_LIMIT))
-            }
-            ServerKind::Java => self.process.kill(),
+        match self.instance.kind {
+            ServerKind::FerroMq | ServerKind::Release => self.instance.server.stop_blocking(),
+            ServerKind::Java => self.instance.kill(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Waits for a condition, with a time limit.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A busy machine takes many times longer than usual, and a wait that ends costs nothing.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -10,10 +10,6 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// # Panics
 /// The condition does not hold within five minutes.
 #[track_caller]
-pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + LIMIT;
-    while !condition() {
-        assert!(Instant::now() < end, "{what}: not within {LIMIT:?}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+pub fn until(what: &str, condition: impl FnMut() -> bool) {
+    test_support::wait_for_within(LIMIT, what, condition);
 }

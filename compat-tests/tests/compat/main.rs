@@ -16,6 +16,7 @@ mod grpc_descriptors;
 mod grpc_sdks;
 mod java_tier;
 mod lag_causes;
+mod mixed_versions;
 mod monitoring;
 mod mqadmin_all;
 mod native_admin;

@@ -13,7 +13,8 @@ pub mod responses;
 
 pub use client::TestClient;
 pub use cluster::{
-    ADMIN, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Mqadmin, Output, Proxy, Server,
+    ADMIN, AUTHENTICATION_KEYS, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Implementation,
+    Mqadmin, Output, Program, Proxy, Server,
 };
 pub use half::Half;
 pub use metadata::read_metadata;

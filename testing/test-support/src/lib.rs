@@ -3,13 +3,16 @@
 //! The crate `test-cluster` has the client and the cluster builder.
 
 mod http;
+pub mod java;
 mod level;
 mod load_balancer;
-mod panics;
+mod logged_process;
+pub mod maven;
 mod permits;
 mod ports;
 mod process;
 mod programs;
+pub mod revisions;
 mod s3_server;
 mod small_disk;
 mod tree;
@@ -18,7 +21,7 @@ mod wait;
 pub use http::http_get;
 pub use level::{Level, by_level};
 pub use load_balancer::LoadBalancer;
-pub use panics::assert_no_panic;
+pub use logged_process::{LoggedProcess, print_log_end};
 pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_broker_port, free_port};
 pub use process::Process;
@@ -26,4 +29,4 @@ pub use programs::{binary, target, workspace};
 pub use s3_server::S3Server;
 pub use small_disk::SmallDisk;
 pub use tree::Tree;
-pub use wait::{LIMIT, eventually, until, wait_for};
+pub use wait::{LIMIT, block_on, eventually, eventually_within, poll, until, wait_for, wait_for_within};

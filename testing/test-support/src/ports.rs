@@ -9,7 +9,7 @@ use tokio::net::TcpSocket;
 pub struct FreePort {
     number: u16,
     _reserved: TcpSocket,
-    _vip: Option<TcpSocket>,
+    _neighbors: Option<(TcpSocket, TcpSocket)>,
 }
 
 /// Returns a free port.
@@ -21,20 +21,26 @@ pub fn free_port() -> FreePort {
     // With this option several sockets have the same port, as long as only one listens.
     socket.set_reuseaddr(true).expect("a socket that shares its port");
     socket.bind((Ipv4Addr::UNSPECIFIED, 0).into()).expect("a free port");
-    FreePort { number: socket.local_addr().expect("a bound socket").port(), _reserved: socket, _vip: None }
+    FreePort { number: socket.local_addr().expect("a bound socket").port(), _reserved: socket, _neighbors: None }
 }
 
-/// Returns a free port for a broker, whose VIP channel is two below it.
+/// Returns a free port for a broker, whose VIP channel is two below it, and whose replication port is one above it.
 ///
 /// # Panics
 /// There is none.
 pub fn free_broker_port() -> FreePort {
-    loop {
-        let (port, vip) = (free_port(), TcpSocket::new_v4().expect("a socket"));
+    let reserve = |number: Option<u16>| {
+        let socket = TcpSocket::new_v4().expect("a socket");
         // The option is set after binding, so that a port which another test has reserved is rejected.
-        if vip.bind((Ipv4Addr::UNSPECIFIED, port.number - 2).into()).is_ok() {
-            vip.set_reuseaddr(true).expect("a socket that shares its port");
-            return FreePort { _vip: Some(vip), ..port };
+        socket.bind((Ipv4Addr::UNSPECIFIED, number?).into()).ok()?;
+        socket.set_reuseaddr(true).expect("a socket that shares its port");
+        Some(socket)
+    };
+    loop {
+        let port = free_port();
+        let neighbors = reserve(port.number.checked_sub(2)).zip(reserve(port.number.checked_add(1)));
+        if neighbors.is_some() {
+            return FreePort { _neighbors: neighbors, ..port };
         }
     }
 }

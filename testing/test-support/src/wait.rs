@@ -19,12 +19,18 @@ pub fn until(mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
 
 /// Like [`until`], for a condition that asks a server.
 #[track_caller]
-pub fn eventually(mut condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+pub fn eventually(condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
+    eventually_within(LIMIT, condition)
+}
+
+/// Like [`eventually`], with another timeout.
+#[track_caller]
+pub fn eventually_within(timeout: Duration, mut condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
     let caller = Location::caller();
     async move {
         let start = Instant::now();
         while !condition().await {
-            assert!(start.elapsed() < LIMIT, "the condition at {caller} does not hold within {LIMIT:?}");
+            assert!(start.elapsed() < timeout, "the condition at {caller} does not hold within {timeout:?}");
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -35,10 +41,30 @@ pub fn eventually(mut condition: impl AsyncFnMut() -> bool) -> impl Future<Outpu
 /// # Panics
 /// It does not hold within [`LIMIT`].
 #[track_caller]
-pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
+pub fn wait_for(what: &str, condition: impl FnMut() -> bool) {
+    wait_for_within(LIMIT, what, condition);
+}
+
+/// Like [`wait_for`], with another timeout.
+#[track_caller]
+pub fn wait_for_within(timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
+    assert!(poll(timeout, || condition().then_some(())).is_some(), "not within {timeout:?}: {what}");
+}
+
+/// Blocks until `attempt` returns a value, or returns `None` after the timeout.
+pub fn poll<T>(timeout: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
-        std::thread::sleep(PAUSE);
+    loop {
+        let value = attempt();
+        if value.is_some() || start.elapsed() > timeout {
+            return value;
+        }
+        // The first pauses are short, because benchmarks measure startups with this wait.
+        std::thread::sleep((start.elapsed() / 100).clamp(Duration::from_millis(1), 2 * PAUSE));
     }
+}
+
+/// Runs a future from synchronous code. The connections and tasks that the future creates end with this call.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
 }

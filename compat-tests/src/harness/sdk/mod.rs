@@ -34,7 +34,7 @@ impl Sdk {
         let java = |sdk| {
             let home = format!("-Duser.home={}", home.display());
             let jvm = ["-Xmx1g", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", &home].map(str::to_owned);
-            Java::long(&maven::grpc_program("Agent", &maven::grpc_client(), &sdk), "Agent", &jvm).command
+            Java::long(&maven::grpc_program("Agent", &maven::grpc_client(), &sdk), "Agent", &jvm).into_command()
         };
         let mut command = match self {
             Self::Java => java(maven::grpc_client()),

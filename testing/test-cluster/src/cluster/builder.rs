@@ -4,15 +4,20 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::server::{Program, Server};
-use super::{ADMIN, CLUSTER_NAME, Cluster, INNER, broker_name};
+use super::{ADMIN, CLUSTER_NAME, Cluster, INNER, Implementation, Program, Server, broker_name};
 
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Small files, short periods, and settings with which a busy machine or a nearly full disk changes no response.
+/// With these keys a busy machine or a nearly full disk changes no response.
 const BROKER_KEYS: &str = "\
 brokerIP1=127.0.0.1
 brokerIP2=127.0.0.1
+mappedFileSizeCommitLog=67108864
+osPageCacheBusyTimeOutMills=30000
+cleanFileForciblyEnable=false";
+
+/// Small files, short periods and long timeouts.
+const TEST_TUNING_KEYS: &str = "\
 syncBrokerMetadataPeriod=500
 shutdownWaitTimeSeconds=0
 slaveTimeout=10000
@@ -24,11 +29,10 @@ mappedFileSizeConsumeQueue=6000
 mappedFileSizeTimerLog=1048576
 maxHashSlotNum=1000
 maxIndexNum=4000
-osPageCacheBusyTimeOutMills=30000
-syncFlushTimeout=30000
-cleanFileForciblyEnable=false";
+syncFlushTimeout=30000";
 
-const AUTHENTICATION_KEYS: &str = "\
+/// The lines of a broker's configuration that enable authentication and authorization.
+pub const AUTHENTICATION_KEYS: &str = "\
 authenticationEnabled=true
 authorizationEnabled=true
 authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider
@@ -48,6 +52,10 @@ pub struct Builder {
     proxy_keys: Map<String, Value>,
     admin: Option<(&'static str, &'static str)>,
     users: Vec<User>,
+    is_tuned: bool,
+    implementation: Implementation,
+    /// The servers with another implementation, by program and number.
+    exceptions: Vec<((Program, usize), Implementation)>,
 }
 
 struct User {
@@ -68,6 +76,9 @@ impl Cluster {
             proxy_keys: Map::new(),
             admin: None,
             users: Vec::new(),
+            is_tuned: true,
+            implementation: Implementation::FerroMq,
+            exceptions: Vec::new(),
         }
     }
 
@@ -97,6 +108,23 @@ impl Builder {
     /// Sets the number of `mqproxy` processes. [`Cluster::start_proxy`] adds one with its own settings.
     pub fn proxies(self, proxies: usize) -> Builder {
         Builder { proxies, ..self }
+    }
+
+    /// Chooses the implementation of the name server, the controllers and the brokers.
+    pub fn implementation(self, implementation: Implementation) -> Builder {
+        Builder { implementation, ..self }
+    }
+
+    /// Chooses another implementation for one of these servers. The name server has the number 0.
+    pub fn implementation_of(mut self, program: Program, number: usize, implementation: Implementation) -> Builder {
+        assert_ne!(program, Program::Proxy, "a cluster starts with FerroMQ's proxies");
+        self.exceptions.push(((program, number), implementation));
+        self
+    }
+
+    /// Leaves the brokers' periods and timeouts at their defaults, and their files large.
+    pub fn without_test_tuning(self) -> Builder {
+        Builder { is_tuned: false, ..self }
     }
 
     /// Sets a key of all brokers.
@@ -163,13 +191,18 @@ impl Builder {
     pub async fn without_starting_brokers(self) -> Cluster {
         assert!(self.users.is_empty(), "users are created in running brokers");
         let dir = tempfile::tempdir().unwrap();
-        let new = |program, name: String| Server::new(program, dir.path().join(name));
-        let name_server = new(Program::NameServer, "namesrv".to_owned());
-        let mut controllers: Vec<_> =
-            (0..self.controllers).map(|number| new(Program::Controller, format!("controller-{number}"))).collect();
+        let new = |program: Program, number: usize| {
+            let name = format!("{}-{number}", program.name().trim_start_matches("mq"));
+            let mut server = Server::on_loopback(program, dir.path().join(name));
+            let exception = self.exceptions.iter().rfind(|(server, _)| *server == (program, number));
+            server.set_implementation(exception.map_or(self.implementation, |(_, implementation)| *implementation));
+            server
+        };
+        let name_server = new(Program::NameServer, 0);
+        let mut controllers: Vec<_> = (0..self.controllers).map(|number| new(Program::Controller, number)).collect();
         self.configure_controllers(&mut controllers);
         let broker = |number| {
-            let mut broker = new(Program::Broker, format!("broker-{number}"));
+            let mut broker = new(Program::Broker, number);
             self.configure_broker(&mut broker, number, &name_server, &controllers);
             broker
         };
@@ -202,16 +235,19 @@ impl Builder {
     }
 
     fn configure_broker(&self, broker: &mut Server, number: usize, name_server: &Server, controllers: &[Server]) {
-        set_keys(broker, BROKER_KEYS);
+        broker.set_keys(BROKER_KEYS);
         broker.set_key("brokerClusterName", CLUSTER_NAME);
         broker.set_key("brokerName", broker_name(number / self.replicas));
         broker.set_key("namesrvAddr", name_server.addr());
-        broker.set_key("brokerHeartbeatInterval", HEARTBEAT_INTERVAL.as_millis());
+        if self.is_tuned {
+            broker.set_keys(TEST_TUNING_KEYS);
+            broker.set_key("brokerHeartbeatInterval", HEARTBEAT_INTERVAL.as_millis());
+        }
         broker.set_key("minInSyncReplicas", self.replicas.min(2));
         if !controllers.is_empty() {
             let addrs: Vec<_> = controllers.iter().map(|controller| controller.addr().to_string()).collect();
             broker.set_key("controllerAddr", addrs.join(";"));
-            set_keys(broker, "enableControllerMode=true\nallAckInSyncStateSet=true");
+            broker.set_keys("enableControllerMode=true\nallAckInSyncStateSet=true");
         } else if self.replicas > 1 {
             let id = number % self.replicas;
             broker.set_key("brokerId", id);
@@ -220,7 +256,7 @@ impl Builder {
             broker.set_key("inSyncReplicas", 2);
         }
         if let Some((name, password)) = self.admin {
-            set_keys(broker, AUTHENTICATION_KEYS);
+            broker.set_keys(AUTHENTICATION_KEYS);
             broker.set_key("initAuthenticationUser", json!({"username": name, "password": password}));
             broker.set_key("innerClientAuthenticationCredentials", inner_credentials());
         }
@@ -230,8 +266,4 @@ impl Builder {
 
 pub(super) fn inner_credentials() -> String {
     json!({"accessKey": INNER.0, "secretKey": INNER.1}).to_string()
-}
-
-fn set_keys(server: &mut Server, lines: &str) {
-    lines.lines().map(|line| line.split_once('=').unwrap()).for_each(|(key, value)| server.set_key(key, value));
 }

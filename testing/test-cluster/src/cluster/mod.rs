@@ -4,6 +4,7 @@
 
 mod builder;
 mod commit_log;
+mod launcher;
 mod mqadmin;
 mod proxy;
 mod replication;
@@ -18,7 +19,8 @@ use remoting::{Command, RequestCode};
 use tempfile::TempDir;
 use test_support::LIMIT;
 
-pub use self::builder::Builder;
+pub use self::builder::{AUTHENTICATION_KEYS, Builder};
+pub use self::launcher::{Implementation, Program};
 pub use self::mqadmin::{Mqadmin, Output};
 pub use self::proxy::Proxy;
 pub use self::replication::{Failover, Fault};
@@ -111,7 +113,11 @@ impl Cluster {
             if self.controllers.is_empty() && broker % self.replicas > 0 {
                 self.master_of(self.group_of(broker)).await;
             }
-            self.brokers[broker].spawn();
+            match &mut self.brokers[broker] {
+                // The startup of a JVM may exceed the timeout of the waits below.
+                server if server.is_java() => server.start().await,
+                server => server.spawn(),
+            }
         }
         for group in self.groups() {
             self.wait_until_group_in_sync(group).await;
@@ -158,6 +164,11 @@ impl Cluster {
     /// Returns the name server.
     pub fn name_server(&mut self) -> &mut Server {
         &mut self.name_server
+    }
+
+    /// Returns the address of the name server.
+    pub fn name_server_addr(&self) -> SocketAddr {
+        self.name_server.addr()
     }
 
     /// Returns a client with a new connection to the name server.

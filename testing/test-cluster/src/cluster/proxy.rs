@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Map, Value, json};
 
 use super::builder::inner_credentials;
-use super::server::{Program, Server};
-use super::{CLUSTER_NAME, Cluster};
+use super::{CLUSTER_NAME, Cluster, Program, Server};
 use crate::TestClient;
 
 /// An `mqproxy` process. It can be stopped, killed and started like any [`Server`].
@@ -34,7 +33,7 @@ impl Cluster {
     pub async fn start_proxy(&self, keys: Value) -> Proxy {
         static NEXT_NUMBER: AtomicUsize = AtomicUsize::new(0);
         let name = format!("proxy-{}", NEXT_NUMBER.fetch_add(1, Ordering::Relaxed));
-        let mut server = Server::new(Program::Proxy, self.dir.path().join(name));
+        let mut server = Server::on_loopback(Program::Proxy, self.dir.path().join(name));
         let defaults = json!({
             "proxyMode": "cluster", "rocketMQClusterName": CLUSTER_NAME, "proxyClusterName": CLUSTER_NAME,
             "namesrvAddr": self.name_server.addr(), "remotingAccessAddr": "127.0.0.1",

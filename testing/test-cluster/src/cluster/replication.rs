@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use remoting::body::fastjson;
 use remoting::body::replicas_info::{BrokerReplicasInfo, ReplicasInfo};
 use remoting::{Command, RequestCode};
+use store::record::MessageId;
 
 use super::builder::HEARTBEAT_INTERVAL;
 use super::{CLUSTER_NAME, Cluster, broker_name};
 use crate::TestClient;
-use crate::requests::request;
+use crate::requests::{message, request};
 use crate::responses::json;
 
 /// How a master loses its role.
@@ -97,12 +98,20 @@ impl Cluster {
 
     /// Returns the running broker that the name server, and the controllers if any, have as the master of a group.
     pub async fn current_master_of(&self, group: usize) -> Option<usize> {
-        let fields = [("clusterName", CLUSTER_NAME), ("brokerName", &broker_name(group))];
-        let members = self.name_server_client().try_call(request(RequestCode::GET_BROKER_MEMBER_GROUP, &fields)).await;
-        let members = json(&members.ok()?);
-        let routed = members["brokerMemberGroup"]["brokerAddrs"]["0"].as_str()?;
+        let routed = self.routed_master(group).await?;
         let is_elected = self.controllers.is_empty() || self.replicas_info_of(group).await?.master_address? == routed;
-        self.broker_at(routed).filter(|broker| is_elected && self.brokers[*broker].is_running())
+        self.broker_at(&routed).filter(|broker| is_elected && self.brokers[*broker].is_running())
+    }
+
+    async fn routed_master(&self, group: usize) -> Option<String> {
+        // Java 4.x lacks the request for one replica group.
+        let (code, pointer) = match self.name_server.is_java() {
+            true => (RequestCode::GET_BROKER_CLUSTER_INFO, format!("/brokerAddrTable/{}", broker_name(group))),
+            false => (RequestCode::GET_BROKER_MEMBER_GROUP, "/brokerMemberGroup".to_owned()),
+        };
+        let fields = [("clusterName", CLUSTER_NAME), ("brokerName", &broker_name(group))];
+        let response = self.name_server_client().try_call(request(code, &fields)).await.ok()?;
+        json(&response).pointer(&pointer)?["brokerAddrs"]["0"].as_str().map(str::to_owned)
     }
 
     /// Waits until a group has a master.
@@ -121,12 +130,33 @@ impl Cluster {
     /// Returns the master.
     pub async fn wait_until_in_sync(&self, brokers: &[usize]) -> usize {
         let (group, expected) = (self.group_of(brokers[0]), BTreeSet::from_iter(brokers.iter().copied()));
+        if self.controllers.is_empty() && brokers.iter().any(|broker| self.brokers[*broker].is_java()) {
+            return self.replicate_probe(group, brokers).await;
+        }
         let master = async || {
             let master = self.current_master_of(group).await?;
             let is_in_sync = self.controllers.is_empty() || self.in_sync_of(group).await == expected;
             (is_in_sync && self.client(master).in_sync_connections().await? + 1 >= expected.len()).then_some(master)
         };
         self.wait(&format!("the in-sync set {expected:?}"), master).await
+    }
+
+    /// Sends a message to the topic with the group's name, waits until `brokers` have it, and returns the master. Java 4.x
+    /// has no request for the state of replication.
+    async fn replicate_probe(&self, group: usize, brokers: &[usize]) -> usize {
+        let master = self.master_of(group).await;
+        let log_end = async |broker| {
+            let status = self.client(broker).try_call(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await;
+            let status = status.ok().filter(|status| status.code == 0)?;
+            json(&status)["table"]["commitLogMaxOffset"].as_str()?.parse::<u64>().ok()
+        };
+        let probe = message(&broker_name(group), 0, "WAIT=false", "probe");
+        let send = async || MessageId::parse(self.client(master).try_call(probe.clone()).await.ok()?.get("msgId")?);
+        let offset = self.wait("a master that accepts writes", send).await.phys_offset;
+        for broker in brokers {
+            self.wait("the probe's replication", async || log_end(*broker).await.filter(|end| *end > offset)).await;
+        }
+        master
     }
 
     /// Waits until the brokers of a group that are neither stopped nor frozen are in sync. Returns the master.

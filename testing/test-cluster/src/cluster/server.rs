@@ -1,77 +1,63 @@
 //! One server process, with its ports and files.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use serde_json::Value;
-use test_support::{FreePort, Process, assert_no_panic, binary, eventually, free_broker_port, free_port, until};
+use test_support::{FreePort, LIMIT, LoggedProcess, eventually_within, free_broker_port, free_port};
 use tokio::net::TcpStream;
 
-/// How much of each log a failed test prints.
-const PRINTED_LOG_LINES: usize = 150;
+use super::launcher::{Implementation, Launcher, Program};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Program {
-    NameServer,
-    Controller,
-    Broker,
-    Proxy,
-}
-
-impl Program {
-    fn path(self) -> PathBuf {
-        binary(match self {
-            Program::NameServer => "mqnamesrv",
-            Program::Controller => "mqcontroller",
-            Program::Broker => "mqbroker",
-            Program::Proxy => "mqproxy",
-        })
-    }
-}
+const PROXY_FILE: &str = "rmq-proxy.json";
+/// The defaults of a Java broker in tests. Each timer flush compares the whole wheel, which takes half of an idle
+/// broker's CPU time. On a busy machine, the broker would reject sends that have waited for 200 ms.
+const JAVA_KEYS: &str = "timerFlushIntervalMs=10000\nwaitTimeMillsInSendQueue=5000\n";
 
 /// A name server, controller, broker or proxy. Dropping it kills the process, and fails the test if the server has
 /// logged a panic. A failed test prints the log.
 pub struct Server {
     program: Program,
-    path: PathBuf,
+    launcher: Launcher,
     dir: PathBuf,
     keys: BTreeMap<String, Value>,
-    process: Option<Process>,
-    is_frozen: bool,
+    /// The last process stays here after its exit, so that its log is checked and printed at the end.
+    process: Option<LoggedProcess>,
+    state: ProcessState,
     expects_panic: bool,
-    env: BTreeMap<String, String>,
-    ports: Ports,
+    port: FreePort,
+    metrics_port: FreePort,
     /// The ports of a broker's `--enable-proxy`.
     proxy_ports: Option<[FreePort; 2]>,
 }
 
-struct Ports {
-    remoting: FreePort,
-    /// Replication of a broker, gRPC of a proxy.
-    second: FreePort,
-    metrics: FreePort,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ProcessState {
+    Stopped,
+    Running,
+    Frozen,
 }
 
 /// Addresses, files and settings.
 impl Server {
-    /// Reserves ports, and creates the server's directory.
-    pub(super) fn new(program: Program, dir: PathBuf) -> Server {
-        std::fs::create_dir(&dir).unwrap();
-        let (path, keys, ports) = (program.path(), BTreeMap::new(), Ports::reserve());
+    /// Reserves ports, and creates the server's directory. Only the keys of its ports and paths are set.
+    pub fn new(program: Program, dir: PathBuf) -> Server {
+        std::fs::create_dir_all(&dir).unwrap();
         let mut server = Server {
             program,
-            path,
+            launcher: Launcher::default(),
             dir,
-            keys,
+            keys: BTreeMap::new(),
             process: None,
-            is_frozen: false,
+            state: ProcessState::Stopped,
             expects_panic: false,
-            env: BTreeMap::new(),
-            ports,
+            port: free_broker_port(),
+            metrics_port: free_port(),
             proxy_ports: None,
         };
         let (store, stored_config) = (server.store(), server.dir.join("stored.properties"));
@@ -84,39 +70,47 @@ impl Server {
             Program::Proxy => Vec::new(),
         };
         paths.iter().for_each(|(key, path)| server.set_key(key, path.display()));
-        server.set_key("bindAddress", Ipv4Addr::LOCALHOST);
         server.set_port_keys();
         server
     }
 
+    /// Like [`Server::new`], but the server listens only on loopback, and serves its metrics on [`Server::metrics_port`].
+    pub fn on_loopback(program: Program, dir: PathBuf) -> Server {
+        let mut server = Server::new(program, dir);
+        server.set_key("bindAddress", Ipv4Addr::LOCALHOST);
+        if program != Program::NameServer {
+            server.set_key("metricsPromExporterHost", Ipv4Addr::LOCALHOST);
+            server.set_json_key("metricsPromExporterPort", server.metrics_port().into());
+        }
+        server
+    }
+
     fn set_port_keys(&mut self) {
-        let Ports { remoting, second, metrics, .. } = &self.ports;
-        let metrics = ("metricsPromExporterPort", metrics);
-        let ports = match self.program {
-            Program::NameServer => vec![("listenPort", remoting)],
+        let keys: &[&str] = match self.program {
+            Program::NameServer => &["listenPort"],
             // Its own port is in `controllerDLegerPeers`.
-            Program::Controller => vec![metrics],
-            Program::Broker => vec![("listenPort", remoting), ("haListenPort", second), metrics],
-            Program::Proxy => vec![("remotingListenPort", remoting), ("grpcServerPort", second), metrics],
+            Program::Controller => &[],
+            Program::Broker => &["listenPort", "haListenPort"],
+            Program::Proxy => &["remotingListenPort", "grpcServerPort"],
         };
-        self.keys.extend(ports.into_iter().map(|(key, port)| (key.to_owned(), port.number().into())));
-        if self.program != Program::NameServer {
-            self.set_key("metricsPromExporterHost", Ipv4Addr::LOCALHOST);
+        for (key, addr) in keys.iter().zip([self.addr(), self.second_addr()]) {
+            self.set_json_key(key, addr.port().into());
         }
     }
 
     /// Returns the address for remoting clients. A broker and a proxy also serve gRPC there.
     pub fn addr(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.ports.remoting.number()).into()
+        (Ipv4Addr::LOCALHOST, self.port.number()).into()
     }
 
+    /// Returns the gRPC address of a proxy, or the replication address of a broker. Java 4.x always uses this port.
     pub(super) fn second_addr(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.ports.second.number()).into()
+        (Ipv4Addr::LOCALHOST, self.port.number() + 1).into()
     }
 
     /// Returns the port of `/metrics` and `/ready`, which `metricsExporterType=PROM` opens.
     pub fn metrics_port(&self) -> u16 {
-        self.ports.metrics.number()
+        self.metrics_port.number()
     }
 
     /// Returns the directory with its data.
@@ -126,7 +120,7 @@ impl Server {
 
     /// Returns what it has logged since its first startup.
     pub fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.dir.join("server.log")).unwrap_or_default()).into_owned()
+        self.process.as_ref().map(LoggedProcess::log).unwrap_or_default()
     }
 
     /// Sets a key for the next startup.
@@ -134,36 +128,72 @@ impl Server {
         self.set_json_key(key, value.to_string().into());
     }
 
-    pub(super) fn set_json_key(&mut self, key: &str, value: Value) {
+    /// Sets keys for the next startup, from lines of `KEY=VALUE`.
+    pub fn set_keys(&mut self, lines: &str) {
+        lines.lines().filter_map(|line| line.split_once('=')).for_each(|(key, value)| self.set_key(key, value));
+    }
+
+    /// Sets a key of a proxy for the next startup.
+    pub fn set_json_key(&mut self, key: &str, value: Value) {
         self.keys.insert(key.to_owned(), value);
     }
 
     /// Sets an environment variable from the next startup on. The server also inherits the test's variables.
     pub fn set_env(&mut self, name: &str, value: &str) {
-        self.env.insert(name.to_owned(), value.to_owned());
+        self.launcher.env.insert(name.to_owned(), value.to_owned());
     }
 
     /// Keeps a panic in the server's log from failing the test.
     pub fn expect_panic(&mut self) {
         self.expects_panic = true;
+        self.process.iter_mut().for_each(LoggedProcess::expect_panic);
     }
 
     /// Gives a broker `--enable-proxy` from its next startup on. `keys` is an object with keys of `rmq-proxy.json`.
     pub fn enable_proxy(&mut self, mut keys: Value) {
         let ports = self.proxy_ports.insert([free_port(), free_port()]);
-        (keys["remotingListenPort"], keys["grpcServerPort"]) = (ports[0].number().into(), ports[1].number().into());
-        std::fs::write(self.dir.join("rmq-proxy.json"), keys.to_string()).unwrap();
+        for (key, port) in ["remotingListenPort", "grpcServerPort"].into_iter().zip(ports) {
+            if keys[key].is_null() {
+                keys[key] = port.number().into();
+            }
+        }
+        std::fs::write(self.dir.join(PROXY_FILE), keys.to_string()).unwrap();
     }
 
     /// Chooses another program for the next startup, such as an earlier release; `None` is the one under test.
     pub fn set_program(&mut self, path: Option<&Path>) {
-        self.path = path.map_or_else(|| self.program.path(), Path::to_owned);
+        self.set_implementation(Implementation::FerroMq);
+        self.launcher.command = path.map(Command::new);
     }
 
-    /// Gives a stopped broker or proxy new ports.
+    /// Runs FerroMQ's program through a command from the next startup on, which gets the server's arguments appended.
+    pub fn set_command(&mut self, command: Command) {
+        self.launcher.command = Some(command);
+    }
+
+    /// Chooses the implementation from the next startup on. The store and the ports stay.
+    pub fn set_implementation(&mut self, implementation: Implementation) {
+        self.launcher.implementation = implementation;
+    }
+
+    /// Limits FerroMQ's process from the next startup on, as in `set_ulimit("-n 4096")`.
+    pub fn set_ulimit(&mut self, arguments: &str) {
+        self.launcher.ulimit = Some(arguments.to_owned());
+    }
+
+    /// Sets the options of a Java server's JVM. Without any, the JVM is tuned for a short test.
+    pub fn set_jvm_options(&mut self, options: &[impl ToString]) {
+        self.launcher.jvm_options = options.iter().map(ToString::to_string).collect();
+    }
+
+    pub(super) fn is_java(&self) -> bool {
+        matches!(self.launcher.implementation, Implementation::Java(_))
+    }
+
+    /// Gives a stopped broker or proxy new ports, except for its metrics.
     pub fn change_ports(&mut self) {
         assert!(!self.is_started(), "{} is running", self.name());
-        self.ports = Ports::reserve();
+        self.port = free_broker_port();
         self.set_port_keys();
     }
 
@@ -174,7 +204,7 @@ impl Server {
     }
 
     fn name(&self) -> String {
-        format!("{} at {}", self.dir.file_name().unwrap_or_default().display(), self.addr())
+        format!("{} in {} at {}", self.program.name(), self.dir.file_name().unwrap_or_default().display(), self.addr())
     }
 }
 
@@ -182,39 +212,71 @@ impl Server {
 impl Server {
     /// Whether it has a process, which may be frozen.
     pub fn is_started(&self) -> bool {
-        self.process.is_some()
+        self.state != ProcessState::Stopped
     }
 
-    /// The configuration file of a broker's last start.
+    /// The configuration file of its last startup.
     pub fn config_file(&self) -> PathBuf {
-        self.dir.join("broker.conf")
+        self.dir.join(match self.program {
+            Program::Proxy => PROXY_FILE,
+            Program::Broker => "broker.conf",
+            Program::NameServer | Program::Controller => "server.conf",
+        })
     }
 
     /// Whether it is started and not frozen.
     pub fn is_running(&self) -> bool {
-        self.is_started() && !self.is_frozen
+        self.state == ProcessState::Running
     }
 
     /// Starts it on its ports and store, without waiting.
     pub fn spawn(&mut self) {
-        assert!(!self.is_started(), "{} is already running", self.name());
-        let (flag, file, content) = match self.program {
-            Program::Proxy => ("-pc", "rmq-proxy.json", serde_json::to_string(&self.keys).unwrap()),
-            Program::Broker => ("-c", "broker.conf", self.properties()),
-            Program::NameServer | Program::Controller => ("-c", "server.conf", self.properties()),
+        let content = match self.program {
+            Program::Proxy => serde_json::to_string(&self.keys).unwrap(),
+            Program::Broker if self.is_java() && self.launcher.jvm_options.is_empty() => {
+                JAVA_KEYS.to_owned() + &self.properties()
+            }
+            _ => self.properties(),
         };
-        std::fs::write(self.dir.join(file), content).unwrap();
-        let log = File::options().create(true).append(true).open(self.dir.join("server.log")).unwrap();
-        let mut command = Command::new(&self.path);
-        command.arg(flag).arg(self.dir.join(file)).current_dir(&self.dir).env("HOME", &self.dir);
+        std::fs::write(self.config_file(), content).unwrap();
+        self.respawn();
+    }
+
+    /// Like [`Server::spawn`], but keeps the configuration file, with the changes that the server has saved in it.
+    pub fn respawn(&mut self) {
+        assert!(!self.is_started(), "{} is already running", self.name());
+        let (program, flags) = match (self.program, &self.proxy_ports) {
+            (Program::Proxy, _) => (Program::Proxy, "-pc"),
+            (_, Some(_)) if self.is_java() => (Program::Proxy, "-pm local -bc"),
+            (program, Some(_)) => (program, "--enable-proxy -c"),
+            (program, None) => (program, "-c"),
+        };
+        let mut arguments: Vec<_> = flags.split(' ').map(OsString::from).chain([self.config_file().into()]).collect();
         if self.proxy_ports.is_some() {
-            command.args(["--enable-proxy", "-pc"]).arg(self.dir.join("rmq-proxy.json"));
+            arguments.extend(["-pc".into(), self.dir.join(PROXY_FILE).into()]);
         }
-        for variable in ["NAMESRV_ADDR", "FERROMQ_LOG_FILE", "ROCKETMQ_HOME", "JAVA_OPT", "JAVA_OPT_EXT"] {
-            command.env_remove(variable);
+        // The new process appends to the same log, so it takes over the search for a panic.
+        self.process.iter_mut().for_each(LoggedProcess::expect_panic);
+        self.process = Some(self.launcher.spawn(&self.name(), program, &arguments, &self.dir.join("server.log")));
+        self.state = ProcessState::Running;
+        if self.expects_panic {
+            self.expect_panic();
         }
-        command.envs(&self.env).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        self.process = Some(Process(command.spawn().unwrap()));
+    }
+
+    /// Returns the process of its last startup.
+    pub fn process(&self) -> &LoggedProcess {
+        self.process.as_ref().expect("a started server")
+    }
+
+    /// Like [`Server::process`], for blocking waits.
+    pub fn process_mut(&mut self) -> &mut LoggedProcess {
+        self.process.as_mut().expect("a started server")
+    }
+
+    /// Returns the status if the last process has exited. The server then counts as stopped.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.process_mut().ended().inspect(|_| self.state = ProcessState::Stopped)
     }
 
     fn properties(&self) -> String {
@@ -229,9 +291,8 @@ impl Server {
     }
 
     pub(super) async fn wait_for_port(&mut self, addr: SocketAddr) {
-        let (name, process) = (self.name(), self.process.as_mut().expect("a started server"));
-        eventually(async || {
-            assert_eq!(process.0.try_wait().unwrap(), None, "{name} exited during its startup");
+        eventually_within(self.timeout(), async || {
+            assert_eq!(self.exit_status(), None, "{} exited during its startup", self.name());
             TcpStream::connect(addr).await.is_ok()
         })
         .await;
@@ -244,16 +305,35 @@ impl Server {
 
     /// Waits until the process has exited.
     pub async fn wait_for_exit(&mut self) -> ExitStatus {
-        let mut process = self.process.take().expect("a started server");
-        until(|| process.0.try_wait().unwrap().is_some()).await;
-        process.0.wait().unwrap()
+        eventually_within(self.timeout(), async || self.exit_status().is_some()).await;
+        self.exit_status().unwrap()
+    }
+
+    fn timeout(&self) -> Duration {
+        if self.is_java() { LoggedProcess::TIMEOUT } else { LIMIT }
     }
 
     /// Sends SIGTERM, and waits for a successful exit.
     pub async fn stop(&mut self) {
         self.terminate();
-        let status = self.wait_for_exit().await;
-        assert!(status.success(), "{} stopped with {status}", self.name());
+        self.wait_for_exit().await;
+        self.assert_graceful_exit();
+    }
+
+    /// Like [`Server::stop`], for synchronous tests.
+    #[track_caller]
+    pub fn stop_blocking(&mut self) {
+        self.terminate();
+        self.process_mut().wait(LoggedProcess::TIMEOUT);
+        self.assert_graceful_exit();
+    }
+
+    #[track_caller]
+    fn assert_graceful_exit(&mut self) {
+        // A JVM reports the signal even after a graceful shutdown.
+        let expected = if self.is_java() { 143 } else { 0 };
+        let status = self.exit_status().unwrap();
+        assert_eq!(status.code(), Some(expected), "{} stopped with {status}", self.name());
     }
 
     /// Stops and starts it.
@@ -262,49 +342,34 @@ impl Server {
         self.start().await;
     }
 
+    /// Stops it, and starts another implementation on the same store and ports.
+    pub async fn restart_as(&mut self, implementation: Implementation) {
+        self.stop().await;
+        self.set_implementation(implementation);
+        self.start().await;
+    }
+
     /// Sends SIGKILL, and waits for the exit.
     pub fn kill(&mut self) {
-        (self.process, self.is_frozen) = (None, false);
+        self.process.iter_mut().for_each(LoggedProcess::kill_if_running);
+        self.state = ProcessState::Stopped;
     }
 
     /// Sends SIGSTOP, and waits until it has taken effect.
     pub fn freeze(&mut self) {
         self.signal(Signal::STOP);
-        waitpid(Some(self.pid()), WaitOptions::UNTRACED).unwrap();
-        self.is_frozen = true;
+        waitpid(Pid::from_raw(self.process().pid().cast_signed()), WaitOptions::UNTRACED).unwrap();
+        self.state = ProcessState::Frozen;
     }
 
     /// Sends SIGCONT.
     pub fn resume(&mut self) {
         self.signal(Signal::CONT);
-        self.is_frozen = false;
+        self.state = ProcessState::Running;
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).unwrap();
-    }
-
-    fn pid(&self) -> Pid {
-        Pid::from_child(&self.process.as_ref().expect("a started server").0)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.kill();
-        if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<_> = log.lines().collect();
-            let tail = lines[lines.len().saturating_sub(PRINTED_LOG_LINES)..].join("\n");
-            println!("---- log of {} ----\n{tail}", self.name());
-        } else if !self.expects_panic {
-            assert_no_panic(&self.name(), &self.log());
-        }
-    }
-}
-
-impl Ports {
-    fn reserve() -> Ports {
-        Ports { remoting: free_broker_port(), second: free_port(), metrics: free_port() }
+        assert!(self.is_started(), "{} is not running", self.name());
+        self.process().signal(signal);
     }
 }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use compat_tests::harness::java::Java;
 use compat_tests::harness::process::Process;
-use compat_tests::harness::{maven, ports, until};
+use compat_tests::harness::{maven, ports};
 
 use crate::servers::{BROKER_JVM, Store, scratch};
 
-/// The version in `kafka-pom.xml`.
+/// The version of [`maven::kafka`].
 pub const VERSION: &str = "4.4.0";
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAZA";
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -51,10 +51,7 @@ impl Kafka {
         let started = Instant::now();
         let mut process =
             Process::start_java("Kafka", Java::long(&classes, "kafka.Kafka", &jvm).arguments([conf]), &log);
-        until("Kafka's startup", || {
-            assert!(process.ended().is_none(), "{}", process.log());
-            TcpStream::connect(&address).is_ok()
-        });
+        process.wait_until_ready(Process::TIMEOUT, |_| TcpStream::connect(&address).is_ok());
         Ok(Kafka { process, address, _home: Store(home), startup: started.elapsed() })
     }
 

@@ -5,7 +5,10 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use super::binaries::{target, workspace};
+use crate::{target, workspace};
+
+/// The commit of the last release, 0.3.0.
+pub const LAST_RELEASE: &str = "dd5ded4";
 
 /// A profile of the revision's own `Cargo.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +18,18 @@ pub enum Profile {
     Dev,
     /// For benchmarks.
     Release,
+}
+
+/// Returns the path of a server such as `mqbroker` at a commit. `FERROMQ_RELEASE_BIN_DIR` replaces [`LAST_RELEASE`].
+///
+/// # Panics
+/// The build fails.
+pub fn server(commit: &str, name: &str) -> PathBuf {
+    let directory = match std::env::var_os("FERROMQ_RELEASE_BIN_DIR") {
+        Some(directory) if commit == LAST_RELEASE => workspace().join(directory),
+        _ => build(commit, Profile::Dev, &["mqnamesrv", "mqcontroller", "mqbroker", "mqproxy"]).expect("the release"),
+    };
+    directory.join(name)
 }
 
 /// Returns the directory with these programs of a revision.

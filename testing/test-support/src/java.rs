@@ -9,8 +9,8 @@ use std::process::Command;
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::binaries::target;
-use super::maven::modified;
+use crate::maven::modified;
+use crate::target;
 
 /// A class path with the time of its last build.
 #[derive(Clone, Debug)]
@@ -23,8 +23,8 @@ pub struct ClassPath {
 
 /// A Java program to start.
 pub struct Java {
-    pub(super) command: Command,
-    pub(super) archive: Option<NewArchive>,
+    pub(crate) command: Command,
+    pub(crate) archive: Option<NewArchive>,
 }
 
 impl Java {
@@ -61,6 +61,11 @@ impl Java {
         self
     }
 
+    /// Returns the command that starts the JVM.
+    pub fn into_command(self) -> Command {
+        self.command
+    }
+
     /// Sets the working directory.
     pub fn directory(mut self, directory: &Path) -> Java {
         self.command.current_dir(directory);
@@ -75,7 +80,7 @@ impl Java {
 }
 
 /// An archive that a running program writes when it ends.
-pub(super) struct NewArchive {
+pub(crate) struct NewArchive {
     written: PathBuf,
     path: PathBuf,
     /// Held while the program runs, so that only one program at a time creates the archive.
@@ -84,7 +89,7 @@ pub(super) struct NewArchive {
 
 impl NewArchive {
     /// Renames the finished archive after the program has ended.
-    pub(super) fn publish(self) {
+    pub(crate) fn publish(self) {
         // A killed program has written no archive.
         let _ = fs::rename(&self.written, &self.path);
     }

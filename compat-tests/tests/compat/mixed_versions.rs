@@ -1,0 +1,59 @@
+//! The cluster builder mixes FerroMQ with other implementations, and replaces one process at a time.
+
+use compat_tests::harness::{ServerKind, java_servers};
+use test_cluster::Implementation::{self, FerroMq, Java};
+use test_cluster::{Cluster, Program, requests};
+use test_support::block_on;
+
+const MASTER: usize = 0;
+const SLAVE: usize = 1;
+
+/// Sends one more message, which the master acknowledges only after the slave has it, and reads all of them.
+async fn send_and_check(cluster: &Cluster, sent: &mut Vec<&str>, body: &'static str) {
+    assert_eq!(cluster.wait_until_all_in_sync().await, MASTER);
+    cluster.client(MASTER).send("T", 0, "", body).await;
+    sent.push(body);
+    assert_eq!(cluster.client(MASTER).bodies("T", 0).await, *sent);
+    cluster.client(SLAVE).wait_for_offset("T", 0, sent.len() as i64).await;
+}
+
+async fn replace_each_server(other: Implementation) {
+    let builder = Cluster::builder().replicas(2).key("registerNameServerPeriod", 10_000);
+    let mut cluster = builder.implementation(other).implementation_of(Program::Broker, SLAVE, FerroMq).start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+    let mut sent = Vec::new();
+    send_and_check(&cluster, &mut sent, "our slave").await;
+    cluster.name_server().restart_as(FerroMq).await;
+    send_and_check(&cluster, &mut sent, "our name server").await;
+    cluster.broker(SLAVE).restart_as(other).await;
+    send_and_check(&cluster, &mut sent, "their slave").await;
+    cluster.broker(MASTER).restart_as(FerroMq).await;
+    send_and_check(&cluster, &mut sent, "our master").await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_4_7_1_mixes_with_ferromq() {
+    let _permits = java_servers(2);
+    block_on(replace_each_server(Java("4.7.1")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_4_9_7_mixes_with_ferromq() {
+    let _permits = java_servers(2);
+    block_on(replace_each_server(Java("4.9.7")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_5_1_4_mixes_with_ferromq() {
+    let _permits = java_servers(2);
+    block_on(replace_each_server(Java("5.1.4")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_release_mixes_with_ferromq() {
+    block_on(replace_each_server(ServerKind::Release.into()));
+}
