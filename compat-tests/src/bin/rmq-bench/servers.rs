@@ -4,10 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use compat_tests::harness::servers::{ADMIN, Broker, BrokerOptions, Namesrv, ServerKind};
 use compat_tests::harness::{Connection, Frame, binaries};
-use remoting::RequestCode;
+use test_cluster::requests;
 
 type Error = Box<dyn std::error::Error>;
 
@@ -29,6 +28,14 @@ pub struct Servers {
 /// A directory that is removed when dropped. It is in the target directory, because temporary directories may
 /// be in memory.
 pub struct Store(pub PathBuf);
+
+impl Store {
+    /// Creates an empty directory, in place of one that an earlier run has left.
+    pub(crate) fn create(path: PathBuf) -> std::io::Result<Store> {
+        let _ = fs::remove_dir_all(&path);
+        fs::create_dir_all(&path).map(|()| Store(path))
+    }
+}
 
 impl Drop for Store {
     fn drop(&mut self) {
@@ -69,20 +76,9 @@ impl Servers {
     pub fn start_with_users(kind: ServerKind) -> Result<Servers, Error> {
         let servers = Servers::start_with(&scratch(), BrokerOptions::new("bench").protected(), kind, &[])?;
         let (name, password) = USER.split_once(':').unwrap_or_default();
-        let user = format!(r#"{{"username":"{name}","password":"{password}"}}"#);
-        let entry = r#"{"resource":"Topic:Bench*","actions":["Pub"],"decision":"Allow"}"#;
-        let policies = format!(r#"{{"policies":[{{"policyType":"Custom","entries":[{entry}]}}]}}"#);
-        let mut connection = Connection::open(&servers.address());
-        for (code, field, value, body) in [
-            (RequestCode::AUTH_CREATE_USER, "username", name.to_owned(), user),
-            (RequestCode::AUTH_CREATE_ACL, "subject", format!("User:{name}"), policies),
-        ] {
-            let signer = Signer::new(ADMIN.0, &Password::new(ADMIN.1));
-            let fields = [(ACCESS_KEY, ADMIN.0), (field, value.as_str())];
-            let signature = signer.sign(fields.into_iter(), Signed { version: 513, body: body.as_bytes() });
-            let request = Frame::request(code.0).field(field, &value).field(ACCESS_KEY, ADMIN.0);
-            let answer = connection.call(&request.field(SIGNATURE, signature).body(body));
-            assert_eq!(answer.code, 0, "{answer:?}");
+        for request in [requests::create_user((name, password)), requests::create_acl(name, &[("Topic:Bench*", "Pub")])]
+        {
+            Connection::open(&servers.address()).ok(Frame::from(request).signed(ADMIN.0, ADMIN.1));
         }
         Ok(servers)
     }
@@ -93,9 +89,7 @@ impl Servers {
         kind: ServerKind,
         settings: &[(&str, &str)],
     ) -> Result<Servers, Error> {
-        let store = Store(dir.join("store"));
-        let _ = fs::remove_dir_all(&store.0);
-        fs::create_dir_all(&store.0)?;
+        let store = Store::create(dir.join("store"))?;
         let namesrv = Namesrv::start_on(kind, &NAMESRV_JVM, "JSON", &[]);
         let options = options
             .kind(kind)

@@ -1,23 +1,20 @@
 //! The broker under test. Unlike that of the harness it returns failures, so that the run can go on.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use compat_tests::harness::binaries::binary;
-use compat_tests::harness::process::Process;
-use compat_tests::harness::{Connection, ports};
-use rustix::process::Signal;
+use test_cluster::{Program, Server};
+use test_support::{binary, poll};
 
 use crate::disk;
 use crate::flows::DELAY_LEVELS;
 use crate::memory_limit::MemoryLimit;
 
 pub const NAME: &str = "broker-soak";
-const CONFIGURATION: &str = "broker.conf";
 const LOG_FILE_SIZE: u64 = 4 << 20;
 /// For startup and shutdown.
 const TIMEOUT: Duration = Duration::from_mins(3);
@@ -26,9 +23,7 @@ const TIMEOUT: Duration = Duration::from_mins(3);
 /// unconsumed messages by design.
 const SETTINGS: &str = "\
 brokerIP1=127.0.0.1
-bindAddress=127.0.0.1
 metricsExporterType=PROM
-metricsPromExporterHost=127.0.0.1
 autoCreateTopicEnable=false
 enablePropertyFilter=true
 enableLmq=true
@@ -45,9 +40,8 @@ cleanFileForciblyEnable=false
 ";
 
 pub struct Broker {
-    process: Option<Process>,
-    limit: MemoryLimit,
-    home: PathBuf,
+    server: Server,
+    _limit: MemoryLimit,
     store: PathBuf,
     pub addresses: Addresses,
 }
@@ -61,7 +55,7 @@ pub struct Addresses {
 }
 
 impl Broker {
-    /// Writes the configuration into `home`, which also gets the log. `overrides` are further lines for it.
+    /// The configuration and the log are in `home`. `overrides` are further lines of the configuration.
     pub fn new(
         home: &Path,
         store: &Path,
@@ -69,69 +63,53 @@ impl Broker {
         limit: MemoryLimit,
         overrides: &[String],
     ) -> io::Result<Broker> {
-        let [port, metrics_port] = [(); 2].map(|()| ports::broker_port());
+        let mut server = Server::on_loopback(Program::Broker, home.to_owned());
         let hours: Vec<String> = (0..24).map(|hour| format!("{hour:02}")).collect();
-        let settings = format!(
-            "{SETTINGS}brokerName={NAME}\nlistenPort={port}\nnamesrvAddr={name_server}\nstorePathRootDir={}\n\
-             mappedFileSizeCommitLog={LOG_FILE_SIZE}\nmessageDelayLevel={DELAY_LEVELS}\ndeleteWhen={}\n\
-             metricsPromExporterPort={metrics_port}\n{}\n",
+        server.set_keys(&format!(
+            "{SETTINGS}brokerName={NAME}\nnamesrvAddr={name_server}\nstorePathRootDir={}\n\
+             mappedFileSizeCommitLog={LOG_FILE_SIZE}\nmessageDelayLevel={DELAY_LEVELS}\ndeleteWhen={}\n{}",
             store.display(),
             hours.join(";"),
             overrides.join("\n"),
-        );
-        fs::write(home.join(CONFIGURATION), settings)?;
-        let [broker, metrics] = [port, metrics_port].map(|port| (Ipv4Addr::LOCALHOST, port).into());
-        let addresses = Addresses { broker, metrics, name_server };
-        Ok(Broker { process: None, limit, home: home.to_owned(), store: store.to_owned(), addresses })
+        ));
+        server.set_command(limit.command(&binary("mqbroker")));
+        // The run reports panics at its end.
+        server.expect_panic();
+        let metrics = (Ipv4Addr::LOCALHOST, server.metrics_port()).into();
+        let addresses = Addresses { broker: server.addr(), metrics, name_server };
+        Ok(Broker { server, _limit: limit, store: store.to_owned(), addresses })
     }
 
     /// Starts it and waits until it accepts connections.
     pub fn start(&mut self) -> io::Result<()> {
-        let mut command = self.limit.command(&binary("mqbroker"));
-        command.arg("-c").arg(self.configuration()).env("ROCKETMQ_HOME", &self.home).current_dir(&self.home);
-        // The run reports panics at its end.
-        self.process.insert(Process::start("mqbroker", command, &self.log())).expect_panic();
-        let start = Instant::now();
-        while Connection::try_open(&self.addresses.broker.to_string()).is_err() {
-            if let Some(status) = self.exit_status() {
-                return Err(io::Error::other(format!("the broker exited during startup: {status}")));
-            }
-            if start.elapsed() > TIMEOUT {
-                self.kill();
-                return Err(io::Error::other("the broker's startup timed out"));
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Ok(())
+        self.server.spawn();
+        let outcome = poll(TIMEOUT, || match self.server.exit_status() {
+            Some(status) => Some(Err(io::Error::other(format!("the broker exited during startup: {status}")))),
+            None => TcpStream::connect(self.addresses.broker).is_ok().then_some(Ok(())),
+        });
+        outcome.unwrap_or_else(|| Err(io::Error::other("the broker's startup timed out"))).inspect_err(|_| self.kill())
     }
 
     /// Sends SIGTERM and waits for the exit.
     pub fn stop(&mut self) -> io::Result<ExitStatus> {
-        let mut process = self.process.take().ok_or_else(|| io::Error::other("the broker does not run"))?;
-        process.signal(Signal::TERM);
-        let start = Instant::now();
-        while start.elapsed() < TIMEOUT {
-            if let Some(status) = process.ended() {
-                return Ok(status);
-            }
-            std::thread::sleep(Duration::from_millis(50));
-        }
-        Err(io::Error::other("the broker's shutdown timed out"))
+        self.pid().ok_or_else(|| io::Error::other("the broker does not run"))?;
+        self.server.terminate();
+        let status = poll(TIMEOUT, || self.server.exit_status());
+        self.kill();
+        status.ok_or_else(|| io::Error::other("the broker's shutdown timed out"))
     }
 
     pub fn kill(&mut self) {
-        self.process = None;
+        self.server.kill();
     }
 
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Process::pid)
+        self.server.is_started().then(|| self.server.process().pid())
     }
 
     /// Returns the status, once, if it has exited by itself.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        let status = self.process.as_mut()?.ended()?;
-        self.process = None;
-        Some(status)
+        self.pid().and_then(|_| self.server.exit_status())
     }
 
     /// Backdates the commit log files that were complete at `time`, so that retention deletes them: its shortest
@@ -156,22 +134,13 @@ impl Broker {
 
     /// The lines of its log that report a panic.
     pub fn panics(&self) -> io::Result<Vec<String>> {
-        let lines = BufReader::new(File::open(self.log())?).lines().map_while(Result::ok);
-        Ok(lines.filter(|line| line.contains("panicked")).collect())
+        Ok(self.server.log().lines().filter(|line| line.contains("panicked")).map(str::to_owned).collect())
     }
 
     /// Verifies the files of the stopped broker.
     pub fn check_store(&self) -> io::Result<()> {
         disk::run(
-            Command::new(binary("store-ctl")).args(["check", "--conf"]).arg(self.configuration()).arg(&self.store),
+            Command::new(binary("store-ctl")).args(["check", "--conf"]).arg(self.server.config_file()).arg(&self.store),
         )
-    }
-
-    fn configuration(&self) -> PathBuf {
-        self.home.join(CONFIGURATION)
-    }
-
-    fn log(&self) -> PathBuf {
-        self.home.join("broker.log")
     }
 }

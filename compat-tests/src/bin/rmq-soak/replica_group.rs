@@ -2,10 +2,12 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{Controller, HaProxy, ServerKind, ports};
+use test_cluster::AUTHENTICATION_KEYS;
+use test_support::poll;
 
 use crate::broker::{Addresses, NAME};
 
@@ -17,13 +19,7 @@ brokerIP2=127.0.0.1
 enableControllerMode=true
 allAckInSyncStateSet=true
 minInSyncReplicas=2
-shutdownWaitTimeSeconds=3
-authenticationEnabled=true
-authorizationEnabled=true
-authenticationProvider=org.apache.rocketmq.auth.authentication.provider.DefaultAuthenticationProvider
-authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider
-authorizationProvider=org.apache.rocketmq.auth.authorization.provider.DefaultAuthorizationProvider
-authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
+shutdownWaitTimeSeconds=3";
 
 pub struct ReplicaGroup {
     controller: Controller,
@@ -42,7 +38,7 @@ impl ReplicaGroup {
     pub fn settings(&self) -> String {
         let (name, password) = ADMIN;
         [
-            SETTINGS.to_owned(),
+            format!("{SETTINGS}\n{AUTHENTICATION_KEYS}"),
             format!("controllerAddr={}\nreplicaGroupAddress={}", self.controller.address(), self.address),
             format!(r#"initAuthenticationUser={{"username":"{name}","password":"{password}"}}"#),
             format!(r#"innerClientAuthenticationCredentials={{"accessKey":"{name}","secretKey":"{password}"}}"#),
@@ -57,14 +53,9 @@ impl ReplicaGroup {
 
     /// Waits until all brokers are in sync, and returns the master's address.
     pub fn wait_until_in_sync(&self) -> io::Result<String> {
-        let start = Instant::now();
-        loop {
-            let replicas = self.controller.replicas(NAME).filter(|replicas| replicas.in_sync.len() == BROKERS);
-            match replicas.and_then(|replicas| replicas.master) {
-                Some((_, address)) => return Ok(address),
-                None if start.elapsed() > SYNC_TIMEOUT => return Err(io::Error::other("the replicas are not in sync")),
-                None => std::thread::sleep(Duration::from_millis(100)),
-            }
-        }
+        let master = || self.controller.replicas(NAME).filter(|replicas| replicas.in_sync.len() == BROKERS)?.master;
+        let (_, address) =
+            poll(SYNC_TIMEOUT, master).ok_or_else(|| io::Error::other("the replicas are not in sync"))?;
+        Ok(address)
     }
 }

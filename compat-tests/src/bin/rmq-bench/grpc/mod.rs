@@ -37,7 +37,7 @@ impl Round<'_> {
         let mut rows = self.under_load()?;
         // Memory that an earlier load has freed would hide what the consumers need.
         let server = Server::start(self.kind, self.flush)?;
-        server.create("BenchIdle", (0..self.consumers).step_by(load::GROUP_SIZE).map(load::idle_group))?;
+        server.create("BenchIdle", (0..self.consumers).step_by(load::GROUP_SIZE).map(load::idle_group));
         let idle = |consumers: usize| {
             let arguments = ["--topic", "BenchIdle", "--secs", "5", "grpc", "idle", "--conns", &consumers.to_string()];
             load_at(&server.address(), server.pid(), &arguments)
@@ -65,7 +65,7 @@ impl Round<'_> {
             let cpu_us = get(&figures, "server_cpu_us_a_message");
             rows.extend(names.into_iter().zip([get(&figures, "messages_a_second"), 1e6 / cpu_us, cpu_us]));
         };
-        server.create("BenchGrpc", ["warm_up", "measured"])?;
+        server.create("BenchGrpc", ["warm_up", "measured"]);
         load("BenchGrpc", warm_up, &["send"])?;
         add(
             ["gRPC send 128 B messages/s", "gRPC send 128 B messages/cpu s", "gRPC send 128 B cpu us"],
@@ -78,7 +78,7 @@ impl Round<'_> {
         );
         // A cancelled long poll of Java's can take a message of the next load, so each has its own topic.
         let end_to_end = |topic: &str, rate: &str| {
-            server.create(topic, ["push"])?;
+            server.create(topic, ["push"]);
             measure(topic, &["end-to-end", "--group", "push", "--rate", rate])
         };
         end_to_end("BenchWarmUp", "1000")?;

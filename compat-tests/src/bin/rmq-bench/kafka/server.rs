@@ -30,16 +30,14 @@ impl Kafka {
     /// # Errors
     /// The directory cannot be written or formatted.
     pub fn start() -> Result<Kafka, Box<dyn std::error::Error>> {
-        let home = scratch().join("kafka");
-        let _ = fs::remove_dir_all(&home);
-        fs::create_dir_all(&home)?;
+        let home = Store::create(scratch().join("kafka"))?;
         let [address, controller] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::broker_port()));
-        let (conf, log) = (home.join("server.properties"), home.join("server.log"));
+        let (conf, log) = (home.0.join("server.properties"), home.0.join("server.log"));
         let settings = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
              log.dirs={}\nnum.partitions=4\n",
-            home.join("data").display()
+            home.0.join("data").display()
         );
         fs::write(&conf, settings)?;
         let (classes, jvm) = (maven::kafka(), BROKER_JVM.map(str::to_owned));
@@ -52,7 +50,7 @@ impl Kafka {
         let mut process =
             Process::start_java("Kafka", Java::long(&classes, "kafka.Kafka", &jvm).arguments([conf]), &log);
         process.wait_until_ready(Process::TIMEOUT, |_| TcpStream::connect(&address).is_ok());
-        Ok(Kafka { process, address, _home: Store(home), startup: started.elapsed() })
+        Ok(Kafka { process, address, _home: home, startup: started.elapsed() })
     }
 
     /// Returns the address for clients.

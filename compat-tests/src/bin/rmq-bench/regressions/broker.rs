@@ -51,8 +51,8 @@ impl Broker {
     /// `command` runs an `mqbroker`. If one of `paths` consumes, it gets `backlog` messages per queue.
     pub(super) fn start(name: &str, command: Command, paths: &[&HotPath], backlog: u32) -> Result<Broker, Error> {
         let broker = Broker(Server::start_ferromq(name, command)?);
-        broker.0.create(SEND_TOPIC, [""; 0])?;
-        broker.0.create(BACKLOG_TOPIC, [WARM_UP_GROUP, MEASURED_GROUP])?;
+        broker.0.create(SEND_TOPIC, [""; 0]);
+        broker.0.create(BACKLOG_TOPIC, [WARM_UP_GROUP, MEASURED_GROUP]);
         if paths.iter().any(|path| path.topic == BACKLOG_TOPIC) {
             // Single sends, so that the records of a queue are not adjacent in the log.
             broker.load(BACKLOG_TOPIC, SETUP_TIMEOUT, &format!("send --requests {backlog}"))?;
