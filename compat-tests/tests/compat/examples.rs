@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::harness::process::Process;
-use compat_tests::harness::{Scratch, binaries, maven, ports, sdk, until};
+use compat_tests::harness::{Scratch, binaries, maven, ports, sdk};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -22,10 +22,7 @@ fn each_example_sends_and_receives() {
     let flags = commands("Examples")[0].strip_prefix("cargo run --release -- ").expect("the server's command");
     command.args(flags.split(' ')).current_dir(scratch.path());
     let mut server = Process::start("ferromq", command, &scratch.join("ferromq.log"));
-    until("the startup", || {
-        assert!(server.ended().is_none(), "{}", server.log());
-        server.log().contains("Ctrl-C stops it")
-    });
+    server.wait_for_output("Ctrl-C stops it");
     let run = |name: &str, script: &str, variables: &[(&str, &Path)]| {
         let mut command = Command::new("sh");
         command.args(["-ec", script]).current_dir(scratch.path()).envs(variables.iter().copied());

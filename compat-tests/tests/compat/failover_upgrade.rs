@@ -8,6 +8,7 @@ use compat_tests::harness::{
     Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, java_servers, until,
 };
 use remoting::RequestCode;
+use test_cluster::requests::{commit_offset, create_group, create_topic, delete_topic, pull, query_offset};
 
 const BROKER_NAME: &str = "broker-a";
 const TOPIC: &str = "Upgraded";
@@ -32,20 +33,6 @@ struct ReplicaGroup {
 
 fn request(code: RequestCode) -> Frame {
     Frame::request(code.0)
-}
-
-fn for_queue(code: RequestCode) -> Frame {
-    request(code).field("consumerGroup", CONSUMER_GROUP).field("topic", TOPIC).field("queueId", 0)
-}
-
-fn create_topic(topic: &str) -> Frame {
-    let queues = request(RequestCode::UPDATE_AND_CREATE_TOPIC).field("readQueueNums", 1).field("writeQueueNums", 1);
-    let names = queues.field("topic", topic).field("defaultTopic", "TBW102");
-    names.field("perm", 6).field("topicFilterType", "SINGLE_TAG").field("topicSysFlag", 0).field("order", false)
-}
-
-fn create_group(group: &str) -> Frame {
-    request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP).body(format!(r#"{{"groupName":"{group}"}}"#))
 }
 
 fn try_call(broker: &Broker, request: &Frame) -> Option<Frame> {
@@ -75,7 +62,7 @@ impl ReplicaGroup {
         let brokers = (0..brokers).map(|_| Broker::start(&options, &[&namesrv])).collect();
         let mut group = ReplicaGroup { namesrv, controllers, brokers, rounds: 0 };
         let master = group.wait_until_in_sync();
-        for request in [create_topic(TOPIC), create_group(CONSUMER_GROUP)] {
+        for request in [create_topic(TOPIC, 1), create_group(CONSUMER_GROUP, "")].map(Frame::from) {
             until("the first changes", || try_call(&group.brokers[master], &request).is_some());
         }
         group.change(master);
@@ -107,10 +94,10 @@ impl ReplicaGroup {
         let (round, previous) = (self.rounds, self.rounds - 1);
         for request in [
             Frame::message(TOPIC, 0, format!("<<{round}>>")),
-            for_queue(RequestCode::UPDATE_CONSUMER_OFFSET).field("commitOffset", round),
-            create_topic(&format!("Topic{round}")),
-            create_group(&format!("Group{round}")),
-            request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", format!("Topic{previous}")),
+            commit_offset(CONSUMER_GROUP, TOPIC, 0, round as i64).into(),
+            create_topic(&format!("Topic{round}"), 1).into(),
+            create_group(&format!("Group{round}"), "").into(),
+            delete_topic(&format!("Topic{previous}")).into(),
             request(RequestCode::DELETE_SUBSCRIPTIONGROUP).field("groupName", format!("Group{previous}")),
         ] {
             until(&format!("{request:?}"), || try_call(&self.brokers[master], &request).is_some());
@@ -123,7 +110,7 @@ impl ReplicaGroup {
             let exists = |round: &usize| call(request(code).field(field, format!("{prefix}{round}"))).is_some();
             (1..=self.rounds).filter(exists).collect()
         };
-        let offset = call(for_queue(RequestCode::QUERY_CONSUMER_OFFSET).field("setZeroIfNotFound", false));
+        let offset = call(query_offset(CONSUMER_GROUP, TOPIC, 0).into());
         State {
             offset: offset.and_then(|response| response.fields.get("offset")?.parse().ok()),
             topics: existing(RequestCode::GET_TOPIC_CONFIG, "topic", "Topic"),
@@ -143,9 +130,7 @@ impl ReplicaGroup {
     /// Checks that a master has everything that was acknowledged.
     #[track_caller]
     fn check(&self, master: usize) {
-        let pull = for_queue(RequestCode::PULL_MESSAGE).field("queueOffset", 0).field("maxMsgNums", 32);
-        let pull = pull.field("sysFlag", 4).field("subscription", "*").field("expressionType", "TAG");
-        let pull = pull.field("commitOffset", 0).field("suspendTimeoutMillis", 0).field("subVersion", 0);
+        let pull = pull(CONSUMER_GROUP, TOPIC, 0, 0, "*").into();
         until("all messages", || {
             let body = try_call(&self.brokers[master], &pull).unwrap_or_default().body;
             let body = String::from_utf8_lossy(&body);

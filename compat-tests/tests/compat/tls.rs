@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::harness::process::Process;
-use compat_tests::harness::{Admin, ClientVersion, Scenarios, Scratch, binaries, ports, until};
+use compat_tests::harness::{Admin, ClientVersion, Scenarios, Scratch, binaries, ports};
 
 /// Runs scenarios one after another, because the TLS of a new JVM needs much CPU time.
 fn run(servers: &Servers, version: ClientVersion, jvm: &[&str]) {
@@ -27,10 +27,7 @@ fn start(conf: &str) -> Servers {
     command.args(["-c", "broker.conf", "--bind", "127.0.0.1", "--namesrv-port"]).arg(namesrv.to_string());
     command.arg("--listen-port").arg(broker.to_string()).current_dir(home.path());
     let mut process = Process::start("ferromq", command, &home.join("log"));
-    until("the start", || {
-        assert!(process.ended().is_none(), "{}", process.log());
-        process.log().contains("Ctrl-C stops it")
-    });
+    process.wait_for_output("Ctrl-C stops it");
     Servers { process, namesrv: format!("127.0.0.1:{namesrv}"), _home: home }
 }
 

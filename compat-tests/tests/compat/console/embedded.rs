@@ -21,10 +21,7 @@ impl Ferromq {
     pub(super) fn start(conf: &str, flags: &[&str]) -> (Ferromq, Option<String>) {
         let home = Scratch::new();
         let mut process = Process::start("ferromq", ferromq(&home, conf, flags), &home.join("log"));
-        until("the start", || {
-            assert!(process.ended().is_none(), "{}", process.log());
-            process.log().contains("Ctrl-C stops it")
-        });
+        process.wait_for_output("Ctrl-C stops it");
         let url = printed_url(&process.log());
         (Ferromq { process, _home: home }, url)
     }

@@ -28,10 +28,7 @@ impl Console {
     pub(crate) fn start(namesrv: &str, conf: &str) -> Console {
         let home = Scratch::new();
         let mut process = Process::start("mqconsole", mqconsole(&home, namesrv, conf), &home.join("log"));
-        until("the console's start", || {
-            assert!(process.ended().is_none(), "{}", process.log());
-            printed_url(&process.log()).is_some()
-        });
+        process.wait_until_ready(Process::TIMEOUT, |process| printed_url(&process.log()).is_some());
         Console { url: printed_url(&process.log()).unwrap(), process, _home: home }
     }
 }

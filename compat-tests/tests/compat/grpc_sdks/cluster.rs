@@ -7,17 +7,14 @@ use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{
     Broker, BrokerOptions, Connection, Frame, Proxy, ProxyOptions, ServerKind, Servers, until,
 };
-use serde_json::{Value, json};
+use remoting::{Command, RequestCode};
+use serde_json::json;
+use test_cluster::requests;
 use test_support::LoadBalancer;
 
 const QUERY_CONSUMER_OFFSET: i32 = 14;
-const UPDATE_CONSUMER_OFFSET: i32 = 15;
-const CREATE_TOPIC: i32 = 17;
 const GET_MAX_OFFSET: i32 = 30;
 const GET_ROUTE: i32 = 105;
-const CREATE_GROUP: i32 = 200;
-const CREATE_USER: i32 = 3001;
-const CREATE_ACL: i32 = 3006;
 
 /// Name and password of the user of a protected cluster. It may use the topics `T-*` and the groups `G-*`, and
 /// subscribe to `ReadOnly-*`.
@@ -143,26 +140,17 @@ impl Cluster {
             "consumeMessageOrderly": matches!(message_type, "FIFO" | "LITE"),
             "groupRetryPolicy": policy,
         });
-        self.change(Frame::request(CREATE_GROUP), &group);
+        self.change(requests::with_json(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &group));
         for queue in 0..QUEUES {
-            self.change(topic.request(UPDATE_CONSUMER_OFFSET, queue).field("commitOffset", 0), &Value::Null);
+            self.change(requests::commit_offset(&topic.group, &topic.name, queue as i32, 0));
         }
         topic
     }
 
     /// Creates a topic and waits for its route.
     pub fn create_topic(&self, name: &str, message_type: &str) {
-        let request = Frame::request(CREATE_TOPIC)
-            .field("topic", name)
-            .field("defaultTopic", "TBW102")
-            .field("readQueueNums", QUEUES)
-            .field("writeQueueNums", QUEUES)
-            .field("perm", 6)
-            .field("topicFilterType", "SINGLE_TAG")
-            .field("topicSysFlag", 0)
-            .field("order", false)
-            .field("attributes", format!("+message.type={message_type}"));
-        self.change(request, &Value::Null);
+        let attributes = format!("+message.type={message_type}");
+        self.change(requests::create_topic(name, QUEUES as i32).field("attributes", attributes));
         let mut namesrv = Connection::open(&self.servers.namesrv());
         until("the topic's route", || {
             let route = namesrv.call(&Frame::request(GET_ROUTE).field("topic", name));
@@ -205,8 +193,8 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn change(&self, request: Frame, body: &Value) {
-        self.masters().iter().for_each(|broker| change(broker, request.clone(), body));
+    fn change(&self, request: Command) {
+        self.masters().iter().for_each(|broker| change(broker, request.clone()));
     }
 
     /// The sum over all masters.
@@ -229,23 +217,14 @@ fn broker_options(name: &str, access: Access) -> BrokerOptions {
 }
 
 fn create_user(broker: &str) {
-    let (name, password) = USER;
-    let user = json!({"username": name, "password": password, "userType": "Normal"});
-    change(broker, Frame::request(CREATE_USER).field("username", name), &user);
-    let subject = format!("User:{name}");
-    let allow = |resource, actions| json!({"resource": resource, "actions": actions, "decision": "Allow"});
-    let entries = [
-        allow("Topic:T-*", vec!["Pub", "Sub"]),
-        allow("Topic:ReadOnly-*", vec!["Sub"]),
-        allow("Group:G-*", vec!["Sub"]),
-    ];
-    let acl = json!({"subject": subject, "policies": [{"policyType": "Custom", "entries": entries}]});
-    change(broker, Frame::request(CREATE_ACL).field("subject", subject), &acl);
+    change(broker, requests::create_user(USER));
+    let permissions = [("Topic:T-*", "Pub,Sub"), ("Topic:ReadOnly-*", "Sub"), ("Group:G-*", "Sub")];
+    change(broker, requests::create_acl(USER.0, &permissions));
 }
 
 #[track_caller]
-fn change(broker: &str, request: Frame, body: &Value) {
-    let response = call(broker, if body.is_null() { request } else { request.body(body.to_string()) });
+fn change(broker: &str, request: Command) {
+    let response = call(broker, request.into());
     assert_eq!(response.code, 0, "{:?}", response.remark);
 }
 

@@ -1,6 +1,6 @@
 //! The dashboard and the alert rules of `monitoring/`, evaluated by Prometheus against real servers under a known load.
 
-mod cluster;
+mod client;
 mod prometheus;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,15 +9,21 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::binaries::workspace;
+use compat_tests::harness::{Scratch, until};
 use serde_json::Value;
+use test_cluster::Cluster;
 
-use self::cluster::{BODY_BYTES, Client, Cluster, INSTANCES};
-use self::prometheus::{Prometheus, Sample, program, shipped};
+use self::client::{BODY_BYTES, Client};
+use self::prometheus::{Prometheus, Sample, is_ok, program, shipped};
 
 /// Grafana's intervals. The window covers the whole test, so a rate is the total of the load divided by its length.
 const INTERVALS: [(&str, &str); 2] = [("$__rate_interval", "1h"), ("$__range", "1h")];
 const WINDOW_SECONDS: f64 = 3600.0;
 const FILTERS: [&str; 4] = ["$cluster", "$broker", "$topic", "$group"];
+/// The instance labels of the servers with metrics.
+const INSTANCES: [&str; 4] = ["n0", "n1", "master", "slave"];
+const MASTER: usize = 0;
+const SLAVE: usize = 1;
 /// Alerts that depend on the machine rather than on the cluster.
 const OF_THE_MACHINE: [&str; 2] = ["DiskAlmostFull", "SendLatencyHigh"];
 
@@ -49,16 +55,17 @@ fn promtool_accepts_the_files_and_every_alert_fires_on_its_condition() {
 #[ignore = "slow"]
 fn the_dashboard_and_the_alerts_show_a_known_load() {
     let started = Instant::now();
-    let mut cluster = Cluster::start();
+    let tier = Scratch::new();
+    let (mut cluster, metrics_ports) = start_cluster(&tier);
     // Prometheus ignores the first value of a counter, so the series must exist before the load.
-    let mut client = Client::connect(&cluster.master);
+    let mut client = Client::connect(cluster.addr(MASTER));
     client.send("Orders");
     client.send("Events");
     client.heartbeat();
     client.pull(0..1);
     client.commit(1);
     client.query_route();
-    let prometheus = Prometheus::start(INSTANCES.into_iter().zip(cluster.metrics_ports));
+    let prometheus = Prometheus::start(INSTANCES.into_iter().zip(metrics_ports));
     eventually(|| {
         let scraped = prometheus.query("count(process_start_time_seconds)");
         matches(scraped.iter().map(|sample| ("", sample.value)), &[("", exactly(4))])
@@ -74,7 +81,7 @@ fn the_dashboard_and_the_alerts_show_a_known_load() {
     // The brokers' own records may lie between two messages.
     let record_bytes = orders.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap();
     assert!(record_bytes > BODY_BYTES as u64);
-    let disk = store::disk::partition(cluster.master.store()).unwrap().used;
+    let disk = store::disk::partition(&cluster.store(MASTER)).unwrap().used;
     let mut load = Load { started, loaded, record_bytes: record_bytes as f64, slowest: client.slowest, disk };
 
     eventually(|| check_rules(&prometheus, &load));
@@ -85,10 +92,37 @@ fn the_dashboard_and_the_alerts_show_a_known_load() {
     expect_firing(&prometheus, &["DeadLetters"]);
     check_dashboard(&prometheus, &load);
 
-    cluster.slave.kill();
+    cluster.broker(SLAVE).kill();
     expect_firing(&prometheus, &["DeadLetters", "InSyncReplicasLost", "ServerDown"]);
-    cluster.master.kill();
+    cluster.broker(MASTER).kill();
     expect_firing(&prometheus, &["DeadLetters", "NoMaster", "ServerDown"]);
+}
+
+/// Returns two controllers and two brokers that are ready, and so in sync, with the metrics ports of [`INSTANCES`].
+fn start_cluster(tier: &Scratch) -> (Cluster, Vec<u16>) {
+    let builder = Cluster::builder()
+        .replicas(2)
+        .controllers(2)
+        .without_test_tuning()
+        .controller_key("controllerDLegerGroup", "controllers")
+        .controller_key("metricsExporterType", "PROM")
+        .keys("brokerClusterName=DefaultCluster\nbrokerName=broker-a\nmetricsExporterType=PROM")
+        .keys("allAckInSyncStateSet=false\nminInSyncReplicas=1\ntimerWheelEnable=false")
+        // Neither a broker nor the client may expire on a busy machine.
+        .keys(
+            "controllerHeartBeatTimeoutMills=60000\nchannelExpiredTimeout=900000\nserverChannelMaxIdleTimeSeconds=900",
+        )
+        .key("messageStorePlugIn", "org.apache.rocketmq.tieredstore.TieredMessageStore")
+        .key("tieredBackendServiceProvider", "org.apache.rocketmq.tieredstore.provider.PosixFileSegment")
+        .key("tieredStoreFilePath", tier.path().display());
+    let mut cluster = test_support::block_on(builder.without_starting_brokers());
+    let mut ports = Vec::from([0, 1].map(|controller| cluster.controller(controller).metrics_port()));
+    for broker in [MASTER, SLAVE] {
+        cluster.broker(broker).spawn();
+        ports.push(cluster.metrics_port(broker));
+        until("the servers' readiness", || ports.iter().all(|port| is_ok(*port, "/ready")));
+    }
+    (cluster, ports)
 }
 
 /// What the test has measured itself.

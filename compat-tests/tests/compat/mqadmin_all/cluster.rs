@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, Namesrv, Scratch, ServerKind, ports, until};
 use remoting::RequestCode;
 use serde_json::json;
+use test_cluster::requests;
 
 use super::mock::Mock;
 use crate::scenarios_store::unpack_store;
@@ -135,19 +136,19 @@ impl<'a> Cluster<'a> {
         for (id, address) in (1..).zip(&self.shared.closed) {
             let mut connection = self.connect("{controller}");
             let apply = request(RequestCode::CONTROLLER_APPLY_BROKER_ID).field("appliedBrokerId", id);
-            call(&mut connection, &apply.field("registerCheckCode", format!("{address};1")));
+            connection.ok(apply.field("registerCheckCode", format!("{address};1")));
             let register = request(RequestCode::CONTROLLER_REGISTER_BROKER).field("brokerId", id);
-            call(&mut connection, &register.field("brokerAddress", address));
+            connection.ok(register.field("brokerAddress", address));
             let heartbeat = request(RequestCode::BROKER_HEARTBEAT).field("brokerId", id).field("brokerAddr", address);
-            call(&mut connection, &heartbeat.field("heartbeatTimeoutMills", 600_000));
+            connection.ok(heartbeat.field("heartbeatTimeoutMills", 600_000));
             self.connections.lock().unwrap().extend((id < 3).then_some(connection));
         }
         let mut connection = self.connect("{controller}");
         let elect = request(RequestCode::CONTROLLER_ELECT_MASTER).field("brokerId", 1).field("designateElect", false);
-        call(&mut connection, &elect);
+        connection.ok(elect);
         let alter =
             request(RequestCode::CONTROLLER_ALTER_SYNC_STATE_SET).field("masterBrokerId", 1).field("masterEpoch", 1);
-        call(&mut connection, &alter.body(r#"{"syncStateSet":[1,2],"syncStateSetEpoch":1}"#));
+        connection.ok(alter.body(r#"{"syncStateSet":[1,2],"syncStateSetEpoch":1}"#));
     }
 
     fn name_of(kind: ServerKind) -> &'static str {
@@ -165,26 +166,25 @@ impl<'a> Cluster<'a> {
         });
         for (server, queues, first) in [("{broker}", 4, 0), ("{master}", 2, 8)] {
             let mut connection = self.connect(server);
-            call(&mut connection, &topic(TOPIC, queues, 6));
+            connection.ok(topic(TOPIC, queues, 6));
             for number in first..first + 2 * queues {
                 let tag = if number % 2 == 0 { "TagA" } else { "TagB" };
                 let (keys, key) = (format!("SK{number} SK"), format!("{KEY_PREFIX}{number:04X}"));
                 let properties = [("KEYS", &*keys), ("UNIQ_KEY", &key), ("TAGS", tag), ("a", &number.to_string())];
-                call(&mut connection, &message(TOPIC, number % queues, &format!("sync {number} é"), &properties));
+                connection.ok(message(TOPIC, number % queues, &format!("sync {number} é"), &properties));
             }
             // A heartbeat creates the group and its retry topic. The member leaves when the connection closes.
             for group in ["CG_cli", "CG_alive"] {
-                call(&mut connection, &heartbeat(group, TOPIC));
+                connection.ok(heartbeat(group, TOPIC));
             }
             for queue in 0..queues {
-                let commit = Frame::request(RequestCode::UPDATE_CONSUMER_OFFSET.0).field("consumerGroup", "CG_cli");
-                call(&mut connection, &commit.field("topic", TOPIC).field("queueId", queue).field("commitOffset", 1));
+                connection.ok(requests::commit_offset("CG_cli", TOPIC, queue, 1));
             }
         }
         let mut connection = self.connect("{broker}");
-        call(&mut connection, &topic("WireRO", 1, 4));
-        call(&mut connection, &topic("WireOrder", 1, 6));
-        call(&mut connection, &trace(&format!("{KEY_PREFIX}0000")));
+        connection.ok(topic("WireRO", 1, 4));
+        connection.ok(topic("WireOrder", 1, 6));
+        connection.ok(trace(&format!("{KEY_PREFIX}0000")));
         fill_lite_topics(&mut connection);
         self.connections.lock().unwrap().push(connection);
         // A consumer that does not find a queue tries again only after 20 s.
@@ -200,35 +200,21 @@ impl<'a> Cluster<'a> {
 
 /// Creates two lite topics with messages, and a client that subscribes to them.
 fn fill_lite_topics(connection: &mut Connection) {
-    call(connection, &topic("LiteParent", 1, 6).field("attributes", "+message.type=LITE"));
+    connection.ok(topic("LiteParent", 1, 6).field("attributes", "+message.type=LITE"));
     let group = json!({"groupName": "CG_lite", "attributes": {"+lite.bind.topic": "LiteParent"}});
-    call(connection, &Frame::request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.0).body(group.to_string()));
+    connection.ok(Frame::request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP.0).body(group.to_string()));
     for name in ["lite1", "lite1", "lite2"] {
-        call(connection, &message("LiteParent", 0, name, &[("__LITE_TOPIC", name)]));
+        connection.ok(message("LiteParent", 0, name, &[("__LITE_TOPIC", name)]));
     }
     let subscription = json!({"subscriptionSet": [{
         "action": "PARTIAL_ADD", "clientId": "lite-client", "group": "CG_lite", "topic": "LiteParent",
         "liteTopicSet": ["lite1", "lite2"],
     }]});
-    call(connection, &Frame::request(RequestCode::LITE_SUBSCRIPTION_CTL.0).body(subscription.to_string()));
-}
-
-#[track_caller]
-fn call(connection: &mut Connection, request: &Frame) {
-    let response = connection.call(request);
-    assert_eq!(response.code, 0, "{}: {response:?}", RequestCode(request.code));
+    connection.ok(Frame::request(RequestCode::LITE_SUBSCRIPTION_CTL.0).body(subscription.to_string()));
 }
 
 fn topic(name: &str, queues: i32, permission: i32) -> Frame {
-    Frame::request(RequestCode::UPDATE_AND_CREATE_TOPIC.0)
-        .field("topic", name)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", queues)
-        .field("writeQueueNums", queues)
-        .field("perm", permission)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
+    Frame::from(requests::create_topic(name, queues)).field("perm", permission)
 }
 
 fn message(topic: &str, queue: i32, body: &str, properties: &[(&str, &str)]) -> Frame {

@@ -1,78 +1,15 @@
-//! Two controllers, a replica group of two brokers, and the client that makes a known load.
+//! The client that makes a known load.
 
-use std::process::Command;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use compat_tests::harness::binaries::binary;
-use compat_tests::harness::process::Process;
-use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame, Namesrv, Scratch, ServerKind, ports, until};
+use compat_tests::harness::{Connection, Frame, until};
 use grpc::proto::{QueryRouteRequest, QueryRouteResponse, Resource};
 use remoting::RequestCode;
 use serde_json::json;
 use store::record::MessageId;
 
-use super::prometheus::is_ok;
-
 pub(super) const BODY_BYTES: usize = 1000;
-
-/// The instance labels of the servers with metrics.
-pub(super) const INSTANCES: [&str; 4] = ["n0", "n1", "master", "slave"];
-
-pub(super) struct Cluster {
-    /// The metrics ports of [`INSTANCES`].
-    pub(super) metrics_ports: [u16; 4],
-    pub(super) master: Broker,
-    pub(super) slave: Broker,
-    _controllers: [Process; 2],
-    _namesrv: Namesrv,
-    _scratch: Scratch,
-}
-
-impl Cluster {
-    /// Returns when all servers are ready, and so both brokers are in sync.
-    pub(super) fn start() -> Cluster {
-        let (scratch, metrics_ports) = (Scratch::new(), INSTANCES.map(|_| ports::broker_port()));
-        let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::broker_port()));
-        let controllers = [0, 1].map(|at| {
-            let (id, port) = (INSTANCES[at], metrics_ports[at]);
-            let keys = format!(
-                "controllerDLegerGroup=controllers\ncontrollerDLegerPeers=n0-{first};n1-{second}\n\
-                 controllerDLegerSelfId={id}\ncontrollerStorePath={id}\nmetricsExporterType=PROM\n\
-                 metricsPromExporterHost=127.0.0.1\nmetricsPromExporterPort={port}\n"
-            );
-            let file = scratch.join(&format!("{id}.conf"));
-            std::fs::write(&file, keys).unwrap();
-            let mut command = Command::new(binary("mqcontroller"));
-            command.current_dir(scratch.path()).arg("-c").arg(&file);
-            Process::start(id, command, &file.with_extension("log"))
-        });
-        let wait_until_ready = |at: usize| until(INSTANCES[at], || is_ok(metrics_ports[at], "/ready"));
-        (0..2).for_each(wait_until_ready);
-        let namesrv = Namesrv::start_with(ServerKind::FerroMq, "JSON", &[]);
-        let [master, slave] = [2, 3].map(|at| {
-            let options = BrokerOptions::new("broker-a").kind(ServerKind::FerroMq).settings(&[
-                ("brokerIP2", "127.0.0.1"),
-                ("enableControllerMode", "true"),
-                ("controllerAddr", &format!("{first};{second}")),
-                // Neither a broker nor the client may expire on a busy machine.
-                ("controllerHeartBeatTimeoutMills", "60000"),
-                ("channelExpiredTimeout", "900000"),
-                ("serverChannelMaxIdleTimeSeconds", "900"),
-                ("timerWheelEnable", "false"),
-                ("messageStorePlugIn", "org.apache.rocketmq.tieredstore.TieredMessageStore"),
-                ("tieredBackendServiceProvider", "org.apache.rocketmq.tieredstore.provider.PosixFileSegment"),
-                ("tieredStoreFilePath", &scratch.path().display().to_string()),
-                ("metricsExporterType", "PROM"),
-                ("metricsPromExporterHost", "127.0.0.1"),
-                ("metricsPromExporterPort", &metrics_ports[at].to_string()),
-            ]);
-            let broker = Broker::start(&options, &[&namesrv]);
-            wait_until_ready(at);
-            broker
-        });
-        Cluster { metrics_ports, master, slave, _controllers: controllers, _namesrv: namesrv, _scratch: scratch }
-    }
-}
 
 /// A producer, and a consumer of the group `Billing`, on one connection. They use queue 0.
 pub(super) struct Client {
@@ -83,8 +20,12 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn connect(broker: &Broker) -> Client {
-        Client { address: broker.address(), connection: Connection::open(&broker.address()), slowest: Duration::ZERO }
+    pub(super) fn connect(broker: SocketAddr) -> Client {
+        Client {
+            address: broker.to_string(),
+            connection: Connection::open(&broker.to_string()),
+            slowest: Duration::ZERO,
+        }
     }
 
     #[track_caller]
@@ -144,7 +85,7 @@ impl Client {
     pub(super) fn query_route(&mut self) {
         let topic = Some(Resource { name: "Orders".to_owned(), ..Resource::default() });
         let started = Instant::now();
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        test_support::block_on(async {
             let client = grpc_client::Client::connect(self.address.parse().unwrap()).await.unwrap();
             let request = QueryRouteRequest { topic, endpoints: None };
             client.unary::<QueryRouteResponse>("QueryRoute", &request).await.unwrap();
