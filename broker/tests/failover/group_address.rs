@@ -2,14 +2,13 @@
 
 use std::io::ErrorKind;
 
-use grpc::proto;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::{Command, RequestCode};
 use serde_json::json;
 use test_cluster::requests::{self, request};
 use test_cluster::responses::json;
-use test_cluster::{BROKER_NAME, Cluster, Fault};
+use test_cluster::{BROKER_NAME, Cluster, Fault, sdk};
 use test_support::http_get;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -23,9 +22,7 @@ fn master_in(route: &TopicRouteData) -> Option<&str> {
 
 async fn grpc_endpoints(cluster: &Cluster, broker: usize) -> Vec<String> {
     let client = grpc_client::Client::connect(cluster.addr(broker)).await.unwrap().with_id("c");
-    let topic = Some(proto::Resource { name: "T".into(), ..Default::default() });
-    let route: proto::QueryRouteResponse =
-        client.unary("QueryRoute", &proto::QueryRouteRequest { topic, endpoints: None }).await.unwrap();
+    let route = sdk::query_route(&client, "T").await;
     let brokers = route.message_queues.into_iter().filter_map(|queue| queue.broker).filter(|broker| broker.id == 0);
     let brokers = brokers.filter(|broker| broker.name == BROKER_NAME);
     brokers

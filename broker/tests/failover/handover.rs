@@ -3,10 +3,9 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use grpc::proto;
 use remoting::wire::FLAG_ONEWAY;
 use remoting::{Command, RequestCode, ResponseCode};
-use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, TestClient, requests};
+use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, TestClient, requests, sdk};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::{self, message, number, pull, records, set};
@@ -24,20 +23,7 @@ async fn produce(client: TestClient, queue_id: i32, stop: CancellationToken) -> 
 
 /// Sends to the only queue of `G`.
 pub(crate) async fn send_grpc(client: &grpc_client::Client, body: &str) {
-    let message_type = proto::MessageType::Normal.into();
-    let messages = vec![proto::Message {
-        topic: Some(proto::Resource { name: "G".into(), ..Default::default() }),
-        system_properties: Some(proto::SystemProperties {
-            message_id: body.to_owned(),
-            message_type,
-            ..Default::default()
-        }),
-        body: body.as_bytes().to_vec().into(),
-        ..Default::default()
-    }];
-    let response: proto::SendMessageResponse =
-        client.unary("SendMessage", &proto::SendMessageRequest { messages }).await.unwrap();
-    assert_eq!(response.status.as_ref().unwrap().code(), proto::Code::Ok, "{response:?}");
+    sdk::send(client, sdk::message("G", body)).await;
 }
 
 /// As [`produce`] over gRPC.

@@ -5,6 +5,7 @@ mod layouts;
 mod process;
 mod renewal;
 mod requests;
-mod sdk;
 mod service;
 mod users;
+
+use test_cluster::sdk;

@@ -9,15 +9,13 @@ use admin::{Admin, Credentials, Settings};
 use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{Broker, BrokerOptions, Mqadmin, Namesrv, ServerKind, Servers, until};
 use grpc::proto;
-use remoting::{Command, RequestCode};
+use remoting::RequestCode;
 use serde_json::{Value, json};
+use test_cluster::requests::request;
+use test_cluster::sdk::{receive_request, resource};
 
 fn options(name: &str) -> BrokerOptions {
     BrokerOptions::new(name).kind(ServerKind::FerroMq)
-}
-
-fn request(code: RequestCode, fields: &[(&str, &str)]) -> Command {
-    fields.iter().fold(Command::request(code), |request, (name, value)| request.field(name, value))
 }
 
 fn doctor(mqadmin: &Mqadmin, options: &str) -> (i32, Value) {
@@ -115,7 +113,6 @@ async fn an_unacknowledged_grpc_message_blocks_only_an_ordered_queue() {
         mqadmin.text(&format!("sendMessage -t orders -p {body}"));
     }
     let client = grpc_client::Client::connect(servers.broker().parse().unwrap()).await.unwrap().with_id("c1");
-    let resource = |name: &str| Some(proto::Resource { name: name.to_owned(), ..Default::default() });
     for (group, is_ordered, batch_size) in [("concurrent", false, 2), ("ordered", true, 1)] {
         mqadmin.text(&format!("updateSubGroup -c DefaultCluster -g {group} -o {is_ordered}"));
         let fields = [("consumerGroup", group), ("topic", "orders"), ("queueId", "0"), ("commitOffset", "0")];
@@ -123,19 +120,7 @@ async fn an_unacknowledged_grpc_message_blocks_only_an_ordered_queue() {
         let heartbeat =
             proto::HeartbeatRequest { group: resource(group), client_type: proto::ClientType::SimpleConsumer.into() };
         client.unary::<proto::HeartbeatResponse>("Heartbeat", &heartbeat).await.unwrap();
-        let broker = Some(proto::Broker { name: "a".to_owned(), ..Default::default() });
-        let receive = proto::ReceiveMessageRequest {
-            group: resource(group),
-            message_queue: Some(proto::MessageQueue { topic: resource("orders"), broker, ..Default::default() }),
-            filter_expression: Some(proto::FilterExpression {
-                r#type: proto::FilterType::Tag.into(),
-                expression: "*".into(),
-            }),
-            batch_size,
-            invisible_duration: Duration::from_secs(600).try_into().ok(),
-            long_polling_timeout: Duration::from_secs(10).try_into().ok(),
-            ..Default::default()
-        };
+        let receive = proto::ReceiveMessageRequest { batch_size, ..receive_request("a", group, "orders") };
         let received = client.collect::<proto::ReceiveMessageResponse>("ReceiveMessage", &receive).await.unwrap();
         assert!(received.len() > batch_size as usize, "{received:?}");
     }

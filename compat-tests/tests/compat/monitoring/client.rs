@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::{Connection, Frame, until};
-use grpc::proto::{QueryRouteRequest, QueryRouteResponse, Resource};
 use remoting::RequestCode;
 use serde_json::json;
 use store::record::MessageId;
@@ -83,12 +82,10 @@ impl Client {
 
     /// Makes one gRPC call.
     pub(super) fn query_route(&mut self) {
-        let topic = Some(Resource { name: "Orders".to_owned(), ..Resource::default() });
         let started = Instant::now();
         test_support::block_on(async {
             let client = grpc_client::Client::connect(self.address.parse().unwrap()).await.unwrap();
-            let request = QueryRouteRequest { topic, endpoints: None };
-            client.unary::<QueryRouteResponse>("QueryRoute", &request).await.unwrap();
+            test_cluster::sdk::query_route(&client, "Orders").await;
         });
         self.slowest = self.slowest.max(started.elapsed());
     }

@@ -13,6 +13,7 @@ use ::grpc::proto::{self, ClientType, Code, Resource};
 use bytes::Bytes;
 use grpc_client::{Call, Client};
 use structopt::StructOpt;
+use test_cluster::sdk::{all_tags, resource};
 use tokio::task::{JoinHandle, spawn_local};
 
 use crate::load::{Counters, Options, all};
@@ -203,14 +204,6 @@ pub(crate) struct Session {
     queue: proto::MessageQueue,
     group: Option<Resource>,
     _telemetry: Call,
-}
-
-pub(crate) fn resource(name: &str) -> Option<Resource> {
-    Some(Resource { name: name.to_owned(), ..Resource::default() })
-}
-
-fn all_tags() -> Option<proto::FilterExpression> {
-    Some(proto::FilterExpression { r#type: proto::FilterType::Tag.into(), expression: "*".to_owned() })
 }
 
 impl Session {

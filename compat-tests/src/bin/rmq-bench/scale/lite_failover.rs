@@ -4,23 +4,21 @@
 use std::fs;
 use std::time::{Duration, Instant, SystemTime};
 
-use ::grpc::proto::receive_message_response::Content;
 use ::grpc::proto::{self, Code};
 use compat_tests::harness::{Broker, BrokerOptions, Controller, Namesrv, ProxyOptions, ServerKind, until};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use grpc_client::Client;
+use test_cluster::sdk::{self, resource};
 
 use super::Error;
 use super::lite::{GROUP, PARENT, create_parent_and_group};
 use crate::figures::Usage;
-use crate::grpc::load::resource;
 use crate::servers::scratch;
 
 const BROKER_NAME: &str = "scale";
 const MAX_SENDS_IN_FLIGHT: usize = 128;
 const CONCURRENT_RECEIVES: usize = 8;
 const LONG_POLLING: Duration = Duration::from_secs(5);
-const INVISIBLE_TIME: Duration = Duration::from_secs(600);
 /// A subscription expires unless it is repeated.
 const SUBSCRIPTION_INTERVAL: Duration = Duration::from_secs(20);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(120);
@@ -99,21 +97,13 @@ async fn subscribe(client: &Client) -> Result<(), Error> {
 }
 
 async fn send(client: &Client, number: usize) -> Result<(), Error> {
-    let properties = proto::SystemProperties {
-        message_id: format!("{number:032X}"),
-        message_type: proto::MessageType::Lite.into(),
-        lite_topic: Some(number.to_string()),
-        born_timestamp: Some(SystemTime::now().into()),
-        ..Default::default()
-    };
-    let (topic, body) = (resource(PARENT), vec![b'x'; 128].into());
-    let messages = vec![proto::Message { topic, system_properties: Some(properties), body, ..Default::default() }];
-    check(
-        client
-            .unary::<proto::SendMessageResponse>("SendMessage", &proto::SendMessageRequest { messages })
-            .await?
-            .status,
-    )
+    let message = sdk::message_with(PARENT, &"x".repeat(128), |properties| {
+        properties.message_id = format!("{number:032X}");
+        properties.message_type = proto::MessageType::Lite.into();
+        properties.lite_topic = Some(number.to_string());
+        properties.born_timestamp = Some(SystemTime::now().into());
+    });
+    check(sdk::try_send(client, message).await.status)
 }
 
 /// Receives and acknowledges at least so many messages, and counts them by lite topic.
@@ -138,28 +128,19 @@ async fn consume(client: &Client, mut left: usize, deliveries: &mut [u8]) -> Res
 
 /// Returns the numbers of the lite topics.
 async fn consume_batch(client: &Client) -> Result<Vec<usize>, Error> {
-    let broker = Some(proto::Broker { name: BROKER_NAME.to_owned(), ..Default::default() });
-    let request = proto::ReceiveMessageRequest {
-        group: resource(GROUP),
-        message_queue: Some(proto::MessageQueue { topic: resource(PARENT), id: -1, broker, ..Default::default() }),
-        batch_size: 32,
-        invisible_duration: INVISIBLE_TIME.try_into().ok(),
-        long_polling_timeout: LONG_POLLING.try_into().ok(),
-        ..Default::default()
-    };
+    let mut request = sdk::receive_request(BROKER_NAME, GROUP, PARENT);
+    request.long_polling_timeout = LONG_POLLING.try_into().ok();
+    let (code, messages) = sdk::receive(client, &request).await;
+    if !matches!(code, Code::Ok | Code::MessageNotFound) {
+        return Err(format!("the receive failed with {code:?}").into());
+    }
     let (mut entries, mut numbers) = (Vec::new(), Vec::new());
-    for response in client.collect::<proto::ReceiveMessageResponse>("ReceiveMessage", &request).await? {
-        match response.content {
-            Some(Content::Message(message)) => {
-                let proto::SystemProperties { message_id, receipt_handle, lite_topic, .. } =
-                    message.system_properties.unwrap_or_default();
-                numbers.push(lite_topic.as_deref().unwrap_or_default().parse()?);
-                let receipt_handle = receipt_handle.unwrap_or_default();
-                entries.push(proto::AckMessageEntry { message_id, receipt_handle, lite_topic });
-            }
-            Some(Content::Status(status)) if status.code() != Code::MessageNotFound => check(Some(status))?,
-            _ => {}
-        }
+    for message in messages {
+        let proto::SystemProperties { message_id, receipt_handle, lite_topic, .. } =
+            message.system_properties.unwrap_or_default();
+        numbers.push(lite_topic.as_deref().unwrap_or_default().parse()?);
+        let receipt_handle = receipt_handle.unwrap_or_default();
+        entries.push(proto::AckMessageEntry { message_id, receipt_handle, lite_topic });
     }
     if !entries.is_empty() {
         let request = proto::AckMessageRequest { group: resource(GROUP), topic: resource(PARENT), entries };
