@@ -13,9 +13,7 @@ use remoting::body::topic::TopicConfig;
 use remoting::client::Client;
 use remoting::{Command, RequestCode};
 use store::failpoint::{self, Action, Plan, Point};
-use test_support::{eventually, until};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use test_support::{eventually, http_get, until};
 use tokio_util::sync::CancellationToken;
 
 const EIO: i32 = 5;
@@ -275,10 +273,7 @@ async fn wait_for_metric(port: u16, value: u8) {
     );
     let deadline = Instant::now() + LIMIT;
     loop {
-        let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
-        let mut text = String::new();
-        socket.read_to_string(&mut text).await.unwrap();
+        let (_, text) = http_get(port, "/metrics").await;
         if text.contains(&line) {
             return;
         }

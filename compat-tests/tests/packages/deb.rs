@@ -1,8 +1,6 @@
 //! The deb, installed with dpkg in a container whose PID 1 is systemd.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -190,10 +188,5 @@ fn passes_lintian_and_has_hardened_units() {
 
 /// Returns the response of the console, or nothing if it is not listening yet.
 fn console_page(path: &str) -> String {
-    let mut response = String::new();
-    if let Ok(mut stream) = TcpStream::connect("127.0.0.1:8180") {
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:8180\r\nConnection: close\r\n\r\n").unwrap();
-        stream.read_to_string(&mut response).unwrap();
-    }
-    response
+    test_support::HttpClient::local(8180).get_blocking(path).unwrap_or_default().1
 }

@@ -18,7 +18,7 @@ mod small_disk;
 mod tree;
 mod wait;
 
-pub use http::http_get;
+pub use http::{HttpClient, http_get};
 pub use level::{Level, by_level};
 pub use load_balancer::LoadBalancer;
 pub use logged_process::{LoggedProcess, print_log_end};

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -11,6 +9,7 @@ use compat_tests::harness::binaries::{target, workspace};
 use compat_tests::harness::process::Process;
 use compat_tests::harness::{Scratch, ports, until};
 use serde_json::Value;
+use test_support::HttpClient;
 
 /// Returns the path of a file in `monitoring/`.
 pub(super) fn shipped(name: &str) -> PathBuf {
@@ -80,23 +79,14 @@ impl Prometheus {
 
     fn api(&self, path: &str, parameter: &str, value: &str) -> Value {
         let encoded: String = value.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        let body = get(self.port, &format!("/api/v1/{path}?{parameter}={encoded}")).expect(value);
+        let path = format!("/api/v1/{path}?{parameter}={encoded}");
+        let (status, body) = HttpClient::local(self.port).get_blocking(&path).expect(value);
+        assert_eq!(status, 200, "{value}: {body}");
         serde_json::from_str::<Value>(&body).unwrap()["data"].take()
     }
 }
 
 /// Whether a local server responds with status 200.
 pub(super) fn is_ok(port: u16, path: &str) -> bool {
-    get(port, path).is_ok()
-}
-
-/// Returns the body of a response with status 200. The error has any other response.
-fn get(port: u16, path: &str) -> io::Result<String> {
-    let (mut stream, mut response) = (TcpStream::connect(("127.0.0.1", port))?, String::new());
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    stream.read_to_string(&mut response)?;
-    match response.split_once("\r\n\r\n") {
-        Some((head, body)) if head.starts_with("HTTP/1.0 200") => Ok(body.to_owned()),
-        _ => Err(io::Error::other(response)),
-    }
+    matches!(HttpClient::local(port).get_blocking(path), Ok((200, _)))
 }

@@ -1,10 +1,10 @@
 //! A client of the API server, through the `kubectl proxy` of the [control plane](super::control_plane).
 
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::io;
 use std::time::Duration;
 
 use serde_json::Value;
+use test_support::{HttpClient, block_on};
 
 use super::helm::NAMESPACE;
 use crate::json::items;
@@ -64,16 +64,7 @@ pub fn is_ready() -> bool {
 }
 
 fn request(method: &str, path: &str, body: &Value) -> io::Result<(u16, String)> {
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    let format = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, PROXY_PORT))?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    // A response to HTTP/1.0 has no chunks.
-    let head = format!("{method} {path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/{format}");
-    stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let body = response.split_once("\r\n\r\n").map(|(_, body)| body.to_owned());
-    status.zip(body).ok_or_else(|| io::Error::other(format!("not an HTTP response: {response}")))
+    let media_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+    let content = (!body.is_null()).then(|| (media_type, body.to_string()));
+    block_on(HttpClient { timeout: TIMEOUT, ..HttpClient::local(PROXY_PORT) }.request(method, path, content))
 }

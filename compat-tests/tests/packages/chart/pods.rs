@@ -37,7 +37,7 @@ fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
         pod.container.sh("sh mqadmin doctor");
         pod.container.sh("sh mqadmin updateBrokerConfig -c DefaultCluster -k fileReservedTime -v 99");
         assert!(pod.container.sh("cat /run/ferromq/broker.conf").contains("fileReservedTime=99"));
-        let metrics = pod.status.get(&json!("metrics"), "/metrics", Duration::from_secs(60)).unwrap();
+        let (_, metrics) = pod.status.get(&json!("metrics"), "/metrics", Duration::from_secs(60)).unwrap();
         assert!(metrics.contains("rocketmq_messages_in_total"), "{metrics}");
 
         let config = json!({"regionId": TEXT, "quotaAddressBytes": 20_000_000_000_u64, "traceTopicEnable": true});

@@ -1,6 +1,6 @@
 //! The probes of a pod, run as by the kubelet.
 
-use std::io::{self, Read, Write};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use test_support::HttpClient;
 
 use crate::container::Container;
 use crate::json::{items, named, number, seconds, text};
@@ -77,14 +78,9 @@ impl Status {
         (self.address, number(&port["containerPort"])).into()
     }
 
-    /// Returns the whole response to a GET request.
-    pub fn get(&self, port: &Value, path: &str, timeout: Duration) -> io::Result<String> {
-        let mut stream = TcpStream::connect_timeout(&self.port(port), timeout)?;
-        stream.set_read_timeout(Some(timeout))?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.port(port));
-        stream.write_all(request.as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).map(|_| response)
+    /// Returns the status and the body of the response to a GET request.
+    pub fn get(&self, port: &Value, path: &str, timeout: Duration) -> io::Result<(u16, String)> {
+        HttpClient { addr: self.port(port), timeout }.get_blocking(path)
     }
 
     fn container(&self) -> &Value {
@@ -129,9 +125,7 @@ impl Status {
     fn passes(&self, probe: &Value) -> bool {
         let timeout = seconds(&probe["timeoutSeconds"]);
         match probe.get("httpGet") {
-            Some(get) => {
-                self.get(&get["port"], text(&get["path"]), timeout).is_ok_and(|it| it.starts_with("HTTP/1.1 200"))
-            }
+            Some(get) => self.get(&get["port"], text(&get["path"]), timeout).is_ok_and(|(status, _)| status == 200),
             None => TcpStream::connect_timeout(&self.port(&probe["tcpSocket"]["port"]), timeout).is_ok(),
         }
     }

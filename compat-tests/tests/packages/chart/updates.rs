@@ -33,7 +33,7 @@ fn await_send(cluster: &mut Cluster) {
 
 /// Returns the response of a broker to its readiness probe.
 fn readiness(cluster: &Cluster, pod: &str) -> String {
-    cluster.pod(pod).status.get(&json!("metrics"), "/ready", Duration::from_secs(30)).unwrap_or_default()
+    cluster.pod(pod).status.get(&json!("metrics"), "/ready", Duration::from_secs(30)).unwrap_or_default().1
 }
 
 /// Runs an upgrade that must fail because of this pod, and stop no pod.
