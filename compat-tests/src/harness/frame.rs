@@ -185,6 +185,13 @@ impl Connection {
         Ok(Self { stream, buffer: Vec::new() })
     }
 
+    /// Sends a request over a new connection. Returns `None` if the server is down, or does not respond in time.
+    pub fn ask(address: &str, request: &Frame, timeout: Duration) -> Option<Frame> {
+        let mut connection = Self::try_open(address).ok()?;
+        connection.write(&request.encode());
+        connection.receive(timeout)
+    }
+
     /// Returns the local address of the connection.
     pub fn local(&self) -> SocketAddr {
         self.stream.local_addr().expect("a local address")

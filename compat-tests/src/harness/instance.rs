@@ -59,7 +59,5 @@ impl Instance {
 
 /// Sends a request over a new connection; returns `None` if the server does not answer.
 pub(super) fn ask(address: &str, request: &Frame) -> Option<Frame> {
-    let mut connection = Connection::try_open(address).ok()?;
-    connection.write(&request.encode());
-    connection.receive(Duration::from_secs(5))
+    Connection::ask(address, request, Duration::from_secs(5))
 }

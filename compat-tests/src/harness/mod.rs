@@ -49,4 +49,4 @@ pub use proxy::{Proxy, ProxyOptions};
 pub use scratch::Scratch;
 pub use servers::{Broker, BrokerOptions, Namesrv, ServerKind, Servers};
 pub use test_support::{java, revisions};
-pub use wait::until;
+pub use wait::{until, until_some};

@@ -10,6 +10,13 @@ const LIMIT: Duration = Duration::from_secs(300);
 /// # Panics
 /// The condition does not hold within five minutes.
 #[track_caller]
-pub fn until(what: &str, condition: impl FnMut() -> bool) {
-    test_support::wait_for_within(LIMIT, what, condition);
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    until_some(what, || condition().then_some(()));
+}
+
+/// Like [`until`], and returns the first value of `attempt`.
+#[track_caller]
+pub fn until_some<T>(what: &str, attempt: impl FnMut() -> Option<T>) -> T {
+    let Some(value) = test_support::poll(LIMIT, attempt) else { panic!("{what}: not within {LIMIT:?}") };
+    value
 }

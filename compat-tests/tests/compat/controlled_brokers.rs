@@ -11,6 +11,7 @@ use compat_tests::harness::binaries::binary;
 use compat_tests::harness::controllers::Replicas;
 use compat_tests::harness::{
     Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, java_servers, until,
+    until_some,
 };
 
 use super::replication::{log_end, same_log};
@@ -40,9 +41,7 @@ fn options(kind: ServerKind, controller: &Controller) -> BrokerOptions {
 
 /// Sends a message and returns the code of the answer; `None` without an answer.
 fn send(broker: &Broker, body: &str) -> Option<i32> {
-    let mut connection = Connection::try_open(&broker.address()).ok()?;
-    connection.write(&Frame::message("Elected", 0, body).encode());
-    Some(connection.receive(Duration::from_secs(30))?.code)
+    Some(Connection::ask(&broker.address(), &Frame::message("Elected", 0, body), Duration::from_secs(30))?.code)
 }
 
 fn wait_until_writable(broker: &Broker) {
@@ -70,12 +69,7 @@ impl Group {
     }
 
     fn replicas(&self) -> Replicas {
-        let mut replicas = None;
-        until("the controller's answer", || {
-            replicas = self.controller.replicas(GROUP);
-            replicas.is_some()
-        });
-        replicas.expect("until has seen it")
+        until_some("the controller's answer", || self.controller.replicas(GROUP))
     }
 
     /// The number of the master in `brokers`.
@@ -156,11 +150,7 @@ impl Group {
     }
 
     fn check(mut self) {
-        let mut epochs = Vec::new();
-        until("both brokers at the name server", || {
-            epochs = self.epochs();
-            epochs.len() == 2
-        });
+        let epochs = until_some("both brokers at the name server", || Some(self.epochs()).filter(|it| it.len() == 2));
         assert!(epochs[0].contains("epoch=") && epochs[0] == epochs[1], "{epochs:#?}");
         let end = log_end(&self.brokers[0]);
         self.brokers.iter_mut().for_each(Broker::kill);

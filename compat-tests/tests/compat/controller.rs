@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use compat_tests::harness::{
     Admin, Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, Scratch, ServerKind, java_servers, ports,
-    until,
+    until, until_some,
 };
 
 const GROUP: &str = "broker-a";
@@ -41,9 +41,8 @@ fn wait_for(controllers: &[Controller], master: &Broker, count: usize) {
 #[track_caller]
 fn send(broker: &Broker, text: &str) {
     until("an acknowledged message", || {
-        let Ok(mut connection) = Connection::try_open(&broker.address()) else { return false };
-        connection.write(&Frame::message(TOPIC, 0, text).encode());
-        connection.receive(Duration::from_secs(5)).is_some_and(|answer| answer.code == 0)
+        Connection::ask(&broker.address(), &Frame::message(TOPIC, 0, text), Duration::from_secs(5))
+            .is_some_and(|answer| answer.code == 0)
     });
 }
 
@@ -95,12 +94,8 @@ fn javas_brokers_change_their_roles_as_our_controllers_say() {
     send(&b, "2");
 
     // The leading controller dies, and then the master.
-    let mut leader = None;
-    until("a leader of the controllers", || {
-        leader = controllers.iter().find_map(Controller::leader);
-        leader.is_some()
-    });
-    if let Some(leading) = controllers.iter().position(|controller| Some(controller.address()) == leader) {
+    let leader = until_some("a leader of the controllers", || controllers.iter().find_map(Controller::leader));
+    if let Some(leading) = controllers.iter().position(|controller| controller.address() == leader) {
         controllers.remove(leading).kill();
     }
     b.kill();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use compat_tests::harness::ServerKind::{FerroMq, Java, Release};
 use compat_tests::harness::{
-    Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, java_servers, until,
+    Broker, BrokerOptions, Connection, Controller, Frame, Namesrv, ServerKind, java_servers, until, until_some,
 };
 use remoting::RequestCode;
 use test_cluster::requests::{commit_offset, create_group, create_topic, delete_topic, pull, query_offset};
@@ -36,9 +36,7 @@ fn request(code: RequestCode) -> Frame {
 }
 
 fn try_call(broker: &Broker, request: &Frame) -> Option<Frame> {
-    let mut connection = Connection::try_open(&broker.address()).ok()?;
-    connection.write(&request.encode());
-    connection.receive(Duration::from_secs(30)).filter(|response| response.code == 0)
+    Connection::ask(&broker.address(), request, Duration::from_secs(30)).filter(|response| response.code == 0)
 }
 
 impl ReplicaGroup {
@@ -71,17 +69,12 @@ impl ReplicaGroup {
 
     /// Waits for a master in the routes whose in-sync replicas are accepted, and returns it.
     fn wait_for_master(&self, accept: impl Fn(usize, usize) -> bool) -> usize {
-        let mut master = None;
-        until("a master and its in-sync replicas", || {
-            let replicas = self.controllers.iter().find_map(|controller| controller.replicas(BROKER_NAME));
-            master = replicas.and_then(|replicas| {
-                let (id, address) = replicas.master?;
-                let index = id as usize - 1;
-                (accept(index, replicas.in_sync.len()) && self.namesrv.knows_master(&address)).then_some(index)
-            });
-            master.is_some()
-        });
-        master.expect("the wait has ended")
+        until_some("a master and its in-sync replicas", || {
+            let replicas = self.controllers.iter().find_map(|controller| controller.replicas(BROKER_NAME))?;
+            let (id, address) = replicas.master?;
+            let index = id as usize - 1;
+            (accept(index, replicas.in_sync.len()) && self.namesrv.knows_master(&address)).then_some(index)
+        })
     }
 
     fn wait_until_in_sync(&self) -> usize {

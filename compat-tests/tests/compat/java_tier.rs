@@ -28,11 +28,7 @@ fn bodies(broker: &Broker) -> Vec<Vec<u8>> {
         TOPICS.iter().flat_map(|(topic, queues, first)| (0..*queues).map(move |id| (topic, id, *first)))
     {
         while offset < broker.ends(topic)[queue] {
-            let pull = request(RequestCode::PULL_MESSAGE).field("consumerGroup", "G").field("topic", topic);
-            let pull =
-                pull.field("queueId", queue).field("queueOffset", offset).field("maxMsgNums", 32).field("sysFlag", 4);
-            let pull = pull.field("commitOffset", 0).field("suspendTimeoutMillis", 0).field("subVersion", 1);
-            let response = call(broker, &pull.field("subscription", "*").field("expressionType", "TAG"));
+            let response = call(broker, &test_cluster::requests::pull("G", topic, queue as i32, offset, "*").into());
             assert_eq!(response.code, 0, "{topic}:{queue} at {offset}: {response:?}");
             let mut records = &response.body[..];
             while let Ok(view) = RecordView::parse(records) {

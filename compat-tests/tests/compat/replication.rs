@@ -92,9 +92,9 @@ fn ha_address(broker: &Broker) -> SocketAddr {
 }
 
 fn ha_status(broker: &Broker) -> Value {
-    let Ok(mut connection) = Connection::try_open(&broker.address()) else { return Value::Null };
-    connection.write(&Frame::request(GET_BROKER_HA_STATUS).encode());
-    let answer = connection.receive(Duration::from_secs(60)).map(|answer| answer.body).unwrap_or_default();
+    let answer = Connection::ask(&broker.address(), &Frame::request(GET_BROKER_HA_STATUS), Duration::from_secs(60))
+        .map(|answer| answer.body)
+        .unwrap_or_default();
     serde_json::from_slice(&answer).unwrap_or(Value::Null)
 }
 

@@ -132,6 +132,7 @@ pub async fn forward_to_dead_letter_queue(client: &Client, group: &str, message:
         topic: message.topic.clone(),
         receipt_handle: properties.receipt_handle.unwrap(),
         message_id: properties.message_id,
+        lite_topic: properties.lite_topic,
         ..Default::default()
     };
     let response: proto::ForwardMessageToDeadLetterQueueResponse =

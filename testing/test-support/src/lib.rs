@@ -29,4 +29,4 @@ pub use programs::{binary, target, workspace};
 pub use s3_server::S3Server;
 pub use small_disk::SmallDisk;
 pub use tree::Tree;
-pub use wait::{LIMIT, block_on, eventually, eventually_within, poll, until, wait_for, wait_for_within};
+pub use wait::{LIMIT, block_on, eventually, eventually_within, poll, until, wait_for};

@@ -41,14 +41,8 @@ pub fn eventually_within(timeout: Duration, mut condition: impl AsyncFnMut() -> 
 /// # Panics
 /// It does not hold within [`LIMIT`].
 #[track_caller]
-pub fn wait_for(what: &str, condition: impl FnMut() -> bool) {
-    wait_for_within(LIMIT, what, condition);
-}
-
-/// Like [`wait_for`], with another timeout.
-#[track_caller]
-pub fn wait_for_within(timeout: Duration, what: &str, mut condition: impl FnMut() -> bool) {
-    assert!(poll(timeout, || condition().then_some(())).is_some(), "not within {timeout:?}: {what}");
+pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
+    assert!(poll(LIMIT, || condition().then_some(())).is_some(), "not within {LIMIT:?}: {what}");
 }
 
 /// Blocks until `attempt` returns a value, or returns `None` after the timeout.

@@ -77,9 +77,7 @@ impl KilledStore {
     /// # Errors
     /// The disk fails, or the load fails.
     pub fn fill(gib: u64, size: usize) -> Result<KilledStore, Error> {
-        let store = Store(scratch().join("recovery-left"));
-        let _ = fs::remove_dir_all(&store.0);
-        fs::create_dir_all(&store.0)?;
+        let store = Store::create(scratch().join("recovery-left"))?;
         fill(&store.0, gib, size)?;
         Ok(KilledStore(store))
     }

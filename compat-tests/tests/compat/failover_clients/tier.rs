@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use compat_tests::harness::sdk::{Client, Kind, Sdk};
-use compat_tests::harness::{Admin, Frame, Scenarios, Scratch, ServerKind, until};
+use compat_tests::harness::{Admin, Frame, Scenarios, Scratch, ServerKind, until, until_some};
 use test_cluster::requests;
 use test_support::{S3Server, SmallDisk, block_on};
 
@@ -30,11 +30,8 @@ fn read_backlog(deployment: &Deployment, count: usize) -> Vec<usize> {
     let (mut master, mut numbers) = (deployment.connect_to_master(0), Vec::new());
     while numbers.len() < count {
         let pull = Frame::from(requests::pull("push", "Backlog", 0, numbers.len() as i64, "*")).field("maxMsgNums", 1);
-        let mut record = Vec::new();
-        until("a message of the backlog", || {
-            record = master.call(&pull).body;
-            !record.is_empty()
-        });
+        let record =
+            until_some("a message of the backlog", || Some(master.call(&pull).body).filter(|it| !it.is_empty()));
         let body = store::record::RecordView::parse(&record).unwrap().body();
         numbers.push(usize::from_be_bytes(*body.first_chunk().unwrap()));
     }

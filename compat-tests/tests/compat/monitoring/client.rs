@@ -7,6 +7,7 @@ use compat_tests::harness::{Connection, Frame, until};
 use remoting::RequestCode;
 use serde_json::json;
 use store::record::MessageId;
+use test_cluster::{requests, sdk};
 
 pub(super) const BODY_BYTES: usize = 1000;
 
@@ -57,21 +58,13 @@ impl Client {
             self.call(&queue(RequestCode::GET_MAX_OFFSET)).fields["offset"].parse::<u64>().unwrap() >= offsets.end
         });
         for offset in offsets {
-            let pull = queue(RequestCode::PULL_MESSAGE)
-                .field("consumerGroup", "Billing")
-                .field("queueOffset", offset)
-                .field("maxMsgNums", 1)
-                .field("sysFlag", 0)
-                .field("commitOffset", 0)
-                .field("suspendTimeoutMillis", 0)
-                .field("subVersion", 1);
-            self.call(&pull);
+            let pull = Frame::from(requests::pull("Billing", "Orders", 0, offset as i64, "*"));
+            self.call(&pull.field("maxMsgNums", 1).field("sysFlag", 0));
         }
     }
 
     pub(super) fn commit(&mut self, offset: u64) {
-        let commit = request(RequestCode::UPDATE_CONSUMER_OFFSET).field("consumerGroup", "Billing");
-        self.call(&commit.field("topic", "Orders").field("queueId", 0).field("commitOffset", offset));
+        self.call(&requests::commit_offset("Billing", "Orders", 0, offset as i64).into());
     }
 
     /// Moves the message at a commit log offset to the dead-letter queue.
@@ -85,7 +78,7 @@ impl Client {
         let started = Instant::now();
         test_support::block_on(async {
             let client = grpc_client::Client::connect(self.address.parse().unwrap()).await.unwrap();
-            test_cluster::sdk::query_route(&client, "Orders").await;
+            sdk::query_route(&client, "Orders").await;
         });
         self.slowest = self.slowest.max(started.elapsed());
     }

@@ -157,17 +157,7 @@ async fn change(client: &Client, message: &proto::Message, time: Duration) -> Re
 
 /// Moves a message to the dead letter topic of `G`.
 async fn forward(client: &Client, message: &proto::Message) -> Code {
-    let request = proto::ForwardMessageToDeadLetterQueueRequest {
-        group: resource("G"),
-        topic: message.topic.clone(),
-        receipt_handle: fields(message).receipt_handle().to_owned(),
-        message_id: fields(message).message_id.clone(),
-        lite_topic: fields(message).lite_topic.clone(),
-        ..Default::default()
-    };
-    let response =
-        client.unary::<proto::ForwardMessageToDeadLetterQueueResponse>("ForwardMessageToDeadLetterQueue", &request);
-    code(&response.await.unwrap().status)
+    test_cluster::sdk::forward_to_dead_letter_queue(client, "G", message).await
 }
 
 /// The heartbeat of a consumer in `G`.

@@ -159,9 +159,7 @@ fn measure(options: &Options, packaged: &Path) -> Result<Results, Error> {
 
 /// In a process of its own, because a process finds all programs in one directory.
 fn measure_packaged(ferromq: &Path, options: &Options) -> Result<Rows, Error> {
-    let programs = Store(scratch().join("packaged"));
-    let _ = fs::remove_dir_all(&programs.0);
-    fs::create_dir_all(&programs.0)?;
+    let programs = Store::create(scratch().join("packaged"))?;
     for name in ["mqbroker", "mqnamesrv", "mqcontroller"] {
         std::os::unix::fs::symlink(ferromq, programs.0.join(name))?;
     }
