@@ -10,6 +10,7 @@ mod half;
 mod metadata;
 pub mod requests;
 pub mod responses;
+pub mod workload;
 pub mod sdk;
 
 pub use client::TestClient;

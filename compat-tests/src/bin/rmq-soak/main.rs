@@ -1,21 +1,18 @@
 //! `cargo xtask soak`: runs a broker for a long time under a memory limit, with clients of every kind and with faults.
 //!
-//! [`flows`] lists the load that [`clients`] produce, and [`schedule`] the faults that [`run`] injects. [`checker`]
-//! judges the messages, and [`growth`] the servers' resources.
+//! [`flows`] lists the load, and [`schedule`] the faults that [`run`] injects. [`test_cluster::workload`] has the
+//! clients and judges the messages; [`growth`] judges the servers' resources.
 
 mod broker;
-mod checker;
-mod clients;
 mod disk;
 mod flows;
 mod growth;
+mod java;
 mod memory_limit;
-mod message;
 mod replica_group;
 mod report;
 mod run;
 mod schedule;
-mod violations;
 
 use std::io;
 use std::num::{NonZeroU32, NonZeroU64};

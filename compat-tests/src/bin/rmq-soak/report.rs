@@ -1,15 +1,16 @@
 //! The progress lines and the final tables.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
-use crate::checker::Counts;
-use crate::clients::Context;
+use test_cluster::workload::{Checker, FlowCounts, Workload};
+
 use crate::growth::{RESOURCES, Sample, Trend};
 use crate::schedule::Fault;
 
-pub fn progress(context: &Context, broker: Sample) -> String {
-    let mut checker = context.checker();
-    let Counts { acked, consumed, repeated, .. } = total(checker.counts().map(|(_, counts)| counts));
+pub fn progress(workload: &Workload, broker: Sample) -> String {
+    let mut checker = workload.checker();
+    let [acked, _, _, consumed, repeated] = total(&checker, 0..workload.flows.len());
     let oldest = checker.oldest_open().map(|(flow, sent_at)| format!("{} s ({flow})", sent_at.elapsed().as_secs()));
     let usage = RESOURCES.iter().zip(broker.0).map(|((resource, _), value)| format!("{value} {resource}"));
     format!(
@@ -20,13 +21,13 @@ pub fn progress(context: &Context, broker: Sample) -> String {
     )
 }
 
-pub fn summary(context: &Context, trends: &[(&str, Vec<Trend>)], faults: &BTreeMap<Fault, u32>, expired_files: u64) {
-    let checker = context.checker();
+pub fn summary(workload: &Workload, trends: &[(&str, Vec<Trend>)], faults: &BTreeMap<Fault, u32>, expired_files: u64) {
+    let checker = workload.checker();
     println!("\n| flow | acknowledged | no response | rejected or rolled back | consumed | allowed redeliveries |");
     println!("| --- | ---: | ---: | ---: | ---: | ---: |");
-    let sum = ("total", total(checker.counts().map(|(_, counts)| counts)));
-    for (name, counts) in checker.counts().map(|(flow, counts)| (flow.name, counts)).chain([sum]) {
-        let Counts { acked, unknown, void, consumed, repeated } = counts;
+    let rows = workload.flows.iter().enumerate().map(|(index, flow)| (flow.name, index..index + 1));
+    for (name, flows) in rows.chain([("total", 0..workload.flows.len())]) {
+        let [acked, unknown, void, consumed, repeated] = total(&checker, flows);
         println!("| {name} | {acked} | {unknown} | {void} | {consumed} | {repeated} |");
     }
     println!("\n| without a restart | after the warm-up | at the end | peak |\n| --- | ---: | ---: | ---: |");
@@ -36,16 +37,12 @@ pub fn summary(context: &Context, trends: &[(&str, Vec<Trend>)], faults: &BTreeM
         }
     }
     println!("\nfaults: {faults:?}\nexpired commit log files: {expired_files}");
-    println!("client errors apart from faults: {:?}", context.errors());
+    println!("client errors apart from faults: {:?}", workload.errors());
     println!("violations: {} {:?}", checker.violations.total(), checker.violations.counts());
 }
 
-fn total(counts: impl Iterator<Item = Counts>) -> Counts {
-    counts.fold(Counts::default(), |sum, counts| Counts {
-        acked: sum.acked + counts.acked,
-        unknown: sum.unknown + counts.unknown,
-        void: sum.void + counts.void,
-        consumed: sum.consumed + counts.consumed,
-        repeated: sum.repeated + counts.repeated,
-    })
+/// Sums the columns of the table over some flows.
+fn total(checker: &Checker, flows: Range<usize>) -> [u64; 5] {
+    let columns = |counts: FlowCounts| [counts.acked, counts.unknown, counts.void, counts.consumed, counts.repeated];
+    std::array::from_fn(|column| flows.clone().map(|flow| columns(checker.counts(flow))[column]).sum())
 }

@@ -4,22 +4,24 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use compat_tests::harness::{Namesrv, ServerKind};
+use test_cluster::workload::{Connection, Violation, Workload, WorkloadSettings};
+use tokio::signal::unix::{SignalKind, signal};
 
-use crate::broker::{Addresses, Broker};
-use crate::clients::{self, Context, Users};
+use crate::broker::{self, Addresses, Broker};
 use crate::disk::Disk;
 use crate::flows::FLOWS;
 use crate::growth::{Sample, Trend};
 use crate::memory_limit::MemoryLimit;
 use crate::replica_group::{self, ReplicaGroup};
 use crate::schedule::{Fault, Schedule};
-use crate::violations::Violation;
-use crate::{Options, report};
+use crate::{Options, java, report};
 
+/// The user of all producers and consumers.
+pub const APPLICATION: (&str, &str) = ("application", "application-secret");
 const TICK: Duration = Duration::from_secs(1);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
@@ -33,6 +35,9 @@ const MIN_LENGTH_FOR_GROWTH: Duration = Duration::from_mins(30);
 const DISK_BYTES_PER_RATE: u64 = 4 << 20;
 const MIN_DISK_BYTES: u64 = 1 << 30;
 
+/// A signal has asked the run to end.
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
 struct Machine {
     // The broker is dropped before its disk.
     broker: Broker,
@@ -40,7 +45,7 @@ struct Machine {
 }
 
 struct Run {
-    context: &'static Context,
+    workload: &'static Workload,
     machines: Vec<Machine>,
     /// The machine that the faults hit: that of the master.
     target: usize,
@@ -78,15 +83,20 @@ pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
         addresses = Addresses { broker: group.address, ..addresses };
     }
 
-    let flows = &FLOWS[..FLOWS.partition_point(|flow| !(options.no_java && flow.needs_java()))];
-    let context = Box::leak(Box::new(Context::new(flows, addresses, options.rate, seed)));
-    let _java = clients::start(context, if group.is_some() { Users::Checked } else { Users::Ignored })?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let workload = runtime.block_on(create_workload(options, addresses, seed))?;
+    let _java = java::start(workload, addresses)?;
+    let _clients = workload.start();
+    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        let mut signal = runtime.block_on(async { signal(kind) })?;
+        runtime.spawn(async move { INTERRUPTED.store(signal.recv().await.is_some(), Ordering::Relaxed) });
+    }
     let schedule = Schedule::new(seed, length, Duration::from_secs(options.fault_interval.get()));
     println!("no restart from {} s to {} s", schedule.steady.start.as_secs(), schedule.steady.end.as_secs());
     let (next_sample, next_progress, samples, faults, expired_files) = Default::default();
     let start = Instant::now();
     let mut run = Run {
-        context,
+        workload,
         machines,
         target: 0,
         group,
@@ -109,7 +119,7 @@ pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
         for (server, trends) in trends.iter().skip(usize::from(run.group.is_some())) {
             for Trend { resource, early, late, .. } in trends.iter().filter(|trend| trend.is_leak()) {
                 let text = format!("{resource} of the {server} grew from {early} to {late}");
-                context.checker().violations.report(Violation::Leak, text);
+                workload.checker().violations.report(Violation::Leak, text);
             }
         }
     } else {
@@ -118,8 +128,27 @@ pub fn run(options: &Options, home: &Path) -> io::Result<u64> {
     for machine in &run.machines {
         machine.broker.panics()?.into_iter().for_each(|line| run.failure(line));
     }
-    report::summary(context, &trends, &run.faults, run.expired_files);
-    Ok(context.checker().violations.total())
+    report::summary(workload, &trends, &run.faults, run.expired_files);
+    Ok(workload.checker().violations.total())
+}
+
+async fn create_workload(options: &Options, addresses: Addresses, seed: u64) -> io::Result<&'static Workload> {
+    let mut settings = WorkloadSettings::new(Some(addresses.broker));
+    settings.name_servers = vec![addresses.name_server];
+    settings.broker_name = broker::NAME;
+    settings.user = Some(APPLICATION);
+    settings.metrics = Some(addresses.metrics);
+    settings.has_nuisance_clients = true;
+    settings.seed = seed;
+    settings.rate = options.rate.get();
+    settings.max_padding = usize::MAX;
+    let flows = &FLOWS[..FLOWS.partition_point(|flow| !(options.no_java && flow.needs_java()))];
+    let workload = Workload::new(flows, settings);
+    let admin = Connection::open_as_admin(addresses.broker).await?;
+    if options.replica_group {
+        workload.create_user(&admin).await?;
+    }
+    workload.create_topics_and_groups(&admin).await.map(|()| workload)
 }
 
 impl Machine {
@@ -147,7 +176,7 @@ impl Run {
                 self.inject(fault)?;
             }
             self.tick()?;
-            self.context.checker().check_producers();
+            self.workload.checker().check_producers();
         }
         Ok(())
     }
@@ -155,11 +184,11 @@ impl Run {
     /// Waits until every message is consumed or lost, and verifies the store.
     fn finish(&mut self) -> io::Result<()> {
         self.log("the producers stop");
-        self.context.producing.store(false, Ordering::Relaxed);
-        while self.context.checker().oldest_open().is_some() {
+        self.workload.stop_producers();
+        while self.workload.checker().oldest_open().is_some() {
             self.tick()?;
         }
-        self.context.fault_begins();
+        self.workload.fault_begins();
         for machine in 0..self.machines.len() {
             self.target = machine;
             self.stop_broker();
@@ -170,17 +199,17 @@ impl Run {
     /// Only ticks count as uptime, so a stall of the whole machine brings no deadline closer.
     fn tick(&mut self) -> io::Result<()> {
         std::thread::sleep(TICK);
-        if self.context.interrupted.load(Ordering::Relaxed) {
+        if INTERRUPTED.load(Ordering::Relaxed) {
             return Err(io::Error::new(ErrorKind::Interrupted, "the run was interrupted"));
         }
         self.revive_brokers()?;
-        self.context.checker().advance(TICK);
+        self.workload.checker().advance(TICK);
         let now = self.start.elapsed();
         if now < self.next_sample {
             return Ok(());
         }
         self.next_sample = now + SAMPLE_INTERVAL;
-        let oldest = self.context.checker().oldest_open().map(|(_, sent_at)| sent_at.elapsed());
+        let oldest = self.workload.checker().oldest_open().map(|(_, sent_at)| sent_at.elapsed());
         for machine in &self.machines {
             self.expired_files =
                 machine.broker.expire_files(SystemTime::now() - oldest.unwrap_or_default() - RETENTION)?;
@@ -191,7 +220,7 @@ impl Run {
         }
         if now >= self.next_progress {
             self.next_progress = now + PROGRESS_INTERVAL;
-            self.log(&report::progress(self.context, samples[0].unwrap_or_default()));
+            self.log(&report::progress(self.workload, samples[0].unwrap_or_default()));
         }
         Ok(())
     }
@@ -207,26 +236,26 @@ impl Run {
         }
         self.log(&format!("fault: {fault:?}"));
         *self.faults.entry(fault).or_default() += 1;
-        self.context.fault_begins();
+        self.workload.fault_begins();
         match fault {
             Fault::Restart => {
                 self.stop_broker();
                 self.broker().start()?;
             }
             Fault::Kill => {
-                self.context.checker().crashed();
+                self.workload.checker().crashed();
                 self.broker().kill();
                 self.broker().start()?;
             }
             Fault::FullDisk => {
                 // A master without a free block cannot hand over its offsets and acks.
-                self.group.iter().for_each(|_| self.context.checker().crashed());
+                self.group.iter().for_each(|_| self.workload.checker().crashed());
                 self.keep_disk_full(FULL_DISK_TIME)?;
             }
             Fault::RestartOnFullDisk => {
                 self.keep_disk_full(FULL_DISK_TIME / 2)?;
                 // The broker cannot save offsets and acks, and may report that with its exit code.
-                self.context.checker().crashed();
+                self.workload.checker().crashed();
                 if let Err(error) = self.broker().stop().and_then(|_| self.broker().start()) {
                     self.failure(format!("on a full disk: {error}"));
                 }
@@ -234,7 +263,7 @@ impl Run {
             }
             Fault::KillOnFullDisk => {
                 self.keep_disk_full(FULL_DISK_TIME / 2)?;
-                self.context.checker().crashed();
+                self.workload.checker().crashed();
                 self.broker().kill();
             }
             Fault::NameServerKill => {
@@ -246,7 +275,7 @@ impl Run {
             disk.free()?;
         }
         self.revive_brokers()?;
-        self.context.fault_ends();
+        self.workload.fault_ends();
         Ok(())
     }
 
@@ -274,7 +303,7 @@ impl Run {
             Ok(status) => self.failure(format!("the broker's shutdown ended with {status}")),
             Err(error) => self.failure(error),
         }
-        self.context.checker().crashed();
+        self.workload.checker().crashed();
     }
 
     /// Starts the brokers that do not run.
@@ -282,7 +311,7 @@ impl Run {
         for number in 0..self.machines.len() {
             if let Some(status) = self.machines[number].broker.exit_status() {
                 self.failure(format!("the broker {number} exited: {status}"));
-                self.context.checker().crashed();
+                self.workload.checker().crashed();
             }
             let broker = &mut self.machines[number].broker;
             if broker.pid().is_none() {
@@ -293,7 +322,7 @@ impl Run {
     }
 
     fn failure(&self, text: impl ToString) {
-        self.context.checker().violations.report(Violation::ServerFailure, text.to_string());
+        self.workload.checker().violations.report(Violation::ServerFailure, text.to_string());
     }
 
     fn log(&self, text: &str) {

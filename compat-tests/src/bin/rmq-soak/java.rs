@@ -1,28 +1,27 @@
 //! The official Java clients, through the harness.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use compat_tests::harness::sdk::{self, Client, Sdk};
 use compat_tests::harness::{Running, Scenarios};
+use test_cluster::workload::{Consumer, GroupId, Producer, SendOutcome, Workload};
 
-use super::{APPLICATION, Context};
-use crate::checker::{Delivery, GroupId, Outcome};
-use crate::flows::{Consumer, Producer};
+use crate::broker::Addresses;
+use crate::run::APPLICATION;
 
 /// Starts the Java clients of the flows that have some, and returns the process of the remoting clients.
-pub fn start(context: &'static Context) -> io::Result<Option<Running>> {
+pub fn start(workload: &'static Workload, addresses: Addresses) -> io::Result<Option<Running>> {
     let (mut relay, (user, password)) = (None, APPLICATION);
-    for (index, flow) in context.flows.iter().enumerate() {
+    for (index, flow) in workload.flows.iter().enumerate() {
         if flow.producer == Producer::JavaRelay {
-            let scenario =
-                Scenarios::new(&context.addresses.name_server.to_string()).jvm("-Xmx256m").option("limit", i32::MAX);
+            let scenario = Scenarios::new(&addresses.name_server.to_string()).jvm("-Xmx256m").option("limit", i32::MAX);
             let scenario = scenario.option("user", user).option("password", password);
             relay = Some(scenario.option("from", flow.destination(0)).option("to", flow.topic(0)).start("relay"));
         }
         let client = |kind, group: &str| {
             let fields = [
-                ("endpoint", &*context.addresses.broker.to_string()),
+                ("endpoint", &*addresses.broker.to_string()),
                 ("group", group),
                 ("user", user),
                 ("password", password),
@@ -31,39 +30,37 @@ pub fn start(context: &'static Context) -> io::Result<Option<Running>> {
         };
         if let Some(group) = flow.groups.iter().position(|group| group.consumer == Consumer::JavaSdk) {
             let consumer = client(sdk::Kind::Push, &flow.group_name(group))?;
-            std::thread::spawn(move || consume(context, GroupId { flow: index, index: group }, &consumer));
+            std::thread::spawn(move || consume(workload, GroupId::new(index, group), &consumer));
         }
         if flow.producer == Producer::JavaSdk {
             let producer = client(sdk::Kind::Producer, "")?;
-            std::thread::spawn(move || produce(context, index, &producer));
+            std::thread::spawn(move || produce(workload, index, &producer));
         }
     }
     Ok(relay)
 }
 
-fn produce(context: &Context, flow: usize, producer: &Client) {
+fn produce(workload: &Workload, flow: usize, producer: &Client) {
     loop {
-        std::thread::sleep(context.send_interval(flow));
-        for id in context.begin_send(flow) {
-            let result = producer.try_send(&id.body(), &[("tag", id.tag())]);
+        std::thread::sleep(workload.send_interval(flow));
+        for id in workload.begin_send(flow) {
+            let result = producer.try_send(&id.body(usize::MAX), &[("tag", id.tag())]);
             // An earlier attempt of the SDK may have been stored.
-            context.end_send(&[id], if result.is_ok() { Outcome::Acked } else { Outcome::Unknown });
+            workload.checker().sent(id, if result.is_ok() { SendOutcome::Acked } else { SendOutcome::Unknown });
             if let Err(error) = result {
-                context.error(context.flows[flow].name, &error);
+                workload.error(workload.flows[flow].name, &error);
             }
         }
     }
 }
 
 /// The SDK does not tell whether an ack succeeded, so none counts as confirmed.
-fn consume(context: &Context, group: GroupId, consumer: &Client) {
+fn consume(workload: &Workload, group: GroupId, consumer: &Client) {
     loop {
         let Some(message) = consumer.callback_within(Duration::from_mins(1)) else { continue };
-        let now = Instant::now();
-        let delivery = Delivery { requested_at: now, received_at: now, position: None, invisible_time: Duration::ZERO };
-        let id = context.checker().delivered(group, message.body().as_bytes(), delivery);
+        let id = workload.checker().received(group, message.body().as_bytes());
         if let Some(id) = id {
-            context.checker().consumed(group, id);
+            workload.checker().consumed(group, id);
         }
         consumer.resolve(&message, sdk::Outcome::Success);
     }

@@ -11,46 +11,43 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 
 use super::connection::REQUEST_TIMEOUT;
-use super::{Context, HEARTBEAT_INTERVAL};
-use crate::flows::Filter;
+use super::{HEARTBEAT_INTERVAL, Workload};
+use crate::workload::flows::Filter;
 
 /// The shortest that the broker accepts.
-pub const POLLING_TIME: Duration = Duration::from_secs(5);
+pub(super) const POLLING_TIME: Duration = Duration::from_secs(5);
 /// That of a simple consumer. Automatic renewal keeps messages invisible for longer.
-pub const INVISIBLE_TIME: Duration = Duration::from_secs(15);
+pub(super) const INVISIBLE_TIME: Duration = Duration::from_secs(15);
 
-pub struct Session {
+pub(super) struct Session {
     client: Client,
     client_type: ClientType,
     queue: proto::MessageQueue,
     filter: proto::FilterExpression,
-    pub topic: Option<Resource>,
-    pub group: Option<Resource>,
+    pub(super) topic: Option<Resource>,
+    pub(super) group: Option<Resource>,
 }
 
 impl Session {
     /// Returns the session and its telemetry stream. A consumer has a group and a filter.
-    pub async fn open(
-        context: &Context,
+    pub(super) async fn open(
+        workload: &Workload,
         client_type: ClientType,
         topic: &str,
         subscription: Option<(&str, Filter)>,
     ) -> io::Result<(Session, Call)> {
-        let client = Client::connect(context.addresses.broker)
-            .await
-            .map_err(io::Error::other)?
-            .with_id(&context.new_client_id())
-            .with_credentials(super::APPLICATION.0, super::APPLICATION.1);
+        let broker = workload.broker().await?;
+        let mut client = Client::connect(broker).await.map_err(io::Error::other)?.with_id(&workload.new_client_id());
+        if let Some((name, password)) = workload.settings.user {
+            client = client.with_credentials(name, password);
+        }
         let (kind, expression) = subscription.map_or(Filter::All, |(_, filter)| filter).expression();
         let kind = if kind == "TAG" { proto::FilterType::Tag } else { proto::FilterType::Sql };
         let filter = proto::FilterExpression { r#type: kind.into(), expression: expression.to_owned() };
         let (topic, group) = (Some(resource(topic)), subscription.map(|(group, _)| resource(group)));
         let mut session = Session { client, client_type, queue: Default::default(), filter, topic, group };
 
-        let address = proto::Address {
-            host: context.addresses.broker.ip().to_string(),
-            port: context.addresses.broker.port().into(),
-        };
+        let address = proto::Address { host: broker.ip().to_string(), port: broker.port().into() };
         let endpoints = Some(proto::Endpoints { scheme: proto::AddressScheme::IPv4.into(), addresses: vec![address] });
         let request = proto::QueryRouteRequest { topic: session.topic.clone(), endpoints: endpoints.clone() };
         let mut route: proto::QueryRouteResponse = session.call("QueryRoute", &request).await?;
@@ -70,12 +67,12 @@ impl Session {
         Ok((session, telemetry))
     }
 
-    pub async fn call<R: Message + Default>(&self, method: &str, request: &impl Message) -> io::Result<R> {
+    pub(super) async fn call<R: Message + Default>(&self, method: &str, request: &impl Message) -> io::Result<R> {
         timeout(REQUEST_TIMEOUT, self.client.unary(method, request)).await?.map_err(io::Error::other)
     }
 
     /// Sends a heartbeat periodically, beginning after one interval.
-    pub async fn keep_alive(&self) -> io::Result<()> {
+    pub(super) async fn keep_alive(&self) -> io::Result<()> {
         loop {
             sleep(HEARTBEAT_INTERVAL).await;
             self.heartbeat().await?;
@@ -83,7 +80,7 @@ impl Session {
     }
 
     /// Begins a receive.
-    pub async fn receive(&self) -> io::Result<Call> {
+    pub(super) async fn receive(&self) -> io::Result<Call> {
         let auto_renew = self.client_type != ClientType::SimpleConsumer;
         let request = proto::ReceiveMessageRequest {
             group: self.group.clone(),
@@ -120,7 +117,7 @@ impl Drop for Session {
 }
 
 /// Turns a status other than OK into an error.
-pub fn require(status: Option<proto::Status>) -> io::Result<()> {
+pub(super) fn require(status: Option<proto::Status>) -> io::Result<()> {
     let status = status.unwrap_or_default();
     if status.code() == Code::Ok {
         Ok(())
@@ -129,7 +126,7 @@ pub fn require(status: Option<proto::Status>) -> io::Result<()> {
     }
 }
 
-pub fn lite_topic(key: u64) -> String {
+pub(super) fn lite_topic(key: u64) -> String {
     format!("lite{key}")
 }
 

@@ -13,12 +13,12 @@ use store::record::RecordView;
 use tokio::time::sleep;
 
 use super::connection::{Connection, number, rejection};
-use super::{Context, POLL_INTERVAL};
-use crate::broker;
-use crate::checker::{Delivery, GroupId};
-use crate::flows::{Consumer, Filter, QUEUES_PER_TOPIC};
+use crate::requests::{self, set};
+use crate::workload::checker::Delivery;
+use crate::workload::flows::Filter;
+use crate::workload::{Consumer, FoundMessage, GroupId, Workload};
 
-pub const DEAD_LETTER_GROUP: &str = "DeadLetters";
+pub(super) const DEAD_LETTER_GROUP: &str = "DeadLetters";
 /// The flags of a pull that waits for messages and carries its subscription.
 const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
 const LONG_POLLING_TIME: Duration = Duration::from_mins(1);
@@ -30,10 +30,10 @@ const MAX_RETRIES: i32 = 2;
 
 /// The offsets of a broadcasting consumer by queue, which outlive its sessions.
 #[derive(Default)]
-pub struct LocalOffsets(RefCell<HashMap<u64, i64>>);
+pub(super) struct LocalOffsets(RefCell<HashMap<u64, i64>>);
 
 struct Session<'a> {
-    context: &'a Context,
+    workload: &'a Workload,
     connection: Connection,
     client_id: String,
     group: GroupId,
@@ -56,15 +56,11 @@ struct Queue {
     source: Source,
 }
 
-pub async fn run(context: &Context, group: GroupId, offsets: &LocalOffsets) -> io::Result<()> {
-    let session = Session::open(context, group, offsets).await?;
-    let flow = &context.flows[group.flow];
-    let mut queues: Vec<Queue> = (0..flow.topics * QUEUES_PER_TOPIC)
-        .map(|index| Queue {
-            topic: flow.topic(index / QUEUES_PER_TOPIC),
-            id: index % QUEUES_PER_TOPIC,
-            source: Source::Topic,
-        })
+pub(super) async fn run(workload: &Workload, group: GroupId, offsets: &LocalOffsets) -> io::Result<()> {
+    let session = Session::open(workload, group, offsets).await?;
+    let flow = &workload.flows[group.flow];
+    let mut queues: Vec<Queue> = (0..flow.topics * flow.queues)
+        .map(|index| Queue { topic: flow.topic(index / flow.queues), id: index % flow.queues, source: Source::Topic })
         .collect();
     if session.consumer == Consumer::Retrying {
         queues.push(Queue { topic: format!("%RETRY%{}", session.group_name), id: 0, source: Source::Retries });
@@ -78,15 +74,15 @@ pub async fn run(context: &Context, group: GroupId, offsets: &LocalOffsets) -> i
 }
 
 /// Consumes the group's dead letters on its behalf.
-pub async fn read_dead_letters(context: &Context, group: GroupId) -> io::Result<()> {
+pub(super) async fn read_dead_letters(workload: &Workload, group: GroupId) -> io::Result<()> {
     let offsets = LocalOffsets::default();
-    let mut session = Session::open(context, group, &offsets).await?;
+    let mut session = Session::open(workload, group, &offsets).await?;
     let queue = Queue { topic: format!("%DLQ%{}", session.group_name), id: 0, source: Source::DeadLetters };
     (session.consumer, session.group_name) = (Consumer::Pull, DEAD_LETTER_GROUP.to_owned());
     session.consume(&queue).await
 }
 
-pub fn heartbeat<'a>(
+pub(super) fn heartbeat<'a>(
     client: &str,
     group: &str,
     model: &str,
@@ -102,20 +98,31 @@ pub fn heartbeat<'a>(
     }]})
 }
 
-pub fn request(group: &str, topic: &str, queue: u64, offset: i64, filter: Filter, wait: Duration) -> Command {
+pub(super) fn request(group: &str, topic: &str, queue: u64, offset: i64, filter: Filter, wait: Duration) -> Command {
     let (kind, expression) = filter.expression();
-    Command::request(RequestCode::PULL_MESSAGE)
-        .field("consumerGroup", group)
-        .field("topic", topic)
-        .field("queueId", queue)
-        .field("queueOffset", offset)
-        .field("maxMsgNums", 128)
-        .field("sysFlag", SUSPEND_WITH_SUBSCRIPTION)
-        .field("commitOffset", 0)
-        .field("suspendTimeoutMillis", wait.as_millis())
-        .field("subscription", expression)
-        .field("subVersion", 1)
-        .field("expressionType", kind)
+    let request = set(requests::pull(group, topic, queue as i32, offset, expression), "expressionType", kind);
+    let request = set(set(request, "sysFlag", SUSPEND_WITH_SUBSCRIPTION), "suspendTimeoutMillis", wait.as_millis());
+    set(set(request, "maxMsgNums", 128), "subVersion", 1)
+}
+
+impl Connection {
+    /// Reads a queue from an offset to its end, for an audit.
+    pub async fn read_queue(&self, topic: &str, queue: i32, mut offset: i64) -> io::Result<Vec<FoundMessage>> {
+        let mut found = Vec::new();
+        loop {
+            let request = requests::pull("TOOLS_CONSUMER", topic, queue, offset, "*");
+            let response = self.call(set(request, "maxMsgNums", 512)).await?;
+            match ResponseCode(response.code) {
+                ResponseCode::SUCCESS => offset = number(&response, "nextBeginOffset")?,
+                ResponseCode::PULL_NOT_FOUND | ResponseCode::TOPIC_NOT_EXIST => return Ok(found),
+                _ => return Err(rejection(&response)),
+            }
+            found.extend(records(&response.body)?.iter().map(|record| FoundMessage::of_record(topic, record)));
+            if offset == number(&response, "maxOffset")? {
+                return Ok(found);
+            }
+        }
+    }
 }
 
 /// Splits the body of a response.
@@ -130,12 +137,12 @@ pub fn records(mut body: &[u8]) -> io::Result<Vec<RecordView<'_>>> {
 }
 
 impl<'a> Session<'a> {
-    async fn open(context: &'a Context, group: GroupId, offsets: &'a LocalOffsets) -> io::Result<Session<'a>> {
-        let flow = &context.flows[group.flow];
+    async fn open(workload: &'a Workload, group: GroupId, offsets: &'a LocalOffsets) -> io::Result<Session<'a>> {
+        let flow = &workload.flows[group.flow];
         Ok(Session {
-            context,
-            connection: Connection::open(context.addresses.broker).await?,
-            client_id: context.new_client_id(),
+            workload,
+            connection: workload.connect().await?,
+            client_id: workload.new_client_id(),
             group,
             group_name: flow.group_name(group.index),
             consumer: flow.groups[group.index].consumer,
@@ -156,7 +163,7 @@ impl<'a> Session<'a> {
                 Some(offset) => self.pull(queue, offset).await?,
                 None => None,
             };
-            sleep(if position.is_some() { POLL_INTERVAL } else { QUEUE_RETRY_INTERVAL }).await;
+            sleep(if position.is_some() { self.workload.settings.poll_interval } else { QUEUE_RETRY_INTERVAL }).await;
         }
     }
 
@@ -178,19 +185,19 @@ impl<'a> Session<'a> {
         for record in records(&response.body)? {
             let position = (queue.source == Source::Topic).then(|| (record.queue_id(), record.queue_offset()));
             let delivery = Delivery { requested_at, received_at, position, invisible_time: Duration::ZERO };
-            let Some(id) = self.context.checker().delivered(self.group, record.body(), delivery) else { continue };
+            let Some(id) = self.workload.checker().delivered(self.group, record.body(), delivery) else { continue };
             handled.push(id);
             if self.consumer == Consumer::Retrying && record.reconsume_times() < id.failures() {
-                self.context.checker().returned(self.group, id);
+                self.workload.checker().returned(self.group, id);
                 self.send_back(&record).await?;
             } else {
-                self.context.checker().consumed(self.group, id);
+                self.workload.checker().consumed(self.group, id);
             }
         }
         if next != offset {
             self.commit(queue, next).await?;
         }
-        handled.into_iter().for_each(|id| self.context.checker().confirmed(self.group, id, Instant::now()));
+        handled.into_iter().for_each(|id| self.workload.checker().confirmed(self.group, id, Instant::now()));
         Ok(Some(next))
     }
 
@@ -219,7 +226,8 @@ impl<'a> Session<'a> {
 
     /// Takes or renews the queue's lock; false if another member has it.
     async fn lock(&self, queue: &Queue) -> io::Result<bool> {
-        let queues = json!([{"topic": queue.topic, "brokerName": broker::NAME, "queueId": queue.id}]);
+        let queues =
+            json!([{"topic": queue.topic, "brokerName": self.workload.settings.broker_name, "queueId": queue.id}]);
         let body = json!({"consumerGroup": self.group_name, "clientId": self.client_id, "mqSet": queues});
         let response =
             self.connection.require(Command::request(RequestCode::LOCK_BATCH_MQ).body(body.to_string())).await?;
@@ -227,10 +235,7 @@ impl<'a> Session<'a> {
     }
 
     async fn send_back(&self, record: &RecordView<'_>) -> io::Result<()> {
-        let request = Command::request(RequestCode::CONSUMER_SEND_MSG_BACK)
-            .field("offset", record.phys_offset())
-            .field("group", &self.group_name)
-            .field("delayLevel", 0)
+        let request = set(requests::send_back(&self.group_name, record.phys_offset()), "delayLevel", 0)
             .field("maxReconsumeTimes", MAX_RETRIES);
         self.connection.require(request).await.map(drop)
     }

@@ -10,10 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::REQUEST_TIMEOUT;
 use super::grpc_session::{INVISIBLE_TIME, Session, lite_topic, require};
-use super::{Context, POLL_INTERVAL};
-use crate::checker::{Delivery, GroupId};
-use crate::flows::Consumer;
-use crate::message::Id;
+use crate::workload::checker::Delivery;
+use crate::workload::{Consumer, GroupId, SendId, Workload};
 
 const MAX_ATTEMPTS: i32 = 3;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -22,14 +20,14 @@ const SLOW_PERIOD: u64 = 200;
 const SLOW_PAUSE: Duration = Duration::from_secs(20);
 
 struct Member<'a> {
-    context: &'a Context,
+    workload: &'a Workload,
     session: Session,
     group: GroupId,
     consumer: Consumer,
 }
 
-pub async fn run(context: &Context, group: GroupId) -> io::Result<()> {
-    let flow = &context.flows[group.flow];
+pub(super) async fn run(workload: &Workload, group: GroupId) -> io::Result<()> {
+    let flow = &workload.flows[group.flow];
     let settings = &flow.groups[group.index];
     let client_type = match settings.consumer {
         Consumer::Simple => ClientType::SimpleConsumer,
@@ -37,8 +35,8 @@ pub async fn run(context: &Context, group: GroupId) -> io::Result<()> {
         _ => ClientType::PushConsumer,
     };
     let subscription = Some((&*flow.group_name(group.index), settings.filter));
-    let (session, _telemetry) = Session::open(context, client_type, &flow.topic(0), subscription).await?;
-    let member = Member { context, session, group, consumer: settings.consumer };
+    let (session, _telemetry) = Session::open(workload, client_type, &flow.topic(0), subscription).await?;
+    let member = Member { workload, session, group, consumer: settings.consumer };
     tokio::try_join!(member.session.keep_alive(), member.consume()).map(drop)
 }
 
@@ -50,7 +48,7 @@ impl Member<'_> {
             }
             let deadline = Instant::now() + INVISIBLE_TIME;
             let messages = self.receive().await?;
-            if self.context.random(0..SLOW_PERIOD) == 0 {
+            if self.workload.random(0..SLOW_PERIOD) == 0 {
                 sleep(SLOW_PAUSE).await;
                 if self.consumer == Consumer::Simple {
                     continue;
@@ -62,18 +60,18 @@ impl Member<'_> {
             let acks_per_call = if matches!(self.consumer, Consumer::Fifo | Consumer::LitePush) { 1 } else { 32 };
             for messages in done.chunks(acks_per_call) {
                 self.ack(messages).await?;
-                messages.iter().for_each(|(id, _)| self.context.confirm_before(deadline, self.group, *id));
+                messages.iter().for_each(|(id, _)| self.workload.confirm_before(deadline, self.group, *id));
             }
             for (id, properties) in failed {
-                self.context.checker().returned(self.group, id);
+                self.workload.checker().returned(self.group, id);
                 self.give_back(properties).await?;
-                self.context.confirm_before(deadline, self.group, id);
+                self.workload.confirm_before(deadline, self.group, id);
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(self.workload.settings.poll_interval).await;
         }
     }
 
-    async fn receive(&self) -> io::Result<Vec<(Id, SystemProperties)>> {
+    async fn receive(&self) -> io::Result<Vec<(SendId, SystemProperties)>> {
         let requested_at = Instant::now();
         let responses = self.session.receive().await?.collect::<proto::ReceiveMessageResponse>();
         let responses = timeout(REQUEST_TIMEOUT, responses).await?.map_err(io::Error::other)?;
@@ -83,7 +81,7 @@ impl Member<'_> {
         for content in responses.into_iter().filter_map(|response| response.content) {
             match content {
                 Content::Message(message) => {
-                    let id = self.context.checker().delivered(self.group, &message.body, delivery);
+                    let id = self.workload.checker().delivered(self.group, &message.body, delivery);
                     messages.extend(id.zip(message.system_properties));
                 }
                 Content::Status(status) if status.code() != Code::MessageNotFound => require(Some(status))?,
@@ -93,8 +91,8 @@ impl Member<'_> {
         Ok(messages)
     }
 
-    async fn ack(&self, messages: &[(Id, SystemProperties)]) -> io::Result<()> {
-        messages.iter().for_each(|(id, _)| self.context.checker().consumed(self.group, *id));
+    async fn ack(&self, messages: &[(SendId, SystemProperties)]) -> io::Result<()> {
+        messages.iter().for_each(|(id, _)| self.workload.checker().consumed(self.group, *id));
         let entries = messages.iter().map(|(_, properties)| proto::AckMessageEntry {
             message_id: properties.message_id.clone(),
             receipt_handle: properties.receipt_handle().to_owned(),
@@ -141,8 +139,9 @@ impl Member<'_> {
 
     /// Subscribes to exactly the lite topics that have messages to consume.
     async fn subscribe(&self) -> io::Result<()> {
-        let flow = &self.context.flows[self.group.flow];
-        let keys: BTreeSet<u64> = self.context.checker().open(self.group.flow).map(|number| flow.key(number)).collect();
+        let flow = &self.workload.flows[self.group.flow];
+        let keys: BTreeSet<u64> =
+            self.workload.checker().open(self.group.flow).map(|number| flow.key(number)).collect();
         let request = proto::SyncLiteSubscriptionRequest {
             action: proto::LiteSubscriptionAction::CompleteAdd.into(),
             topic: self.session.topic.clone(),

@@ -1,8 +1,10 @@
 //! Judges loss, order and duplicates from what clients saw. It asks the broker nothing.
 //!
 //! Deadlines count *uptime*: the time in which the broker runs and has disk space. Messages are forgotten
-//! [`HISTORY_RETENTION`] after their send, so memory does not grow with the length of a run.
+//! [`HISTORY_RETENTION`] after their send, so memory does not grow with the length of a run. A test that never
+//! calls [`Checker::advance`] has no deadlines, and the checker forgets nothing.
 
+pub(super) mod audit;
 #[cfg(test)]
 mod tests;
 
@@ -10,9 +12,10 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::flows::{Flow, Order};
-use crate::message::Id;
-use crate::violations::{Violation, Violations};
+use self::audit::StorePosition;
+use crate::workload::flows::{Flow, Order};
+use crate::workload::message::SendId;
+use crate::workload::violations::{Violation, Violations};
 
 /// A stored message that a group has not consumed after so much uptime is lost. Each consumer that vanishes with it
 /// can delay it by a minute.
@@ -23,18 +26,26 @@ const HISTORY_RETENTION: Duration = Duration::from_mins(10);
 /// machine.
 const MAX_SAVE_DELAY: Duration = Duration::from_secs(30);
 /// The broker rounds times to milliseconds, and uses another clock.
-pub const CLOCK_TOLERANCE: Duration = Duration::from_millis(20);
+pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_millis(20);
 
 /// A consumer group, as indexes into the flows and the flow's groups.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupId {
-    pub flow: usize,
-    pub index: usize,
+    pub(super) flow: usize,
+    pub(super) index: usize,
+}
+
+impl GroupId {
+    /// Names a group of a flow.
+    pub const fn new(flow: usize, index: usize) -> GroupId {
+        GroupId { flow, index }
+    }
 }
 
 /// What is known about a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+#[non_exhaustive]
+pub enum SendOutcome {
     /// The producer waits for the response.
     Pending,
     /// The broker has acknowledged it, and the producer commits it if it is a transaction.
@@ -47,19 +58,21 @@ pub enum Outcome {
 
 /// The circumstances of a delivery.
 #[derive(Clone, Copy, Debug)]
-pub struct Delivery {
+pub(super) struct Delivery {
     /// When the consumer sent its request.
-    pub requested_at: Instant,
-    pub received_at: Instant,
+    pub(super) requested_at: Instant,
+    pub(super) received_at: Instant,
     /// Queue id and offset, unless it may be a copy in a retry topic.
-    pub position: Option<(i32, i64)>,
+    pub(super) position: Option<(i32, i64)>,
     /// The time from the request on for which the group must not get the message again.
-    pub invisible_time: Duration,
+    pub(super) invisible_time: Duration,
 }
 
 /// Totals of a flow.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
+#[allow(missing_docs)]
+#[non_exhaustive]
+pub struct FlowCounts {
     pub acked: u64,
     pub unknown: u64,
     pub void: u64,
@@ -67,13 +80,44 @@ pub struct Counts {
     pub consumed: u64,
     /// Deliveries of consumed messages that the manual allows.
     pub repeated: u64,
+    /// Acks, commits and returns that the broker has confirmed.
+    pub confirmed: u64,
+    /// Redeliveries that only a loss window explains.
+    pub lost_in_window: u64,
+    /// When the last acknowledged send began.
+    pub last_acked_send: Option<Instant>,
 }
 
+/// Records what the clients of a workload send and receive, and judges it.
 pub struct Checker {
     flows: Vec<Ledger>,
     uptime: Duration,
     crashes: VecDeque<Duration>,
+    /// The periods in which a failover may undo pops, acks and commits.
+    pub loss_windows: LossWindows,
+    /// What the deliveries and deadlines have shown so far. An audit adds nothing here.
     pub violations: Violations,
+}
+
+/// Periods with a start and an end; the last may still be open.
+#[derive(Default)]
+pub struct LossWindows(Vec<(Instant, Option<Instant>)>);
+
+impl LossWindows {
+    /// Opens a window, before the fault that causes it.
+    pub fn open(&mut self, start: Instant) {
+        self.0.push((start, None));
+    }
+
+    /// Closes the window that is open, if there is one.
+    pub fn close(&mut self, now: Instant) {
+        self.0.iter_mut().for_each(|(_, end)| _ = end.get_or_insert(now));
+    }
+
+    /// Whether a window overlaps the period.
+    pub fn overlap(&self, period: &Range<Instant>) -> bool {
+        self.0.iter().any(|(start, end)| *start <= period.end && end.is_none_or(|end| period.start <= end))
+    }
 }
 
 /// The recent messages of a flow.
@@ -88,13 +132,14 @@ struct Ledger {
     highest: HashMap<(usize, u64), u64>,
     /// The uptime at which a message was last known to be stored.
     last_stored: Duration,
-    counts: Counts,
+    counts: FlowCounts,
 }
 
 struct Message {
-    outcome: Outcome,
+    outcome: SendOutcome,
     sent_at: Instant,
     sent_uptime: Duration,
+    acked_position: Option<StorePosition>,
     delivered: bool,
     position: Option<(i32, i64)>,
     groups: Vec<Progress>,
@@ -112,57 +157,71 @@ struct Progress {
 }
 
 impl Checker {
+    /// Creates a checker that knows no message.
     pub fn new(flows: &'static [Flow]) -> Checker {
         let ledger = |flow| {
             let (first, messages, open, highest, last_stored, counts) = Default::default();
             Ledger { flow, first, messages, open, highest, last_stored, counts }
         };
-        let (uptime, crashes, violations) = Default::default();
-        Checker { flows: flows.iter().map(ledger).collect(), uptime, crashes, violations }
+        let (uptime, crashes, loss_windows, violations) = Default::default();
+        Checker { flows: flows.iter().map(ledger).collect(), uptime, crashes, loss_windows, violations }
     }
 
     /// Registers the next message of a flow, before it is sent.
-    pub fn begin(&mut self, flow: usize, now: Instant) -> Id {
+    pub fn begin(&mut self, flow: usize, now: Instant) -> SendId {
         let ledger = &mut self.flows[flow];
         let number = ledger.first + ledger.messages.len() as u64;
         ledger.open.insert(number);
         ledger.messages.push_back(Message {
-            outcome: Outcome::Pending,
+            outcome: SendOutcome::Pending,
             sent_at: now,
             sent_uptime: self.uptime,
+            acked_position: None,
             delivered: false,
             position: None,
             groups: vec![Progress::default(); ledger.flow.groups.len()],
         });
-        Id { flow, number }
+        SendId { flow, number }
     }
 
     /// Records the result of a send.
-    pub fn sent(&mut self, id: Id, outcome: Outcome) {
+    pub fn sent(&mut self, id: SendId, outcome: SendOutcome) {
         let ledger = &mut self.flows[id.flow];
         let Some(message) = ledger.message(id.number) else { return };
         message.outcome = outcome;
-        if outcome == Outcome::Void && message.delivered {
+        let sent_at = message.sent_at;
+        if outcome == SendOutcome::Void && message.delivered {
             let name = ledger.flow.name;
             self.violations.report(Violation::Phantom, format!("{name} {} was delivered, then rejected", id.number));
         }
         match outcome {
-            Outcome::Acked => (ledger.counts.acked, ledger.last_stored) = (ledger.counts.acked + 1, self.uptime),
-            Outcome::Void => ledger.counts.void += 1,
-            Outcome::Pending | Outcome::Unknown => ledger.counts.unknown += 1,
+            SendOutcome::Acked => {
+                ledger.counts.acked += 1;
+                ledger.counts.last_acked_send = Some(sent_at);
+                ledger.last_stored = self.uptime;
+            }
+            SendOutcome::Void => ledger.counts.void += 1,
+            SendOutcome::Pending | SendOutcome::Unknown => ledger.counts.unknown += 1,
         }
     }
 
     /// Returns `None` for a forgotten message.
-    pub fn outcome(&mut self, id: Id) -> Option<Outcome> {
+    pub(super) fn outcome(&mut self, id: SendId) -> Option<SendOutcome> {
         Some(self.flows.get_mut(id.flow)?.message(id.number)?.outcome)
     }
 
     /// Records that a consumer has received a body. Returns its id if it is a message of the group.
-    pub fn delivered(&mut self, group: GroupId, body: &[u8], delivery: Delivery) -> Option<Id> {
+    pub fn received(&mut self, group: GroupId, body: &[u8]) -> Option<SendId> {
+        let now = Instant::now();
+        let delivery = Delivery { requested_at: now, received_at: now, position: None, invisible_time: Duration::ZERO };
+        self.delivered(group, body, delivery)
+    }
+
+    /// As [`Checker::received`], for a consumer that knows the circumstances.
+    pub(super) fn delivered(&mut self, group: GroupId, body: &[u8], delivery: Delivery) -> Option<SendId> {
         let ledger = &mut self.flows[group.flow];
         let flow = ledger.flow;
-        let Some(id) = Id::of_body(body).filter(|id| id.flow == group.flow) else {
+        let Some(id) = SendId::of_body(body).filter(|id| id.flow == group.flow) else {
             let start = String::from_utf8_lossy(&body[..body.len().min(40)]);
             let text =
                 format!("{} got {} foreign or corrupt bytes: {start:?}", flow.group_name(group.index), body.len());
@@ -177,7 +236,7 @@ impl Checker {
             return Some(id);
         };
         let age = delivery.received_at.saturating_duration_since(message.sent_at);
-        if message.outcome == Outcome::Void {
+        if message.outcome == SendOutcome::Void {
             report(Violation::Phantom, &format!("of {age:?} ago, which was rejected, rolled back or deleted"));
         } else if !flow.groups[group.index].filter.accepts(id.number) {
             report(Violation::Phantom, "against its filter");
@@ -195,10 +254,14 @@ impl Checker {
         let (start, end) = (delivery.requested_at, delivery.received_at);
         let first_position = message.position.or(delivery.position);
         message.position = first_position;
+        let mut is_lost_in_window = false;
         if !may_have_copies && delivery.position.is_some() && delivery.position != first_position {
             report(Violation::StoredTwice, &format!("at {:?} and at {first_position:?}", delivery.position));
         } else if !excused && let Some(reason) = progress.forbids(start..end) {
-            report(Violation::Redelivered, &format!("of {age:?} ago again, {reason}"));
+            is_lost_in_window = self.loss_windows.overlap(&(message.sent_at..progress.confirmed_at.unwrap_or(end)));
+            if !is_lost_in_window {
+                report(Violation::Redelivered, &format!("of {age:?} ago again, {reason}"));
+            }
         }
         progress.invisible = Some(end..start + delivery.invisible_time.saturating_sub(CLOCK_TOLERANCE));
         if !std::mem::replace(&mut message.delivered, true) {
@@ -206,11 +269,12 @@ impl Checker {
             ledger.open.insert(id.number);
         }
         ledger.counts.repeated += u64::from(repeated);
+        ledger.counts.lost_in_window += u64::from(is_lost_in_window);
         Some(id)
     }
 
     /// Records that a consumer has processed a message, before it sends the ack or commit.
-    pub fn consumed(&mut self, group: GroupId, id: Id) {
+    pub fn consumed(&mut self, group: GroupId, id: SendId) {
         self.returned(group, id);
         let ledger = &mut self.flows[group.flow];
         let flow = ledger.flow;
@@ -221,7 +285,7 @@ impl Checker {
         }
         progress.consumed = Some(self.uptime);
         // A send without a response may be stored after later ones.
-        let has_place = message.outcome == Outcome::Acked;
+        let has_place = message.outcome == SendOutcome::Acked;
         ledger.counts.consumed += 1;
         if flow.order(group.index) == Order::ByKey {
             let highest = ledger.highest.entry((group.index, flow.key(id.number))).or_default();
@@ -234,7 +298,7 @@ impl Checker {
     }
 
     /// Records that a consumer is about to return a message for a retry or as a dead letter.
-    pub fn returned(&mut self, group: GroupId, id: Id) {
+    pub(super) fn returned(&mut self, group: GroupId, id: SendId) {
         if let Some(progress) = self.progress(group, id) {
             progress.unconfirmed += 1;
             progress.invisible = None;
@@ -242,16 +306,17 @@ impl Checker {
     }
 
     /// Records that the broker has accepted the ack, commit or return, while the consumer still owned the message.
-    pub fn confirmed(&mut self, group: GroupId, id: Id, now: Instant) {
+    pub(super) fn confirmed(&mut self, group: GroupId, id: SendId, now: Instant) {
         if let Some(progress) = self.progress(group, id) {
             progress.unconfirmed -= 1;
             progress.confirmed_at = Some(now);
+            self.flows[group.flow].counts.confirmed += 1;
         }
     }
 
     /// Records that the flow's topic is deleted, with all its messages.
-    pub fn deleted(&mut self, flow: usize) {
-        self.flows[flow].messages.iter_mut().for_each(|message| message.outcome = Outcome::Void);
+    pub(super) fn deleted(&mut self, flow: usize) {
+        self.flows[flow].messages.iter_mut().for_each(|message| message.outcome = SendOutcome::Void);
     }
 
     /// Records that the broker is about to stop without saving its state.
@@ -277,13 +342,13 @@ impl Checker {
     }
 
     /// Whether the flow's producer should pause, so that slow consumers on a busy machine do not look like a loss.
-    pub fn is_backlogged(&mut self, flow: usize) -> bool {
+    pub(super) fn is_backlogged(&mut self, flow: usize) -> bool {
         let ledger = &mut self.flows[flow];
         let oldest = ledger.open.first().copied().and_then(|number| ledger.message(number));
         oldest.is_some_and(|message| self.uptime - message.sent_uptime > MAX_LAG)
     }
 
-    /// Reports the flows that have stored nothing for [`DELIVERY_TIMEOUT`].
+    /// Reports the flows that have stored nothing within the delivery timeout.
     pub fn check_producers(&mut self) {
         for ledger in self.flows.iter_mut().filter(|ledger| self.uptime - ledger.last_stored > DELIVERY_TIMEOUT) {
             ledger.last_stored = self.uptime;
@@ -292,8 +357,14 @@ impl Checker {
     }
 
     /// The numbers of the flow's messages that a group has yet to consume, as of the last [`Checker::advance`].
-    pub fn open(&self, flow: usize) -> impl Iterator<Item = u64> {
+    pub(super) fn open(&self, flow: usize) -> impl Iterator<Item = u64> {
         self.flows[flow].open.iter().copied()
+    }
+
+    /// Returns the numbers of the flow's messages that are being sent, or that a group has yet to consume.
+    pub fn outstanding(&mut self, flow: usize) -> BTreeSet<u64> {
+        self.advance(Duration::ZERO);
+        self.flows[flow].open.clone()
     }
 
     /// The flow and the send time of the oldest message that a group has yet to consume.
@@ -302,11 +373,12 @@ impl Checker {
         self.flows.iter_mut().filter_map(oldest).min_by_key(|(_, sent_at)| *sent_at)
     }
 
-    pub fn counts(&self) -> impl Iterator<Item = (&'static Flow, Counts)> {
-        self.flows.iter().map(|ledger| (ledger.flow, ledger.counts))
+    /// Returns the totals of a flow.
+    pub fn counts(&self, flow: usize) -> FlowCounts {
+        self.flows[flow].counts
     }
 
-    fn progress(&mut self, group: GroupId, id: Id) -> Option<&mut Progress> {
+    fn progress(&mut self, group: GroupId, id: SendId) -> Option<&mut Progress> {
         Some(&mut self.flows[group.flow].message(id.number)?.groups[group.index])
     }
 }
@@ -321,11 +393,11 @@ impl Ledger {
         let flow = self.flow;
         let Some(message) = self.message(number) else { return false };
         match message.outcome {
-            Outcome::Pending => return true,
-            Outcome::Void => return false,
+            SendOutcome::Pending => return true,
+            SendOutcome::Void => return false,
             // Its first delivery opens it again.
-            Outcome::Unknown if !message.delivered => return false,
-            Outcome::Unknown | Outcome::Acked => {}
+            SendOutcome::Unknown if !message.delivered => return false,
+            SendOutcome::Unknown | SendOutcome::Acked => {}
         }
         let mut waiting = (0..flow.groups.len())
             .filter(|index| message.groups[*index].consumed.is_none() && flow.groups[*index].filter.accepts(number));

@@ -1,12 +1,15 @@
 //! Each test plants one kind of bug, and shows that the nearest correct behaviour passes.
 
+use store::record::MessageId;
+
+use super::audit::FoundMessage;
 use super::*;
-use crate::flows::{Consumer, Kind, Producer, all, tags};
+use crate::workload::flows::{Consumer, FlowKind, Producer, all, tags};
 
 const FLOWS: &[Flow] = &[
-    Flow::new("Normal", Producer::Remoting, Kind::Normal, 1, &[all(Consumer::Pull), tags(Consumer::Pop)]),
-    Flow::new("Transaction", Producer::Remoting, Kind::Transaction, 1, &[all(Consumer::Pull)]),
-    Flow::new("Scheduled", Producer::Remoting, Kind::Scheduled, 1, &[all(Consumer::Pull)]),
+    Flow::new("Normal", Producer::Remoting, FlowKind::Normal, &[all(Consumer::Pull), tags(Consumer::Pop)]).queues(2),
+    Flow::new("Transaction", Producer::Remoting, FlowKind::Transaction, &[all(Consumer::Pull)]),
+    Flow::new("Scheduled", Producer::Remoting, FlowKind::Scheduled, &[all(Consumer::Pull)]),
 ];
 const PULL: GroupId = GroupId { flow: 0, index: 0 };
 const POP: GroupId = GroupId { flow: 0, index: 1 };
@@ -25,7 +28,7 @@ impl Fixture {
         Fixture { checker: Checker::new(FLOWS), now: Instant::now() }
     }
 
-    fn send(&mut self, group: GroupId, outcome: Outcome) -> Id {
+    fn send(&mut self, group: GroupId, outcome: SendOutcome) -> SendId {
         let id = self.checker.begin(group.flow, self.now);
         self.checker.sent(id, outcome);
         id
@@ -37,11 +40,11 @@ impl Fixture {
         self.checker.delivered(group, body.as_bytes(), delivery);
     }
 
-    fn receive(&mut self, group: GroupId, id: Id) {
-        self.deliver(group, &id.body(), id.number);
+    fn receive(&mut self, group: GroupId, id: SendId) {
+        self.deliver(group, &id.body(100), id.number);
     }
 
-    fn consume(&mut self, group: GroupId, id: Id) {
+    fn consume(&mut self, group: GroupId, id: SendId) {
         self.receive(group, id);
         self.checker.consumed(group, id);
         self.checker.confirmed(group, id, self.now);
@@ -62,7 +65,7 @@ impl Fixture {
 #[test]
 fn a_message_is_lost_if_one_group_does_not_consume_it() {
     let mut it = Fixture::new();
-    let [whole, unacked, filtered] = [(); 3].map(|()| it.send(PULL, Outcome::Acked));
+    let [whole, unacked, filtered] = [(); 3].map(|()| it.send(PULL, SendOutcome::Acked));
     [whole, unacked, filtered].into_iter().for_each(|id| it.consume(PULL, id));
     it.consume(POP, whole);
     it.receive(POP, unacked);
@@ -78,7 +81,7 @@ fn a_message_is_lost_if_one_group_does_not_consume_it() {
 #[test]
 fn a_send_without_a_response_must_reach_all_groups_or_none() {
     let mut it = Fixture::new();
-    let [stored, _dropped] = [(); 2].map(|()| it.send(PULL, Outcome::Unknown));
+    let [stored, _dropped] = [(); 2].map(|()| it.send(PULL, SendOutcome::Unknown));
     it.wait(SECOND);
     it.consume(PULL, stored);
     it.wait(DELIVERY_TIMEOUT);
@@ -88,7 +91,7 @@ fn a_send_without_a_response_must_reach_all_groups_or_none() {
 #[test]
 fn order_holds_for_each_key_of_an_ordered_group() {
     let mut it = Fixture::new();
-    let ids = [(); 5].map(|()| it.send(PULL, Outcome::Acked));
+    let ids = [(); 5].map(|()| it.send(PULL, SendOutcome::Acked));
     [4, 0].into_iter().for_each(|at| it.consume(POP, ids[at]));
     [1, 0, 4].into_iter().for_each(|at| it.consume(PULL, ids[at]));
     it.expect(&[]);
@@ -99,19 +102,19 @@ fn order_holds_for_each_key_of_an_ordered_group() {
 #[test]
 fn a_crash_excuses_a_redelivery_but_no_second_copy() {
     let mut it = Fixture::new();
-    let id = it.send(TRANSACTIONS, Outcome::Acked);
+    let id = it.send(TRANSACTIONS, SendOutcome::Acked);
     it.consume(TRANSACTIONS, id);
     it.checker.crashed();
     it.consume(TRANSACTIONS, id);
     it.expect(&[]);
-    it.deliver(TRANSACTIONS, &id.body(), 7);
+    it.deliver(TRANSACTIONS, &id.body(100), 7);
     it.expect(&[(Violation::StoredTwice, 1)]);
 }
 
 #[test]
 fn only_a_crash_soon_after_an_ack_excuses_a_redelivery() {
     let mut it = Fixture::new();
-    let [old, recent] = [(); 2].map(|()| it.send(PULL, Outcome::Acked));
+    let [old, recent] = [(); 2].map(|()| it.send(PULL, SendOutcome::Acked));
     it.consume(POP, old);
     it.wait(MAX_SAVE_DELAY + SECOND);
     it.consume(POP, recent);
@@ -127,7 +130,7 @@ fn only_a_crash_soon_after_an_ack_excuses_a_redelivery() {
 #[test]
 fn a_message_may_come_again_after_its_invisible_time_or_a_failed_ack() {
     let mut it = Fixture::new();
-    let id = it.send(PULL, Outcome::Acked);
+    let id = it.send(PULL, SendOutcome::Acked);
     it.receive(POP, id);
     // The broker rounds the pop time down.
     it.wait(INVISIBLE_TIME - Duration::from_millis(1));
@@ -145,12 +148,12 @@ fn a_message_may_come_again_after_its_invisible_time_or_a_failed_ack() {
 fn rejected_filtered_corrupt_foreign_and_deleted_messages_are_phantoms() {
     let mut it = Fixture::new();
     let [rejected, deleted, filtered] =
-        [Outcome::Void, Outcome::Acked, Outcome::Acked].map(|outcome| it.send(PULL, outcome));
+        [SendOutcome::Void, SendOutcome::Acked, SendOutcome::Acked].map(|outcome| it.send(PULL, outcome));
     it.receive(PULL, rejected);
     it.receive(POP, filtered);
-    it.deliver(PULL, &deleted.body().replace("bb", "bc"), 1);
+    it.deliver(PULL, &deleted.body(100).replace("bb", "bc"), 1);
     it.receive(TRANSACTIONS, deleted);
-    it.receive(PULL, Id { flow: 0, number: 99 });
+    it.receive(PULL, SendId { flow: 0, number: 99 });
     it.checker.deleted(0);
     it.receive(PULL, deleted);
     it.expect(&[(Violation::Phantom, 6)]);
@@ -159,7 +162,7 @@ fn rejected_filtered_corrupt_foreign_and_deleted_messages_are_phantoms() {
 #[test]
 fn a_scheduled_message_must_not_be_early() {
     let mut it = Fixture::new();
-    let [after_one, after_two] = [(); 2].map(|()| it.send(SCHEDULED, Outcome::Acked));
+    let [after_one, after_two] = [(); 2].map(|()| it.send(SCHEDULED, SendOutcome::Acked));
     it.wait(SECOND);
     it.consume(SCHEDULED, after_one);
     it.expect(&[]);
@@ -171,7 +174,7 @@ fn a_scheduled_message_must_not_be_early() {
 fn a_long_run_takes_bounded_memory_and_idle_producers_are_reported() {
     let mut it = Fixture::new();
     for _ in 0..1000 {
-        let id = it.send(TRANSACTIONS, Outcome::Acked);
+        let id = it.send(TRANSACTIONS, SendOutcome::Acked);
         it.consume(TRANSACTIONS, id);
         it.checker.crashed();
         it.wait(HISTORY_RETENTION / 10);
@@ -179,4 +182,42 @@ fn a_long_run_takes_bounded_memory_and_idle_producers_are_reported() {
     assert_eq!((it.checker.flows[1].messages.len(), it.checker.crashes.len()), (10, 10));
     it.checker.check_producers();
     it.expect(&[(Violation::Stalled, 2)]);
+}
+
+#[test]
+fn a_loss_window_excuses_only_the_messages_that_it_overlaps() {
+    let mut it = Fixture::new();
+    it.checker.loss_windows.open(it.now + SECOND);
+    it.checker.loss_windows.close(it.now + SECOND);
+    for expected in [&[(Violation::Redelivered, 1)][..], &[], &[(Violation::Redelivered, 1)]] {
+        let id = it.send(PULL, SendOutcome::Acked);
+        it.consume(PULL, id);
+        it.wait(SECOND);
+        it.receive(PULL, id);
+        it.expect(expected);
+    }
+}
+
+#[test]
+fn an_audit_finds_a_dropped_message_and_each_other_change_of_a_queue() {
+    use SendOutcome::{Acked, Unknown, Void};
+    let mut it = Fixture::new();
+    let ids = [Acked, Unknown, Acked, Void].map(|outcome| it.send(PULL, outcome));
+    let message_id = MessageId { host: ([127, 0, 0, 1], 1).into(), phys_offset: 0 };
+    let at = |queue_offset| Some(StorePosition { queue_id: 0, queue_offset, message_id });
+    it.checker.flows[0].messages[0].acked_position = at(0);
+    let audit = |queue: &[(usize, i64)], required: Range<u64>| {
+        let found =
+            queue.iter().map(|(number, offset)| FoundMessage { id: ids.get(*number).copied(), position: at(*offset) });
+        let report = it.checker.audit(0, &Vec::from_iter(found), |number| required.contains(&number));
+        Vec::from_iter(report.findings.into_iter().map(|(violation, _)| violation))
+    };
+    assert_eq!(audit(&[(0, 0), (2, 1), (1, 2)], 0..4), []);
+    assert_eq!(audit(&[(0, 0)], 0..2), []);
+    assert_eq!(audit(&[(0, 0)], 0..4), [Violation::Lost]);
+    assert_eq!(audit(&[(0, 0), (2, 2)], 0..4), [Violation::Gap]);
+    assert_eq!(audit(&[(2, 0), (0, 1)], 0..4), [Violation::Misplaced, Violation::Reordered]);
+    for (number, violation) in [(2, Violation::StoredTwice), (3, Violation::Phantom), (4, Violation::Corrupt)] {
+        assert_eq!(audit(&[(0, 0), (2, 1), (number, 2)], 0..4), [violation]);
+    }
 }
