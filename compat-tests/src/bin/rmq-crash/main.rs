@@ -7,26 +7,22 @@
 //!
 //! `cargo xtask crash failover` does the same with a group that elects its master.
 
-mod connection;
 mod failover;
 mod load;
 mod odd;
-mod random;
+mod tally;
 mod verify;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::{Broker, BrokerOptions, ServerKind};
+use fastrand::Rng;
 use structopt::StructOpt;
+use test_cluster::workload::{Workload, WorkloadSettings};
 
-use crate::random::Random;
-use crate::verify::{Counts, Verifier};
-
-/// Topics of the load.
-const TOPICS: [&str; 3] = ["CrashA", "CrashB", "CrashC"];
-/// Queues per topic.
-const QUEUES: i32 = 4;
+use crate::tally::Tally;
+use crate::verify::Verifier;
 
 #[derive(StructOpt)]
 #[structopt(name = "rmq-crash", about = "Kills a broker under load and checks what it kept")]
@@ -64,8 +60,8 @@ fn main() -> ExitCode {
         return failover::run(options, seed);
     }
     println!("seed={seed}");
-    let mut random = Random::new(seed);
-    let mut total = Counts::default();
+    let mut random = Rng::with_seed(seed);
+    let mut total = Tally::of(verify::COUNTS);
     let modes: Vec<(&str, u32)> = match options.flush.as_str() {
         "both" => vec![("ASYNC_FLUSH", options.rounds.div_ceil(2)), ("SYNC_FLUSH", options.rounds / 2)],
         one => vec![(one, options.rounds)],
@@ -80,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 /// Runs all rounds with one broker and one store.
-fn run(mode: &str, rounds: u32, options: &Options, random: &mut Random) -> Counts {
+fn run(mode: &str, rounds: u32, options: &Options, random: &mut Rng) -> Tally {
     // Small files make kills hit the change to a new file of all three kinds.
     // `flushConsumeQueueThoroughInterval` makes the checkpoint move often.
     let settings = BrokerOptions::new("broker-crash").kind(ServerKind::FerroMq).settings(&[
@@ -94,27 +90,40 @@ fn run(mode: &str, rounds: u32, options: &Options, random: &mut Random) -> Count
         ("cleanFileForciblyEnable", "false"),
     ]);
     let mut broker = Broker::start(&settings, &[]);
-    let mut verifier = Verifier::new();
+    let workload = Workload::new(load::FLOWS, WorkloadSettings::new(broker.address().parse().ok()));
+    let mut verifier = Verifier::default();
     for round in 1..=rounds {
-        let pause = Duration::from_millis(50 + random.below(options.longest.max(60) - 50));
-        let running = load::start(&broker.address(), options.producers, round, random);
-        std::thread::sleep(pause);
-        broker.kill();
-        let sent = running.finish();
+        let pause = Duration::from_millis(random.u64(50..options.longest.max(60)));
+        std::thread::scope(|scope| {
+            for random in (0..options.producers).map(|_| random.fork()) {
+                scope.spawn(|| block_on(load::produce(workload, random)));
+            }
+            std::thread::sleep(pause);
+            broker.kill();
+        });
         // In some rounds the broker is also killed during or right after recovery.
-        let starts = random.below(3);
-        (0..starts).for_each(|_| broker.start_and_kill(Duration::from_micros(random.below(30_000))));
+        let starts = random.u64(..3);
+        (0..starts).for_each(|_| broker.start_and_kill(Duration::from_micros(random.u64(..30_000))));
         let begin = Instant::now();
         broker.start_again(&[]);
         let back = begin.elapsed();
-        verifier.round(&broker.address(), sent);
+        block_on(verifier.read_on(workload));
+        let tally = verifier.tally(workload);
         println!(
-            "{mode} round {round}: killed after {pause:?}, and {starts} more times while it started, back after {back:?}; {}",
-            verifier.counts()
+            "{mode} round {round}: killed after {pause:?}, and {starts} more times while it started, back after {back:?}; {tally}"
         );
+        // A message that is missing now fails the run, even if a later recovery brings it back.
+        if tally.problems > 0 {
+            return tally;
+        }
     }
-    verifier.all_again(&broker.address());
+    block_on(verifier.all_again(workload));
     broker.stop();
     verifier.files(broker.store());
-    verifier.counts().clone()
+    verifier.tally(workload)
+}
+
+/// Runs a client in the calling thread.
+fn block_on<T>(client: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(client)
 }

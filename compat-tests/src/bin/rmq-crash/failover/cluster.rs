@@ -1,21 +1,20 @@
 //! The machines in their network, under load.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::until;
 
 use super::fault::Fault;
 use super::group;
-use super::load::{self, Load};
+use super::load::Load;
 use super::machine::{Machine, brokers};
 use super::network::Network;
-use super::state::{self, LossWindows, StateCounts, StateLoad};
-use super::verify::{self, Counts};
+use super::verify::{self, FailoverResults};
 
 /// The number of machines.
 pub const MACHINES: usize = 3;
-/// Each has a queue of its own.
-const PRODUCERS: usize = 6;
+/// The documented window of batched state, with a margin for a busy machine.
+const BATCH_WINDOW: Duration = Duration::from_secs(1);
 const SETTINGS: [(&str, &str); 8] = [
     // Nothing acknowledged may be lost with these.
     ("allAckInSyncStateSet", "true"),
@@ -35,22 +34,17 @@ const SETTINGS: [(&str, &str); 8] = [
 /// A running group with its clients.
 pub struct Cluster {
     load: Load,
-    state: StateLoad,
-    windows: LossWindows,
     machines: Vec<Machine>,
     network: Network,
 }
 
 impl Cluster {
     /// Starts the servers and the clients.
-    pub fn start(network: Network) -> Cluster {
+    pub fn start(network: Network, seed: u64) -> Cluster {
         let mut machines: Vec<_> = (0..MACHINES).map(|number| Machine::new(number, MACHINES, &SETTINGS)).collect();
         machines.iter_mut().for_each(|machine| machine.start(&network));
         let master = wait_until_in_sync(&mut machines);
-        group::create_topic(load::TOPIC, PRODUCERS, &brokers(MACHINES)[master], MACHINES);
-        state::TOPICS.iter().for_each(|topic| group::create_topic(topic, 1, &brokers(MACHINES)[master], MACHINES));
-        let (load, state) = (Load::start(MACHINES, PRODUCERS), StateLoad::start(MACHINES));
-        Cluster { load, state, windows: LossWindows::default(), machines, network }
+        Cluster { load: Load::start(&brokers(MACHINES)[master], seed), machines, network }
     }
 
     /// Returns a machine.
@@ -64,9 +58,14 @@ impl Cluster {
         group::elect(&brokers(MACHINES)[machine], MACHINES);
     }
 
-    /// Allows the loss of the batched state that was acknowledged from shortly before `start` until now.
-    pub fn allow_batched_loss(&mut self, start: Instant) {
-        self.windows.add(start..Instant::now());
+    /// Allows the loss of the batched state that is acknowledged from shortly before now on.
+    pub fn open_loss_window(&self) {
+        self.load.workload.checker().loss_windows.open(Instant::now() - BATCH_WINDOW);
+    }
+
+    /// Requires again that batched state is kept.
+    pub fn close_loss_window(&self) {
+        self.load.workload.checker().loss_windows.close(Instant::now());
     }
 
     /// Begins a fault of a machine.
@@ -93,15 +92,14 @@ impl Cluster {
     }
 
     /// Stops everything, and compares what the brokers have with what the clients know.
-    pub fn verify(mut self) -> (Counts, StateCounts) {
+    pub fn verify(mut self) -> FailoverResults {
         let master = self.wait_until_whole();
-        let mut counts = verify::messages(&brokers(MACHINES)[master], &self.load.stop());
-        let state = self.state.verify(&brokers(MACHINES)[master], &self.windows);
+        let mut results = crate::block_on(verify::master(&brokers(MACHINES)[master], self.load));
         self.machines.iter_mut().for_each(Machine::stop_broker);
         for pair in self.machines.windows(2) {
-            verify::logs(&mut counts, &pair[0].store(), &pair[1].store());
+            verify::logs(&mut results.messages, &pair[0].store(), &pair[1].store());
         }
-        (counts, state)
+        results
     }
 }
 

@@ -1,16 +1,14 @@
-//! What name servers and controllers say of the group.
+//! What the controllers say of the group.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
-use compat_tests::harness::until;
-use remoting::body::fastjson;
-use remoting::body::route::TopicRouteData;
 use remoting::{Command, RequestCode};
 use serde_json::Value;
+use test_cluster::workload::Connection;
 
-use super::machine::{BROKER_NAME, controllers, namesrvs};
-use crate::connection::Connection;
+use super::machine::{BROKER_NAME, controllers};
 
 /// An answer that takes longer counts as none.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -22,18 +20,6 @@ pub struct Group {
     pub master: String,
     /// The ids of the live members in sync, by `host:port`.
     pub in_sync: BTreeMap<String, i64>,
-}
-
-/// Asks the name servers for the master's address; `first` is asked first.
-pub fn route(topic: &str, machines: usize, first: usize) -> Option<String> {
-    let mut servers = namesrvs(machines);
-    servers.rotate_left(first % machines);
-    servers.iter().find_map(|server| {
-        let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
-        let answer = ask(server, request)?;
-        let route: TopicRouteData = fastjson::from_slice(&answer.body).ok()?;
-        route.broker_datas.first()?.broker_addrs.get(&0).cloned()
-    })
 }
 
 fn leader(machines: usize) -> Option<String> {
@@ -68,34 +54,14 @@ pub fn elect(broker: &str, machines: usize) {
         .field("brokerName", BROKER_NAME)
         .field("brokerId", group.in_sync[broker])
         .field("designateElect", true);
-    let answer = Connection::open(&leader).and_then(|mut leader| leader.call(request)).expect("the leader responds");
-    assert_eq!(answer.code, 0, "the election failed: {:?}", answer.remark);
-}
-
-/// Builds the request that creates or updates a topic.
-pub fn put_topic(topic: &str, queues: usize) -> Command {
-    Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC)
-        .field("topic", topic)
-        .field("defaultTopic", "TBW102")
-        .field("readQueueNums", queues)
-        .field("writeQueueNums", queues)
-        .field("perm", 6)
-        .field("topicFilterType", "SINGLE_TAG")
-        .field("topicSysFlag", 0)
-        .field("order", false)
-}
-
-/// Creates a topic, and waits until a name server knows it.
-///
-/// # Panics
-/// The master refuses it.
-pub fn create_topic(topic: &str, queues: usize, master: &str, machines: usize) {
-    let request = put_topic(topic, queues);
-    let answer = Connection::open(master).and_then(|mut master| master.call(request)).expect("the master answers");
-    assert_eq!(answer.code, 0, "the topic is not created: {:?}", answer.remark);
-    until("the route of the topic", || route(topic, machines, 0).is_some());
+    require(&leader, test_support::LIMIT, request).expect("an election");
 }
 
 fn ask(server: &str, request: Command) -> Option<Command> {
-    Connection::open_within(server, PATIENCE).ok()?.call(request).ok().filter(|answer| answer.code == 0)
+    require(server, PATIENCE, request).ok()
+}
+
+fn require(server: &str, timeout: Duration, request: Command) -> io::Result<Command> {
+    let address = server.parse().map_err(io::Error::other)?;
+    crate::block_on(async { Connection::open(address, None, timeout).await?.require(request).await })
 }

@@ -1,69 +1,65 @@
-//! Producers that follow the master, and record the answers.
+//! The clients, which follow the master. They stay with a demoted master as long as it forwards their requests.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::until;
-use remoting::{Command, RequestCode};
+use test_cluster::workload::FlowKind::{Delayed, Normal, Scheduled, Transaction};
+use test_cluster::workload::Producer::Remoting;
+use test_cluster::workload::{Connection, Consumer, Flow, RunningClients, Workload, WorkloadSettings, all};
 
-use super::group::route;
-use crate::connection::Connection;
+use super::cluster::MACHINES;
+use super::machine::{BROKER_NAME, namesrvs};
+use super::tables::Admin;
+use crate::block_on;
 
-/// The topic of all messages. The producer `n` has the queue `n`.
-pub const TOPIC: &str = "Failover";
-/// Between two messages of a producer.
-const PACE: Duration = Duration::from_millis(5);
-/// As the clients' `sendMsgTimeout`.
-pub const SEND_LIMIT: Duration = Duration::from_secs(3);
-/// Between two questions for the route.
+/// The first [`PLAIN_FLOWS`] have plain messages. The others have the names under which the results list them.
+pub const FLOWS: &[Flow] = &[
+    plain("FailoverA"),
+    plain("FailoverB"),
+    plain("FailoverC"),
+    plain("FailoverD"),
+    plain("FailoverE"),
+    plain("FailoverF"),
+    Flow::new("delayed", Remoting, Delayed, &[]).percent(1).max_delay(Duration::from_secs(1)),
+    Flow::new("timed", Remoting, Scheduled, &[]).percent(1).max_delay(Duration::from_secs(2)),
+    Flow::new("transactions", Remoting, Transaction, &[]).percent(4),
+    Flow::new("pops", Remoting, Normal, &[all(Consumer::Pop)]).percent(4),
+];
+pub const PLAIN_FLOWS: usize = 6;
+/// The pause between two route lookups.
 pub const ROUTE_PACE: Duration = Duration::from_millis(100);
-/// Codes after which a message is in the log of the master, and perhaps nowhere else: FLUSH_DISK_TIMEOUT,
-/// SLAVE_NOT_AVAILABLE and FLUSH_SLAVE_TIMEOUT.
-const PERHAPS: [i32; 3] = [10, 11, 12];
-/// The remark of a slave that has passed a message on and got no answer.
-const PASSED_ON: &str = "the master may have stored the message";
 
-/// What a producer knows of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// It was acknowledged with this queue offset.
-    Acked(i64),
-    /// It was refused.
-    Refused,
-    /// There was no answer, or one that leaves it open.
-    Unknown,
+const fn plain(name: &'static str) -> Flow {
+    Flow::new(name, Remoting, Normal, &[]).percent(15)
 }
 
-/// The producers.
+/// The running clients.
 pub struct Load {
-    shared: Arc<Shared>,
-    threads: Vec<JoinHandle<Vec<Outcome>>>,
-}
-
-struct Shared {
-    machines: usize,
-    begun: Instant,
-    stop: AtomicBool,
-    /// When the last send began that was acknowledged, in milliseconds since `begun`.
-    accepted: AtomicU64,
+    pub workload: &'static Workload,
+    pub clients: RunningClients,
+    pub admin: JoinHandle<Admin>,
 }
 
 impl Load {
-    /// Starts producers. Each prefers another name server.
-    pub fn start(machines: usize, producers: usize) -> Load {
-        let shared = Arc::new(Shared {
-            machines,
-            begun: Instant::now(),
-            stop: AtomicBool::new(false),
-            accepted: AtomicU64::new(0),
-        });
-        let threads = (0..producers).map(|producer| {
-            let shared = shared.clone();
-            std::thread::spawn(move || shared.produce(producer))
-        });
-        Load { threads: threads.collect(), shared }
+    /// Creates the topics, and starts the clients.
+    pub fn start(master: &str, seed: u64) -> Load {
+        let mut settings = WorkloadSettings::new(None);
+        settings.name_servers = namesrvs(MACHINES).iter().map(|server| server.parse().expect("an address")).collect();
+        settings.broker_name = BROKER_NAME;
+        settings.seed = seed;
+        settings.rate = 600;
+        settings.max_padding = 0;
+        // This is `sendMsgTimeout` of Java's clients.
+        settings.request_timeout = Duration::from_secs(3);
+        settings.reconnect_delay = ROUTE_PACE;
+        settings.poll_interval = Duration::from_millis(50);
+        settings.pop_timeout_period = 5;
+        let workload = Workload::new(FLOWS, settings);
+        // The faults follow each other so closely that errors are always expected.
+        workload.fault_begins();
+        block_on(async { workload.create_topics_and_groups(&connect(master).await).await }).expect("the topics");
+        Load { workload, clients: workload.start(), admin: std::thread::spawn(|| block_on(Admin::run(workload))) }
     }
 
     /// Waits until a message is acknowledged whose send begins after this call.
@@ -71,78 +67,13 @@ impl Load {
     /// # Panics
     /// The group takes no message for minutes.
     pub fn wait_until_writable(&self) {
-        let now = self.shared.begun.elapsed().as_millis() as u64;
-        until("the group takes messages", || self.shared.accepted.load(Ordering::Relaxed) > now);
-    }
-
-    /// Stops the producers. Returns the outcome of each message, by producer.
-    ///
-    /// # Panics
-    /// A producer panicked.
-    pub fn stop(self) -> Vec<Vec<Outcome>> {
-        self.shared.stop.store(true, Ordering::Relaxed);
-        self.threads.into_iter().map(|thread| thread.join().expect("a producer ends")).collect()
+        let now = Some(Instant::now());
+        let has_resumed = |flow| self.workload.checker().counts(flow).last_acked_send > now;
+        until("the group takes messages", || (0..PLAIN_FLOWS).any(has_resumed));
     }
 }
 
-impl Shared {
-    fn produce(&self, producer: usize) -> Vec<Outcome> {
-        let mut outcomes = Vec::new();
-        let mut master = None;
-        while !self.stop.load(Ordering::Relaxed) {
-            let Some(connection) = &mut master else {
-                let found = route(TOPIC, self.machines, producer);
-                master = found.and_then(|address| Connection::open_within(&address, SEND_LIMIT).ok());
-                if master.is_none() {
-                    std::thread::sleep(ROUTE_PACE);
-                }
-                continue;
-            };
-            let begun = self.begun.elapsed().as_millis() as u64;
-            let outcome = match connection.call(send(producer, outcomes.len())) {
-                Ok(answer) => match (answer.code, answer.get("queueOffset").and_then(|offset| offset.parse().ok())) {
-                    (0, Some(offset)) => Outcome::Acked(offset),
-                    (code, _) if PERHAPS.contains(&code) => Outcome::Unknown,
-                    _ if answer.remark.is_some_and(|remark| remark.starts_with(PASSED_ON)) => Outcome::Unknown,
-                    _ => Outcome::Refused,
-                },
-                Err(_) => Outcome::Unknown,
-            };
-            if let Outcome::Acked(_) = outcome {
-                self.accepted.fetch_max(begun, Ordering::Relaxed);
-                std::thread::sleep(PACE);
-            } else {
-                master = None;
-                std::thread::sleep(ROUTE_PACE);
-            }
-            outcomes.push(outcome);
-        }
-        outcomes
-    }
-}
-
-/// The body of a producer's message.
-pub fn body(producer: usize, number: usize) -> String {
-    format!("{producer}-{number}")
-}
-
-fn send(producer: usize, number: usize) -> Command {
-    let body = body(producer, number);
-    let fields = [
-        ("a", "failover_producers".to_owned()),
-        ("b", TOPIC.to_owned()),
-        ("c", "TBW102".to_owned()),
-        ("d", "8".to_owned()),
-        ("e", producer.to_string()),
-        ("f", "0".to_owned()),
-        ("g", "1700000000000".to_owned()),
-        ("h", "0".to_owned()),
-        ("i", format!("UNIQ_KEY\u{1}{body}\u{2}WAIT\u{1}true\u{2}")),
-        ("j", "0".to_owned()),
-        ("k", "false".to_owned()),
-        ("l", "16".to_owned()),
-        ("m", "false".to_owned()),
-    ];
-    let request = Command::request(RequestCode::SEND_MESSAGE_V2);
-    fields.iter().fold(request, |request, (name, value)| request.field(name, value)).body(body.into_bytes())
+/// Connects to a master that must be running.
+pub async fn connect(master: &str) -> Connection {
+    Connection::open(master.parse().expect("an address"), None, test_support::LIMIT).await.expect("the master listens")
 }

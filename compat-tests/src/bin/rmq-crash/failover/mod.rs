@@ -1,6 +1,6 @@
 //! `cargo xtask crash failover`: three machines with a controller and a broker each. Machines are killed, frozen and
 //! cut off under load. It measures how long the group takes no messages, and checks at the end what it kept:
-//! messages, and the state of [`state`].
+//! the messages of [`load`], and the metadata of [`tables`].
 
 mod cluster;
 mod fault;
@@ -8,16 +8,16 @@ mod group;
 mod load;
 mod machine;
 mod network;
-mod state;
+mod tables;
 mod verify;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use structopt::StructOpt;
 
-use crate::random::Random;
 use cluster::{Cluster, MACHINES};
 use fault::{Fault, Scenario};
 use network::Network;
@@ -50,7 +50,7 @@ pub struct Options {
 
 /// The random choices of a run.
 struct Choices {
-    random: Random,
+    random: Rng,
     scenarios: Vec<Scenario>,
     /// The scenarios that come before any is repeated.
     unused: Vec<Scenario>,
@@ -81,8 +81,8 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
     };
     println!("seed={seed}");
     let mut choices =
-        Choices { random: Random::new(seed), scenarios, unused: Vec::new(), longest_pause: options.longest };
-    let mut cluster = Cluster::start(network);
+        Choices { random: Rng::with_seed(seed), scenarios, unused: Vec::new(), longest_pause: options.longest };
+    let mut cluster = Cluster::start(network, seed);
     let mut outages = Vec::new();
     for round in 1..=options.rounds {
         let play = if options.overlap { overlapping_faults } else { one_scenario };
@@ -90,10 +90,10 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
         println!("round {round}: {}, messages again after {:.2?}", outage.cause, outage.time);
         outages.push(outage);
     }
-    let (counts, state) = cluster.verify();
+    let results = cluster.verify();
     print_table(outages);
-    println!("{counts}\n{state}");
-    if counts.is_good() && state.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    println!("{results}");
+    if results.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 fn one_scenario(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
@@ -124,9 +124,12 @@ fn single_fault(
     // Five faults of six hit the master.
     let hit = if choices.below(4) > 0 { master } else { choices.below(MACHINES) };
     let since = Instant::now();
+    if hit == master && !matches!(fault, Fault::StopBroker) {
+        cluster.open_loss_window();
+    }
     cluster.fail(hit, fault);
-    if hit == master && matches!(fault, Fault::KillBroker | Fault::KillMachine) {
-        cluster.allow_batched_loss(since);
+    if fault.closes_connections() {
+        cluster.close_loss_window();
     }
     cluster.wait_until_writable();
     let time = since.elapsed();
@@ -138,7 +141,7 @@ fn single_fault(
     if hit == master && !fault.closes_connections() {
         // A master that is cut off accepts batched state until it knows of the election.
         cluster.wait_until_whole();
-        cluster.allow_batched_loss(since);
+        cluster.close_loss_window();
     }
     let cause = format!("{} of {}", scenario.name(), if hit == master { "the master" } else { "a slave" });
     Outage { cause, aim: if fault.closes_connections() { AIM_CLOSED } else { AIM_SILENT }, time }
@@ -147,7 +150,8 @@ fn single_fault(
 /// All brokers fail, the master last. Only the replicas keep all acknowledged messages.
 fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize, scenario: Scenario) -> Outage {
     let fault = if let Scenario::LoseLog = scenario { Fault::StopBroker } else { Fault::KillBroker };
-    let (start, replicas) = (Instant::now(), (1..MACHINES).map(|distance| (master + distance) % MACHINES));
+    let replicas = (1..MACHINES).map(|distance| (master + distance) % MACHINES);
+    cluster.open_loss_window();
     for machine in replicas.clone().chain([master]) {
         cluster.fail(machine, fault);
         choices.pause();
@@ -166,7 +170,7 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
     }
     replicas.for_each(|machine| cluster.repair(machine, fault));
     let since = Instant::now();
-    cluster.allow_batched_loss(start);
+    cluster.close_loss_window();
     cluster.wait_until_writable();
     let time = since.elapsed();
     if let Scenario::LoseLastMaster = scenario {
@@ -178,7 +182,7 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
 /// Machines fail one after the other. The group has to take messages after the last repair.
 fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     cluster.wait_until_whole();
-    let start = Instant::now();
+    cluster.open_loss_window();
     let (mut healthy, mut failed) = ((0..MACHINES).collect(), Vec::new());
     let count = 2 + choices.below(MACHINES - 1);
     for _ in 0..count {
@@ -197,13 +201,13 @@ fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     cluster.wait_until_writable();
     let time = since.elapsed();
     cluster.wait_until_whole();
-    cluster.allow_batched_loss(start);
+    cluster.close_loss_window();
     Outage { cause: format!("{count} machines, from the last repair"), aim: AIM_SILENT, time }
 }
 
 impl Choices {
     fn below(&mut self, limit: usize) -> usize {
-        self.random.below(limit as u64) as usize
+        self.random.usize(..limit)
     }
 
     fn take<T>(&mut self, items: &mut Vec<T>) -> T {
@@ -220,7 +224,7 @@ impl Choices {
 
     /// Some pauses are long enough for the group to notice a fault, some end before.
     fn pause(&mut self) {
-        std::thread::sleep(Duration::from_millis(self.random.below(self.longest_pause.max(1))));
+        std::thread::sleep(Duration::from_millis(self.random.u64(..self.longest_pause.max(1))));
     }
 }
 

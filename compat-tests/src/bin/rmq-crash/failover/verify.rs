@@ -1,119 +1,103 @@
-//! Compares what the group kept with what the producers know.
+//! Compares what the group kept with what the clients know.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use remoting::{Command, RequestCode};
-use store::record::RecordView;
+use test_cluster::workload::Violation;
 
-use super::load::{Outcome, TOPIC, body};
-use crate::connection::Connection;
+use super::load::{FLOWS, Load, PLAIN_FLOWS, connect};
+use crate::tally::Tally;
 
-/// Maximum number of printed problems of each kind.
-const MAX_PRINTED: u64 = 10;
+/// How long a healthy group has for the messages that are still due at the end.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The results.
-#[derive(Clone, Debug, Default)]
-pub struct Counts {
-    pub acked: u64,
-    pub refused: u64,
-    pub unknown: u64,
-    /// Unknown messages that are stored.
-    pub unknown_stored: u64,
-    /// Acknowledged messages that are missing, or at another offset than the acknowledged one.
-    pub lost: u64,
-    /// Messages that are stored more than once.
-    pub duplicates: u64,
-    /// Acknowledged messages behind a later one of the same producer. One without an answer may arrive late.
-    pub disorder: u64,
-    /// Refused messages that are stored.
-    pub refused_stored: u64,
-    /// Logs that differ from the master's.
-    pub different_logs: u64,
+/// The results of a run. *State* is everything but plain messages.
+#[derive(Default)]
+pub struct FailoverResults {
+    pub messages: Tally,
+    /// The acknowledged changes of state, by kind.
+    pub changes: Tally,
+    /// The batched changes that were lost within a loss window.
+    pub lost_in_window: u64,
+    /// The problems of the state, by kind.
+    pub violations: Tally,
 }
 
-impl Counts {
-    /// Whether there are no faults and at least one acknowledged message.
+impl FailoverResults {
+    /// Whether there is no problem, and each kind was checked.
     pub fn is_good(&self) -> bool {
-        let wrong = [self.lost, self.duplicates, self.disorder, self.refused_stored, self.different_logs];
-        wrong.iter().sum::<u64>() == 0 && self.acked > 0
+        let has_each_kind = self.changes.counts.iter().all(|(_, count)| *count > 0);
+        self.messages.is_good() && self.violations.problems == 0 && has_each_kind
     }
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for FailoverResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "acked={} refused={} unknown={} (stored {}) lost={} duplicates={} disorder={} refusedButStored={} \
-             differentLogs={}",
-            self.acked,
-            self.refused,
-            self.unknown,
-            self.unknown_stored,
-            self.lost,
-            self.duplicates,
-            self.disorder,
-            self.refused_stored,
-            self.different_logs
-        )
+        let violations = BTreeMap::from_iter(self.violations.counts.clone());
+        write!(f, "{}\n{} lostInWindow={} violations={violations:?}", self.messages, self.changes, self.lost_in_window)
     }
 }
 
-/// Reads the queue of each producer from the master.
+/// Stops the clients, waits for what is still due, and checks the master.
 ///
 /// # Panics
-/// The master does not answer.
-pub fn messages(master: &str, outcomes: &[Vec<Outcome>]) -> Counts {
-    let mut counts = Counts::default();
-    let mut connection = Connection::open(master).expect("the master answers");
-    for (producer, outcomes) in outcomes.iter().enumerate() {
-        let stored = read(&mut connection, TOPIC, producer);
-        let mut places = vec![None; outcomes.len()];
-        let mut last = None;
-        for (offset, message) in &stored {
-            let number = message.split_once('-').and_then(|(_, number)| number.parse::<usize>().ok());
-            let known = number.filter(|number| *number < outcomes.len() && body(producer, *number) == *message);
-            let number = known.unwrap_or_else(|| panic!("a message that was not sent: {message}"));
-            if let Some(other) = places[number].replace(*offset) {
-                problem(&mut counts.duplicates, || format!("{message} is at {other} and at {offset}"));
+/// The master does not respond.
+pub async fn master(master: &str, Load { workload, clients: _clients, admin }: Load) -> FailoverResults {
+    workload.stop_producers();
+    let messages = Tally::of("acked refused unknown stored lost duplicates disorder refusedButStored differentLogs");
+    let mut results = FailoverResults { messages, ..Default::default() };
+    let connection = connect(master).await;
+    admin.join().expect("the administrator ends").verify(&connection, workload, &mut results).await;
+    let deadline = Instant::now() + DRAIN_TIMEOUT;
+    for (index, flow) in FLOWS.iter().enumerate() {
+        let mut found = Vec::new();
+        let audit = loop {
+            let outstanding = workload.checker().outstanding(index);
+            found.extend(connection.read_queue(&flow.topic(0), 0, found.len() as i64).await.expect("a pull"));
+            let mut audit = workload.checker().audit(index, &found, |_| true);
+            let unconsumed = |number| (Violation::Lost, format!("{}: {number} was not consumed", flow.name));
+            audit.findings.extend(outstanding.into_iter().map(unconsumed));
+            if audit.count(Violation::Lost) == 0 || Instant::now() > deadline {
+                break audit;
             }
-            if let Outcome::Acked(_) = outcomes[number]
-                && last.replace(number).is_some_and(|last| number < last)
-            {
-                problem(&mut counts.disorder, || format!("{message} at {offset} is behind a later message"));
-            }
+            tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+        };
+        let counts = workload.checker().counts(index);
+        if index < PLAIN_FLOWS {
+            results.messages.add_flow(counts, audit, |violation| match violation {
+                Violation::StoredTwice => "duplicates",
+                Violation::Reordered => "disorder",
+                Violation::Phantom => "refusedButStored",
+                _ => "lost",
+            });
+            continue;
         }
-        for (number, (outcome, place)) in outcomes.iter().zip(places).enumerate() {
-            let message = body(producer, number);
-            match (outcome, place) {
-                (Outcome::Acked(offset), place) => {
-                    counts.acked += 1;
-                    if place != Some(*offset) {
-                        problem(&mut counts.lost, || format!("{message}: acknowledged at {offset}, is at {place:?}"));
-                    }
-                }
-                (Outcome::Refused, place) => {
-                    counts.refused += 1;
-                    if let Some(place) = place {
-                        problem(&mut counts.refused_stored, || format!("{message}: refused, but stored at {place}"));
-                    }
-                }
-                (Outcome::Unknown, place) => {
-                    counts.unknown += 1;
-                    counts.unknown_stored += u64::from(place.is_some());
-                }
+        let checked = found.iter().filter(|message| message.id.is_some_and(|id| id.awaits_check())).count() as u64;
+        results.changes.counts.extend(match flow.name {
+            "transactions" => {
+                vec![("committed", found.len() as u64 - checked), ("rolledBack", counts.void), ("checked", checked)]
             }
-        }
+            "pops" => vec![("popAcks", counts.confirmed)],
+            name => vec![(name, counts.acked)],
+        });
+        results.lost_in_window += counts.lost_in_window;
+        audit.findings.into_iter().for_each(|(_, text)| results.violations.problem(flow.name, text));
     }
-    counts
+    for (violation, count) in workload.checker().violations.counts() {
+        results.violations.problem("pops", format!("the clients have seen {violation:?} {count} times"));
+    }
+    results
 }
 
 /// Compares the logs of two stopped brokers. One may end earlier.
 ///
 /// # Panics
 /// The files cannot be read.
-pub fn logs(counts: &mut Counts, one: &Path, other: &Path) {
+pub fn logs(counts: &mut Tally, one: &Path, other: &Path) {
     let files = |store: &Path| {
         let files = std::fs::read_dir(store.join("commitlog")).expect("a log");
         let mut names: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
@@ -129,50 +113,11 @@ pub fn logs(counts: &mut Counts, one: &Path, other: &Path) {
         let Some(at) = bytes[0].iter().zip(&bytes[1]).position(|(one, other)| one != other) else { continue };
         // Behind the end of a log are zeros.
         if bytes.iter().all(|bytes| bytes[at..].iter().any(|byte| *byte != 0)) {
-            problem(&mut counts.different_logs, || {
-                format!("{} and {} differ from byte {at} on", one.display(), other.display())
-            });
+            counts.problem(
+                "differentLogs",
+                format!("{} and {} differ from byte {at} on", one.display(), other.display()),
+            );
         }
         return;
-    }
-}
-
-/// All messages of a queue with their offsets.
-pub fn read(connection: &mut Connection, topic: &str, queue: usize) -> Vec<(i64, String)> {
-    let mut messages = Vec::new();
-    let mut next = 0;
-    loop {
-        let request = Command::request(RequestCode::PULL_MESSAGE)
-            .field("consumerGroup", "failover_consumers")
-            .field("topic", topic)
-            .field("queueId", queue)
-            .field("queueOffset", next)
-            .field("maxMsgNums", 512)
-            // The request contains the subscription.
-            .field("sysFlag", 4)
-            .field("commitOffset", 0)
-            .field("suspendTimeoutMillis", 0)
-            .field("subscription", "*")
-            .field("subVersion", 1)
-            .field("expressionType", "TAG");
-        let answer = connection.call(request).expect("a pull");
-        let mut body = &answer.body[..];
-        let before = messages.len();
-        while let Ok(view) = RecordView::parse(body) {
-            messages.push((view.queue_offset(), String::from_utf8_lossy(view.body()).into_owned()));
-            body = &body[view.size()..];
-        }
-        match messages.last() {
-            Some((offset, _)) if messages.len() > before => next = offset + 1,
-            _ => return messages,
-        }
-    }
-}
-
-/// Counts a problem, and prints the first ones of its kind.
-pub fn problem(count: &mut u64, what: impl FnOnce() -> String) {
-    *count += 1;
-    if *count <= MAX_PRINTED {
-        println!("PROBLEM {}", what());
     }
 }

@@ -1,18 +1,24 @@
 //! Topics, groups, request modes, users and consumer offsets.
+//!
+//! The client overwrites no value that a failover may have lost, so one check at the end finds every loss.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use remoting::body::fastjson;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::{Value, json};
+use test_cluster::requests;
+use test_cluster::workload::{Connection, Workload};
 
-use super::link::Link;
-use super::{Client, LossWindows, StateCounts};
-use crate::failover::group::put_topic;
-use crate::failover::load::TOPIC;
+use super::load::ROUTE_PACE;
+use super::verify::FailoverResults;
 
+/// The request modes and offsets belong to this topic of the load.
+const TOPIC: &str = "FailoverA0";
+const STEP_INTERVAL: Duration = Duration::from_millis(20);
 /// An entry is changed this many entries after its creation, so that failovers fall between the two.
 const CHANGE_DISTANCE: usize = 20;
 
@@ -57,56 +63,70 @@ pub struct Admin {
 }
 
 impl Admin {
-    fn write(&mut self, link: &mut Link, table: Table, number: usize, version: Version) {
+    /// Changes the tables until the producers stop. It looks up the route after each failure.
+    pub async fn run(workload: &Workload) -> Admin {
+        let mut admin = Admin::default();
+        while workload.is_producing() {
+            if let Ok(broker) = workload.connect().await {
+                while workload.is_producing() && admin.step(&broker).await.is_ok() {
+                    tokio::time::sleep(STEP_INTERVAL).await;
+                }
+            }
+            tokio::time::sleep(ROUTE_PACE).await;
+        }
+        admin
+    }
+
+    async fn write(&mut self, broker: &Connection, table: Table, number: usize, version: Version) -> io::Result<()> {
         let start = Instant::now();
         let new = Entry { acked: Version::Absent, period: start..start, in_doubt: None };
         let entry = self.entries.entry((table, number)).or_insert(new);
-        let Some(request) = table.request(number, version).filter(|_| entry.in_doubt.is_none()) else { return };
-        match link.call(request) {
-            Some(_) => (entry.acked, entry.period) = (version, start..Instant::now()),
-            None => entry.in_doubt = Some(version),
-        }
+        let Some(request) = table.request(number, version).filter(|_| entry.in_doubt.is_none()) else { return Ok(()) };
+        entry.in_doubt = Some(version);
+        broker.require(request).await?;
+        *entry = Entry { acked: version, period: start..Instant::now(), in_doubt: None };
+        Ok(())
     }
-}
 
-impl Client for Admin {
-    fn step(&mut self, link: &mut Link) {
+    async fn step(&mut self, broker: &Connection) -> io::Result<()> {
         let (table, number) = (TABLES[self.steps % TABLES.len()].0, self.steps / TABLES.len());
         self.steps += 1;
-        if table == Table::Offsets && link.call(put_group(&table.name(number), 1)).is_none() {
-            return;
+        if table == Table::Offsets {
+            broker.require(put_group(&table.name(number), 1)).await?;
         }
-        self.write(link, table, number, Version::Created);
-        let Some(older) = number.checked_sub(CHANGE_DISTANCE) else { return };
+        self.write(broker, table, number, Version::Created).await?;
+        let Some(older) = number.checked_sub(CHANGE_DISTANCE) else { return Ok(()) };
         match older % 3 {
-            _ if !self.entries.contains_key(&(table, older)) => {}
-            0 => self.write(link, table, older, Version::Updated),
-            1 => self.write(link, table, older, Version::Absent),
-            _ => {}
+            _ if !self.entries.contains_key(&(table, older)) => Ok(()),
+            0 => self.write(broker, table, older, Version::Updated).await,
+            1 => self.write(broker, table, older, Version::Absent).await,
+            _ => Ok(()),
         }
     }
 
-    fn verify(&self, link: &mut Link, windows: &LossWindows, counts: &mut StateCounts) {
+    /// Compares the master's tables with the recorded responses.
+    pub async fn verify(&self, broker: &Connection, workload: &Workload, results: &mut FailoverResults) {
         for (table, kind) in TABLES {
-            let (listing, mut acked) = (table.list(link), 0);
+            let listing = table.list(broker).await;
+            let acked = results.changes.count(kind);
             for ((_, number), entry) in self.entries.range((table, 0)..=(table, usize::MAX)) {
-                let found = table.read(link, &listing, *number);
-                acked += usize::from(entry.in_doubt.is_none());
+                let found = table.read(broker, &listing, *number).await;
+                *acked += u64::from(entry.in_doubt.is_none());
                 if [Some(entry.acked), entry.in_doubt].into_iter().flatten().any(|version| version as i64 == found) {
                     continue;
                 }
                 // A deletion of offsets is not batched.
-                if table == Table::Offsets && entry.acked != Version::Absent && windows.overlap(&entry.period) {
-                    counts.lost_in_window += 1;
+                let is_batched = table == Table::Offsets && entry.acked != Version::Absent;
+                if is_batched && workload.checker().loss_windows.overlap(&entry.period) {
+                    results.lost_in_window += 1;
                 } else {
                     let (name, age) = (table.name(*number), entry.period.end.elapsed());
-                    counts.violation(
+                    results.violations.problem(
                         kind,
                         format!("{name} has version {found}; {:?} was acknowledged {age:?} ago", entry.acked),
                     );
                 }
             }
-            counts.acked.push((kind, acked));
         }
     }
 }
@@ -124,15 +144,9 @@ impl Table {
             Command::request(code).field("username", &name).body(body.to_string())
         };
         Some(match (self, version) {
-            (Table::Topics, Version::Absent) => {
-                Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", name)
-            }
-            (Table::Topics, _) => put_topic(&name, value),
-            (Table::Groups | Table::Offsets, Version::Absent) => {
-                Command::request(RequestCode::DELETE_SUBSCRIPTIONGROUP)
-                    .field("groupName", name)
-                    .field("cleanOffset", true)
-            }
+            (Table::Topics, Version::Absent) => requests::delete_topic(&name),
+            (Table::Topics, _) => requests::create_topic(&name, value as i32),
+            (Table::Groups | Table::Offsets, Version::Absent) => requests::delete_group(&name),
             (Table::Groups, _) => put_group(&name, value),
             (Table::RequestModes, Version::Absent) => return None,
             (Table::RequestModes, _) => {
@@ -142,14 +156,12 @@ impl Table {
             (Table::Users, Version::Absent) => Command::request(RequestCode::AUTH_DELETE_USER).field("username", name),
             (Table::Users, Version::Created) => user(RequestCode::AUTH_CREATE_USER, "enable"),
             (Table::Users, Version::Updated) => user(RequestCode::AUTH_UPDATE_USER, "disable"),
-            (Table::Offsets, _) => {
-                offset_request(RequestCode::UPDATE_CONSUMER_OFFSET, &name).field("commitOffset", value)
-            }
+            (Table::Offsets, _) => requests::commit_offset(&name, TOPIC, 0, value as i64),
         })
     }
 
     /// Returns the entries by name, for a table that one request lists.
-    fn list(self, link: &mut Link) -> Value {
+    async fn list(self, broker: &Connection) -> Value {
         let (code, path) = match self {
             Table::Topics => (RequestCode::GET_ALL_TOPIC_CONFIG, "/topicConfigTable".to_owned()),
             Table::Groups => (RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, "/subscriptionGroupTable".to_owned()),
@@ -158,13 +170,13 @@ impl Table {
             }
             Table::Users | Table::Offsets => return Value::Null,
         };
-        let response = link.call(Command::request(code)).expect("the master lists a table");
+        let response = broker.require(Command::request(code)).await.expect("the master lists a table");
         let body: Value = fastjson::from_slice(&response.body).expect("a table in JSON");
         body.pointer(&path).cloned().unwrap_or_default()
     }
 
     /// Returns the number of the [`Version`] that the master has.
-    fn read(self, link: &mut Link, listing: &Value, number: usize) -> i64 {
+    async fn read(self, broker: &Connection, listing: &Value, number: usize) -> i64 {
         let name = self.name(number);
         let listed = |field: &str| listing[&name][field].as_i64();
         let version = match self {
@@ -173,16 +185,15 @@ impl Table {
             Table::RequestModes => listed("popShareQueueNum"),
             Table::Users => {
                 let request = Command::request(RequestCode::AUTH_GET_USER).field("username", &name);
-                let body = link.call(request).expect("a user, or none").body;
+                let body = broker.require(request).await.expect("a user, or none").body;
                 let user: Value =
                     if body.is_empty() { Value::Null } else { fastjson::from_slice(&body).expect("JSON") };
                 let status = user["userStatus"].as_str();
                 status.map(|status| if status == "disable" { Version::Updated } else { Version::Created } as i64)
             }
             Table::Offsets => {
-                let request =
-                    offset_request(RequestCode::QUERY_CONSUMER_OFFSET, &name).field("setZeroIfNotFound", false);
-                let response = link.call_allowing(request, ResponseCode::QUERY_NOT_FOUND).expect("an offset, or none");
+                let response = broker.call(requests::query_offset(&name, TOPIC, 0)).await.expect("an offset, or none");
+                assert!([0, ResponseCode::QUERY_NOT_FOUND.0].contains(&response.code), "{response:?}");
                 response.get("offset").and_then(|offset| offset.parse().ok())
             }
         };
@@ -193,8 +204,4 @@ impl Table {
 fn put_group(name: &str, retries: usize) -> Command {
     let body = json!({"groupName": name, "retryMaxTimes": retries});
     Command::request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP).body(body.to_string())
-}
-
-fn offset_request(code: RequestCode, group: &str) -> Command {
-    Command::request(code).field("consumerGroup", group).field("topic", TOPIC).field("queueId", 0)
 }
