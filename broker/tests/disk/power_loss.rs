@@ -1,15 +1,14 @@
 //! Power losses under a mixed load, on real file systems. Skipped with a message without root.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use remoting::{Command, RequestCode, ResponseCode};
-use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_PREPARED};
-use test_cluster::requests::{self, ack, message, request, set};
-use test_cluster::responses::popped;
-use test_cluster::{BROKER_NAME, Cluster, Half, TestClient};
+use remoting::RequestCode;
+use test_cluster::requests::{self, request, set};
+use test_cluster::workload::FlowKind::{Normal, Scheduled, Transaction};
+use test_cluster::workload::Producer::Remoting;
+use test_cluster::workload::*;
+use test_cluster::{Cluster, Half};
 use test_support::by_level;
 
 use crate::common::tier::directory_keys;
@@ -17,70 +16,63 @@ use crate::damage;
 use crate::loop_device::LoopDevice;
 use crate::observe::{bodies, body, difference, findings, metric, monitored, unrepaired};
 
-const TOPICS: [&str; 4] = ["Plain", "Timer", "Half", "Pop"];
-const RETRIES: &str = "%RETRY%Back";
+const FLOWS: &[Flow] = &[
+    Flow::new("Plain", Remoting, Normal, &[]),
+    Flow::new("Timer", Remoting, Scheduled, &[]).max_delay(Duration::from_millis(200)),
+    Flow::new("Pop", Remoting, Normal, &[all(Consumer::Pop)]),
+    Flow::new("New", Remoting, Normal, &[]),
+    Flow::new("Half", Remoting, Transaction, &[]),
+];
+const PLAIN: usize = 0;
+const TIMER: usize = 1;
+const POP: usize = 2;
+/// This flow has a topic for each round, whose queue is newer than the checkpoint.
+const NEW: usize = 3;
+const INVISIBLE_TIME: Duration = Duration::from_millis(500);
 
-/// What the broker has acknowledged.
+/// What the broker has acknowledged in one round.
 #[derive(Default)]
 struct Acknowledged {
-    /// The bodies that each topic must get.
-    messages: BTreeMap<String, Vec<String>>,
-    halves: Vec<Half>,
-    /// When each message of `Plain` was acknowledged.
-    times: Vec<Instant>,
-    /// Popped messages whose ack was sent.
-    consumed: BTreeSet<String>,
+    sends: Vec<(SendReceipt, Instant)>,
+    /// The numbers of the plain messages that a consumer has sent back.
+    retries: Vec<u64>,
 }
 
-async fn succeeds(client: &TestClient, request: Command) -> Option<Command> {
-    client.try_call(request).await.ok().filter(|response| response.code == ResponseCode::SUCCESS.0)
-}
-
-fn pop() -> Command {
-    set(requests::pop("G", "Pop", -1), "invisibleTime", 500)
-}
-
-/// Ends with the first failure.
-async fn load(client: &TestClient, round: u64, acknowledged: &Mutex<Acknowledged>) -> Option<()> {
-    let add = |topic: &str, body: &str| {
-        acknowledged.lock().unwrap().messages.entry(topic.into()).or_default().push(body.into())
-    };
-    // A queue that is newer than the checkpoint.
-    let new_topic = format!("New{round}");
-    for number in 0.. {
-        let body = body(&format!("r{round:03}"), number);
-        let plain = Half::of_response(&succeeds(client, message("Plain", 0, &format!("KEYS=k{number}"), &body)).await?);
-        add("Plain", &body);
-        acknowledged.lock().unwrap().times.push(Instant::now());
-        for (topic, properties) in [("Timer", "TIMER_DELAY_MS=200"), ("Pop", ""), (&new_topic, "")] {
-            succeeds(client, message(topic, 0, properties, &body)).await?;
-            add(topic, &body);
-        }
-        let half = set(message("Half", 0, "TRAN_MSG=true;PGROUP=PG", &body), "sysFlag", TRANSACTION_PREPARED);
-        let half = Half::of_response(&succeeds(client, half).await?);
-        add("Half", &body);
-        acknowledged.lock().unwrap().halves.push(half);
-        succeeds(client, half.end(TRANSACTION_COMMIT)).await?;
-        for (message, handle) in
-            popped(&client.try_call(pop()).await.ok()?, BROKER_NAME).into_iter().filter(|_| number % 2 == 0)
+/// Sends to each flow in turn, and ends with the first failure.
+async fn load(workload: &Workload, round: u64, acknowledged: &mut Acknowledged) -> Option<()> {
+    let connection = workload.connect().await.unwrap();
+    let popper = Popper::new(workload, &connection, GroupId::new(POP, 0), INVISIBLE_TIME);
+    for flow in (0..FLOWS.len()).cycle() {
+        let receipt = workload.send(&connection, flow, if flow == NEW { round } else { 0 }).await?;
+        acknowledged.sends.push((receipt, Instant::now()));
+        let (SendReceipt { id, response, ending, .. }, _) = acknowledged.sends.last()?;
+        if let Some(ending) = ending {
+            connection.require(ending.clone()).await.ok()?;
+        } else if flow == PLAIN {
+            connection.require(requests::send_back("Back", Half::of_response(response).log_offset)).await.ok()?;
+            acknowledged.retries.push(id.number);
+        } else if flow == POP
+            && let Ok(messages) = popper.pop().await
+            && id.number.is_multiple_of(2)
         {
-            acknowledged.lock().unwrap().consumed.insert(message.body);
-            client.try_call(ack("G", "Pop", &handle)).await.ok()?;
+            _ = popper.consume(messages).await;
         }
-        let offset = plain.log_offset.to_string();
-        let send_back = [("offset", offset.as_str()), ("group", "Back"), ("delayLevel", "1")];
-        succeeds(client, request(RequestCode::CONSUMER_SEND_MSG_BACK, &send_back)).await?;
-        add(RETRIES, &body);
     }
     None
 }
 
+async fn read(cluster: &Cluster, workload: &Workload, topic: &str) -> Vec<FoundMessage> {
+    let connection = workload.connect().await.unwrap();
+    cluster.wait(&format!("a pull of {topic}"), async || connection.read_queue(topic, 0, 0).await.ok()).await
+}
+
 /// Runs the load, cuts the power, and starts the broker again.
-async fn lose_power(cluster: &mut Cluster, disk: &mut LoopDevice, round: u64, acknowledged: &Mutex<Acknowledged>) {
-    let (client, mut random) = (cluster.client(0), fastrand::Rng::with_seed(round));
-    client.create_topic(&format!("New{round}"), 1).await;
-    let sent = || acknowledged.lock().unwrap().messages.get("Plain").map_or(0, Vec::len);
-    let (enough, extra) = (sent() + random.usize(10..40), Duration::from_millis(random.u64(..400)));
+async fn lose_power(cluster: &mut Cluster, disk: &mut LoopDevice, workload: &Workload, round: u64) -> Acknowledged {
+    let mut random = fastrand::Rng::with_seed(round);
+    cluster.client(0).create_topic(&FLOWS[NEW].topic(round), 1).await;
+    workload.checker().crashed();
+    let sent = || workload.checker().counts(PLAIN).acked;
+    let (enough, extra) = (sent() + random.usize(10..40) as u64, Duration::from_millis(random.u64(..400)));
     let cut = async {
         cluster.wait("the load", async || (sent() >= enough).then_some(())).await;
         tokio::time::sleep(extra).await;
@@ -94,81 +86,91 @@ async fn lose_power(cluster: &mut Cluster, disk: &mut LoopDevice, round: u64, ac
         disk.lose_power();
         cluster.broker(0).kill();
     };
-    tokio::join!(load(&client, round, acknowledged), cut);
+    let mut acknowledged = Acknowledged::default();
+    tokio::join!(load(workload, round, &mut acknowledged), cut);
     disk.reboot();
     cluster.broker(0).start().await;
     assert_eq!(findings(cluster, 0, "").await, 0, "round {round}: a power loss is no corruption\n{}", cluster.log(0));
+    acknowledged
 }
 
-async fn start(file_system: &str, keys: &[(&str, &str)]) -> Option<(LoopDevice, Cluster)> {
+async fn start(file_system: &str, keys: &[(&str, &str)]) -> Option<(LoopDevice, Cluster, &'static Workload)> {
     let builder =
         monitored(Cluster::builder()).key("messageDelayLevel", "1s").key("mappedFileSizeCommitLog", 256 << 10);
     let builder = keys.iter().fold(builder, |builder, (key, value)| builder.key(key, value));
     let mut cluster = builder.without_starting_brokers().await;
     let disk = LoopDevice::mount(file_system, &cluster.store(0)).inspect_err(|why| eprintln!("SKIPPED: {why}")).ok()?;
     cluster.start_brokers().await;
-    for topic in TOPICS {
-        cluster.client(0).create_topic(topic, 1).await;
-    }
-    Some((disk, cluster))
+    let workload = Workload::new(FLOWS, WorkloadSettings::new(Some(cluster.addr(0))));
+    workload.create_topics_and_groups(&workload.connect().await.unwrap()).await.unwrap();
+    Some((disk, cluster, workload))
 }
 
 async fn sync_flush_loses_nothing(file_system: &str) {
-    let Some((mut disk, mut cluster)) = start(file_system, &[("flushDiskType", "SYNC_FLUSH")]).await else { return };
-    let acknowledged = Mutex::default();
-    for round in 0..by_level(2, 20) {
-        lose_power(&mut cluster, &mut disk, round, &acknowledged).await;
+    let Some((mut disk, mut cluster, workload)) = start(file_system, &[("flushDiskType", "SYNC_FLUSH")]).await else {
+        return;
+    };
+    let rounds = 0..by_level(2, 20);
+    let mut retries = Vec::new();
+    for round in rounds.clone() {
+        let acknowledged = lose_power(&mut cluster, &mut disk, workload, round).await;
+        retries.extend(acknowledged.retries);
         // As a producer does when it is asked: a commit does not wait for the disk.
-        let halves = std::mem::take(&mut acknowledged.lock().unwrap().halves);
-        for half in halves {
-            cluster.client(0).ok(half.end(TRANSACTION_COMMIT)).await;
+        for ending in acknowledged.sends.into_iter().filter_map(|(receipt, _)| receipt.ending) {
+            cluster.client(0).ok(ending).await;
         }
     }
-    let Acknowledged { messages, mut consumed, .. } = acknowledged.into_inner().unwrap();
-    for (topic, sent) in &messages {
+    for (index, flow) in FLOWS.iter().enumerate() {
         let has_all = async || {
-            let found = bodies(&cluster, 0, topic, 0).await;
-            let unique: BTreeSet<_> = found.iter().collect();
-            assert_eq!(unique.len(), found.len(), "{topic} has duplicates");
-            sent.iter().all(|body| unique.contains(body)).then_some(())
+            let mut found = Vec::new();
+            for topic in if index == NEW { rounds.clone() } else { 0..1 } {
+                found.extend(read(&cluster, workload, &flow.topic(topic)).await);
+            }
+            workload.checker().audit(index, &found, |_| true).is_complete().then_some(())
         };
-        cluster.wait(&format!("the messages of {topic}"), has_all).await;
+        cluster.wait(&format!("the messages of {}", flow.name), has_all).await;
     }
-    let client = cluster.client(0);
+    let has_retries = async || {
+        let mut found = read(&cluster, workload, "%RETRY%Back").await;
+        found.iter_mut().for_each(|copy| copy.position = None);
+        workload.checker().audit(PLAIN, &found, |number| retries.contains(&number)).is_complete().then_some(())
+    };
+    cluster.wait("the retries", has_retries).await;
+    let connection = workload.connect().await.unwrap();
+    let popper = Popper::new(workload, &connection, GroupId::new(POP, 0), INVISIBLE_TIME);
     let has_popped_all = async || {
-        for (message, handle) in client.pop(pop()).await {
-            client.ack("G", "Pop", &handle).await;
-            consumed.insert(message.body);
-        }
-        messages["Pop"].iter().all(|body| consumed.contains(body)).then_some(())
+        popper.consume(popper.pop().await.unwrap()).await.unwrap();
+        workload.checker().outstanding(POP).is_empty().then_some(())
     };
     cluster.wait("the messages that were not acknowledged", has_popped_all).await;
+    assert_eq!(workload.checker().violations.counts(), []);
     cluster.broker(0).stop().await;
 }
 
 async fn async_flush_loses_only_a_tail(file_system: &str, keys: &[(&str, &str)]) {
-    let Some((mut disk, mut cluster)) = start(file_system, keys).await else { return };
+    let Some((mut disk, mut cluster, workload)) = start(file_system, keys).await else { return };
     let mut lost = 0;
     // A power loss right after a flush loses nothing.
     for round in 0..100 {
-        let acknowledged = Mutex::default();
-        lose_power(&mut cluster, &mut disk, round, &acknowledged).await;
-        let Acknowledged { messages: sent, times, .. } = acknowledged.into_inner().unwrap();
-        let of_round = async |topic| {
-            let mut found = bodies(&cluster, 0, topic, 0).await;
-            found.retain(|body| body.starts_with(&format!("r{round:03}")));
-            found
+        let sends = lose_power(&mut cluster, &mut disk, workload, round).await.sends;
+        let plain = read(&cluster, workload, "Plain0").await;
+        let last_kept = plain.last().and_then(|message| Some(message.id?.number));
+        let is_kept = |id: SendId| id.flow == PLAIN && Some(id.number) <= last_kept;
+        // The sends before the last plain message that is kept are in the log too.
+        let (kept, tail) = sends.split_at(sends.iter().rposition(|(it, _)| is_kept(it.id)).map_or(0, |at| at + 1));
+        let audit = |flow, found: &[FoundMessage]| {
+            let is_required = |number| kept.iter().any(|(it, _)| (it.id.flow, it.id.number) == (flow, number));
+            workload.checker().audit(flow, found, is_required)
         };
-        let kept = of_round("Plain").await;
-        assert!(kept.iter().zip(&sent["Plain"]).all(|(kept, sent)| kept == sent), "round {round}");
-        if let (Some(first_lost), Some(last)) = (times.get(kept.len()), times.last()) {
+        assert_eq!(audit(PLAIN, &plain).findings, [], "round {round}");
+        let tail = Vec::from_iter(tail.iter().filter(|(it, _)| it.id.flow == PLAIN).map(|(_, time)| *time));
+        if let (Some(first_lost), Some(last)) = (tail.first(), tail.last()) {
             println!("{file_system}, round {round}: lost the last {:?}", *last - *first_lost);
         }
-        lost += sent["Plain"].len().saturating_sub(kept.len());
-        // The scheduled messages before the last one that is kept are in the log too.
-        let scheduled = &kept[..kept.len().saturating_sub(1)];
-        let has_all =
-            async || Some(of_round("Timer").await).filter(|found| scheduled.iter().all(|it| found.contains(it)));
+        lost += tail.len();
+        let has_all = async || {
+            (audit(TIMER, &read(&cluster, workload, "Timer0").await).count(Violation::Lost) == 0).then_some(())
+        };
         cluster.wait(&format!("the scheduled messages of round {round}"), has_all).await;
         if round + 1 >= by_level(2, 10) && lost > 0 {
             break;
@@ -203,15 +205,15 @@ async fn tiered_storage_continues_into_the_log() {
     let tier = tempfile::tempdir().unwrap();
     let lines = directory_keys(tier.path()) + "\nmappedFileSizeCommitLog=1048576\ncleanResourceInterval=1000";
     let keys: Vec<_> = lines.lines().filter_map(|line| line.split_once('=')).collect();
-    let Some((mut disk, mut cluster)) = start("ext4", &keys).await else { return };
+    let Some((mut disk, mut cluster, workload)) = start("ext4", &keys).await else { return };
     let mut evicted = Vec::new();
     for round in 0..by_level(2, 8) {
-        lose_power(&mut cluster, &mut disk, round, &Mutex::default()).await;
-        let kept = bodies(&cluster, 0, "Plain", 0).await;
+        lose_power(&mut cluster, &mut disk, workload, round).await;
+        let kept = bodies(&cluster, 0, "Plain0", 0).await;
         assert!(kept.starts_with(&evicted), "round {round}: {:?}", difference(&kept, &evicted));
         // No file is deleted while the tier is ahead of the log, or differs from it.
         cluster.evict_log(0).await;
-        evicted = bodies(&cluster, 0, "Plain", 0).await;
+        evicted = bodies(&cluster, 0, "Plain0", 0).await;
         assert_eq!(evicted, kept, "round {round}");
     }
     cluster.broker(0).stop().await;
@@ -220,9 +222,9 @@ async fn tiered_storage_continues_into_the_log() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_quiet_broker_flushes_a_single_message() {
-    let Some((mut disk, mut cluster)) = start("ext4", &[]).await else { return };
+    let Some((mut disk, mut cluster, _)) = start("ext4", &[]).await else { return };
     for body in ["first", "second"] {
-        cluster.client(0).send("Plain", 0, "", body).await;
+        cluster.client(0).send("Plain0", 0, "", body).await;
         let sent = Instant::now();
         let is_flushed = async || metric(&cluster, 0, "rocketmq_storage_flush_behind_bytes", "").await == 0;
         cluster.wait("the flush", async || is_flushed().await.then_some(())).await;
@@ -233,14 +235,14 @@ async fn a_quiet_broker_flushes_a_single_message() {
     cluster.broker(0).kill();
     disk.reboot();
     cluster.broker(0).start().await;
-    assert_eq!(bodies(&cluster, 0, "Plain", 0).await, ["first", "second"]);
+    assert_eq!(bodies(&cluster, 0, "Plain0", 0).await, ["first", "second"]);
     cluster.broker(0).stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_leaves_a_compacted_topic_whole() {
     let keys = [("flushDiskType", "SYNC_FLUSH"), ("fileReservedTime", "0"), ("cleanResourceInterval", "1000")];
-    let Some((mut disk, mut cluster)) = start("ext4", &keys).await else { return };
+    let Some((mut disk, mut cluster, _)) = start("ext4", &keys).await else { return };
     let client = cluster.client(0);
     client.ok(set(requests::create_topic("State", 1), "attributes", "+cleanup.policy=COMPACTION")).await;
     let sent: Vec<_> = (0..5).map(|number| body("k", number)).collect();
@@ -248,7 +250,7 @@ async fn retention_leaves_a_compacted_topic_whole() {
         client.send("State", 0, &format!("KEYS=k{number}"), body).await;
     }
     for _ in 0..3 {
-        client.send("Plain", 0, "", &"x".repeat(100_000)).await;
+        client.send("Plain0", 0, "", &"x".repeat(100_000)).await;
     }
     let oldest = damage::files(&cluster.store(0).join("commitlog")).remove(0);
     client.ok(request(RequestCode::DELETE_EXPIRED_COMMITLOG, &[])).await;

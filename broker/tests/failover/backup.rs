@@ -8,10 +8,10 @@ use std::path::Path;
 
 use remoting::{Command, RequestCode};
 use store::ctl::{self, Backup, Restore};
-use store::record::MessageId;
+use test_cluster::workload::{Connection, SendId, Workload};
 use test_cluster::{BROKER_NAME, Builder, CLUSTER_NAME, Cluster, TestClient, requests};
 
-use self::load::{Facts, Load};
+use self::load::{DELAYED, FLOWS, Facts, Load, PLAIN, POPPED, SCHEDULED, TRANSACTION};
 use crate::common::{lite, message, set};
 
 const SEED: u64 = 17;
@@ -61,6 +61,7 @@ async fn each_backup_of_a_broker_under_load_has_all_that_was_acknowledged() {
         back_up(&store, dir.path(), || {});
         backups.push((before, load.facts()));
     }
+    let workload = load.workload;
     let facts = load.stop().await;
     let mut victim = Some(&mut cluster);
     back_up(&store, dir.path(), || victim.take().into_iter().for_each(|cluster| cluster.broker(0).kill()));
@@ -70,21 +71,22 @@ async fn each_backup_of_a_broker_under_load_has_all_that_was_acknowledged() {
         let mut restored = single_broker().without_starting_brokers().await;
         restore(dir.path(), Some(number), &restored.store(0));
         restored.broker(0).start().await;
-        check(&restored, &restored.client(0), before, after).await;
+        check(&restored, workload, before, after).await;
     });
     futures_util::future::join_all(checks).await;
 }
 
 /// `before` was known when the backup began, and `after` when it had ended.
-async fn check(cluster: &Cluster, client: &TestClient, before: &Facts, after: &Facts) {
-    let plain = client.messages("plain", 0).await;
-    assert!(plain.iter().zip(0..).all(|(message, offset)| message.queue_offset == offset));
-    let found = plain.iter().map(|message| {
-        (MessageId { host: message.store_host, phys_offset: message.phys_offset as u64 }, &message.body)
-    });
-    assert!(found.take(before.plain.len()).eq(before.plain.iter().map(|(id, body)| (*id, body))));
-    let offset = client.offset("G", "plain", 0).await.unwrap_or(0);
-    assert!(offset <= after.consumed && offset <= plain.len() as i64, "{offset}");
+async fn check(cluster: &Cluster, workload: &Workload, before: &Facts, after: &Facts) {
+    let client = &cluster.client(0);
+    let connection = Connection::open_as_admin(cluster.addr(0)).await.unwrap();
+    let audit = async |flow: usize| {
+        let found = connection.read_queue(&FLOWS[flow].topic(0), 0, 0).await.unwrap();
+        workload.checker().audit(flow, &found, |number| number < before.sent[flow])
+    };
+    assert_eq!(audit(PLAIN).await.findings, []);
+    let offset = client.offset("G", "plain0", 0).await.unwrap_or(0);
+    assert!(offset <= after.consumed && offset <= client.max_offset("plain0", 0).await, "{offset}");
 
     check_recreated(client, before).await;
 
@@ -98,31 +100,25 @@ async fn check(cluster: &Cluster, client: &TestClient, before: &Facts, after: &F
     }
     for user in &before.users {
         let client = client.as_user(user, "secret");
-        client.send("plain", 0, "", "allowed").await;
-        assert_ne!(client.call(message("popped", 0, "", "denied")).await.code, 0);
+        client.send("plain0", 0, "", "allowed").await;
+        assert_ne!(client.call(message("popped0", 0, "", "denied")).await.code, 0);
     }
 
     // Open transactions can still be committed.
-    for half in before.open.values() {
-        client.ok(half.end(store::record::sys_flag::TRANSACTION_COMMIT)).await;
+    for ending in &before.endings {
+        client.ok(ending.clone()).await;
     }
-    let expected: BTreeSet<_> = before.due.iter().chain(before.open.keys()).cloned().collect();
-    let all_delivered = async || {
-        let bodies = client.bodies("due", 0).await;
-        expected.iter().all(|body| bodies.contains(body)).then_some(bodies)
-    };
-    let delivered = cluster.wait("delayed, scheduled and committed messages", all_delivered).await;
-    assert_eq!(delivered.iter().collect::<BTreeSet<_>>().len(), delivered.len(), "duplicates in {delivered:?}");
-    assert!(!delivered.iter().any(|body| body.starts_with("never")), "{delivered:?}");
+    for flow in [DELAYED, SCHEDULED, TRANSACTION] {
+        let has_all = async || audit(flow).await.is_complete().then_some(());
+        cluster.wait(&format!("the {} messages", FLOWS[flow].name), has_all).await;
+    }
 
-    let mut unconsumed: BTreeSet<_> = before.popped.difference(&after.acked).cloned().collect();
+    let mut unconsumed = BTreeSet::from_iter(after.unacked.range(..before.sent[POPPED]).copied());
     assert!(!unconsumed.is_empty());
     let all_popped = async || {
-        client
-            .pop(requests::pop("G", "popped", -1))
-            .await
-            .iter()
-            .for_each(|(found, _)| _ = unconsumed.remove(&found.body));
+        for (found, _) in client.pop(requests::pop(&FLOWS[POPPED].group_name(0), "popped0", -1)).await {
+            unconsumed.remove(&SendId::of_body(found.body.as_bytes()).unwrap().number);
+        }
         unconsumed.is_empty().then_some(())
     };
     cluster.wait("unacknowledged messages", all_popped).await;

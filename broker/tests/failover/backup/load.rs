@@ -5,15 +5,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use remoting::{Command, RequestCode};
-use store::record::MessageId;
-use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
-use test_cluster::{Cluster, Half, TestClient, requests};
+use remoting::Command;
+use test_cluster::workload::FlowKind::{Delayed, Normal, Scheduled, Transaction};
+use test_cluster::workload::Producer::Remoting;
+use test_cluster::workload::{Connection, Consumer, Flow, GroupId, Popper, Workload, WorkloadSettings, all};
+use test_cluster::{ADMIN, Cluster, TestClient, requests};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::common::{lite, message, number, set};
+use crate::common::lite;
 
+pub const FLOWS: &[Flow] = &[
+    Flow::new("plain", Remoting, Normal, &[]),
+    Flow::new("popped", Remoting, Normal, &[all(Consumer::Pop)]),
+    Flow::new("delayed", Remoting, Delayed, &[]).max_delay(Duration::from_secs(1)),
+    Flow::new("scheduled", Remoting, Scheduled, &[]).max_delay(Duration::from_millis(700)),
+    Flow::new("transaction", Remoting, Transaction, &[]),
+];
+pub const PLAIN: usize = 0;
+pub const POPPED: usize = 1;
+pub const DELAYED: usize = 2;
+pub const SCHEDULED: usize = 3;
+pub const TRANSACTION: usize = 4;
 /// The longest pause of a client between two rounds, in ms.
 const MAX_PAUSE: u64 = 60;
 /// The rounds that a client may be ahead of the slowest, so that a slow disk does not make the test larger.
@@ -42,25 +55,25 @@ const KINDS: [Kind; 8] = [
     Kind::User,
 ];
 
-/// What the broker has acknowledged. `consumed` and `acked` are noted before their requests instead.
+/// What the broker has acknowledged. `consumed` and `unacked` change before their requests instead.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     rounds: [usize; KINDS.len()],
-    pub plain: Vec<(MessageId, String)>,
+    /// The number of messages of each flow.
+    pub sent: [u64; FLOWS.len()],
     pub consumed: i64,
     /// Of the topic that is deleted and created again.
     pub generation: usize,
     pub compacted: BTreeMap<String, usize>,
     pub lite: BTreeMap<String, Vec<String>>,
-    /// Delayed, scheduled and committed messages.
-    pub due: BTreeSet<String>,
-    pub open: BTreeMap<String, Half>,
-    pub popped: BTreeSet<String>,
-    pub acked: BTreeSet<String>,
+    /// The requests that end the open transactions.
+    pub endings: Vec<Command>,
+    pub unacked: BTreeSet<u64>,
     pub users: Vec<String>,
 }
 
 pub struct Load {
+    pub workload: &'static Workload,
     facts: Arc<Mutex<Facts>>,
     stop: CancellationToken,
     clients: JoinSet<()>,
@@ -76,19 +89,23 @@ impl Facts {
 impl Load {
     pub async fn start(cluster: &Cluster, seed: u64) -> Load {
         let admin = cluster.client(0);
-        for topic in ["plain", "due", "popped"] {
-            admin.create_topic(topic, 1).await;
-        }
+        let mut settings = WorkloadSettings::new(Some(cluster.addr(0)));
+        settings.user = Some(ADMIN);
+        settings.max_padding = 3000;
+        let workload = Workload::new(FLOWS, settings);
+        workload.create_topics_and_groups(&workload.connect().await.unwrap()).await.unwrap();
         admin.ok(requests::create_topic("compacted", 1).field("attributes", "+cleanup.policy=COMPACTION")).await;
         admin.ok(lite::create_parent(60)).await;
         admin.create_group("G").await;
-        let mut load = Load { facts: Arc::default(), stop: CancellationToken::new(), clients: JoinSet::new() };
+        let mut load =
+            Load { workload, facts: Arc::default(), stop: CancellationToken::new(), clients: JoinSet::new() };
         for kind in KINDS {
             let (client, facts, stop) = (cluster.client(0), load.facts.clone(), load.stop.clone());
             let mut random = fastrand::Rng::with_seed(seed + kind as u64);
+            let connection = workload.connect().await.unwrap();
             load.clients.spawn(async move {
                 for round in (1..).take_while(|_| !stop.is_cancelled()) {
-                    run_round(kind, round, &client, &facts, &mut random).await;
+                    run_round(kind, round, workload, &connection, &client, &facts, &mut random).await;
                     facts.lock().rounds[kind as usize] = round;
                     loop {
                         tokio::time::sleep(Duration::from_millis(random.u64(..MAX_PAUSE))).await;
@@ -103,13 +120,14 @@ impl Load {
     }
 
     pub fn facts(&self) -> Facts {
-        self.facts.lock().clone()
+        let facts = self.facts.lock().clone();
+        Facts { unacked: self.workload.checker().outstanding(POPPED), ..facts }
     }
 
-    pub async fn stop(self) -> Facts {
+    pub async fn stop(mut self) -> Facts {
         self.stop.cancel();
-        self.clients.join_all().await;
-        self.facts.lock().clone()
+        std::mem::take(&mut self.clients).join_all().await;
+        self.facts()
     }
 }
 
@@ -118,16 +136,29 @@ pub fn offset_of(generation: usize) -> i64 {
     generation as i64 % 3 + 1
 }
 
-async fn run_round(kind: Kind, round: usize, client: &TestClient, facts: &Mutex<Facts>, random: &mut fastrand::Rng) {
-    let body = format!("{kind:?} {round}");
+async fn run_round(
+    kind: Kind,
+    round: usize,
+    workload: &Workload,
+    connection: &Connection,
+    client: &TestClient,
+    facts: &Mutex<Facts>,
+    random: &mut fastrand::Rng,
+) {
+    let send = |flow| async move {
+        let receipt = workload.send(connection, flow, 0).await.expect("an acknowledged send");
+        match receipt.ending {
+            Some(ending) if receipt.id.awaits_check() => facts.lock().endings.push(ending),
+            Some(ending) => _ = client.ok(ending).await,
+            None => {}
+        }
+        facts.lock().sent[flow] += 1;
+    };
     match kind {
         Kind::Plain => {
-            let body = body + &"x".repeat(random.usize(..3000));
-            let response = client.send("plain", 0, "", &body).await;
-            facts.lock().plain.push((id_of(&response), body));
-            let consumed = number(&response, "queueOffset");
-            facts.lock().consumed = consumed;
-            client.commit_offset("G", "plain", 0, consumed).await;
+            send(PLAIN).await;
+            facts.lock().consumed = round as i64 - 1;
+            client.commit_offset("G", "plain0", 0, round as i64 - 1).await;
         }
         // A deletion also saves the consumer offsets.
         Kind::Recreated if round % 4 == 1 => {
@@ -148,57 +179,29 @@ async fn run_round(kind: Kind, round: usize, client: &TestClient, facts: &Mutex<
         }
         Kind::Lite => {
             let name = format!("l{}", random.usize(..5));
-            client.ok(lite::send(&name, &body)).await;
-            facts.lock().lite.entry(name).or_default().push(body);
+            client.ok(lite::send(&name, &round.to_string())).await;
+            facts.lock().lite.entry(name).or_default().push(round.to_string());
         }
         Kind::Delayed => {
-            let (soon, late) = match random.bool() {
-                true => ("DELAY=1".to_owned(), "DELAY=2"),
-                false => (format!("TIMER_DELAY_MS={}", random.u32(1..1500)), "TIMER_DELAY_SEC=3600"),
-            };
-            client.send("due", 0, late, "never within the test").await;
-            client.send("due", 0, &format!("{soon};UNIQ_KEY=D{round}"), &body).await;
-            facts.lock().due.insert(body);
+            let (flow, late) = if random.bool() { (DELAYED, "DELAY=2") } else { (SCHEDULED, "TIMER_DELAY_SEC=3600") };
+            // The audit reports this foreign message if it is delivered.
+            client.ok(requests::message(&FLOWS[flow].topic(0), 0, late, "never within the test")).await;
+            send(flow).await;
         }
-        Kind::Transaction => {
-            let outcome = random.choice([Some(TRANSACTION_COMMIT), Some(TRANSACTION_ROLLBACK), None]).unwrap();
-            let body = if outcome == Some(TRANSACTION_ROLLBACK) { format!("never {body}") } else { body };
-            let request = message("due", 0, &format!("TRAN_MSG=true;PGROUP=PG;UNIQ_KEY=T{round}"), &body);
-            let response =
-                client.ok(set(set(request, "bornTimestamp", store::clock::now_millis()), "sysFlag", 4)).await;
-            let half = Half::of_response(&response);
-            match outcome {
-                Some(outcome) => _ = client.ok(half.end(outcome)).await,
-                None => _ = facts.lock().open.insert(body.clone(), half),
-            }
-            facts.lock().due.extend((outcome == Some(TRANSACTION_COMMIT)).then_some(body));
-        }
+        Kind::Transaction => send(TRANSACTION).await,
         Kind::Pop => {
-            client.send("popped", 0, "", &body).await;
-            facts.lock().popped.insert(body);
-            for (found, handle) in client.pop(set(requests::pop("G", "popped", -1), "invisibleTime", 1000)).await {
-                // The others are never acknowledged.
-                if found.body.ends_with(['1', '2', '4', '5', '7', '8', '9']) {
-                    facts.lock().acked.insert(found.body);
-                    client.call(requests::ack("G", "popped", &handle)).await;
-                }
-            }
+            send(POPPED).await;
+            let popper = Popper::new(workload, connection, GroupId::new(POPPED, 0), Duration::from_secs(1));
+            let mut messages = popper.pop().await.unwrap();
+            // A third of the messages is never acknowledged.
+            messages.retain(|message| !message.id.number.is_multiple_of(3));
+            _ = popper.consume(messages).await;
         }
         Kind::User if round % 10 == 1 => {
             let name = format!("user{round}");
-            let user = format!(r#"{{"username":"{name}","password":"secret"}}"#);
-            client
-                .ok(Command::request(RequestCode::AUTH_CREATE_USER).field("username", &name).body(user.into_bytes()))
-                .await;
-            let acl = r#"{"policies":[{"policyType":"Custom","entries":[{"resource":"Topic:plain","actions":["Pub"],"decision":"Allow"}]}]}"#;
-            let request = Command::request(RequestCode::AUTH_CREATE_ACL).field("subject", format!("User:{name}"));
-            client.ok(request.body(acl.as_bytes().to_vec())).await;
+            client.create_user((&name, "secret"), &[("Topic:plain0", "Pub")]).await;
             facts.lock().users.push(name);
         }
         Kind::Recreated | Kind::User => {}
     }
-}
-
-fn id_of(response: &Command) -> MessageId {
-    MessageId::parse(response.get("msgId").unwrap()).unwrap()
 }
