@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use compat_tests::harness::servers::{Broker, BrokerOptions, Namesrv, ServerKind};
 use serde_json::{Value, json};
 use structopt::StructOpt;
+use test_cluster::workload::{Checker, Flow, FlowKind, FoundMessage, Producer, SendOutcome, Violation};
 use tokio::runtime::Runtime;
 
 use crate::load::connect;
@@ -31,6 +32,7 @@ pub struct Options {
     java: bool,
 }
 
+const FLOWS: &[Flow] = &[Flow::new("Timer", Producer::Custom, FlowKind::Scheduled, &[])];
 /// Maximum delay of the last message.
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -134,7 +136,7 @@ async fn until_delivered(broker: &str, count: u64, plan: Plan) -> Result<(), Err
 struct Checked {
     lost: usize,
     early: u64,
-    repeated: u64,
+    repeated: usize,
     /// Maximum delay in milliseconds.
     late: u64,
 }
@@ -150,20 +152,23 @@ async fn check(broker: &str, plan: Plan) -> Result<Checked, Error> {
     while figure(&mut socket, "timerCongestNum").await? != Some(0) && Instant::now() < end {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let mut seen = vec![false; usize::try_from(plan.count)?];
-    let (mut early, mut repeated, mut late, mut strange) = (0, 0, 0, 0);
+    // A send that is not acknowledged has ended the run.
+    let mut checker = Checker::new(FLOWS);
+    let ids = Vec::from_iter((0..plan.count).map(|_| checker.begin(0, Instant::now())));
+    ids.iter().for_each(|id| checker.sent(*id, SendOutcome::Acked));
+    let mut found = Vec::new();
+    let mut early = 0;
+    let mut late = 0;
     read(&mut socket, |stored, number| {
-        let Some(seen) = seen.get_mut(number as usize) else {
-            strange += 1;
-            return;
-        };
-        repeated += u64::from(std::mem::replace(seen, true));
-        early += u64::from(stored < plan.due(number));
-        late = late.max(stored.saturating_sub(plan.due(number)));
+        found.push(FoundMessage::without_position(ids.get(number as usize).copied()));
+        let due = plan.due(number.min(plan.count));
+        early += u64::from(stored < due);
+        late = late.max(stored.saturating_sub(due));
     })
     .await?;
-    if strange > 0 {
+    let audit = checker.audit(0, &found, |_| true);
+    if let strange @ 1.. = audit.count(Violation::Corrupt) {
         return Err(format!("{strange} unknown messages were delivered").into());
     }
-    Ok(Checked { lost: seen.iter().filter(|seen| !**seen).count(), early, repeated, late })
+    Ok(Checked { lost: audit.count(Violation::Lost), early, repeated: audit.count(Violation::StoredTwice), late })
 }

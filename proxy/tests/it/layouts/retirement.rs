@@ -2,17 +2,19 @@
 //!
 //! The checker knows only what the clients have seen.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant, SystemTime};
 
 use grpc::proto::{self, Code, MessageType};
 use grpc_client::Client;
+use parking_lot::Mutex;
 use remoting::{RequestCode, ResponseCode};
 use serde_json::json;
 use test_cluster::requests::{self, pull, query_offset, send_back};
 use test_cluster::responses::{number, records};
+use test_cluster::workload::{self, Checker, Consumer, Flow, FlowKind, GroupId, Producer, SendId, SendOutcome};
 use test_cluster::{Cluster, TestClient};
 
 use super::site::{Layout, Site};
@@ -41,9 +43,12 @@ topics:
   lite: {<<: *queues, attributes: {message.type: LITE}}
   remoting: {<<: *queues}
 ";
-/// Each has a group of the same name.
-const GRPC_TOPICS: [&str; 5] = ["normal", "fifo", "delay", "transaction", "lite"];
-const KEYS: usize = 12;
+/// Each flow has a topic and a group of its name. The last uses remoting, and the others gRPC.
+const FLOWS: &[Flow] =
+    &[flow("normal"), flow("fifo"), flow("delay"), flow("transaction"), flow("lite"), flow("remoting")];
+const REMOTING: usize = FLOWS.len() - 1;
+/// The key of a message is its number modulo this.
+const KEYS: u64 = 12;
 const PAUSE: Duration = Duration::from_millis(40);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,51 +60,54 @@ enum Phase {
     Retired,
 }
 
-/// What the clients have seen. A body is `TOPIC-NUMBER`, and its key is the number modulo [`KEYS`].
-#[derive(Default)]
+/// What the clients have seen.
 struct Seen {
-    /// With the phase in which the send began and ended.
-    acknowledged: BTreeMap<String, Option<Phase>>,
-    rolled_back: BTreeSet<String>,
+    checker: Checker,
+    phase: Phase,
+    /// The acknowledged sends that began and ended in one phase.
+    phases: HashMap<SendId, Phase>,
     /// The first deliveries, in their order, each with its broker and queue.
-    delivered: Vec<(String, (String, i32))>,
-    consumed: BTreeSet<String>,
+    delivered: Vec<(SendId, (String, i32))>,
 }
 
-#[derive(Default)]
 struct Load {
     seen: Mutex<Seen>,
-    phase: AtomicU8,
     is_stopped: AtomicBool,
     /// The remoting consumer is away while the third broker gets its first messages.
     is_away: AtomicBool,
 }
 
-fn number_of(body: &str) -> usize {
-    body.rsplit('-').next().unwrap().parse().unwrap()
+/// The order of a key holds only while it stays on its broker, so [`check_keys`] judges it instead of the checker.
+const fn flow(name: &'static str) -> Flow {
+    Flow::new(name, Producer::Custom, FlowKind::Normal, const { &[workload::all(Consumer::Simple)] })
+}
+
+impl Seen {
+    fn begin(&mut self, flow: usize) -> (SendId, Phase) {
+        (self.checker.begin(flow, Instant::now()), self.phase)
+    }
+
+    fn sent(&mut self, id: SendId, began: Phase, outcome: SendOutcome) {
+        self.checker.sent(id, outcome);
+        self.phases.extend((outcome == SendOutcome::Acked && began == self.phase).then_some((id, began)));
+    }
+
+    /// Returns the message's id, and whether it is the first delivery.
+    fn deliver(&mut self, flow: usize, body: &[u8], broker: &str, queue: i32) -> (SendId, bool) {
+        let id = self.checker.received(GroupId::new(flow, 0), body).expect("a message of the flow");
+        let is_first = self.delivered.iter().all(|(other, _)| *other != id);
+        self.delivered.extend(is_first.then(|| (id, (broker.to_owned(), queue))));
+        (id, is_first)
+    }
 }
 
 impl Load {
-    fn phase(&self) -> Phase {
-        use Phase::*;
-        [TwoBrokers, Growing, ThreeBrokers, Draining, Retired][usize::from(self.phase.load(Ordering::SeqCst))]
-    }
-
-    fn acknowledge(&self, body: String, began: Phase) {
-        self.seen.lock().unwrap().acknowledged.insert(body, Some(began).filter(|began| *began == self.phase()));
-    }
-
-    /// Returns whether it is the first delivery.
-    fn deliver(&self, body: &str, broker: &str, queue: i32) -> bool {
-        let mut seen = self.seen.lock().unwrap();
-        let is_first = seen.delivered.iter().all(|(other, _)| other != body);
-        seen.delivered.extend(is_first.then(|| (body.to_owned(), (broker.to_owned(), queue))));
-        is_first
-    }
-
-    async fn produce(self: Arc<Self>, client: Client, topic: &'static str) {
-        for number in (0..).take_while(|_| !self.is_stopped.load(Ordering::SeqCst)) {
-            let (body, key, began) = (format!("{topic}-{number}"), format!("key{}", number % KEYS), self.phase());
+    async fn produce(self: Arc<Self>, client: Client, flow: usize) {
+        let topic = FLOWS[flow].name;
+        while !self.is_stopped.load(Ordering::SeqCst) {
+            let (id, began) = self.seen.lock().begin(flow);
+            let body = id.body(0);
+            let key = format!("key{}", id.number % KEYS);
             let message = match topic {
                 "fifo" => fifo_message(topic, &key, &body),
                 "lite" => lite_message(topic, &key, &body),
@@ -112,12 +120,11 @@ impl Load {
             };
             let mut response = try_send(&client, message).await;
             tokio::time::sleep(PAUSE).await;
-            match code(&response.status) {
+            let outcome = match code(&response.status) {
                 Code::Ok if topic == "transaction" => {
-                    let resolution = if number % 4 == 0 {
-                        proto::TransactionResolution::Rollback
-                    } else {
-                        proto::TransactionResolution::Commit
+                    let (resolution, outcome) = match id.number % 4 {
+                        0 => (proto::TransactionResolution::Rollback, SendOutcome::Void),
+                        _ => (proto::TransactionResolution::Commit, SendOutcome::Acked),
                     };
                     let transaction_id = response.entries.remove(0).transaction_id;
                     let end = proto::EndTransactionRequest {
@@ -129,24 +136,20 @@ impl Load {
                     };
                     let ended: proto::EndTransactionResponse = client.unary("EndTransaction", &end).await.unwrap();
                     assert_eq!(code(&ended.status), Code::Ok, "{ended:?}");
-                    match resolution {
-                        proto::TransactionResolution::Commit => self.acknowledge(body, began),
-                        _ => _ = self.seen.lock().unwrap().rolled_back.insert(body),
-                    }
+                    outcome
                 }
-                Code::Ok => self.acknowledge(body, began),
+                Code::Ok => SendOutcome::Acked,
                 // A route that is a moment old may lack the new broker, or have the drained one. SDKs repeat such a send.
-                other => assert_eq!(
-                    (other, self.phase() > Phase::TwoBrokers),
-                    (Code::InternalServerError, true),
-                    "{response:?}"
-                ),
-            }
+                Code::InternalServerError if self.seen.lock().phase > Phase::TwoBrokers => SendOutcome::Unknown,
+                _ => panic!("{response:?}"),
+            };
+            self.seen.lock().sent(id, began, outcome);
         }
     }
 
     /// Some normal messages fail once, and one of these on the first broker becomes a dead letter.
-    async fn consume(self: Arc<Self>, client: Client, topic: &'static str) {
+    async fn consume(self: Arc<Self>, client: Client, flow: usize) {
+        let topic = FLOWS[flow].name;
         let mut has_dead_letter = false;
         loop {
             if topic == "lite" {
@@ -167,10 +170,11 @@ impl Load {
                     ..receive_request(&broker, topic, topic)
                 };
                 for message in receive(&client, &request).await.1 {
-                    let (body, properties) = (body(&message), message.system_properties.clone().unwrap());
+                    let properties = message.system_properties.as_ref().unwrap();
                     let holder = properties.receipt_handle.as_ref().unwrap().split(' ').nth(5).unwrap().to_owned();
-                    let is_first = self.deliver(&body, &holder, if topic == "lite" { 0 } else { properties.queue_id });
-                    if topic == "normal" && number_of(&body).is_multiple_of(5) && is_first {
+                    let queue = if topic == "lite" { 0 } else { properties.queue_id };
+                    let (id, is_first) = self.seen.lock().deliver(flow, &message.body, &holder, queue);
+                    if topic == "normal" && id.number.is_multiple_of(5) && is_first {
                         continue;
                     }
                     if topic == "normal"
@@ -181,18 +185,8 @@ impl Load {
                         assert_eq!(forward_to_dead_letter_queue(&client, topic, &message).await, Code::Ok);
                         continue;
                     }
-                    self.seen.lock().unwrap().consumed.insert(body);
-                    let entry = proto::AckMessageEntry {
-                        message_id: properties.message_id,
-                        receipt_handle: properties.receipt_handle.unwrap(),
-                        lite_topic: properties.lite_topic,
-                    };
-                    let request = proto::AckMessageRequest {
-                        group: resource(topic),
-                        topic: resource(topic),
-                        entries: vec![entry],
-                    };
-                    client.unary::<proto::AckMessageResponse>("AckMessage", &request).await.unwrap();
+                    self.seen.lock().checker.consumed(GroupId::new(flow, 0), id);
+                    ack(&client, topic, &message).await;
                 }
             }
             tokio::time::sleep(3 * PAUSE).await;
@@ -204,22 +198,19 @@ impl Load {
         let mut brokers = BTreeMap::new();
         for round in 0.. {
             let route = name_server.route("remoting").await.unwrap();
-            for (index, queues) in route.queue_datas.iter().enumerate() {
+            for queues in &route.queue_datas {
                 let data =
                     route.broker_datas.iter().find(|it| it.broker_name.as_ref() == Some(&queues.broker_name)).unwrap();
                 let connect = || TestClient::new(data.broker_addrs[&0].parse().unwrap()).signed(APP);
                 let broker = &*brokers.entry(queues.broker_name.clone()).or_insert_with(connect);
-                let (body, began) = (format!("remoting-{}", 3 * round + index), self.phase());
-                let request = requests::message(
-                    "remoting",
-                    (round % 2) as i32,
-                    if round % 3 == 0 { "DELAY=1;" } else { "" },
-                    &body,
-                );
                 if queues.perm & 2 != 0 && !self.is_stopped.load(Ordering::SeqCst) {
-                    match ResponseCode(broker.call(request).await.code) {
-                        ResponseCode::SUCCESS => self.acknowledge(body, began),
-                        other => assert_eq!(other, ResponseCode::SERVICE_NOT_AVAILABLE),
+                    let (id, began) = self.seen.lock().begin(REMOTING);
+                    let delay = if round % 3 == 0 { "DELAY=1;" } else { "" };
+                    let response = broker.call(requests::message("remoting", round % 2, delay, &id.body(0))).await;
+                    match ResponseCode(response.code) {
+                        ResponseCode::SUCCESS => self.seen.lock().sent(id, began, SendOutcome::Acked),
+                        ResponseCode::SERVICE_NOT_AVAILABLE => self.seen.lock().sent(id, began, SendOutcome::Void),
+                        _ => panic!("{response:?}"),
                     }
                 }
                 if !self.is_away.load(Ordering::SeqCst) {
@@ -244,10 +235,11 @@ impl Load {
             };
             let pulled = broker.try_call(pull("remoting", topic, queue, offset, "*")).await?;
             for message in records(&pulled.body) {
-                if self.deliver(&message.body, name, queue) && number_of(&message.body).is_multiple_of(7) {
+                let (id, is_first) = self.seen.lock().deliver(REMOTING, message.body.as_bytes(), name, queue);
+                if is_first && id.number.is_multiple_of(7) {
                     broker.ok(send_back("remoting", message.phys_offset)).await;
                 } else {
-                    self.seen.lock().unwrap().consumed.insert(message.body);
+                    self.seen.lock().checker.consumed(GroupId::new(REMOTING, 0), id);
                 }
             }
             let next = pulled.get("nextBeginOffset").map_or(offset, |next| next.parse().unwrap());
@@ -258,16 +250,10 @@ impl Load {
 
     /// Enters a phase, and waits until each key of each topic was sent in it.
     async fn run(&self, site: &Site, phase: Phase) {
-        self.phase.store(phase as u8, Ordering::SeqCst);
-        let has_enough = |topic: &&str| {
-            let seen = self.seen.lock().unwrap();
-            seen.acknowledged.iter().filter(|(body, sent)| body.starts_with(*topic) && **sent == Some(phase)).count()
-                >= 2 * KEYS
-        };
-        site.wait(&format!("sends in {phase:?}"), async || {
-            GRPC_TOPICS.iter().chain(&["remoting"]).all(has_enough).then_some(())
-        })
-        .await;
+        self.seen.lock().phase = phase;
+        let sends = |flow| self.seen.lock().phases.iter().filter(|(id, at)| id.flow == flow && **at == phase).count();
+        let has_enough = async || (0..FLOWS.len()).all(|flow| sends(flow) as u64 >= 2 * KEYS).then_some(());
+        site.wait(&format!("sends in {phase:?}"), has_enough).await;
     }
 }
 
@@ -290,12 +276,14 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
     std::fs::write(mqadmin.file("first.yaml"), METADATA).unwrap();
     mqadmin.ok("apply -c C1 -f first.yaml").await;
 
-    let (load, mut tasks) = (Arc::new(Load::default()), tokio::task::JoinSet::new());
-    for topic in GRPC_TOPICS {
+    let seen = Seen { checker: Checker::new(FLOWS), phase: Phase::TwoBrokers, phases: [].into(), delivered: vec![] };
+    let load = Arc::new(Load { seen: seen.into(), is_stopped: false.into(), is_away: false.into() });
+    let mut tasks = tokio::task::JoinSet::new();
+    for (flow, Flow { name: topic, .. }) in FLOWS[..REMOTING].iter().enumerate() {
         let client = site.connect(1, topic).await.with_credentials(APP.0, APP.1);
         site.wait_for_route(&client, topic, 4).await;
-        tasks.spawn(load.clone().consume(client.clone(), topic));
-        tasks.spawn(load.clone().produce(client, topic));
+        tasks.spawn(load.clone().consume(client.clone(), flow));
+        tasks.spawn(load.clone().produce(client, flow));
     }
     for (broker, queue) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
         site.client(broker).commit_offset("remoting", "remoting", queue, 0).await;
@@ -304,23 +292,21 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
     let operate = async {
         load.run(&site, Phase::TwoBrokers).await;
 
-        load.phase.store(Phase::Growing as u8, Ordering::SeqCst);
+        load.seen.lock().phase = Phase::Growing;
         load.is_away.store(true, Ordering::SeqCst);
         mqadmin.ok("export -c C1 -f cluster.yaml --with-passwords").await;
         site.broker(2).start().await;
         site.master_of(2).await;
         mqadmin.exits(3, "doctor --quick").await;
         mqadmin.ok("apply -c C1 -f cluster.yaml").await;
-        let has_third = |topic: &&str| {
-            load.seen.lock().unwrap().delivered.iter().any(|(body, at)| body.starts_with(*topic) && at.0 == "bk3")
-        };
-        for topic in &GRPC_TOPICS {
-            site.wait(&format!("{topic} on the third broker"), async || has_third(topic).then_some(())).await;
+        let has_third = |flow| load.seen.lock().delivered.iter().any(|(id, at)| id.flow == flow && at.0 == "bk3");
+        for (flow, Flow { name: topic, .. }) in FLOWS[..REMOTING].iter().enumerate() {
+            site.wait(&format!("{topic} on the third broker"), async || has_third(flow).then_some(())).await;
         }
         load.run(&site, Phase::ThreeBrokers).await;
         load.is_away.store(false, Ordering::SeqCst);
 
-        load.phase.store(Phase::Draining as u8, Ordering::SeqCst);
+        load.seen.lock().phase = Phase::Draining;
         let has_dead_letter =
             async || mqadmin.run("drain -b bk1 --status").await.stdout.contains("dead letters").then_some(());
         site.wait("the dead letter", has_dead_letter).await;
@@ -331,11 +317,8 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
         load.run(&site, Phase::Retired).await;
 
         load.is_stopped.store(true, Ordering::SeqCst);
-        let missing = || {
-            let seen = load.seen.lock().unwrap();
-            Vec::from_iter(seen.acknowledged.keys().filter(|body| !seen.consumed.contains(*body)).cloned())
-        };
-        site.wait("all messages", async || missing().is_empty().then_some(())).await;
+        let is_consumed = |flow| load.seen.lock().checker.outstanding(flow).is_empty();
+        site.wait("all messages", async || (0..FLOWS.len()).all(is_consumed).then_some(())).await;
         mqadmin.ok("doctor --quick --max-lag 1h").await;
     };
     let failure = async {
@@ -347,8 +330,8 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
         () = operate => {}
         () = failure => unreachable!("consumers do not end"),
     }
-    let seen = load.seen.lock().unwrap();
-    assert!(seen.consumed.is_disjoint(&seen.rolled_back));
+    let seen = load.seen.lock();
+    assert_eq!(seen.checker.violations.counts(), []);
     for topic in ["fifo", "lite"] {
         check_keys(&seen, topic);
     }
@@ -357,16 +340,14 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
 fn check_keys(seen: &Seen, topic: &str) {
     let mut moved = 0;
     for key in 0..KEYS {
-        let delivered =
-            seen.delivered.iter().filter(|(body, _)| body.starts_with(topic) && number_of(body) % KEYS == key);
+        let delivered = seen.delivered.iter().filter(|(id, _)| FLOWS[id.flow].name == topic && id.number % KEYS == key);
         let mut last = BTreeMap::new();
-        for (body, queue) in delivered.clone() {
-            assert!(last.insert(queue, number_of(body)) < Some(number_of(body)), "{body} is out of order");
+        for (id, queue) in delivered.clone() {
+            assert!(last.insert(queue, id.number) < Some(id.number), "{id:?} is out of order");
         }
         let queues = |phases: &[Phase]| -> BTreeSet<_> {
-            let is_within =
-                |body: &String| seen.acknowledged.get(body).copied().flatten().is_some_and(|it| phases.contains(&it));
-            delivered.clone().filter(|(body, _)| is_within(body)).map(|(_, queue)| queue).collect()
+            let is_within = |id: &SendId| seen.phases.get(id).is_some_and(|phase| phases.contains(phase));
+            delivered.clone().filter(|(id, _)| is_within(id)).map(|(_, queue)| queue).collect()
         };
         let (before, after) = (queues(&[Phase::ThreeBrokers]), queues(&[Phase::Retired]));
         assert_eq!((before.len(), after.len()), (1, 1), "{topic} key {key}: {before:?} {after:?}");
