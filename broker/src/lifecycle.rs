@@ -18,7 +18,7 @@ use program::{listen, off_worker};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use workers::Tasks;
 
 use self::handover::Handover;
 use self::listeners::Listeners;
@@ -47,12 +47,9 @@ pub struct Running {
     /// `None` outside controller mode.
     handover: Option<Arc<Handover>>,
     grace_period: GracePeriod,
-    /// Stops the listeners; they drain what is under way.
-    listening: CancellationToken,
-    listeners: TaskTracker,
-    /// Stops the periodic tasks.
-    working: CancellationToken,
-    workers: TaskTracker,
+    /// The listeners stop before the other tasks, and drain what is under way.
+    listeners: Tasks,
+    tasks: Tasks,
 }
 
 /// Starts a broker. Must be called inside a multi-thread tokio runtime.
@@ -150,32 +147,33 @@ async fn open(
         }
         Ok(())
     })?;
-    let (listening, listeners) = (CancellationToken::new(), TaskTracker::new());
+    let listeners = Tasks::default();
     for server in servers {
-        listeners.spawn(server.run(listening.clone()));
+        listeners.spawn("listener", server.run(listeners.stop_token()));
     }
-    listeners.close();
-    let (working, workers) = (CancellationToken::new(), TaskTracker::new());
-    periodic::spawn(parts, &workers, &working);
-    let sessions = service.clone().run(working.clone());
-    workers.spawn(async move {
+    let tasks = Tasks::default();
+    periodic::spawn(parts, &tasks);
+    let sessions = service.clone().run(tasks.stop_token());
+    tasks.spawn("grpc-sessions", async move {
         sessions.await;
         in_process.finish().await;
     });
     // Replication runs until all requests are answered, because sends wait for replicas.
-    let (ha, stop) = (parts.ha.clone(), working.clone());
-    workers.spawn(async move { ha.serve(replicas, stop).await });
+    let ha = parts.ha.clone();
+    let stop = tasks.stop_token();
+    tasks.spawn("replication-server", async move { ha.serve(replicas, stop).await });
     if let Some(metrics) = metrics {
         let source = Arc::new(Source { parts: parts.clone(), meters });
         let proxy = proxy.as_ref().map(|proxy| proxy.proxy.clone());
-        workers.spawn(metrics.start(Exporter { source, grpc: service.clone(), proxy }, working.clone()));
+        tasks.spawn(
+            "metrics-export",
+            metrics.start(Exporter { source, grpc: service.clone(), proxy }, tasks.stop_token()),
+        );
     }
     let handover = Handover::new(parts).map(Arc::new);
     if let Some(handover) = handover.clone() {
-        let stop = working.clone();
-        workers.spawn(async move { _ = stop.run_until_cancelled(handover.serve_requests()).await });
+        tasks.spawn_until_stop("handover", async move { handover.serve_requests().await });
     }
-    workers.close();
 
     // 4. Registration: when `start` returns, all name servers that answer know the broker.
     parts.link.servers.look_up().await;
@@ -190,10 +188,8 @@ async fn open(
         grpc: service,
         handover,
         grace_period,
-        listening,
         listeners,
-        working,
-        workers,
+        tasks,
     })
 }
 
@@ -267,19 +263,17 @@ impl Running {
     async fn close(self, hurry: CancellationToken) {
         let unhurried = async {
             // 2. The ports close, and requests that have arrived are answered.
-            self.listening.cancel();
-            self.listeners.wait().await;
+            self.listeners.stop().await;
             if let Some(handover) = &self.handover {
                 handover.prepare().await;
             }
         };
         tokio::select! {
-            () = hurry.cancelled() => self.listening.cancel(),
+            () = hurry.cancelled() => self.listeners.stop_token().cancel(),
             () = unhurried => {}
         }
         // 3. Periodic work ends. Controllers elect another master.
-        self.working.cancel();
-        self.workers.wait().await;
+        self.tasks.stop().await;
         // 4. Tables and log are written to disk.
         let parts = self.parts;
         let saved = tokio::task::spawn_blocking(move || {

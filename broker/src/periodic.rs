@@ -1,263 +1,226 @@
-//! Periodic work of a broker.
+//! The background tasks of a broker. Operators see their names in `/health`, `doctor` and the metrics.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use chrono::{Local, NaiveDate};
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use chrono::Local;
+use program::off_worker;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use workers::{Now, Periodic, Tasks};
 
 use crate::clients::ScanClock;
 use crate::failover::{CopiedCounter, LogRepair};
 use crate::handlers::restore_subscriptions;
 use crate::parts::Parts;
 use crate::pull::cold_limits;
-use crate::stats::{Stats, now_millis};
-use crate::tables::topics::TopicTable;
 
-/// How often clients without heartbeats are searched for.
-const SCAN_PERIOD: Duration = Duration::from_secs(10);
-/// How often the members of large groups get notices of changes.
-const CROWD_PERIOD: Duration = Duration::from_secs(1);
-/// How often all members get them with `realTimeNotifyConsumerChange=false`.
-const TELL_PERIOD: Duration = Duration::from_secs(15);
-/// How often automatically created groups are saved.
-const GROUPS_PERIOD: Duration = Duration::from_secs(1);
-/// How often a failed save of topics is retried.
-const SAVE_RETRY_PERIOD: Duration = Duration::from_secs(1);
-/// How often retry topics are checked for missing or several owners, if topics, groups or the role have changed.
-const RETRY_OWNERS_PERIOD: Duration = Duration::from_secs(1);
-/// How often they are checked without a change, and a failed deletion is retried.
-const RECONCILE_PERIOD: Duration = Duration::from_secs(30);
-/// How often a slave counts the copied messages.
-const COPIED_PERIOD: Duration = Duration::from_secs(1);
-/// How often a configured pause is read again while it lasts.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// How often the timer's counters of deleted topics are removed.
-const TIMER_COUNTS_PERIOD: Duration = Duration::from_secs(180);
-/// How often the offsets of pop groups move over acknowledged messages.
-const SETTLE_PERIOD: Duration = Duration::from_millis(200);
-/// How often the state of topics without pops is removed.
-const SHARED_TOPICS_PERIOD: Duration = Duration::from_secs(60);
-/// How often changed filter expressions are saved.
-const FILTERS_PERIOD: Duration = Duration::from_secs(10);
-/// How often the state of ordered pops is saved.
-const ORDER_PERIOD: Duration = Duration::from_secs(10);
-/// How often the offsets of broadcasting consumers are committed and expired.
-const BROADCAST_INTERVAL: Duration = Duration::from_secs(5);
-/// Time from the start to the first save of consumer offsets.
-const FIRST_SAVE: Duration = Duration::from_secs(10);
+const SECOND: Duration = Duration::from_secs(1);
+/// How often retry topics are checked for missing owners without a change, and a failed deletion is retried.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(30);
+/// The longest time from startup to the first save of consumer offsets.
+const MAX_FIRST_SAVE_DELAY: Duration = Duration::from_secs(10);
 
-/// Starts all periodic work; it ends when `stop` is cancelled.
-pub fn spawn(parts: &Arc<Parts>, workers: &TaskTracker, stop: &CancellationToken) {
-    workers.spawn(crate::watchdog::run(stop.clone()));
-    let (link, token) = (parts.link.clone(), stop.clone());
-    workers.spawn(async move { link.run(token).await });
-    let (identity, store, token) = (parts.identity.clone(), parts.store.clone(), stop.clone());
-    workers.spawn(async move {
-        if let Some(host) = token.run_until_cancelled(identity.corrected_store_host()).await.flatten() {
-            tracing::info!(%host, "brokerIP1 is resolved: new messages and their ids have this address");
-            store.correct_store_host(host);
-        }
-    });
-    let (layout_sync, token) = (parts.layout_sync().clone(), stop.clone());
-    workers.spawn(async move { _ = token.run_until_cancelled(layout_sync.run()).await });
-    let (puller, token) = (parts.puller.clone(), stop.clone());
-    workers.spawn(async move { puller.serve_waiting(token).await });
-    let (popper, token) = (parts.popper.clone(), stop.clone());
-    workers.spawn(async move { popper.serve_waiting(token).await });
-    let (popper, token) = (parts.popper.clone(), stop.clone());
-    workers.spawn(async move { popper.free_ordered_queues(token).await });
-    let popper = parts.popper.clone();
-    workers.spawn(every(ORDER_PERIOD, ORDER_PERIOD, stop.clone(), move || popper.save_order()));
-    let popper = parts.popper.clone();
-    workers.spawn(every(SETTLE_PERIOD, SETTLE_PERIOD, stop.clone(), move || popper.settle(now_millis(), false)));
-    let popper = parts.popper.clone();
-    workers.spawn(every(SHARED_TOPICS_PERIOD, SHARED_TOPICS_PERIOD, stop.clone(), move || popper.clean(now_millis())));
+/// Starts the tasks.
+pub(crate) fn spawn(parts: &Arc<Parts>, tasks: &Tasks) {
+    let spawner = TaskSpawner { parts, tasks };
+    spawner.spawn_services();
+    spawner.spawn_replication();
+    spawner.spawn_periodic_jobs();
     if parts.store_config.load().enable_lmq {
-        spawn_lite(parts, workers, stop);
+        spawner.spawn_lite();
     }
+}
 
-    let (acting_master, token) = (parts.acting_master.clone(), stop.clone());
-    workers.spawn(async move { acting_master.run(token).await });
-    if let Some(controller_link) = parts.controller_link.clone() {
-        let token = stop.clone();
-        workers.spawn(async move { controller_link.run(token).await });
-    }
-    if let Some(relay) = parts.send_relay.clone() {
-        let (token, restore) = (stop.clone(), restore_subscriptions(parts, relay.clone()));
-        workers.spawn(async move { _ = token.run_until_cancelled(async { tokio::join!(relay.run(), restore) }).await });
-    }
-    if let Some(state_log) = parts.state_log().cloned() {
-        workers.spawn(state_log.clone().serve_snapshots(parts.ha.snapshots(), stop.clone()));
-        workers.spawn(state_log.run(stop.clone()));
-    }
-    let log_repair = Arc::new(LogRepair {
-        identity: parts.identity.clone(),
-        store_config: parts.store_config.clone(),
-        store: parts.store.clone(),
-        link: parts.link.clone(),
-        ha: parts.ha.clone(),
-        slave: parts.slave.clone(),
-    });
-    parts.ha.set_master_log(Arc::<LogRepair>::downgrade(&log_repair));
-    workers.spawn(log_repair.run(stop.clone()));
-    let (ha, token) = (parts.ha.clone(), stop.clone());
-    workers.spawn(async move { ha.follow(token).await });
-    let (slave, token) = (parts.slave.clone(), stop.clone());
-    workers.spawn(async move { slave.run(token).await });
-    let mut copied = CopiedCounter::new(parts.identity.clone(), parts.store.clone(), parts.stats.clone());
-    let count = move || program::off_worker(|| copied.count());
-    workers.spawn(every(COPIED_PERIOD, COPIED_PERIOD, stop.clone(), count));
+struct TaskSpawner<'a> {
+    parts: &'a Arc<Parts>,
+    tasks: &'a Tasks,
+}
 
-    if let Some(tls) = parts.identity.tls.clone() {
-        workers.spawn(tls.watch(stop.clone()));
-    }
-
-    let (cleaner, token) = (parts.static_cleaner.clone(), stop.clone());
-    workers.spawn(async move { cleaner.run(token).await });
-
-    let (clients, mut scan_clock) = (parts.clients.clone(), ScanClock::default());
-    let scan = move || {
-        let now = now_millis();
-        if scan_clock.is_steady(now) {
-            clients.scan(now);
+impl TaskSpawner<'_> {
+    fn spawn_services(&self) {
+        let TaskSpawner { parts, tasks } = self;
+        self.run("watchdog", |_, stop| crate::watchdog::run(stop));
+        self.run("registration", async |parts, stop| parts.link.run(stop).await);
+        self.run("pull-long-polling", async |parts, stop| parts.puller.serve_waiting(stop).await);
+        self.run("pop-long-polling", async |parts, stop| parts.popper.serve_waiting(stop).await);
+        self.run("pop-order-timeouts", async |parts, stop| parts.popper.free_ordered_queues(stop).await);
+        self.run("static-topics-cleanup", async |parts, stop| parts.static_cleaner.run(stop).await);
+        self.run("queue-layouts", async |parts, stop| _ = stop.run_until_cancelled(parts.layout_sync().run()).await);
+        self.run("store-host-lookup", async |parts, stop| {
+            if let Some(host) = stop.run_until_cancelled(parts.identity.corrected_store_host()).await.flatten() {
+                tracing::info!(%host, "brokerIP1 is resolved: new messages and their ids have this address");
+                parts.store.correct_store_host(host);
+            }
+        });
+        if let Some(tls) = parts.identity.tls.clone() {
+            tasks.spawn("tls-reload", tls.watch(tasks.stop_token()));
         }
-    };
-    workers.spawn(every(SCAN_PERIOD, SCAN_PERIOD, stop.clone(), scan));
-    let (consumers, config) = (parts.clients.consumers.clone(), parts.config.clone());
-    let pause = move || if config.load().real_time_notify_consumer_change { CROWD_PERIOD } else { TELL_PERIOD };
-    workers.spawn(every_as_set(pause, stop.clone(), move || consumers.tell_waiting()));
+    }
 
+    fn spawn_replication(&self) {
+        let TaskSpawner { parts, tasks } = self;
+        self.run("acting-master", async |parts, stop| parts.acting_master.run(stop).await);
+        if let Some(controller_link) = parts.controller_link.clone() {
+            tasks.spawn("controller-link", controller_link.run(tasks.stop_token()));
+        }
+        if let Some(relay) = parts.send_relay.clone() {
+            let restore = restore_subscriptions(parts, relay.clone());
+            tasks.spawn_until_stop("forwarding", async move { _ = tokio::join!(relay.run(), restore) });
+        }
+        if let Some(state_log) = parts.state_log().cloned() {
+            tasks.spawn("state-snapshots", state_log.clone().serve_snapshots(parts.ha.snapshots(), tasks.stop_token()));
+            tasks.spawn("state-log", state_log.run(tasks.stop_token()));
+        }
+        let log_repair = Arc::new(LogRepair {
+            identity: parts.identity.clone(),
+            store_config: parts.store_config.clone(),
+            store: parts.store.clone(),
+            link: parts.link.clone(),
+            ha: parts.ha.clone(),
+            slave: parts.slave.clone(),
+        });
+        parts.ha.set_master_log(Arc::<LogRepair>::downgrade(&log_repair));
+        tasks.spawn("log-repair", log_repair.run(tasks.stop_token()));
+        self.run("replication-client", |parts, stop| parts.ha.clone().follow(stop));
+        self.run("metadata-replication", async |parts, stop| parts.slave.run(stop).await);
+        let mut copied = CopiedCounter::new(parts.identity.clone(), parts.store.clone(), parts.stats.clone());
+        self.every("replication-statistics", |_| SECOND, move |_, _| off_worker(|| copied.count()));
+    }
+
+    #[rustfmt::skip]
+    fn spawn_periodic_jobs(&self) {
+        self.every("pop-flush", |_| SECOND / 5, |parts, now| parts.popper.settle(now.wall_millis, false));
+        self.every("pop-order-save", |_| 10 * SECOND, |parts, _| parts.popper.save_order());
+        self.every("pop-cleanup", |_| 60 * SECOND, |parts, now| parts.popper.clean(now.wall_millis));
+        self.every("client-expiry", |_| 10 * SECOND, expire_clients());
+        self.every("consumer-notifications", notification_interval, |parts, _| parts.clients.consumers.tell_waiting());
+        self.every("broadcast-offsets", |_| 5 * SECOND, |parts, _| off_worker(|| parts.puller.commit_broadcast_offsets()));
+        self.every("cold-read-limits", |_| cold_limits::PERIOD, |parts, now| parts.cold.end_period(now.wall_millis));
+        self.every("filters-save", |_| 10 * SECOND, save_filters);
+        self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());
+        self.every("topics-save", |_| SECOND, retry_topic_saves);
+        self.every("retry-topic-owners", |_| SECOND, reconcile_retry_topics(self.parts));
+        self.every("timer-counts-cleanup", |_| 180 * SECOND, remove_deleted_timer_counts);
+        self.every("transaction-ops", |parts| millis(parts.config.load().transaction_op_batch_interval), flush_ops);
+        let interval = |parts: &Parts| millis(parts.config.load().transaction_metric_flush_interval);
+        self.every("transaction-counts-save", interval, |parts, _| parts.transactions.persist());
+        self.every("statistics", |_| SECOND, update_statistics());
+        self.tasks.spawn_job("offsets-save", save_offsets(self.parts));
+    }
+
+    fn spawn_lite(&self) {
+        self.run("lite-long-polling", async |parts, stop| parts.lite().run(stop).await);
+        self.run("lite-overflows", async |parts, stop| {
+            let runtime = tokio::runtime::Handle::current();
+            let run = move || runtime.block_on(parts.lite().run_overflows(stop));
+            let _ = tokio::task::spawn_blocking(|| workers::supervise("lite-overflows", run)).await;
+        });
+        let stop = self.tasks.stop_token();
+        let interval = |parts: &Parts| millis(parts.config.load().lite_ttl_check_interval);
+        self.every("lite-topic-expiry", interval, move |parts, _| off_worker(|| parts.lite().expire(&stop)));
+        let interval = |parts: &Parts| millis(parts.config.load().lite_subscription_check_interval);
+        self.every("lite-subscription-expiry", interval, |parts, _| off_worker(|| parts.lite().expire_subscriptions()));
+    }
+
+    /// Spawns a task that ends when its token is cancelled.
+    fn run<F>(&self, name: &'static str, task: impl FnOnce(Arc<Parts>, CancellationToken) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.spawn(name, task(self.parts.clone(), self.tasks.stop_token()));
+    }
+
+    fn every(
+        &self,
+        name: &'static str,
+        interval: fn(&Parts) -> Duration,
+        mut work: impl FnMut(&Parts, Now) + Send + 'static,
+    ) {
+        let parts = self.parts.clone();
+        let interval = move || interval(&parts);
+        let parts = self.parts.clone();
+        self.tasks.spawn_job(name, Periodic::new(interval, move |now| work(&parts, now)));
+    }
+}
+
+/// Converts a configured interval, which counts as at least 10 ms.
+fn millis(configured: impl Into<i64>) -> Duration {
+    Duration::from_millis(configured.into().max(10).unsigned_abs())
+}
+
+/// With real-time notifications, only the members of large groups wait for the job.
+fn notification_interval(parts: &Parts) -> Duration {
+    if parts.config.load().real_time_notify_consumer_change { SECOND } else { 15 * SECOND }
+}
+
+fn expire_clients() -> impl FnMut(&Parts, Now) {
+    let mut clock = ScanClock::default();
+    move |parts, now| {
+        if clock.is_steady(now.wall_millis) {
+            parts.clients.scan(now.wall_millis);
+        }
+    }
+}
+
+fn save_offsets(parts: &Parts) -> Periodic<'static> {
     let offsets = parts.offsets.clone();
     let millis = u64::try_from(parts.config.load().flush_consumer_offset_interval).unwrap_or(0).max(1);
-    let interval = Duration::from_millis(millis);
-    workers.spawn(every(FIRST_SAVE.min(interval), interval, stop.clone(), move || {
-        if let Err(error) = offsets.persist_if_due(Instant::now().into_std()) {
+    let save = move |now: Now| {
+        if let Err(error) = offsets.persist_if_due(now.monotonic) {
             tracing::error!(%error, "cannot save the consumers' offsets");
         }
-    }));
-    let filters = parts.filters.clone();
-    workers.spawn(every(FILTERS_PERIOD, FILTERS_PERIOD, stop.clone(), move || {
-        if let Err(error) = filters.persist() {
-            tracing::error!(%error, "cannot save the consumers' expressions");
-        }
-    }));
-    let puller = parts.puller.clone();
-    let commit = move || program::off_worker(|| puller.commit_broadcast_offsets());
-    workers.spawn(every(BROADCAST_INTERVAL, BROADCAST_INTERVAL, stop.clone(), commit));
-    let cold = parts.cold.clone();
-    workers.spawn(every(cold_limits::PERIOD, cold_limits::PERIOD, stop.clone(), move || cold.end_period(now_millis())));
-    let groups = parts.groups.clone();
-    workers.spawn(every(GROUPS_PERIOD, GROUPS_PERIOD, stop.clone(), move || groups.persist_if_due()));
-    let (topics, static_topics) = (parts.topics.clone(), parts.static_topics.clone());
-    workers.spawn(every(SAVE_RETRY_PERIOD, SAVE_RETRY_PERIOD, stop.clone(), move || {
-        topics.retry_save();
-        static_topics.retry_save();
-    }));
-    let (deleter, mut seen) = (parts.deleter(), None);
-    workers.spawn(every(RETRY_OWNERS_PERIOD, RETRY_OWNERS_PERIOD, stop.clone(), move || {
-        let state = (deleter.topics.generation(), deleter.groups.data_version(), deleter.identity.role.is_slave());
-        program::off_worker(|| {
-            if seen.is_none_or(|(known, until)| known != state || Instant::now() >= until) {
-                seen = Some((state, Instant::now() + RECONCILE_PERIOD));
+    };
+    Periodic::new(move || Duration::from_millis(millis), save).first_within(MAX_FIRST_SAVE_DELAY)
+}
+
+fn save_filters(parts: &Parts, _: Now) {
+    if let Err(error) = parts.filters.persist() {
+        tracing::error!(%error, "cannot save the consumers' expressions");
+    }
+}
+
+fn retry_topic_saves(parts: &Parts, _: Now) {
+    parts.topics.retry_save();
+    parts.static_topics.retry_save();
+}
+
+/// Checks retry topics for missing or several owners when topics, groups or the role have changed.
+fn reconcile_retry_topics(parts: &Parts) -> impl FnMut(&Parts, Now) + use<> {
+    let deleter = parts.deleter();
+    let mut last_check: Option<(_, Instant)> = None;
+    move |parts, now| {
+        let state = (parts.topics.generation(), parts.groups.data_version(), parts.identity.role.is_slave());
+        off_worker(|| {
+            if last_check.is_none_or(|(checked, time)| checked != state || now.monotonic - time >= RECONCILE_INTERVAL) {
+                last_check = Some((state, now.monotonic));
                 deleter.reconcile();
             }
             deleter.split_shared_retry_topics();
         });
-    }));
-    if let Some(timer) = parts.timer.clone() {
-        let topics = parts.topics.clone();
-        let forget = move || timer.counts().retain(|topic| topics.contains(topic));
-        workers.spawn(every(TIMER_COUNTS_PERIOD, TIMER_COUNTS_PERIOD, stop.clone(), forget));
-    }
-    let config = parts.config.clone();
-    let (ops, store) = (parts.ops.clone(), parts.store.clone());
-    let interval = move || pause_of(i64::from(config.load().transaction_op_batch_interval));
-    workers.spawn(every_as_set(interval, stop.clone(), move || {
-        if ops.flush() {
-            store.dispatch();
-        }
-    }));
-    let (config, transactions) = (parts.config.clone(), parts.transactions.clone());
-    let interval = move || pause_of(config.load().transaction_metric_flush_interval);
-    workers.spawn(every_as_set(interval, stop.clone(), move || transactions.persist()));
-    let mut clock = StatsClock { stats: parts.stats.clone(), topics: parts.topics.clone(), second: 0, day: today() };
-    workers.spawn(every(Duration::from_secs(1), Duration::from_secs(1), stop.clone(), move || clock.tick()));
-}
-
-fn spawn_lite(parts: &Parts, workers: &TaskTracker, stop: &CancellationToken) {
-    let (lite, token) = (parts.lite().clone(), stop.clone());
-    workers.spawn(async move { lite.run(token).await });
-    let (lite, token) = (parts.lite().clone(), stop.clone());
-    let runtime = tokio::runtime::Handle::current();
-    workers.spawn_blocking(move || runtime.block_on(lite.run_overflows(token)));
-    let (lite, config, token) = (parts.lite().clone(), parts.config.clone(), stop.clone());
-    let interval = move || pause_of(config.load().lite_ttl_check_interval);
-    workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire(&token))));
-    let (lite, config) = (parts.lite().clone(), parts.config.clone());
-    let interval = move || pause_of(config.load().lite_subscription_check_interval);
-    workers.spawn(every_as_set(interval, stop.clone(), move || program::off_worker(|| lite.expire_subscriptions())));
-}
-
-/// Runs `work` after `first` and then each `period`, until `stop`.
-async fn every(first: Duration, period: Duration, stop: CancellationToken, mut work: impl FnMut()) {
-    let mut timer = interval_at(Instant::now() + first, period);
-    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = timer.tick() => work(),
-        }
     }
 }
 
-/// Runs `work` repeatedly until `stop`. The pause between two runs may change at any time.
-async fn every_as_set(pause: impl Fn() -> Duration, stop: CancellationToken, mut work: impl FnMut()) {
-    loop {
-        let mut left = pause();
-        while !left.is_zero() {
-            let part = left.min(LONGEST_PAUSE);
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = tokio::time::sleep(part) => {}
-            }
-            // A shorter pause takes effect at once, a longer one after the next run.
-            left = (left - part).min(pause());
-        }
-        work();
+fn remove_deleted_timer_counts(parts: &Parts, _: Now) {
+    parts.timer.iter().for_each(|timer| timer.counts().retain(|topic| parts.topics.contains(topic)));
+}
+
+fn flush_ops(parts: &Parts, _: Now) {
+    if parts.ops.flush() {
+        parts.store.dispatch();
     }
 }
 
-/// Converts a configured pause in milliseconds; at least 10.
-fn pause_of(configured: i64) -> Duration {
-    Duration::from_millis(u64::try_from(configured).unwrap_or(0).max(10))
-}
-
-/// Updates the statistics every second.
-struct StatsClock {
-    stats: Arc<Stats>,
-    topics: Arc<TopicTable>,
-    second: u64,
-    day: NaiveDate,
-}
-
-impl StatsClock {
-    fn tick(&mut self) {
-        self.second += 1;
-        let topics = || self.topics.snapshot().iter().map(|topic| topic.stats.clone()).collect();
+fn update_statistics() -> impl FnMut(&Parts, Now) {
+    let mut second = 0;
+    let mut day = Local::now().date_naive();
+    move |parts, _| {
+        second += 1;
+        let topics = || parts.topics.snapshot().iter().map(|topic| topic.stats.clone()).collect();
         // With very many topics and groups this takes long.
-        program::off_worker(|| self.stats.tick(self.second, topics));
-        let day = today();
-        if day != self.day {
-            self.day = day;
-            self.stats.midnight();
+        off_worker(|| parts.stats.tick(second, topics));
+        let today = Local::now().date_naive();
+        if std::mem::replace(&mut day, today) != today {
+            parts.stats.midnight();
         }
     }
-}
-
-/// The local date, for the daily totals.
-fn today() -> NaiveDate {
-    Local::now().date_naive()
 }

@@ -42,8 +42,7 @@ use remoting::server::{Server, ServerOptions};
 use remoting::tls::{Tls, TlsError};
 use remoting::{SerializeType, UnknownSerializeType};
 use thiserror::Error;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use workers::Tasks;
 
 use consensus::Consensus;
 use elections::Elections;
@@ -92,8 +91,7 @@ pub struct Running {
     addr: SocketAddr,
     serialize: SerializeType,
     groups: Consensus,
-    stop: CancellationToken,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Tasks,
 }
 
 impl Running {
@@ -120,12 +118,7 @@ impl Running {
 
     /// Stops listening, closes the connections and the database, and waits for the tasks.
     pub async fn stop(self) {
-        self.stop.cancel();
-        for task in self.tasks {
-            if let Err(error) = task.await {
-                tracing::error!(%error, "a task of the controller failed");
-            }
-        }
+        self.tasks.stop().await;
         self.groups.node().clone().stop().await;
     }
 }
@@ -236,19 +229,15 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
         }
     };
     let addr = server.local_addr();
-    let stop = CancellationToken::new();
-    let watch = {
-        let stop = stop.clone();
-        let (failover, ids) = (elections.clone().watch(), restore::maintain(elections.clone()));
-        let watch = async { tokio::join!(failover, ids) };
-        async move { _ = stop.run_until_cancelled(watch).await }
-    };
-    let mut tasks =
-        vec![tokio::spawn(server.run(stop.clone())), tokio::spawn(watch), tokio::spawn(tls.watch(stop.clone()))];
+    let tasks = Tasks::default();
+    tasks.spawn("listener", server.run(tasks.stop_token()));
+    tasks.spawn_until_stop("failover", elections.clone().watch());
+    tasks.spawn_until_stop("replica-group-restore", restore::maintain(elections.clone()));
+    tasks.spawn("tls-reload", tls.watch(tasks.stop_token()));
     tracing::info!(%addr, id = peers.me.id, "controller started");
     let groups = elections.groups.clone();
     if let Some(metrics) = metrics {
-        tasks.push(tokio::spawn(metrics.start(Source { elections, peers, meters }, stop.clone())));
+        tasks.spawn("metrics-export", metrics.start(Source { elections, peers, meters }, tasks.stop_token()));
     }
-    Ok(Running { addr, serialize, groups, stop, tasks })
+    Ok(Running { addr, serialize, groups, tasks })
 }

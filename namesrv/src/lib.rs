@@ -28,8 +28,7 @@ use remoting::server::{ConnHandle, Router, Server, ServerOptions};
 use remoting::tls::{Tls, TlsError};
 use remoting::{SerializeType, UnknownSerializeType};
 use thiserror::Error;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use workers::Tasks;
 
 use handlers::Services;
 use kv::{KvError, KvStore};
@@ -72,8 +71,7 @@ pub struct Running {
     serialize: SerializeType,
     services: Services,
     grace_period: GracePeriod,
-    stop: CancellationToken,
-    tasks: Vec<JoinHandle<()>>,
+    tasks: Tasks,
     controller: Option<controller::Running>,
 }
 
@@ -109,12 +107,7 @@ impl Running {
         if let Some(controller) = self.controller {
             controller.stop().await;
         }
-        self.stop.cancel();
-        for task in self.tasks {
-            if let Err(error) = task.await {
-                tracing::error!(%error, "a task of the name server failed");
-            }
-        }
+        self.tasks.stop().await;
     }
 }
 
@@ -194,25 +187,23 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let go_away = router.go_away();
     let server = Server::bind(options, Arc::new(router)).map_err(|source| StartError::Listen { address, source })?;
     let addr = server.local_addr();
-    let stop = CancellationToken::new();
     let client = Client::with(ClientOptions { serialize, tls: Some(tls.clone()), ..ClientOptions::default() });
-    let tasks = vec![
-        tokio::spawn(server.run(stop.clone())),
-        tokio::spawn(expire(services.clone(), scan, stop.clone())),
-        tokio::spawn(until(stop.clone(), notify::run(received, client))),
-        tokio::spawn(tls.watch(stop.clone())),
-    ];
+    let tasks = Tasks::default();
+    tasks.spawn("listener", server.run(tasks.stop_token()));
+    tasks.spawn_until_stop("broker-expiry", expire(services.clone(), scan));
+    tasks.spawn_until_stop("broker-notifications", notify::run(received, client));
+    tasks.spawn("tls-reload", tls.watch(tasks.stop_token()));
     tracing::info!(%addr, "name server started");
     let grace_period = GracePeriod::new(&netty, go_away);
-    let mut running = Running { addr, serialize, services, grace_period, stop, tasks, controller: None };
+    let mut running = Running { addr, serialize, services, grace_period, tasks, controller: None };
     if let Some(setup) = controller {
         match controller::start_beside(setup, running.services.settings.beside()).await {
             Ok(controller) => {
                 let failed = controller.failed();
-                running.tasks.push(tokio::spawn(until(running.stop.clone(), async {
+                running.tasks.spawn_until_stop("controller-watch", async {
                     let failed = failed.await;
                     tracing::error!("{failed}. The name server goes on without a controller; restart the process");
-                })));
+                });
                 running.controller = Some(controller);
             }
             Err(error) => {
@@ -247,24 +238,21 @@ const NAP: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(3);
 
 /// Removes silent brokers every `interval`.
-async fn expire(services: Services, interval: Duration, stop: CancellationToken) {
-    let scan = async {
-        loop {
-            if was_suspended_during(interval).await {
-                tracing::warn!("the name server did not run for a while: brokers get time to report");
-                services.routes.listen_again();
-            }
-            let services = services.clone();
-            let task = tokio::task::spawn_blocking(move || {
-                let notify = services.config.load().notify_min_broker_id_changed;
-                services.routes.expire(notify);
-            });
-            if let Err(error) = task.await {
-                tracing::error!(%error, "the scan for silent brokers failed");
-            }
+async fn expire(services: Services, interval: Duration) {
+    loop {
+        if was_suspended_during(interval).await {
+            tracing::warn!("the name server did not run for a while: brokers get time to report");
+            services.routes.listen_again();
         }
-    };
-    until(stop, scan).await;
+        let services = services.clone();
+        let task = tokio::task::spawn_blocking(move || {
+            let notify = services.config.load().notify_min_broker_id_changed;
+            workers::supervise("broker-expiry", || services.routes.expire(notify));
+        });
+        if let Err(error) = task.await {
+            tracing::error!(%error, "the scan for silent brokers failed");
+        }
+    }
 }
 
 /// Sleeps. Returns whether the process was suspended meanwhile.
@@ -277,11 +265,4 @@ async fn was_suspended_during(sleep: Duration) -> bool {
         left -= nap;
     }
     was_suspended
-}
-
-async fn until(stop: CancellationToken, work: impl Future<Output = ()>) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = work => {}
-    }
 }

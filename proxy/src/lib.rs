@@ -32,8 +32,7 @@ use grpc::{Rpc, Service};
 use program::metrics::Export;
 use remoting::client::ClientOptions;
 use remoting::server::{Router, Server, ServerOptions};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use workers::Tasks;
 
 use backend::CheckedBackend;
 use gateway::Gateway;
@@ -49,8 +48,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Running {
     grpc: SocketAddr,
     remoting: SocketAddr,
-    stop: CancellationToken,
-    tasks: TaskTracker,
+    tasks: Tasks,
 }
 
 impl Running {
@@ -66,8 +64,7 @@ impl Running {
 
     /// Closes the ports, ends long polls, and waits for the other requests in progress.
     pub async fn stop(self) {
-        self.stop.cancel();
-        self.tasks.wait().await;
+        self.tasks.stop().await;
     }
 }
 
@@ -78,7 +75,8 @@ impl Running {
 pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
     let inputs = Inputs::read(setup)?;
     let config = Arc::new(setup.proxy.clone());
-    let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
+    let tasks = Tasks::default();
+    let stop = tasks.stop_token();
     let (name_servers, lookup) = name_servers::of(setup);
     let client = || ClientOptions { tls: Some(inputs.tls.clone()), ..ClientOptions::default() };
     let options = Options {
@@ -115,19 +113,18 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
         bind(remoting_key, ServerOptions { listen: remoting_listen, ..ServerOptions::default() }, remoting_router)?;
     if let Some(export) = Export::open(&metrics::settings(&config))? {
         let exporter = Exporter::new(config.clone(), service.clone(), gateway, remote.clone());
-        tasks.spawn(export.start(exporter, stop.clone()));
+        tasks.spawn("metrics-export", export.start(exporter, stop.clone()));
     }
 
-    let running = Running { grpc: grpc.local_addr(), remoting: remoting.local_addr(), stop, tasks };
-    let Running { stop, tasks, .. } = &running;
+    let running = Running { grpc: grpc.local_addr(), remoting: remoting.local_addr(), tasks };
+    let tasks = &running.tasks;
     tracing::info!(grpc = %running.grpc, remoting = %running.remoting, "the proxy is listening");
-    tasks.spawn(stop.clone().run_until_cancelled_owned(lookup));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(watch_brokers(remote)));
-    tasks.spawn(inputs.tls.watch(stop.clone()));
-    tasks.spawn(service.run(stop.clone()));
-    tasks.spawn(grpc.run(stop.clone()));
-    tasks.spawn(remoting.run(stop.clone()));
-    tasks.close();
+    tasks.spawn_until_stop("name-server-lookup", lookup);
+    tasks.spawn_until_stop("broker-list", watch_brokers(remote));
+    tasks.spawn("tls-reload", inputs.tls.watch(stop.clone()));
+    tasks.spawn("grpc-sessions", service.run(stop.clone()));
+    tasks.spawn("listener", grpc.run(stop.clone()));
+    tasks.spawn("listener", remoting.run(stop));
     Ok(running)
 }
 

@@ -165,12 +165,15 @@ impl Client {
     /// The connection cannot be opened or closes, or there is no answer within `timeout`, which includes
     /// connecting.
     pub async fn call(&self, addr: &str, mut command: Command, timeout: Duration) -> Result<Command, ClientError> {
+        workers::delay::async_point("before-call").await;
         self.sign(&mut command);
         let deadline = Instant::now() + timeout;
         let conn = self.connection(addr, timeout).await?;
         let left = deadline.saturating_duration_since(Instant::now());
         let reads = conn.0.reads.load(Ordering::Relaxed);
-        conn.call(command, left).await.map_err(|error| match error {
+        let response = conn.call(command, left).await;
+        workers::delay::async_point("after-call").await;
+        response.map_err(|error| match error {
             CallError::Closed => ClientError::Broken(addr.to_owned()),
             CallError::Timeout(_) => {
                 if conn.0.reads.load(Ordering::Relaxed) == reads {
@@ -234,6 +237,7 @@ impl Client {
     }
 
     async fn open(&self, addr: &str) -> io::Result<ConnHandle> {
+        workers::delay::async_point("before-connect").await;
         let mut socket = TcpStream::connect(addr).await?;
         socket.set_nodelay(true)?;
         platform::set_tcp_user_timeout(&socket, self.inner.user_timeout);

@@ -13,15 +13,16 @@ mod topics;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use config::FlushDiskType;
 use parking_lot::{Mutex, RwLock};
+use workers::{Runner, Worker};
 
+use self::cleaning::CleanJob;
+use self::derived::QueueFlushJob;
 use crate::abort::AbortFile;
 use crate::checkpoint::Checkpoint;
 use crate::clean::Cleaner;
@@ -117,17 +118,30 @@ pub(crate) struct Core {
     /// Held for reading while queues are deleted or rebuilt; the close waits for that.
     changing: RwLock<()>,
     reput: Wakeup,
-    queue_flush: Wakeup,
-    clean: Wakeup,
+    queue_flush: Worker,
+    /// The dispatch wakes `queue_flush` when it reaches this offset of the log.
+    queue_flush_offset: AtomicU64,
+    clean: Worker,
     cleaner: Cleaner,
 }
 
-/// The running threads.
-#[derive(Debug, Default)]
+/// The running threads that have their own loops.
+#[derive(Default)]
 struct Threads {
     /// Syncs the log for the other threads, so it starts before them and ends after them.
-    flush: Option<JoinHandle<()>>,
-    others: Vec<JoinHandle<()>>,
+    flush: Option<Worker>,
+    others: Vec<Worker>,
+}
+
+/// Makes the store reject appends if the thread that owns this guard panics.
+struct PanicGuard(Arc<Core>);
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.log.refuse("a thread of the store panicked");
+        }
+    }
 }
 
 impl Core {
@@ -175,8 +189,9 @@ impl Core {
             threads: Mutex::default(),
             changing: RwLock::default(),
             reput: Wakeup::default(),
-            queue_flush: Wakeup::default(),
-            clean: Wakeup::default(),
+            queue_flush: Worker::new("store-flush-queues"),
+            queue_flush_offset: AtomicU64::new(u64::MAX),
+            clean: Worker::new("store-clean"),
             cleaner: Cleaner::default(),
         }
     }
@@ -213,16 +228,6 @@ impl Core {
     /// # Errors
     /// The system cannot start a thread; [`Core::close`] ends those that were started.
     pub(crate) fn start(core: &Arc<Core>) -> Result<(), StoreError> {
-        type Body = fn(&Core);
-        let others: [(&'static str, Body); 7] = [
-            ("commit", Core::run_commit),
-            ("reput", Core::run_reput),
-            ("prepare", |core| core.log.prepare()),
-            ("flush-queues", Core::run_queue_flush),
-            ("clean", Core::run_clean),
-            ("compact", Core::run_compaction),
-            ("scrub", Core::run_scrub),
-        ];
         core.note_files();
         let weak = Arc::downgrade(core);
         core.queues.storage().on_failure(move || {
@@ -232,22 +237,30 @@ impl Core {
             }
         });
         let mut threads = core.threads.lock();
-        let spawn = |name: &'static str, body: Body| {
-            let this = Arc::clone(core);
-            let run = move || {
-                if catch_unwind(AssertUnwindSafe(|| body(&this))).is_err() {
-                    tracing::error!(thread = name, "a thread of the store panicked: no more appends until a restart");
-                    this.log.refuse("a thread of the store panicked");
-                }
-            };
-            let thread = std::thread::Builder::new().name(format!("store-{name}")).spawn(run);
-            thread.map_err(|source| StoreError::Io { path: core.root(), source })
+        let spawn = |name, body: fn(&Core)| {
+            let worker = Worker::new(name);
+            core.start_worker(&worker, move |core, _| body(core)).map(|()| worker)
         };
-        threads.flush = Some(spawn("flush", Core::run_flush)?);
-        for (name, body) in others {
-            threads.others.push(spawn(name, body)?);
-        }
+        let position = core.dispatcher.position();
+        threads.flush = Some(spawn("store-flush", Core::run_flush)?);
+        threads.others.push(spawn("store-commit", Core::run_commit)?);
+        threads.others.push(spawn("store-reput", Core::run_reput)?);
+        threads.others.push(spawn("store-prepare", |core| core.log.prepare())?);
+        core.start_worker(&core.queue_flush, move |core, runner| runner.run(&mut QueueFlushJob::new(core, position)))?;
+        core.start_worker(&core.clean, |core, runner| runner.run(&mut CleanJob(core)))?;
+        threads.others.push(spawn("store-compact", Core::run_compaction)?);
+        threads.others.push(spawn("store-scrub", Core::run_scrub)?);
         Ok(())
+    }
+
+    fn start_worker(
+        self: &Arc<Core>,
+        worker: &Worker,
+        body: impl FnOnce(&Core, &Runner) + Send + 'static,
+    ) -> Result<(), StoreError> {
+        let guard = PanicGuard(Arc::clone(self));
+        let started = worker.start(|| move |runner: &Runner| body(&guard.0, runner));
+        started.map_err(|source| StoreError::Io { path: self.root(), source })
     }
 
     fn run_flush(&self) {
@@ -330,8 +343,8 @@ impl Core {
 
     #[inline]
     fn dispatched(&self) {
-        self.queue_flush.passed(self.dispatcher.position());
-        if self.queues.needs_commit() {
+        if self.dispatcher.position() >= self.queue_flush_offset.load(Ordering::SeqCst) || self.queues.needs_commit() {
+            self.queue_flush_offset.store(u64::MAX, Ordering::SeqCst);
             self.queue_flush.wake();
         }
         self.note_changed_files();

@@ -114,6 +114,7 @@ impl Cleaner {
         if round.log.range().start <= self.cleaned.load(Ordering::Acquire) {
             return Ok(());
         }
+        workers::delay::point("log-files-deleted");
         (round.changing_queues)(&|| self.follow(round, &pace))
     }
 
@@ -164,6 +165,7 @@ impl Cleaner {
         if visited.is_none() {
             return Ok(());
         }
+        workers::delay::point("queue-files-deleted");
         let index_files = round.index.map_or(Ok(0), |index| index.delete_expired(start))?;
         if files + index_files > 0 {
             tracing::info!(files, index_files, start, "queue and index files older than the commitlog were deleted");

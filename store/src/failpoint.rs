@@ -3,7 +3,7 @@
 //! Only with the feature `failpoints`, which tests enable and release builds do not: without it the functions here are
 //! empty and vanish.
 //!
-//! One point is armed at a time, for the whole process.
+//! One point is armed at a time, for the whole process. Each point is also one of `workers::delay`.
 
 use std::fs::File;
 #[cfg(not(feature = "failpoints"))]
@@ -274,6 +274,7 @@ mod armed {
     }
 
     fn action(point: Point) -> Option<Action> {
+        workers::delay::point(point.name());
         if !WATCHED.load(Ordering::Relaxed) {
             return None;
         }

@@ -48,6 +48,7 @@ use store::Store;
 use store::remote::RemoteLog;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use workers::{supervise, supervised};
 
 pub use error::Error;
 pub use progress::Progress;
@@ -170,8 +171,12 @@ impl Tier {
         if let Some(runtime) = &*self.runtime.lock()
             && self.shared.reader.store.set(Arc::downgrade(store)).is_ok()
         {
-            runtime.spawn(maintenance::run(self.shared.clone(), store.clone(), is_ready));
-            runtime.spawn(service::run(self.shared.clone(), store.clone(), self.marker.clone()));
+            runtime
+                .spawn(supervised("tier-maintenance", maintenance::run(self.shared.clone(), store.clone(), is_ready)));
+            runtime.spawn(supervised(
+                "tier-upload",
+                service::run(self.shared.clone(), store.clone(), self.marker.clone()),
+            ));
         }
         let _ = ready.recv_timeout(STARTUP_TIMEOUT);
     }
@@ -291,5 +296,5 @@ fn cache_bytes(config: &TierConfig) -> usize {
 
 /// Runs work that may wait for the disk.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.map_err(Error::local)
+    tokio::task::spawn_blocking(|| supervise("tier-local-files", work)).await.map_err(Error::local)
 }

@@ -35,7 +35,7 @@ struct Maintenance {
 
 /// `is_ready` is dropped after the first attempt.
 pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, is_ready: mpsc::Sender<()>) {
-    tokio::spawn(sweep(shared.clone()));
+    tokio::spawn(workers::supervised("tier-sweep", sweep(shared.clone())));
     let (mut rounds, mut is_ready) = (shared.rounds.subscribe(), Some(is_ready));
     let mut maintenance = Maintenance {
         shared,

@@ -97,7 +97,7 @@ fn run(
         }
         let app = Arc::new(App::new(settings, address.port())?);
         let _ = report.send(Ok(address));
-        stop.run_until_cancelled(server::serve(listener, app)).await;
+        stop.run_until_cancelled(workers::supervised("console", server::serve(listener, app))).await;
         Ok(())
     });
     // Does not wait for a DNS lookup.

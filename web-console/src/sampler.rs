@@ -106,7 +106,10 @@ impl Samplers {
             let [viewed, changed] = [Instant::now(); 2].map(Mutex::new);
             let latest = watch::Sender::new(None);
             let sampler = Arc::new(Sampler { account, latest, wake: Notify::new(), viewed, changed });
-            (sampler.clone(), AbortOnDropHandle::new(tokio::spawn(sampler.run())))
+            (
+                sampler.clone(),
+                AbortOnDropHandle::new(tokio::spawn(workers::supervised("console-sampler", sampler.run()))),
+            )
         });
         samplers.push_front((sampler.clone(), task));
         samplers.truncate(MAX_SAMPLERS);

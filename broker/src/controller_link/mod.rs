@@ -23,9 +23,9 @@ use remoting::header::{LOG_COMPLETE, LOG_END};
 use store::Store;
 use thiserror::Error;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use workers::Tasks;
 
 use controllers::{AskError, Controllers};
 pub(crate) use handover::Mastership;
@@ -144,20 +144,20 @@ impl ControllerLink {
 
     /// Follows the controllers until `stop`. When it returns they see that this broker is gone.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut loops = JoinSet::new();
+        let loops = Tasks::default();
         // Each has its own task, because a change of the role may block for a while.
         let link = self.clone();
-        loops.spawn(async move { link.send_heartbeats().await });
+        loops.spawn_until_stop("controller-heartbeats", async move { link.send_heartbeats().await });
         let link = self.clone();
-        loops.spawn(async move { link.follow().await });
+        loops.spawn_until_stop("controller-role", async move { link.follow().await });
         let link = self.clone();
-        loops.spawn(async move { link.report_sets().await });
+        loops.spawn_until_stop("sync-state-reports", async move { link.report_sets().await });
         let link = self.clone();
-        loops.spawn(async move { link.register().await });
+        loops.spawn_until_stop("controller-registration", async move { link.register().await });
         let link = self.clone();
-        loops.spawn(async move { link.identify_slaves().await });
+        loops.spawn_until_stop("replica-identities", async move { link.identify_slaves().await });
         stop.cancelled().await;
-        loops.shutdown().await;
+        loops.stop().await;
         self.heartbeats.stop();
     }
 

@@ -323,7 +323,8 @@ impl ActingMaster {
 
     async fn run_services(&self, on: bool) {
         let master_services = self.parts.master_services.clone();
-        match tokio::task::spawn_blocking(move || master_services.set(on)).await {
+        let switch = move || workers::supervise("acting-master", || master_services.set(on));
+        match tokio::task::spawn_blocking(switch).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
                 tracing::error!(%error, "cannot start the services of a master")

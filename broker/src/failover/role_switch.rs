@@ -215,6 +215,7 @@ impl RoleSwitch {
             let _ = tokio::time::timeout(LAST_TABLES_LIMIT, parts.slave.sync.copy_progress()).await;
         }
         parts.identity.role.set(0, epoch);
+        workers::delay::point("promotion-begun");
         self.show(0, BrokerRole::SyncMaster);
         parts.slave.stop().await;
         parts.members.set_min_id(0);
@@ -279,6 +280,7 @@ impl RoleSwitch {
             off_worker(|| parts.popper.settle(now_millis(), true));
         }
         parts.identity.role.set(id, epoch);
+        workers::delay::point("demotion-begun");
         let stopped = off_worker(|| {
             if let Some(controller_mode) = controller_mode {
                 // The log of the elected master does not have what this broker would add now.

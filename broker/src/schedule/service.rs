@@ -7,15 +7,15 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
+use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deliver::{Delivery, Next};
 use super::progress::{DelayProgress, State, Unrecorded};
@@ -24,9 +24,6 @@ use crate::message::delay_levels::DelayLevels;
 use crate::names;
 use crate::stats::{Stats, now_millis};
 use crate::tables::saved_table::{SavedTable, encode};
-
-/// The longest sleep while a message waits, because the system clock may change.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 
 /// The pause after a failed delivery.
 const RETRY_AFTER: i64 = 100;
@@ -55,15 +52,9 @@ pub struct Schedule {
     state: Mutex<State>,
     /// The queue of level n has the index n - 1.
     queues: Vec<Arc<Queue>>,
-    sleep: Mutex<Sleep>,
-    wake: Condvar,
-    thread: Mutex<Option<JoinHandle<()>>>,
-}
-
-struct Sleep {
-    stop: bool,
-    /// Levels with an empty queue. Only a new message changes that.
-    idle: Vec<bool>,
+    /// A level is idle while its queue is empty. Only the first new message wakes the worker.
+    is_idle: Vec<AtomicBool>,
+    worker: Worker,
 }
 
 /// The format of `config/delayOffset.json` and of the answer to GET_ALL_DELAY_OFFSET.
@@ -103,12 +94,11 @@ impl Schedule {
         state.replace(DelayProgress { offsets: shape.offset_table, log_offset }, parts.levels.max());
         state.delivered_until = 0;
         Ok(Schedule {
-            sleep: Mutex::new(Sleep { stop: false, idle: vec![false; queues.len()] }),
+            is_idle: queues.iter().map(|_| AtomicBool::new(false)).collect(),
             state: Mutex::new(state),
             file,
             queues,
-            wake: Condvar::new(),
-            thread: Mutex::new(None),
+            worker: Worker::new("schedule"),
             parts,
         })
     }
@@ -125,16 +115,11 @@ impl Schedule {
     /// # Errors
     /// The system cannot start a thread.
     pub fn start(self: &Arc<Schedule>) -> std::io::Result<()> {
-        let mut running = self.thread.lock();
-        if running.is_some() {
-            return Ok(());
-        }
-        self.correct();
-        *self.sleep.lock() = Sleep { stop: false, idle: vec![false; self.queues.len()] };
-        let schedule = Arc::clone(self);
-        let thread = std::thread::Builder::new().name("schedule".into()).spawn(move || schedule.run())?;
-        *running = Some(thread);
-        Ok(())
+        self.worker.start(|| {
+            self.correct();
+            let schedule = Arc::clone(self);
+            move |runner: &Runner| schedule.run(runner)
+        })
     }
 
     fn correct(&self) {
@@ -156,23 +141,14 @@ impl Schedule {
 
     /// Stops the thread and saves the offsets. No message is delivered afterwards.
     pub fn stop(&self) {
-        let mut running = self.thread.lock();
-        let Some(thread) = running.take() else { return };
-        self.sleep.lock().stop = true;
-        self.wake.notify_all();
-        if thread.join().is_err() {
-            tracing::error!("the delivery of delayed messages has panicked");
-        }
-        self.persist();
+        self.worker.stop();
     }
 
     /// Handles new messages of a level. The store calls it on the dispatching thread.
     pub fn arrived(&self, arrival: &Arrival<'_>) {
         let Ok(index) = usize::try_from(arrival.queue.id()) else { return };
-        let mut sleep = self.sleep.lock();
-        if let Some(idle) = sleep.idle.get_mut(index).filter(|idle| **idle) {
-            *idle = false;
-            self.wake.notify_all();
+        if self.is_idle.get(index).is_some_and(|is_idle| is_idle.swap(false, Ordering::SeqCst)) {
+            self.worker.wake();
         }
     }
 
@@ -233,11 +209,12 @@ impl Schedule {
 
     /// Replaces the progress by that of the master, in memory. Returns false if this broker delivers.
     pub(crate) fn restore(&self, progress: DelayProgress) -> bool {
-        let running = self.thread.lock();
-        if running.is_none() && self.state.lock().replace(progress, self.parts.levels.max()) {
-            self.file.changed();
-        }
-        running.is_none()
+        let restore = || {
+            if self.state.lock().replace(progress, self.parts.levels.max()) {
+                self.file.changed();
+            }
+        };
+        self.worker.while_stopped(restore).is_some()
     }
 
     /// Saves the offsets if they have changed. An error is logged; the next call tries again.
@@ -285,17 +262,23 @@ impl Schedule {
             && (1..).zip(&self.queues).any(|(level, queue)| state.offset(level) < queue.max_offset())
     }
 
-    fn run(&self) {
+    fn run(&self, runner: &Runner) {
         for queue in &self.queues {
             // The store reports new messages only for queues with waiters. This service always counts as one.
             queue.waiters().fetch_add(1, Ordering::SeqCst);
         }
         self.recover();
-        self.work();
+        runner.run(&mut DelayJob {
+            schedule: self,
+            delivery: Delivery::new(&self.parts),
+            due: vec![Some(0); self.queues.len()],
+            next_save: Instant::now() + self.save_interval(),
+        });
         self.state.lock().unrecorded = Unrecorded::From(self.parts.store.wrote().get());
         for queue in &self.queues {
             queue.waiters().fetch_sub(1, Ordering::SeqCst);
         }
+        self.persist();
     }
 
     /// Moves the offsets past the messages that were delivered before a crash or a failover.
@@ -310,30 +293,6 @@ impl Schedule {
         }
     }
 
-    fn work(&self) {
-        let mut delivery = Delivery::new(&self.parts);
-        let mut due: Vec<Option<i64>> = vec![Some(0); self.queues.len()];
-        let mut save = Instant::now() + self.save_interval();
-        loop {
-            let now = now_millis();
-            for (index, due) in due.iter_mut().enumerate() {
-                if due.is_some_and(|due| due <= now) {
-                    *due = self.deliver(index, &mut delivery);
-                }
-                if self.sleep.lock().stop {
-                    return;
-                }
-            }
-            if save <= Instant::now() {
-                self.persist();
-                save = Instant::now() + self.save_interval();
-            }
-            if !self.sleep_until(&mut due, save) {
-                return;
-            }
-        }
-    }
-
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
     fn deliver(&self, index: usize, delivery: &mut Delivery<'_>) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
@@ -343,7 +302,7 @@ impl Schedule {
             state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
             state.offset(level)
         };
-        let next = delivery.level(queue, &mut offset, delay, &|| self.sleep.lock().stop);
+        let next = delivery.level(queue, &mut offset, delay, &|| self.worker.is_stopping());
         let mut state = self.state.lock();
         state.unrecorded = Unrecorded::None;
         state.delivered_until = state.delivered_until.max(delivery.log_end);
@@ -358,43 +317,46 @@ impl Schedule {
         }
     }
 
-    /// Sleeps until a message is due or arrives, or until the next save; false: the service stops.
-    fn sleep_until(&self, due: &mut [Option<i64>], save: Instant) -> bool {
-        let mut sleep = self.sleep.lock();
-        for (index, queue) in self.queues.iter().enumerate() {
-            // Checked under the lock that a notice takes after the maximum offset has moved, so no notice is
-            // lost.
-            let nothing = due[index].is_none() && queue.max_offset() <= self.state.lock().offset(index as i32 + 1);
-            sleep.idle[index] = nothing;
-            if due[index].is_none() && !nothing {
-                due[index] = Some(0);
-            }
-        }
-        let first = due.iter().flatten().min().copied();
-        let until_due = first.map(|first| {
-            let millis = u64::try_from(first.saturating_sub(now_millis())).unwrap_or(0);
-            Instant::now() + Duration::from_millis(millis).min(LONGEST_SLEEP)
-        });
-        let until_save = self.file.is_behind().then_some(save);
-        let was_idle: Vec<bool> = sleep.idle.clone();
-        let woken = |sleep: &Sleep| sleep.stop || sleep.idle != was_idle;
-        while !woken(&sleep) {
-            match until_due.into_iter().chain(until_save).min() {
-                Some(until) if self.wake.wait_until(&mut sleep, until).timed_out() => break,
-                Some(_) => {}
-                None => self.wake.wait(&mut sleep),
-            }
-        }
-        for (index, due) in due.iter_mut().enumerate() {
-            if was_idle[index] && !sleep.idle[index] {
-                *due = Some(0);
-            }
-        }
-        !sleep.stop
-    }
-
     fn save_interval(&self) -> Duration {
         let millis = self.parts.store_config.load().flush_delay_offset_interval;
         Duration::from_millis(u64::try_from(millis).unwrap_or(10_000).max(100))
+    }
+}
+
+/// Delivers the due messages of all levels, and saves the offsets.
+struct DelayJob<'a> {
+    schedule: &'a Schedule,
+    delivery: Delivery<'a>,
+    /// When each level's next message is due (ms since the epoch); `None` while its queue is empty.
+    due: Vec<Option<i64>>,
+    next_save: Instant,
+}
+
+impl Job for DelayJob<'_> {
+    fn step(&mut self, now: Now) -> NextRun {
+        let schedule = self.schedule;
+        for (index, due) in self.due.iter_mut().enumerate() {
+            if due.is_some_and(|due| due <= now.wall_millis) && !schedule.worker.is_stopping() {
+                *due = schedule.deliver(index, &mut self.delivery);
+            }
+            // An arrival moves the maximum offset and then swaps this flag, so one of the two threads sees the other.
+            schedule.is_idle[index].swap(due.is_none(), Ordering::SeqCst);
+            if due.is_none() && schedule.queues[index].max_offset() > schedule.state.lock().offset(index as i32 + 1) {
+                *due = Some(0);
+            }
+        }
+        if self.next_save <= now.monotonic {
+            schedule.persist();
+            self.next_save = Instant::now() + schedule.save_interval();
+        }
+        let until_save = schedule.file.is_behind().then(|| self.next_save - now.monotonic);
+        match (self.due.iter().flatten().min(), until_save) {
+            (Some(&due), Some(delay)) => {
+                NextRun::At(due.min(now.wall_millis.saturating_add(delay.as_millis() as i64).saturating_add(1)))
+            }
+            (Some(&due), None) => NextRun::At(due),
+            (None, Some(delay)) => NextRun::After(delay),
+            (None, None) => NextRun::OnWake,
+        }
     }
 }

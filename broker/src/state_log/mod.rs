@@ -330,7 +330,8 @@ impl StateLog {
             let (mut pause, mut failures) = (CHECKPOINT_INTERVAL, 0);
             while stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_some() {
                 let (state_log, start) = (state_log.clone(), Instant::now());
-                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || state_log.checkpoint()).await {
+                let checkpoint = move || workers::supervise("state-log", || state_log.checkpoint());
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(checkpoint).await {
                     failures += 1;
                     if failures == CHECKPOINT_FAILURES_TO_WARN {
                         tracing::warn!(%error, "cannot save the replicated tables, trying again");

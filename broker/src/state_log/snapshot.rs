@@ -59,7 +59,8 @@ impl StateLog {
                     continue;
                 }
                 let state_log = self.clone();
-                match tokio::task::spawn_blocking(move || state_log.write_snapshot()).await {
+                let write = move || workers::supervise("state-snapshots", || state_log.write_snapshot());
+                match tokio::task::spawn_blocking(write).await {
                     Ok(Ok(range)) => snapshots.written(range),
                     _ if self.store.health().refusal.is_some() => return snapshots.set_disk_failed(),
                     failed => {

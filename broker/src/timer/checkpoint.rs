@@ -4,13 +4,13 @@
 //! checkpoint never claims more than the disk has, and after a crash only later deliveries have to be searched. After a
 //! failed sync of the timer's files no checkpoint is written, see [`store::timer::TimerFiles::sync`].
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use store::timer::{Found, Marks, Ours};
 use store::{Store, StoreError};
+use workers::{Job, NextRun, Now, Worker};
 
 use super::redelivery::DeliveredMessages;
 use super::service::Timer;
@@ -108,11 +108,10 @@ impl Progress {
 /// See the module documentation.
 pub(super) struct CheckpointWriter {
     state: Mutex<State>,
-    wake: Condvar,
+    pub(super) worker: Worker,
 }
 
 struct State {
-    stop: bool,
     /// Set when there is progress since the last save.
     dirty: bool,
     version: [i64; 3],
@@ -122,57 +121,14 @@ struct State {
 
 impl CheckpointWriter {
     pub(super) fn new(marks: Marks) -> CheckpointWriter {
-        let state = State { stop: false, dirty: false, version: marks.version, saved: (0, 0, 0) };
-        CheckpointWriter { state: Mutex::new(state), wake: Condvar::new() }
+        let state = State { dirty: false, version: marks.version, saved: (0, 0, 0) };
+        CheckpointWriter { state: Mutex::new(state), worker: Worker::new("timer-flush") }
     }
 
     /// Requests a save.
     pub(super) fn note(&self) {
-        let mut state = self.state.lock();
-        if !state.dirty {
-            state.dirty = true;
-            self.wake.notify_all();
-        }
-    }
-
-    pub(super) fn stop(&self) {
-        self.state.lock().stop = true;
-        self.wake.notify_all();
-    }
-
-    /// Saves every `timerFlushIntervalMs` if there is progress.
-    pub(super) fn run(&self, timer: &Arc<Timer>) {
-        let mut cleaned = Instant::now();
-        let mut snapshot = Instant::now();
-        loop {
-            {
-                let mut state = self.state.lock();
-                if !state.dirty && !state.stop {
-                    self.wake.wait_for(&mut state, RENEW);
-                }
-                if state.dirty {
-                    let interval = timer.parts.store_config.load().timer_flush_interval_ms;
-                    let until = Instant::now() + Duration::from_millis(u64::try_from(interval).unwrap_or(0).max(10));
-                    while !state.stop && !self.wake.wait_until(&mut state, until).timed_out() {}
-                }
-                if state.stop {
-                    return;
-                }
-            }
-            if !timer.files.sync_failed()
-                && let Err(error) = self.save(timer, &mut snapshot)
-            {
-                self.report(timer, &error);
-                self.state.lock().dirty = true;
-            }
-            if cleaned.elapsed() >= CLEAN && timer.files.log.files() > 1 {
-                cleaned = Instant::now();
-                match timer.files.log.clean(timer.parts.store.retained_start()) {
-                    Ok(0) => {}
-                    Ok(files) => tracing::info!(files, "deleted old files of the timer log"),
-                    Err(error) => tracing::error!(%error, "old files of the timer log could not be deleted"),
-                }
-            }
+        if !std::mem::replace(&mut self.state.lock().dirty, true) {
+            self.worker.wake();
         }
     }
 
@@ -262,5 +218,55 @@ impl CheckpointWriter {
             version,
             ours: None,
         }
+    }
+}
+
+/// Saves the progress `timerFlushIntervalMs` after a change, and deletes old files of the timer log.
+pub(super) struct CheckpointJob<'t> {
+    timer: &'t Timer,
+    next_save: Instant,
+    last_snapshot: Instant,
+    last_cleanup: Instant,
+}
+
+impl CheckpointJob<'_> {
+    pub(super) fn new(timer: &Timer) -> CheckpointJob<'_> {
+        let now = Instant::now();
+        CheckpointJob { timer, next_save: now + RENEW, last_snapshot: now, last_cleanup: now }
+    }
+}
+
+impl Job for CheckpointJob<'_> {
+    fn step(&mut self, now: Now) -> NextRun {
+        let timer = self.timer;
+        let writer = &timer.checkpoint_writer;
+        if writer.state.lock().dirty {
+            let millis = u64::try_from(timer.parts.store_config.load().timer_flush_interval_ms).unwrap_or(0);
+            if writer.worker.sleep(Duration::from_millis(millis.max(10))).is_break() {
+                return NextRun::Now;
+            }
+        } else if now.monotonic < self.next_save {
+            return NextRun::After(self.next_save - now.monotonic);
+        }
+        if !timer.files.sync_failed()
+            && let Err(error) = writer.save(timer, &mut self.last_snapshot)
+        {
+            writer.report(timer, &error);
+            writer.state.lock().dirty = true;
+        }
+        if now.monotonic - self.last_cleanup >= CLEAN && timer.files.log.files() > 1 {
+            self.last_cleanup = now.monotonic;
+            match timer.files.log.clean(timer.parts.store.retained_start()) {
+                Ok(0) => {}
+                Ok(files) => tracing::info!(files, "deleted old files of the timer log"),
+                Err(error) => tracing::error!(%error, "old files of the timer log could not be deleted"),
+            }
+        }
+        self.next_save = Instant::now() + RENEW;
+        NextRun::Now
+    }
+
+    fn skip_interval(&mut self) {
+        self.next_save = Instant::now();
     }
 }

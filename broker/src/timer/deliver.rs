@@ -10,7 +10,7 @@ use store::{ReadError, RecordSlice};
 use super::copy::Way;
 use super::property;
 use super::service::Timer;
-use super::worker::{BATCH, Worker};
+use super::worker::{BATCH, TimerJob};
 use crate::forward::{Forwarded, destination_was_deleted};
 use crate::names;
 
@@ -32,7 +32,7 @@ enum Obstacle {
     CorruptFiles,
 }
 
-impl Worker<'_> {
+impl TimerJob<'_> {
     /// Delivers due messages; true: there was one. `None`: try again later.
     pub(super) fn deliver(&mut self, now: i64) -> Option<bool> {
         match self.deliver_batch(now) {

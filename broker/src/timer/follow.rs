@@ -12,9 +12,9 @@ use super::property;
 use super::redelivery::DeliveredMessages;
 use super::service::topic_hash;
 use super::take::stored_tick;
-use super::worker::{BATCH, Worker};
+use super::worker::{BATCH, TimerJob};
 
-impl Worker<'_> {
+impl TimerJob<'_> {
     /// Follows the master's timer; true: there was a message to take.
     pub(super) fn follow(&mut self, master: &Followed) -> bool {
         let timer = self.timer;
@@ -41,7 +41,7 @@ impl Worker<'_> {
             self.progress.caught_up |= begin >= end && self.logged.is_empty();
             return false;
         }
-        self.take_until(end.min(begin + BATCH as i64), Worker::take_after);
+        self.take_until(end.min(begin + BATCH as i64), TimerJob::take_after);
         self.progress.queue_offset > begin
     }
 

@@ -4,9 +4,9 @@ use store::FileKind;
 use store::timer::Since;
 
 use super::redelivery::DeliveredMessages;
-use super::worker::Worker;
+use super::worker::TimerJob;
 
-impl Worker<'_> {
+impl TimerJob<'_> {
     /// Discards the files, so that the next turns take all waiting messages again; `None`: try again later.
     pub(super) fn rebuild(&mut self) -> Option<()> {
         let (timer, store) = (self.timer, &self.timer.parts.store);

@@ -4,18 +4,18 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use store::record::RecordView;
 use store::timer::{CHECKPOINT_LEN, Found, Marks, TimerFiles, roll_window};
 use store::{FileKind, Queue, Store, StoreError};
+use workers::{Exit, Runner, Worker};
 
-use super::checkpoint::{CheckpointWriter, Followed, Progress};
-use super::worker::Worker;
+use super::checkpoint::{CheckpointJob, CheckpointWriter, Followed, Progress};
+use super::worker::TimerJob;
 use crate::forward::{Forwarder, destination_was_deleted};
 use crate::names;
 use crate::stats::{Recorded, now_millis};
@@ -55,10 +55,8 @@ pub struct Timer {
     pub(super) delivered: AtomicU64,
     rates: Mutex<Rates>,
     pub(super) found: Mutex<Option<Found>>,
-    pub(super) sleep: Mutex<Sleep>,
-    pub(super) wake: Condvar,
+    pub(super) worker: Worker,
     pub(super) checkpoint_writer: CheckpointWriter,
-    threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 /// Which broker delivers.
@@ -70,16 +68,6 @@ pub(super) enum Lead {
     TakenUp(Followed),
     /// Another broker with this progress.
     Others(Followed),
-}
-
-/// The state of the worker's sleep.
-#[derive(Debug, Default)]
-pub(super) struct Sleep {
-    pub(super) stop: bool,
-    /// Whether messages have arrived since its last look.
-    pub(super) arrived: bool,
-    /// Whether it sleeps until a message arrives or is due.
-    pub(super) waits: bool,
 }
 
 impl Timer {
@@ -109,10 +97,8 @@ impl Timer {
             taken: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
             rates: Mutex::default(),
-            sleep: Mutex::default(),
-            wake: Condvar::new(),
+            worker: Worker::new("timer"),
             checkpoint_writer: CheckpointWriter::new(found.marks),
-            threads: Mutex::default(),
             files,
             queue,
             counts,
@@ -163,35 +149,27 @@ impl Timer {
         self.checkpoint_writer.write(self, false)?;
         // The store reports new messages only for queues with waiters. The timer always counts as one.
         self.queue.waiters().fetch_add(1, Ordering::SeqCst);
-        let (worker, checkpoint_writer) = (Arc::clone(self), Arc::clone(self));
-        self.spawn("timer", move || Worker::new(&worker, found).run())?;
-        self.spawn("timer-flush", move || checkpoint_writer.checkpoint_writer.run(&checkpoint_writer))
-    }
-
-    fn spawn(&self, name: &str, body: impl FnOnce() + Send + 'static) -> Result<(), StoreError> {
-        let thread = std::thread::Builder::new().name(name.into()).spawn(body);
-        let path = self.parts.store_config.load().root_dir();
-        self.threads.lock().push(thread.map_err(|source| StoreError::Io { path, source })?);
-        Ok(())
+        let failed = |source| StoreError::Io { path: self.parts.store_config.load().root_dir(), source };
+        let timer = Arc::clone(self);
+        self.worker.start(|| move |runner: &Runner| TimerJob::new(&timer, found).run(runner)).map_err(failed)?;
+        let timer = Arc::clone(self);
+        let save = move |runner: &Runner| runner.run(&mut CheckpointJob::new(&timer));
+        self.checkpoint_writer.worker.start(|| save).map_err(failed)
     }
 
     /// Stops the threads and saves their progress. The store must still be open.
     pub fn stop(&self) {
-        let threads = std::mem::take(&mut *self.threads.lock());
-        if threads.is_empty() {
+        // The delivery stops first, so that its last progress is saved.
+        let exit = self.worker.stop();
+        if exit == Exit::NotStarted {
             return;
         }
-        self.sleep.lock().stop = true;
-        self.wake.notify_all();
-        for thread in threads {
-            // The worker stops first, so that its last progress is saved.
-            if thread.join().is_err() {
-                tracing::error!("a thread of the timer has panicked");
-            }
-            self.checkpoint_writer.stop();
-        }
+        self.checkpoint_writer.worker.stop();
         self.queue.waiters().fetch_sub(1, Ordering::SeqCst);
-        self.checkpoint_writer.finish(self);
+        // After a panic the files may be ahead of the progress, so the next startup must recover them as after a crash.
+        if exit == Exit::Stopped {
+            self.checkpoint_writer.finish(self);
+        }
     }
 
     /// Sets whether this broker delivers, which it does from the start. Otherwise it follows the master's
@@ -218,7 +196,7 @@ impl Timer {
                 }
             };
         }
-        self.wake_up();
+        self.worker.wake();
     }
 
     /// Whether this broker delivers.
@@ -249,7 +227,7 @@ impl Timer {
         }
         *lead = Lead::Others(master);
         drop(lead);
-        self.wake_up();
+        self.worker.wake();
         true
     }
 
@@ -269,21 +247,9 @@ impl Timer {
         said
     }
 
-    fn wake_up(&self) {
-        let mut sleep = self.sleep.lock();
-        sleep.arrived = true;
-        sleep.waits = false;
-        self.wake.notify_all();
-    }
-
     /// Handles new messages of the timer's topic. The store calls it on the dispatching thread.
     pub fn arrived(&self) {
-        let mut sleep = self.sleep.lock();
-        sleep.arrived = true;
-        if sleep.waits {
-            sleep.waits = false;
-            self.wake.notify_all();
-        }
+        self.worker.wake();
     }
 
     /// The tick for a delivery time (ms since the epoch): the last one that begins before it. The message is

@@ -10,10 +10,10 @@ use super::copy::Way;
 use super::property;
 use super::redelivery::{Identity, rolls};
 use super::service::topic_hash;
-use super::worker::{BATCH, Worker};
+use super::worker::{BATCH, TimerJob};
 use crate::forward::{Destination, Forwarded, destination_was_deleted};
 
-impl Worker<'_> {
+impl TimerJob<'_> {
     /// Takes messages from the topic; true: there was one.
     pub(super) fn take(&mut self, now: i64, floor: i64) -> Option<bool> {
         let timer = self.timer;

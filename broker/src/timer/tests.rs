@@ -11,7 +11,7 @@ use store::record::properties::push;
 use store::timer::Marks;
 use store::{NewMessage, Queue, Store, StoreOptions};
 
-use super::worker::{BATCH, Turn, Worker};
+use super::worker::{BATCH, TimerJob, Turn};
 use super::*;
 use crate::forward::{Forwarder, ForwarderParts};
 use crate::stats::{Stats, now_millis};
@@ -69,8 +69,8 @@ impl Bench {
         bench
     }
 
-    fn worker(&self) -> Worker<'_> {
-        Worker::new(&self.timer, self.timer.found.lock().take().unwrap())
+    fn worker(&self) -> TimerJob<'_> {
+        TimerJob::new(&self.timer, self.timer.found.lock().take().unwrap())
     }
 
     fn now(&self) -> i64 {
@@ -159,7 +159,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Turns until nothing is left to do; when the next thing is.
-fn settle(worker: &mut Worker<'_>, now: i64) -> Option<i64> {
+fn settle(worker: &mut TimerJob<'_>, now: i64) -> Option<i64> {
     loop {
         match worker.turn(now) {
             Turn::Busy => {}
@@ -185,7 +185,7 @@ fn t_03_never_early_and_once() {
     // Taken in the first tick: what is due in it waits for its end.
     assert_eq!(settle(&mut worker, bench.now() + 500), Some(bench.now() + 1000));
     assert_eq!((bench.keys(), bench.timer.waiting()), (vec![], 6));
-    let at = |after: i64, worker: &mut Worker<'_>| {
+    let at = |after: i64, worker: &mut TimerJob<'_>| {
         settle(worker, bench.now() + after);
         bench.keys().join("")
     };

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use store::record::RecordView;
 use store::timer::Found;
+use workers::{Job, NextRun, Now, Runner};
 
 use super::checkpoint::Progress;
 use super::copy::Copier;
@@ -20,8 +21,6 @@ use crate::stats::now_millis;
 
 /// The number of messages in one turn.
 pub(super) const BATCH: usize = 256;
-/// The longest sleep while a message waits, because the system clock may change.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// New messages wake the worker only after it has slept for so long, so that it takes several at once.
 const QUIET: Duration = Duration::from_millis(5);
 /// The pause after a failure.
@@ -41,7 +40,7 @@ pub(super) enum Turn {
 }
 
 /// See the module documentation.
-pub(super) struct Worker<'t> {
+pub(super) struct TimerJob<'t> {
     pub(super) timer: &'t Timer,
     pub(super) progress: Progress,
     pub(super) run: Option<Run>,
@@ -56,16 +55,16 @@ pub(super) struct Worker<'t> {
     pub(super) appended: bool,
 }
 
-impl<'t> Worker<'t> {
+impl<'t> TimerJob<'t> {
     /// Creates a worker that continues at the progress in the files. It searches the log for later deliveries.
-    pub(super) fn new(timer: &'t Timer, found: Found) -> Worker<'t> {
+    pub(super) fn new(timer: &'t Timer, found: Found) -> TimerJob<'t> {
         let progress = *timer.progress.lock();
         let store = &timer.parts.store;
         let delivered_before = match DeliveredMessages::start(store, found.since) {
             Some(from) => DeliveredMessages::scan(store, found.since, from, store.wrote().get()),
             None => DeliveredMessages::default(),
         };
-        let mut worker = Worker {
+        let mut worker = TimerJob {
             timer,
             progress,
             run: None,
@@ -96,18 +95,8 @@ impl<'t> Worker<'t> {
     }
 
     /// Works until the timer stops.
-    pub(super) fn run(mut self) {
-        loop {
-            let turn = self.turn(now_millis());
-            let stop = match turn {
-                Turn::Busy => self.timer.sleep.lock().stop,
-                Turn::Failed => self.pause(),
-                Turn::Idle(due) => self.sleep(due),
-            };
-            if stop {
-                break;
-            }
-        }
+    pub(super) fn run(mut self, runner: &Runner) {
+        runner.run(&mut self);
         let limit = Instant::now() + FINISH;
         while self.run.is_some() && Instant::now() < limit && self.deliver(now_millis()) == Some(true) {
             self.publish(false);
@@ -234,35 +223,20 @@ impl<'t> Worker<'t> {
             timer.note();
         }
     }
+}
 
-    /// Sleeps until a time (ms) or until a message arrives; true: the timer stops.
-    fn sleep(&mut self, due: Option<i64>) -> bool {
-        let timer = self.timer;
-        let until = due.map(|due| {
-            let millis = u64::try_from(due.saturating_sub(now_millis())).unwrap_or(0);
-            Instant::now() + Duration::from_millis(millis).min(LONGEST_SLEEP)
-        });
-        let mut sleep = timer.sleep.lock();
-        let quiet = until.map_or(Instant::now() + QUIET, |until| until.min(Instant::now() + QUIET));
-        while !sleep.stop && !timer.wake.wait_until(&mut sleep, quiet).timed_out() {}
-        // A new message moves the maximum offset before its notice takes this lock.
-        sleep.waits = !std::mem::take(&mut sleep.arrived);
-        while sleep.waits && !sleep.stop {
-            match until {
-                Some(until) if timer.wake.wait_until(&mut sleep, until).timed_out() => break,
-                Some(_) => {}
-                None => timer.wake.wait(&mut sleep),
+impl Job for TimerJob<'_> {
+    fn step(&mut self, now: Now) -> NextRun {
+        let (pause, next) = match self.turn(now.wall_millis) {
+            Turn::Busy => return NextRun::Now,
+            Turn::Failed => (RETRY_AFTER, NextRun::Now),
+            Turn::Idle(None) => (QUIET, NextRun::OnWake),
+            Turn::Idle(Some(due)) => {
+                let until_due = Duration::from_millis(due.saturating_sub(now_millis()).try_into().unwrap_or(0));
+                (QUIET.min(until_due), NextRun::At(due))
             }
-        }
-        (sleep.waits, sleep.arrived) = (false, false);
-        sleep.stop
-    }
-
-    /// Waits after a failure; true: the timer stops.
-    fn pause(&self) -> bool {
-        let mut sleep = self.timer.sleep.lock();
-        let until = Instant::now() + RETRY_AFTER;
-        while !sleep.stop && !self.timer.wake.wait_until(&mut sleep, until).timed_out() {}
-        sleep.stop
+        };
+        let _ = self.timer.worker.sleep(pause);
+        next
     }
 }

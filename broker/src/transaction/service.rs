@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
 use store::Queue;
+use workers::{Periodic, Runner, Worker};
 
 use super::check::{Checker, CheckerParts};
 use super::half_states::State;
@@ -26,21 +25,13 @@ pub struct CheckService {
     parts: Arc<CheckerParts>,
     /// See [`CheckService::set_recorded_until`].
     recorded_until: AtomicU64,
-    stopped: Mutex<bool>,
-    wake: Condvar,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    worker: Worker,
 }
 
 impl CheckService {
     /// Creates it; [`CheckService::start`] starts the thread.
     pub fn new(parts: CheckerParts) -> CheckService {
-        CheckService {
-            parts: Arc::new(parts),
-            recorded_until: AtomicU64::new(0),
-            stopped: Mutex::new(false),
-            wake: Condvar::new(),
-            thread: Mutex::new(None),
-        }
+        CheckService { parts: Arc::new(parts), recorded_until: AtomicU64::new(0), worker: Worker::new("transactions") }
     }
 
     /// Notes that the op topic lists all commits before an offset of the commit log, so that recovery need not scan that
@@ -77,57 +68,26 @@ impl CheckService {
     /// # Errors
     /// The system cannot start a thread.
     pub fn start(self: &Arc<CheckService>) -> std::io::Result<()> {
-        let mut running = self.thread.lock();
-        if running.is_some() {
-            return Ok(());
-        }
-        recovery::recover(&self.parts, self.recorded_until.load(Ordering::Relaxed));
-        self.parts.half_states.set_recovered(true);
-        *self.stopped.lock() = false;
-        let service = Arc::clone(self);
-        let thread = std::thread::Builder::new().name("transactions".into()).spawn(move || service.run())?;
-        *running = Some(thread);
-        Ok(())
-    }
-
-    fn pause(&self) {
-        let mut running = self.thread.lock();
-        *self.stopped.lock() = true;
-        self.wake.notify_all();
-        if running.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread of the transaction check has panicked");
-        }
+        self.worker.start(|| {
+            recovery::recover(&self.parts, self.recorded_until.load(Ordering::Relaxed));
+            self.parts.half_states.set_recovered(true);
+            let service = Arc::clone(self);
+            move |runner: &Runner| service.run(runner)
+        })
     }
 
     /// Stops the thread and saves the ended half messages and the counters. No transaction may end afterwards.
     pub fn stop(&self) {
-        self.pause();
+        self.worker.stop();
         self.checkpoint();
         self.parts.half_states.set_recovered(false);
         self.parts.counts.persist();
     }
 
-    fn run(&self) {
+    fn run(&self, runner: &Runner) {
         let mut checker = Checker::new(self.parts.clone());
-        while self.sleep() {
-            checker.pass(&|| *self.stopped.lock());
-        }
-    }
-
-    /// Sleeps for an interval; false: the service stops.
-    fn sleep(&self) -> bool {
-        let begin = Instant::now();
-        let mut stopped = self.stopped.lock();
-        while !*stopped {
-            // The interval may change meanwhile.
-            let millis = u64::try_from(self.parts.config.load().transaction_check_interval).unwrap_or(0).max(1);
-            let until = begin + Duration::from_millis(millis);
-            let now = Instant::now();
-            if now >= until {
-                return true;
-            }
-            self.wake.wait_for(&mut stopped, (until - now).min(Duration::from_secs(1)));
-        }
-        false
+        let interval =
+            || Duration::from_millis(self.parts.config.load().transaction_check_interval.max(1).unsigned_abs());
+        runner.run(&mut Periodic::new(interval, |_| checker.pass(&|| self.worker.is_stopping())));
     }
 }

@@ -135,12 +135,12 @@ impl<M: Machine> Node<M> {
         if members.len() == 1 {
             node.lead_alone(empty).await.map_err(damaged)?;
         } else if empty {
-            node.in_background(async |node| node.join().await);
+            node.in_background("raft-join", async |node| node.join().await);
         }
         node.follow_leader();
-        node.in_background(async |node| node.watch().await);
-        node.in_background(async |node| node.send_heartbeats().await);
-        node.in_background(async |node| node.hold_elections().await);
+        node.in_background("raft-state", async |node| node.watch().await);
+        node.in_background("raft-heartbeats", async |node| node.send_heartbeats().await);
+        node.in_background("raft-elections", async |node| node.hold_elections().await);
         Ok(node)
     }
 
@@ -156,9 +156,13 @@ impl<M: Machine> Node<M> {
     }
 
     /// Runs `work` until the member is stopped.
-    fn in_background<F: Future<Output = ()> + Send + 'static>(&self, work: impl FnOnce(Node<M>) -> F) {
+    fn in_background<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce(Node<M>) -> F,
+    ) {
         let (stop, work) = (self.0.stop.clone(), work(self.clone()));
-        tokio::spawn(async move { stop.run_until_cancelled(work).await });
+        tokio::spawn(async move { stop.run_until_cancelled(workers::supervised(name, work)).await });
     }
 
     /// Proposes a command and returns its answer, once a majority has it.

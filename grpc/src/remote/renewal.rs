@@ -179,7 +179,7 @@ impl Renewals {
             delivery.handle.is_auto_renewed = true;
         }
         if !std::mem::replace(&mut state.is_task_running, true) {
-            tokio::spawn(self.clone().run());
+            tokio::spawn(workers::supervised("grpc-renewal", self.clone().run()));
         }
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
 use remoting::header::{Empty, UPTIME_MILLIS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
@@ -27,7 +28,8 @@ impl Handler for GetBrokerClusterInfo {
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         if cx.request().fields.get(UPTIME_MILLIS).is_some() {
-            return Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis()).into();
+            let status = Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis());
+            return status.field(PANICKED_JOBS_ENTRY, workers::panicked_jobs().join(",")).into();
         }
         match self.routes.brokers().cluster_info() {
             Ok(body) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),

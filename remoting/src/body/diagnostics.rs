@@ -65,6 +65,9 @@ pub struct Diagnostics {
 pub const CORRUPTION_ENTRY: &str = "corruptData";
 /// The entry of the runtime information that says why the broker cannot use its tiered storage.
 pub const TIER_PROBLEM_ENTRY: &str = "tierProblem";
+/// The background jobs that have panicked, separated by commas. A broker has this entry only after a panic. A name server
+/// responds with this field when it is asked for its uptime.
+pub const PANICKED_JOBS_ENTRY: &str = "panickedJobs";
 /// The entry with the age of the oldest message that is not in tiered storage.
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
 /// The entry with the number of downloads that have found a corrupt or missing object; 0 if none has lately.

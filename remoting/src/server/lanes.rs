@@ -92,6 +92,7 @@ impl Lanes {
             lanes.budget.unstarted.fetch_sub(1, Ordering::Relaxed);
             let (Ok(own), Ok(common)) = (own, common) else { return };
             let work = tokio::task::spawn_blocking(move || {
+                workers::delay::point("blocking-request");
                 let later = serve_copy(&conn, &entry, &raw, max_frame, timing.borrow());
                 drop((own, common));
                 later

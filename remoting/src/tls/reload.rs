@@ -44,7 +44,7 @@ impl Tls {
             }
             read.clone_from(&seen);
             let tls = self.clone();
-            let done = tokio::task::spawn_blocking(move || tls.reload()).await;
+            let done = tokio::task::spawn_blocking(move || workers::supervise("tls-reload", || tls.reload())).await;
             if let Err(error) = done {
                 tracing::error!(%error, "the TLS files could not be read again");
             }

@@ -13,23 +13,23 @@ impl Core {
     pub(crate) fn close(&self) {
         self.log.refuse("closed");
         // The lock is held to the end: a second caller returns when everything is done.
-        let mut threads = self.threads.lock();
+        let threads = self.threads.lock();
         let Some(lock) = self.lock.lock().take() else { return };
         self.stopped.store(true, Ordering::SeqCst);
         // Another thread may be deleting a topic.
         drop(self.changing.write());
         let prepared = self.log.stop_preparing();
         self.log.wake_committer();
-        for wakeup in [&self.reput, &self.queue_flush, &self.clean, &self.log.corruption.wakeup] {
+        for wakeup in [&self.reput, &self.log.corruption.wakeup] {
             wakeup.wake();
         }
         if let Some(compaction) = &self.compaction {
             compaction.wake();
         }
         // A panic was reported by the thread.
-        threads.others.drain(..).for_each(|thread| _ = thread.join());
+        [&self.clean, &self.queue_flush].into_iter().chain(&threads.others).for_each(|worker| _ = worker.stop());
         self.flusher.stop();
-        threads.flush.take().into_iter().for_each(|thread| _ = thread.join());
+        threads.flush.iter().for_each(|worker| _ = worker.stop());
         self.retry_failure_note();
         let syncer = self.syncer.lock().take();
         let clean = prepared.and_then(|()| self.finish(syncer));

@@ -1,8 +1,10 @@
 //! The `flush-queues` thread: syncs queues and index, and then updates the checkpoint.
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{Ordering, fence};
 use std::time::{Duration, Instant};
+
+use workers::{Job, NextRun, Now};
 
 use super::Core;
 use crate::error::{StoreError, io_error};
@@ -12,55 +14,93 @@ const CHECKPOINT_BYTES: u64 = 128 << 20;
 /// A checkpoint syncs each queue with new entries. With many of them it waits for this many bytes per queue.
 const CHECKPOINT_BYTES_PER_QUEUE: u64 = 4 << 20;
 
-impl Core {
-    /// Flushes queues that have enough each `flushIntervalConsumeQueue`. Flushes all of them, and then the checkpoint,
-    /// each `flushConsumeQueueThoroughInterval` or [`CHECKPOINT_BYTES`].
-    pub(super) fn run_queue_flush(&self) {
-        let mut safe = self.dispatcher.position();
-        let mut thorough = Instant::now();
-        let mut checkpoint_pending = self.checkpoint_pending;
-        // Unlike `safe` it also moves after a failure, so that a retry is not due at once.
-        let mut attempted = safe;
-        while !self.stopped() {
-            if self.dispatcher.position() <= safe && !checkpoint_pending {
-                self.queue_flush.wait(safe + 1, None, || self.dispatcher.position());
-            }
-            if self.stopped() {
-                return;
-            }
-            let config = self.options.config.load_full();
-            let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0).max(10));
-            let due_at =
-                || attempted + CHECKPOINT_BYTES.max(self.queues.unflushed() as u64 * CHECKPOINT_BYTES_PER_QUEUE);
-            let interval = millis(config.flush_interval_consume_queue);
-            self.queue_flush.wait(due_at(), Some(interval), || self.dispatcher.position());
-            if self.stopped() {
-                return;
-            }
-            let position = self.dispatcher.position();
-            let all = checkpoint_pending
-                || self.queues.needs_commit()
-                || position >= due_at()
-                || thorough.elapsed() >= millis(config.flush_consume_queue_thorough_interval);
-            if all {
-                attempted = position;
-            }
-            let least =
-                usize::try_from(config.flush_consume_queue_least_pages).unwrap_or(0) * config::PAGE_BYTES as usize;
-            let done = if all {
-                self.flush_derived()
-            } else {
-                self.flush_some(least).and_then(|()| self.save_recovery_point())
-            };
-            match done {
-                Ok(()) if all => (safe, thorough, checkpoint_pending) = (position, Instant::now(), false),
-                Ok(()) => {}
-                // Queues and index can be rebuilt from the log, because the checkpoint stays unchanged.
-                Err(error) => tracing::error!(%error, "consume queues or index could not be flushed"),
-            }
+/// Flushes queues that have enough each `flushIntervalConsumeQueue`. Flushes all of them, and then the checkpoint,
+/// each `flushConsumeQueueThoroughInterval` or [`CHECKPOINT_BYTES`].
+pub(super) struct QueueFlushJob<'a> {
+    core: &'a Core,
+    /// The last checkpoint covers the log up to this offset.
+    checkpointed: u64,
+    /// Unlike `checkpointed`, this offset also moves after a failure, so that a retry is not due at once.
+    attempted: u64,
+    last_checkpoint: Instant,
+    checkpoint_pending: bool,
+    /// The job has found work and waits for its interval, so the next step flushes.
+    is_flush_scheduled: bool,
+}
+
+impl Job for QueueFlushJob<'_> {
+    fn step(&mut self, now: Now) -> NextRun {
+        let core = self.core;
+        core.queue_flush_offset.store(u64::MAX, Ordering::SeqCst);
+        if self.is_flush_scheduled {
+            self.flush(now);
+        }
+        self.is_flush_scheduled =
+            self.checkpoint_pending || core.dispatcher.position() > self.checkpointed || core.queues.needs_commit();
+        let interval = interval_of(core.options.config.load().flush_interval_consume_queue);
+        let (offset, next) = match self.is_flush_scheduled {
+            true => (self.checkpoint_due_offset(), NextRun::After(interval)),
+            false => (self.checkpointed + 1, NextRun::OnWake),
+        };
+        core.queue_flush_offset.store(offset, Ordering::SeqCst);
+        // The dispatch advances its position and then reads the offset, so one of the two threads sees the other.
+        fence(Ordering::SeqCst);
+        if core.dispatcher.position() >= offset { NextRun::Now } else { next }
+    }
+
+    fn skip_interval(&mut self) {
+        self.is_flush_scheduled = true;
+    }
+}
+
+impl QueueFlushJob<'_> {
+    /// `position` is that of the dispatch when the store was opened. The thread may begin after the first appends.
+    pub(super) fn new(core: &Core, position: u64) -> QueueFlushJob<'_> {
+        QueueFlushJob {
+            core,
+            checkpointed: position,
+            attempted: position,
+            last_checkpoint: Instant::now(),
+            checkpoint_pending: core.checkpoint_pending,
+            is_flush_scheduled: false,
         }
     }
 
+    fn checkpoint_due_offset(&self) -> u64 {
+        self.attempted + CHECKPOINT_BYTES.max(self.core.queues.unflushed() as u64 * CHECKPOINT_BYTES_PER_QUEUE)
+    }
+
+    fn flush(&mut self, now: Now) {
+        let core = self.core;
+        let config = core.options.config.load_full();
+        let position = core.dispatcher.position();
+        let is_checkpoint_due = self.checkpoint_pending
+            || core.queues.needs_commit()
+            || position >= self.checkpoint_due_offset()
+            || now.monotonic - self.last_checkpoint >= interval_of(config.flush_consume_queue_thorough_interval);
+        let result = if is_checkpoint_due {
+            self.attempted = position;
+            core.flush_derived().map(|()| {
+                self.checkpointed = position;
+                self.last_checkpoint = Instant::now();
+                self.checkpoint_pending = false;
+            })
+        } else {
+            let min_pages = usize::try_from(config.flush_consume_queue_least_pages).unwrap_or(0);
+            core.flush_some(min_pages * config::PAGE_BYTES as usize).and_then(|()| core.save_recovery_point())
+        };
+        if let Err(error) = result {
+            // Queues and index can be rebuilt from the log, because the checkpoint stays unchanged.
+            tracing::error!(%error, "consume queues or index could not be flushed");
+        }
+    }
+}
+
+fn interval_of(configured_millis: i32) -> Duration {
+    Duration::from_millis(u64::try_from(configured_millis).unwrap_or(0).max(10))
+}
+
+impl Core {
     fn flush_some(&self, least: usize) -> Result<(), StoreError> {
         let done = self
             .queues

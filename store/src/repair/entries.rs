@@ -160,6 +160,7 @@ impl Core {
                 overwritten.push((queue, right.offset));
             }
         }
+        workers::delay::point("repair-entries-restored");
         // It may be the last one of its queue. A master may have assigned its offset again.
         if self.dispatcher.has_copied_log() && phys < self.dispatcher.position() {
             paused.record_again(phys, record)?;

@@ -9,7 +9,8 @@ use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, COMMIT_LOG_DISK_ENTRY, CORRUPTION_ENTRY, CorruptionReport, MAX_OPEN_FILES_ENTRY,
-    TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    PANICKED_JOBS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY,
+    TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -154,6 +155,10 @@ impl RuntimeInfo {
         // Java does not have this entry.
         if let Some(why) = self.store.health().why_refused() {
             table.add("storeRefusesMessages", why);
+        }
+        let panicked_jobs = workers::panicked_jobs();
+        if !panicked_jobs.is_empty() {
+            table.add(PANICKED_JOBS_ENTRY, panicked_jobs.join(","));
         }
         if let Some(report) = self.corruption() {
             table.add(CORRUPTION_ENTRY, report);

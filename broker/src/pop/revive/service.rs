@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use workers::{Periodic, Runner, Worker};
 
 use super::open::ACK_GRACE_MILLIS;
 use super::queue::{ReviveQueue, Tools};
@@ -13,7 +12,6 @@ use super::retry::{Retry, RetryParts};
 use crate::pop::clock::Timestamp;
 use crate::pop::revive_log::ReviveLog;
 use crate::pop::{Event, Popper, origin};
-use crate::stats::now_millis;
 use crate::timer::Timer;
 
 /// Checkpoints with an owner are copied when this many obsolete records, plus twice their own number, follow the first.
@@ -40,15 +38,13 @@ pub struct ReviveParts {
 /// Runs the revival.
 pub struct ReviveService {
     parts: ReviveParts,
-    stopped: Mutex<bool>,
-    wake: Condvar,
-    thread: Mutex<Option<JoinHandle<()>>>,
+    worker: Worker,
 }
 
 impl ReviveService {
     /// Creates it; [`ReviveService::start`] starts the thread.
     pub fn new(parts: ReviveParts) -> ReviveService {
-        ReviveService { parts, stopped: Mutex::new(false), wake: Condvar::new(), thread: Mutex::new(None) }
+        ReviveService { parts, worker: Worker::new("pop-revive") }
     }
 
     /// Starts the thread unless it runs. It goes on after the committed offsets.
@@ -56,29 +52,20 @@ impl ReviveService {
     /// # Errors
     /// The system cannot start a thread.
     pub fn start(self: &Arc<ReviveService>) -> std::io::Result<()> {
-        let mut running = self.thread.lock();
-        if running.is_some() {
-            return Ok(());
-        }
-        *self.stopped.lock() = false;
-        self.parts.popper.set_revived(0);
-        // A replica that acts as the master starts without a promotion.
-        self.parts.popper.owners.start_serving(Timestamp::now());
-        let service = Arc::clone(self);
-        let mut queues = BTreeMap::new();
-        self.open_queues(&mut queues);
-        *running = Some(std::thread::Builder::new().name("pop-revive".into()).spawn(move || service.run(queues))?);
-        Ok(())
+        self.worker.start(|| {
+            self.parts.popper.set_revived(0);
+            // A replica that acts as the master starts without a promotion.
+            self.parts.popper.owners.start_serving(Timestamp::now());
+            let service = Arc::clone(self);
+            let mut queues = BTreeMap::new();
+            self.open_queues(&mut queues);
+            move |runner: &Runner| service.run(runner, queues)
+        })
     }
 
     /// Stops the thread.
     pub fn stop(&self) {
-        let mut running = self.thread.lock();
-        *self.stopped.lock() = true;
-        self.wake.notify_all();
-        if running.take().is_some_and(|thread| thread.join().is_err()) {
-            tracing::error!("the thread of the revival has panicked");
-        }
+        self.worker.stop();
         if self.parts.retry.identity.role.is_slave() {
             // What is in flight is the concern of another broker now.
             self.parts.popper.set_revived(i64::MAX);
@@ -99,7 +86,7 @@ impl ReviveService {
         }
     }
 
-    fn run(&self, mut queues: Queues) {
+    fn run(&self, runner: &Runner, mut queues: Queues) {
         let RetryParts { store, offsets, identity, config, .. } = &self.parts.retry;
         let log = &self.parts.log;
         let mut tools = Tools {
@@ -112,41 +99,46 @@ impl ReviveService {
             gives_up: false,
             revived: HashSet::new(),
         };
-        while self.sleep(config.load().revive_interval / TURNS_PER_INTERVAL) {
-            tools.gives_up = config.load().skip_when_ck_re_put_reach_max_times;
-            // The order matters: the timer sees all records that were stored before `now`, and what it has delivered
-            // is readable.
-            let now = now_millis();
-            if !self.catches_up() {
-                return;
-            }
-            let settled = self.parts.timer.done_until().min(now);
-            if !self.catches_up() {
-                return;
-            }
-            self.open_queues(&mut queues);
-            for queue in queues.values_mut() {
-                queue.turn(settled, now, &mut tools);
-            }
-            // The copies are readable before their messages stop counting as in flight.
-            if !self.catches_up() {
-                return;
-            }
-            let open = queues.values().filter_map(ReviveQueue::first_timeout);
-            self.parts.popper.set_revived(open.fold(settled.saturating_sub(ACK_GRACE_MILLIS), i64::min));
-            for (topic, group) in tools.revived.drain() {
-                if let Some(topic) = self.parts.popper.topics.find(origin(&topic, &group), &group) {
-                    self.parts.popper.wake(&topic, Event::Retry);
-                }
-            }
-            self.compact(&mut queues, &tools, |owned| MAX_OBSOLETE_RECORDS + 2 * owned);
-        }
+        let interval = || {
+            Duration::from_millis((config.load().revive_interval / TURNS_PER_INTERVAL).clamp(10, 60_000).unsigned_abs())
+        };
+        runner.run(&mut Periodic::new(interval, |now| self.revive_due(now.wall_millis, &mut queues, &mut tools)));
         // After a rollback, a broker that knows no owners would deliver some acknowledged messages again.
         if self.catches_up() {
             queues.values_mut().for_each(|queue| queue.read(&tools));
             self.compact(&mut queues, &tools, |_| 0);
             queues.values_mut().for_each(|queue| queue.commit(&tools));
         }
+    }
+
+    /// Redelivers the messages whose invisible time has ended by `now` (ms since the epoch).
+    fn revive_due(&self, now: i64, queues: &mut Queues, tools: &mut Tools<'_>) {
+        tools.gives_up = self.parts.retry.config.load().skip_when_ck_re_put_reach_max_times;
+        // The order matters: the timer sees all records that were stored before `now`, and what it has delivered
+        // is readable.
+        if !self.catches_up() {
+            return;
+        }
+        let settled = self.parts.timer.done_until().min(now);
+        if !self.catches_up() {
+            return;
+        }
+        self.open_queues(queues);
+        for queue in queues.values_mut() {
+            queue.turn(settled, now, tools);
+        }
+        // The copies are readable before their messages stop counting as in flight.
+        if !self.catches_up() {
+            return;
+        }
+        let open = queues.values().filter_map(ReviveQueue::first_timeout);
+        self.parts.popper.set_revived(open.fold(settled.saturating_sub(ACK_GRACE_MILLIS), i64::min));
+        for (topic, group) in tools.revived.drain() {
+            if let Some(topic) = self.parts.popper.topics.find(origin(&topic, &group), &group) {
+                self.parts.popper.wake(&topic, Event::Retry);
+            }
+        }
+        self.compact(queues, tools, |owned| MAX_OBSOLETE_RECORDS + 2 * owned);
     }
 
     /// Copies the checkpoints with an owner in queues that have more obsolete records than `limit` allows for their
@@ -175,21 +167,11 @@ impl ReviveService {
         let end = store.wrote().get();
         store.catch_up();
         while store.dispatched() < end {
-            if !self.sleep(10) {
+            if self.worker.sleep(Duration::from_millis(10)).is_break() {
                 return false;
             }
             store.catch_up();
         }
         true
-    }
-
-    /// Sleeps; false: the service stops.
-    fn sleep(&self, millis: i64) -> bool {
-        let mut stopped = self.stopped.lock();
-        if !*stopped {
-            let pause = Duration::from_millis(u64::try_from(millis).unwrap_or(0).clamp(10, 60_000));
-            self.wake.wait_for(&mut stopped, pause);
-        }
-        !*stopped
     }
 }

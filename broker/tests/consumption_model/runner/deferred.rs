@@ -87,15 +87,14 @@ impl Runner {
         let last = self.transactions.open.len() - 1;
         let mut unchecked: BTreeSet<u64> = self.transactions.open.iter().map(|(message, _)| message.id).collect();
         let mut producer = Producer::join(self.server.addr()).await;
-        self.server.set_transaction_checks(true);
-        let mut checks = Vec::new();
-        while let Some((message, half)) = producer.next_check().await {
-            checks.push((message, half));
-            if message == self.transactions.open[last].0 {
-                break;
+        let mut checks: Vec<(Message, Half)> = Vec::new();
+        let deadline = Instant::now() + LIMIT;
+        while checks.last().is_none_or(|check| check.0 != self.transactions.open[last].0) && Instant::now() < deadline {
+            match producer.next_check(Duration::from_millis(20)).await {
+                Some(check) => checks.push(check),
+                None => workers::manual::run_once("transactions"),
             }
         }
-        self.server.set_transaction_checks(false);
         for (message, half) in checks {
             unchecked.remove(&message.id);
             match self.transactions.open.iter_mut().find(|(open, _)| *open == message) {
@@ -150,7 +149,6 @@ impl Runner {
             }
             let Some(overdue) = self.model.overdue(now) else { return Ok(()) };
             Invariant::NoLoss.require(Instant::now() < deadline, || format!("{overdue:?} is not delivered"))?;
-            self.server.wake_timer();
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

@@ -59,7 +59,6 @@ impl Runner {
                     .require(retries == expected, || format!("{retries} retries of {expected}"));
             }
             Invariant::NoLoss.require(Instant::now() < deadline, || format!("{retries} retries of {expected}"))?;
-            self.server.wake_timer();
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

@@ -1,11 +1,11 @@
 //! Delayed and timed messages, and transactions.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use remoting::{Command, RequestCode};
 use serde_json::json;
 use store::record::MessageId;
-use test_support::LIMIT;
 
 use super::{RemotingClient, send_request};
 use crate::common::{TestClient, number, set};
@@ -40,8 +40,8 @@ impl Producer {
     }
 
     /// `None`: none comes.
-    pub async fn next_check(&mut self) -> Option<(Message, Half)> {
-        let check = self.0.next(LIMIT).await?;
+    pub async fn next_check(&mut self, timeout: Duration) -> Option<(Message, Half)> {
+        let check = self.0.next(timeout).await?;
         let [queue_offset, log_offset] = ["tranStateTableOffset", "commitLogOffset"].map(|name| number(&check, name));
         Some((decode(&check.body)[0], Half { queue_offset, log_offset, is_from_check: true }))
     }

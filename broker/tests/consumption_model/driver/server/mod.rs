@@ -28,7 +28,6 @@ const TIMER_PRECISION: Millis = 100;
 /// A timed-out message is retried this much later.
 const REVIVE_DELAY: Millis = 300;
 const LOG_FILE_SIZE: u64 = 256 * 1024;
-const NO_TRANSACTION_CHECKS: Millis = 3_600_000;
 
 pub struct Server {
     /// The names for the next startup.
@@ -42,6 +41,7 @@ pub struct Server {
     control_plane: Option<ControlPlane>,
     now: Millis,
     bucket: Option<tier::Bucket>,
+    _transaction_checks: workers::manual::PausedJob,
 }
 
 impl Server {
@@ -53,8 +53,18 @@ impl Server {
         };
         let nodes = (0..brokers).map(|_| Node::new()).collect();
         let bucket = settings.is_tiered.then(tier::Bucket::new);
-        let mut server =
-            Server { broker, cluster, settings, nodes, master: 0, parts: None, control_plane, now: START_TIME, bucket };
+        let mut server = Server {
+            broker,
+            cluster,
+            settings,
+            nodes,
+            master: 0,
+            parts: None,
+            control_plane,
+            now: START_TIME,
+            bucket,
+            _transaction_checks: workers::manual::pause("transactions"),
+        };
         server.move_clock(0);
         for node in 0..brokers {
             server.open(node).await;
@@ -87,7 +97,6 @@ impl Server {
             broker.metrics_prom_exporter_port = node.metrics_port().into();
             broker.transaction_time_out = 0;
             broker.transaction_check_max = i32::MAX;
-            broker.transaction_check_interval = NO_TRANSACTION_CHECKS;
             store.flush_disk_type = if self.settings.sync_flush { FlushDiskType::Sync } else { FlushDiskType::Async };
             store.timer_precision_ms = TIMER_PRECISION as i32;
             store.mapped_file_size_commit_log = LOG_FILE_SIZE as i32;
@@ -165,26 +174,9 @@ impl Server {
     /// Waits for the retries that are due. Messages that timed out before the returned time are in their retry topics.
     pub async fn await_retries(&self) -> Millis {
         let due = self.now - self.now % TIMER_PRECISION - REVIVE_DELAY;
-        poll("retries", || {
-            self.wake_timer();
-            self.parts().popper.revived() >= due
-        })
-        .await;
+        poll("retries", || self.parts().popper.revived() >= due).await;
         self.await_dispatch().await;
         due
-    }
-
-    /// The timer does not notice that the clock has moved.
-    pub fn wake_timer(&self) {
-        self.parts().timer.as_ref().unwrap().arrived();
-    }
-
-    /// On return with `false`, no check is in progress.
-    pub fn set_transaction_checks(&self, on: bool) {
-        let interval = if on { 20 } else { NO_TRANSACTION_CHECKS };
-        self.parts().checks.stop();
-        self.parts().config.update(&[("transactionCheckInterval", interval.to_string())]).unwrap();
-        self.parts().checks.start().unwrap();
     }
 
     /// A send is acknowledged before its message is in the consume queue.
