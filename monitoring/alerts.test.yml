@@ -35,6 +35,21 @@ tests:
               summary: i restarts repeatedly
               description: The server log has the reason. See docs/troubleshooting.md#server-log-messages.
 
+  - name: JobPanicked
+    interval: 1m
+    input_series:
+      - series: ferromq_job_panics_total{instance="i", name="timer"}
+        values: 0x10 1x20
+    alert_rule_test:
+      - {alertname: JobPanicked, eval_time: 10m, exp_alerts: []}
+      - alertname: JobPanicked
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {instance: i, severity: critical}
+            exp_annotations:
+              summary: A background job of i has panicked
+              description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes.
+
   - name: OpenFilesNearLimit
     interval: 1m
     input_series:

@@ -17,6 +17,13 @@ groups:
           summary: "{{ $labels.instance }} restarts repeatedly"
           description: The server log has the reason. See docs/troubleshooting.md#server-log-messages.
 
+      - alert: JobPanicked
+        expr: sum by (instance) (ferromq_job_panics_total) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A background job of {{ $labels.instance }} has panicked"
+          description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes.
+
       - alert: OpenFilesNearLimit
         expr: process_open_fds{job="rocketmq"} / process_max_fds > 0.8
         for: 5m

@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
+use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
+use remoting::header::UPTIME_MILLIS;
+use remoting::{Command, RequestCode};
 
 pub use self::agreement::Disagreement;
 pub(crate) use self::routes::Routes;
@@ -32,6 +35,8 @@ pub struct Audit {
     pub(crate) routes: Routes,
     /// The topics that members subscribe to and that no broker has, by group.
     pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
+    /// The background jobs that have panicked, separated by commas, by the address of their name server.
+    pub(crate) name_server_panics: BTreeMap<String, String>,
 }
 
 impl Audit {
@@ -78,6 +83,14 @@ impl Admin {
             self.audit_backlogs(masters, group, &mut audit).await;
         }
         audit.routes = self.audit_routes(snapshot, &records).await;
+        for server in snapshot.name_servers.iter().filter(|server| server.error.is_none()) {
+            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(UPTIME_MILLIS, true);
+            if let Ok(response) = self.call(&server.address, request).await
+                && let Some(jobs) = response.get(PANICKED_JOBS_ENTRY).filter(|jobs| !jobs.is_empty())
+            {
+                audit.name_server_panics.insert(server.address.clone(), jobs.to_owned());
+            }
+        }
         audit
     }
 

@@ -295,6 +295,8 @@ causes! {
     LowOpenFileLimit = "low-open-file-limit", "Low open file limit";
     /// A broker does not report what an item of the production checklist needs.
     NotChecked = "not-checked", "Not checked";
+    /// A background job of a server has panicked.
+    JobPanicked = "job-panicked", "Job panicked";
 }
 
 impl Serialize for Cause {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use remoting::body::backlog::{Backlog, Blocked, Obstacle};
 
+use super::cluster::panicked_jobs;
 use super::units::{counted, duration};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
 use crate::audit::{Audit, Disagreement};
@@ -30,6 +31,9 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(by_record.into_iter().map(|(record, settings)| disagreement(record, &settings)));
     findings.extend(audit.routes.unlisted.iter().map(|(address, brokers)| unlisted_brokers(address, brokers)));
     findings.extend(audit.drains.iter().map(draining));
+    for (address, jobs) in &audit.name_server_panics {
+        findings.push(panicked_jobs(Subject::NameServer { address: address.clone() }, jobs));
+    }
     findings
 }
 

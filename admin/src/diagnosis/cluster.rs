@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
 use remoting::header::DEAD_REPLICAS;
 
 use super::corruption::corrupt_data;
@@ -24,6 +25,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
             let checks = [
                 unreachable(broker, members),
                 not_writable(broker).or_else(|| too_few_in_sync(broker)),
+                broker_panics(broker),
                 disk(broker, thresholds),
                 corrupt_data(broker),
                 corrupt_objects(broker),
@@ -36,6 +38,18 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
         }
     }
     findings
+}
+
+fn broker_panics(broker: &BrokerState) -> Option<Finding> {
+    let jobs = broker.runtime.as_ref()?.table.get(PANICKED_JOBS_ENTRY)?;
+    Some(panicked_jobs(Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }, jobs))
+}
+
+/// The names in `jobs` are separated by commas.
+pub(super) fn panicked_jobs(server: Subject, jobs: &str) -> Finding {
+    Finding::new(Cause::JobPanicked, Severity::Critical, server, "A bug has stopped part of its background work.")
+        .evidence(jobs.split(',').map(|job| format!("The job {job} has panicked.")))
+        .advice("Restart the server, and report the bug with the lines at \"panicked at\" in its log.")
 }
 
 fn dead_replicas(master: &BrokerState) -> Option<Finding> {

@@ -13,6 +13,7 @@ mod elections;
 mod forwarding;
 mod group_address;
 mod handover;
+mod job_panics;
 mod large_tables;
 mod lite_topics;
 mod locks;

@@ -127,10 +127,12 @@ fn respond<S: Exported>(path: &str, server: Option<Arc<S>>, scrapes: &Arc<Semaph
             Err(_) => vec!["too many clients read the metrics"],
         },
     };
-    let (status, text) = match reasons.as_slice() {
-        [] => (StatusCode::OK, "ok\n".to_owned()),
-        reasons => (StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n"),
-    };
+    let mut text: String = reasons.iter().flat_map(|reason| [reason, "\n"]).collect();
+    if matches!(path, "/health" | "/ready") {
+        text.extend(workers::panicked_jobs().iter().map(|job| format!("the background job {job} has panicked\n")));
+    }
+    let (status, text) =
+        if text.is_empty() { (StatusCode::OK, "ok\n".to_owned()) } else { (StatusCode::SERVICE_UNAVAILABLE, text) };
     let mut response = Response::new(Either::Left(Full::from(text)));
     *response.status_mut() = status;
     response

@@ -21,6 +21,7 @@ pub const PROCESS: &[Metric<()>] = &[
     gauge("process_max_fds", &[], "Limit of open file descriptors", max_files),
     gauge("process_start_time_seconds", &[], "Start time, since the Unix epoch", start_time),
     gauge("ferromq_build_info", &["version"], "Always 1; the label is the version of FerroMQ", build_info),
+    counter("ferromq_job_panics_total", &["name"], "Panics of each background job", job_panics),
 ];
 
 fn cpu_time((): &(), series: &mut Series<'_>) {
@@ -52,6 +53,10 @@ fn start_time((): &(), series: &mut Series<'_>) {
 
 fn build_info((): &(), series: &mut Series<'_>) {
     series.add(&[env!("CARGO_PKG_VERSION")], 1);
+}
+
+fn job_panics((): &(), series: &mut Series<'_>) {
+    workers::panic_counts().into_iter().for_each(|(name, panics)| series.add(&[name], panics));
 }
 
 #[cfg(test)]

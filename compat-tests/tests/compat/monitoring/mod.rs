@@ -210,6 +210,7 @@ impl Load {
         BTreeMap::from([
             ("ServerDown", (4, exactly(1))),
             ("ServerRestarting", (4, exactly(0))),
+            ("JobPanicked", (4, exactly(0))),
             ("OpenFilesNearLimit", (4, f64::MIN_POSITIVE..=0.5)),
             ("BrokerRejectsWrites", (2, exactly(1))),
             ("CorruptData", (2, exactly(0))),
