@@ -7,9 +7,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::cargo::{program, target};
-use crate::cpu_time;
 use crate::level::Level;
 use crate::steps::STEPS;
+use crate::{cpu_time, skips};
 
 /// The task in which this program measures [`RUN_TASK`].
 pub(crate) const MEASURE_TASK: &str = "measure-step";
@@ -45,7 +45,7 @@ pub(crate) fn run_step(step: &str, level: Level, priority: Priority, arguments: 
 fn spawn(step: &str, level: Level, priority: Priority, arguments: &[String]) -> io::Result<Result<(), String>> {
     let mut command = program("nice".as_ref());
     command.args(["-n", if matches!(priority, Priority::Background) { "19" } else { "0" }]);
-    command.arg(own_path()?).args([MEASURE_TASK, step]).args(arguments).envs(level.variable());
+    command.arg(own_path()?).args([MEASURE_TASK, step]).args(arguments).envs(level.variable()).envs(skips::variable());
     let (status, hint) = match priority {
         Priority::Foreground => (command.status()?, "see its output above".to_owned()),
         Priority::Background => {
@@ -75,7 +75,11 @@ pub(crate) fn measure(arguments: &[String]) -> Result<bool, String> {
 pub(crate) fn run_here(arguments: &[String]) -> Result<bool, String> {
     let (name, arguments) = arguments.split_first().ok_or("expected the name of a step")?;
     let step = STEPS.iter().find(|step| step.name == name).ok_or(format!("no step is called {name}"))?;
-    (step.run)(arguments).map(|()| true)
+    match (step.install)() {
+        Ok(()) => (step.run)(arguments)?,
+        Err(reason) => skips::missing_tool(&format!("the step {name}"), &reason)?,
+    }
+    Ok(true)
 }
 
 /// Returns the arguments of `cargo test` with which it starts each test program through a task of this program.

@@ -18,10 +18,18 @@ const TOOLS: Tools = Tools {
     brew: &[&["go"]],
 };
 
+const MODULES: [&str; 2] = ["testing/go-clients", "examples/go"];
+
+/// Installs Go, and downloads the packages that the programs import.
+pub(crate) fn install() -> Result<(), String> {
+    TOOLS.provide()?;
+    let download = |dir| output(program("go".as_ref()).args(["list", "-deps", "."]).current_dir(root().join(dir)));
+    MODULES.into_iter().try_for_each(|dir| download(dir).map(drop))
+}
+
 /// Vets the programs. The tests that run them build them.
 pub(crate) fn check(_: &[String]) -> Result<(), String> {
-    TOOLS.provide()?;
-    ["testing/go-clients", "examples/go"].into_iter().try_for_each(|dir| {
+    MODULES.into_iter().try_for_each(|dir| {
         // Without cgo no C compiler is needed. With the flags of the tests' builds, these reuse the compiled packages.
         let mut vet = program("go".as_ref());
         run(vet.args(["vet", "-trimpath", "."]).current_dir(root().join(dir)).env("CGO_ENABLED", "0"))

@@ -16,16 +16,18 @@ mod level;
 mod licences;
 mod load_balancers;
 mod namespaces;
+mod nextest;
 mod node;
 mod packages;
 mod panics;
 mod platforms;
-mod programs;
 mod prometheus;
 mod python;
 mod shell;
+mod skips;
 mod slow;
 mod steps;
+mod stress;
 mod task;
 mod times;
 
@@ -38,6 +40,8 @@ cargo xtask TASK
 
   test [--full] [STEP...]
                    what CI runs, or only these steps and what they need; --full adds the slow suites
+  stress [FILTER...] [--minutes N] [--copies N] [--seed N] [--full]
+                   repeats tests with injected delays, many at a time, to provoke races; FILTER goes to cargo-nextest
   record-api FILE  writes the public Rust API, as a release records it
   fix              formats the code and applies clippy's suggestions
   protos           generates grpc/src/proto/ from grpc/proto/messaging.proto
@@ -67,6 +71,7 @@ fn main() -> ExitCode {
     let rest: Vec<String> = arguments.collect();
     let done = match task.as_deref() {
         Some("test") => test(rest),
+        Some("stress") => stress::run(&rest),
         Some("record-api") => record_api(&rest),
         Some("compat") => compat(&rest),
         Some("crash") => Ok(task::program("rmq-crash", &rest)),
@@ -84,8 +89,8 @@ fn main() -> ExitCode {
         Some("protos") => Ok(task::protos()),
         Some(child::MEASURE_TASK) => child::measure(&rest),
         Some(child::RUN_TASK) => child::run_here(&rest),
+        Some(slow::UNIT_TASK) => slow::run_unless_compat(&rest),
         Some(slow::TASK) => slow::run(&rest),
-        Some(programs::TASK) => programs::run_one(&rest),
         Some("help" | "-h" | "--help") | None => {
             print!("{USAGE}{}", steps::list());
             Ok(true)

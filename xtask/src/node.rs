@@ -15,12 +15,15 @@ const TOOLS: Tools = Tools {
     brew: &[&["node"]],
 };
 
-/// Installs the packages that the compatibility tests use, then runs ESLint and TypeScript's checker on the copies of
-/// the programs beside them.
-pub(crate) fn check(_: &[String]) -> Result<(), String> {
+/// Installs the SDK and the linters, and copies the programs beside them.
+pub(crate) fn install() -> Result<(), String> {
     TOOLS.provide()?;
+    run(program("sh".as_ref()).arg("testing/node-clients/install.sh").arg(target().join("node-clients")))
+}
+
+/// Runs ESLint and TypeScript's checker on the copies of the programs.
+pub(crate) fn check(_: &[String]) -> Result<(), String> {
     let project = target().join("node-clients");
-    run(program("sh".as_ref()).arg("testing/node-clients/install.sh").arg(&project))?;
     let tool = |name: &str| Command::new(project.join("node_modules/.bin").join(name));
     run(tool("eslint").args(["--max-warnings", "0", "."]).current_dir(&project))?;
     run(tool("tsc").current_dir(&project))

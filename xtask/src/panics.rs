@@ -29,10 +29,11 @@ pub(crate) fn take() -> Option<String> {
     Some(text)
 }
 
-fn excerpt(output: &str) -> String {
+/// Returns the messages of the first panics in the output of a test program.
+pub(crate) fn excerpt(output: &str) -> String {
     let lines: Vec<_> = output.lines().collect();
     let starts = (0..lines.len()).filter(|at| lines[*at].contains(" panicked at ")).take(MAX_PANICS);
-    let is_message = |line: &&&str| !line.starts_with("stack backtrace") && !line.starts_with("note: ");
+    let is_message = |line: &&&str| !["stack backtrace", "note: "].iter().any(|end| line.trim().starts_with(end));
     let messages = starts.flat_map(|at| lines[at..].iter().take(MAX_LINES).take_while(is_message));
     messages.flat_map(|line| line.chars().take(MAX_LINE_CHARS).chain(['\n'])).collect()
 }

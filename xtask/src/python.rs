@@ -18,11 +18,15 @@ pub(crate) const TOOLS: Tools = Tools {
     brew: &[&["python"]],
 };
 
-/// Creates the virtual environment that the compatibility tests use, then runs ruff and mypy.
-pub(crate) fn check(_: &[String]) -> Result<(), String> {
+/// Creates the virtual environment with the SDK and the linters.
+pub(crate) fn install() -> Result<(), String> {
     TOOLS.provide()?;
+    run(program("sh".as_ref()).arg("testing/python-clients/install.sh").arg(target().join("python-clients")))
+}
+
+/// Runs ruff and mypy.
+pub(crate) fn check(_: &[String]) -> Result<(), String> {
     let venv = target().join("python-clients");
-    run(program("sh".as_ref()).arg("testing/python-clients/install.sh").arg(&venv))?;
     let tool = |name: &str| program(venv.join("bin").join(name).as_os_str());
     run(tool("ruff").args(["format", "--check", "--no-cache"]).args(SOURCES))?;
     run(tool("ruff").args(["check", "--no-cache"]).args(SOURCES))?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use crate::cargo::{output, program, root, run};
 use crate::packages::{Tools, not_on_path};
 
-const TOOLS: Tools = Tools {
+pub(crate) const TOOLS: Tools = Tools {
     need: "The check of the shell scripts needs ShellCheck",
     advice: "Install it and put `shellcheck` on the PATH.",
     missing: || not_on_path(&["shellcheck"]),
@@ -18,7 +18,6 @@ const TOOLS: Tools = Tools {
 };
 
 pub(crate) fn check(_: &[String]) -> Result<(), String> {
-    TOOLS.provide()?;
     let skipped = ["(", "-name", "target", "-o", "-name", ".git", "-o", "-name", "node_modules", ")", "-prune", "-o"];
     let files = output(program("find".as_ref()).arg(".").args(skipped).args(["-type", "f", "-print"]))?;
     let scripts = files.lines().filter(|file| file.ends_with(".sh") || has_shell_shebang(&root().join(file)));

@@ -1,7 +1,7 @@
 //! Adds the tests with `#[ignore = "slow"]` to a test program at the full level. Other ignored tests stay out.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -11,15 +11,31 @@ use crate::panics;
 
 /// The task in which cargo starts this program for a test program whose output goes to the terminal.
 pub(crate) const TASK: &str = "run-with-slow-tests";
+/// The task of [`run_unless_compat`].
+pub(crate) const UNIT_TASK: &str = "run-test-program";
 /// A process that a test has left behind can keep the output open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a test program with its arguments, and returns whether it succeeded.
 pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     let (program, arguments) = arguments.split_first().ok_or("a test program is missing")?;
-    let failed = |error: std::io::Error| format!("{program}: {error}");
-    let mut child = command(program, arguments)?.stdout(Stdio::piped()).spawn().map_err(failed)?;
-    let (stdout, (sender, receiver)) = (child.stdout.take().ok_or("no pipe")?, mpsc::channel());
+    run_and_keep_output(command(program, arguments)?).map(|(status, _)| status.success())
+}
+
+/// As [`run`], but leaves the compatibility tests to their own step.
+pub(crate) fn run_unless_compat(arguments: &[String]) -> Result<bool, String> {
+    if arguments.first().is_some_and(|program| program.contains("/deps/compat-")) { Ok(true) } else { run(arguments) }
+}
+
+/// Runs tests with their output on the terminal, and notes their panics if they fail.
+pub(crate) fn run_and_keep_output(mut command: Command) -> Result<(ExitStatus, String), String> {
+    let program = command.get_program().to_owned();
+    let failed = |error: std::io::Error| format!("{}: {error}", program.display());
+    let (stdout, writer) = std::io::pipe().map_err(failed)?;
+    let mut child = command.stdout(writer.try_clone().map_err(failed)?).stderr(writer).spawn().map_err(failed)?;
+    // The command holds the pipe open.
+    drop(command);
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || {
         let mut output = Vec::new();
         for mut line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
@@ -34,11 +50,11 @@ pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     if !status.success() {
         panics::note(&output);
     }
-    Ok(status.success())
+    Ok((status, String::from_utf8_lossy(&output).into_owned()))
 }
 
 /// Returns the command that runs a test program at the current level.
-pub(crate) fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
+fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
     let mut command = Command::new(program);
     command.args(arguments);
     if Level::current() == Level::Default || arguments.iter().any(|argument| argument.ends_with("-ignored")) {

@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Instant;
 
 use crate::cargo::{binaries_dir, built, cargo, linter, run, target};
 use crate::level::Level;
 use crate::{
-    browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, node, programs,
-    prometheus, python, shell, slow, times,
+    browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, nextest, node,
+    prometheus, python, shell, skips, slow, times,
 };
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
-pub(crate) const COMPAT: &str = "compat";
+const COMPAT: &str = "compat";
 
 /// A step of `cargo xtask test`.
 pub(crate) struct Step {
@@ -22,17 +23,23 @@ pub(crate) struct Step {
     pub(crate) level: Level,
     /// Steps that must pass first, if their level is included.
     pub(crate) needs: &'static [&'static str],
+    /// Installs the tools without which the step is skipped.
+    pub(crate) install: fn() -> Result<(), String>,
     /// Runs the step. Only the step `compat` uses the arguments of the command line.
     pub(crate) run: fn(&[String]) -> Result<(), String>,
 }
 
 const fn step(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<(), String>) -> Step {
-    Step { name, about, level: Level::Default, needs: &[], run }
+    Step { name, about, level: Level::Default, needs: &[], install: || Ok(()), run }
 }
 
 impl Step {
     const fn after(self, needs: &'static [&'static str]) -> Step {
         Step { needs, ..self }
+    }
+
+    const fn with_tools(self, install: fn() -> Result<(), String>) -> Step {
+        Step { install, ..self }
     }
 
     const fn full_only(self) -> Step {
@@ -45,7 +52,8 @@ pub(crate) const STEPS: &[Step] =
     &[
         step("format", "the code is formatted with rustfmt", format),
         step("licences", "every dependency's licence is in deny.toml", check_licences),
-        step("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check),
+        step("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check)
+            .with_tools(|| shell::TOOLS.provide()),
         step("clippy", "clippy reports no warnings", clippy),
         step("docs", "rustdoc reports no warnings", docs::check),
         step("binaries", "builds the programs that the next steps run", binaries),
@@ -63,16 +71,19 @@ pub(crate) const STEPS: &[Step] =
             .after(&["binaries"]),
         step("simulation", "brokers and controller over a bad network", simulate).after(&["binaries"]),
         step("failover", "kills, freezes and partitions a replica group; installs nftables, needs root", failover)
+            .with_tools(|| namespaces::TOOLS.provide())
             .after(&["binaries"])
             .full_only(),
         step("java", "builds the Java programs; installs JDK and Maven if need be", java::build),
-        step("go", "vets the Go programs; installs Go if need be", go::check),
-        step("python", "ruff and mypy on the Python programs; installs the SDK, and Python if need be", python::check),
+        step("go", "vets the Go programs; installs Go if need be", go::check).with_tools(go::install),
+        step("python", "ruff and mypy on the Python programs; installs the SDK, and Python if need be", python::check)
+            .with_tools(python::install),
         step(
             "node",
             "ESLint and tsc on the JavaScript programs; installs the SDK, and Node.js if need be",
             node::check,
-        ),
+        )
+        .with_tools(node::install),
         step("browser", "installs Chromium and its driver if need be", browser::provide).full_only(),
         step("prometheus", "downloads Prometheus if need be", prometheus::provide).full_only(),
         step("compat", "official clients, examples, mqadmin and recorded sessions against the binaries", compat)
@@ -146,32 +157,36 @@ pub(crate) fn simulation(arguments: &[String]) -> Result<(), String> {
 
 /// Runs each fault once. The program says so if this machine cannot run it.
 fn failover(_: &[String]) -> Result<(), String> {
-    if let Err(why) = namespaces::TOOLS.provide() {
-        println!("{why}");
-    }
     let arguments = ["failover", "--rounds", "13", "--longest", "1000", "--seed", "1"];
     run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", binaries_dir()))
 }
 
 fn unit(_: &[String]) -> Result<(), String> {
-    // The tests skip themselves without these.
-    if let Err(why) = file_systems::TOOLS.provide() {
-        println!("{why}");
-    }
-    let tests = || {
-        let mut command = cargo_for_all("test");
-        command.arg("--tests");
-        command
-    };
-    times::build("unit", tests().arg("--no-run"))?;
+    file_systems::TOOLS.provide().or_else(|reason| skips::missing_tool("the tests of power loss", &reason))?;
+    times::remove("unit");
     // Many tests wait.
-    let threads = threads(|processors| processors + 1);
-    let programs = programs::run_all("unit", || {
-        let mut command = tests();
-        command.arg("--no-fail-fast").env("RUST_TEST_THREADS", &threads).env("FERROMQ_BIN_DIR", binaries_dir());
-        command
-    });
-    run(cargo_for_all("test").arg("--doc")).and(programs)
+    let threads = threads(|processors| processors * 3);
+    let tests = match conda::NEXTEST.provide() {
+        Ok(_) => unit_with_nextest(&threads),
+        Err(reason) => {
+            println!("{reason}\nThe tests run with cargo test instead, which has no timeouts.");
+            let mut command = cargo_for_all("test");
+            command.args(["--tests", "--no-fail-fast"]).args(child::as_runner(slow::UNIT_TASK)?);
+            run(command.env("RUST_TEST_THREADS", threads).env("FERROMQ_BIN_DIR", binaries_dir()))
+        }
+    };
+    run(cargo_for_all("test").arg("--doc")).and(tests)
+}
+
+fn unit_with_nextest(threads: &str) -> Result<(), String> {
+    let start = Instant::now();
+    nextest::build()?;
+    times::add(&times::file("unit"), start.elapsed(), "build");
+    let mut command = nextest::command("run", Level::current());
+    command.args(["--test-threads", threads]);
+    let (status, output) = slow::run_and_keep_output(command)?;
+    nextest::test_runs(&output).for_each(|run| times::add(&times::file("unit"), run.duration, run.name));
+    status.success().then_some(()).ok_or(format!("nextest: {status}"))
 }
 
 fn compat(arguments: &[String]) -> Result<(), String> {

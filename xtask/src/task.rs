@@ -1,5 +1,6 @@
 //! Runs steps and the other tasks.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use crate::cargo::{self, cargo, run, target};
 use crate::child::{self, Priority, Usage};
 use crate::level::Level;
 use crate::steps::{self, BACKGROUND, Step};
-use crate::{panics, times};
+use crate::{panics, skips, times};
 
 /// The result of a step.
 enum End {
@@ -34,13 +35,16 @@ impl End {
 pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String]) -> bool {
     let start = Instant::now();
     panics::take();
+    skips::take();
     let ends = schedule(steps, |step, priority| {
         println!("\n=== {}: {}", step.name, step.about);
         child::run_step(step.name, level, priority, arguments)
     });
-    print!("\n{}", table(&ends, start.elapsed()));
+    let skips = skips::take();
+    print!("\n{}", table(&ends, &skips, start.elapsed()));
     let times: Vec<_> = ends.iter().filter_map(|(name, end)| Some((*name, end.usage()?.wall_time))).collect();
     print!("\nThe slowest parts:\n{}", times::slowest(&times, 10));
+    skips::print(&skips);
     if let Some(panics) = panics::take() {
         print!("\nThe first panics:\n{panics}");
     }
@@ -71,13 +75,16 @@ fn schedule(steps: &[&Step], run: impl Fn(&Step, Priority) -> Usage + Sync) -> V
     steps.iter().zip(ends).filter_map(|(step, end)| Some((step.name, end.into_inner()?))).collect()
 }
 
-fn table(ends: &[(&'static str, End)], wall_time: Duration) -> String {
+fn table(ends: &[(&'static str, End)], skips: &BTreeSet<String>, wall_time: Duration) -> String {
     let row = |name: &str, wall: &str, cpu: &str, verdict: &str| {
         format!("{}\n", format!("{name:<10} {wall:>9} {cpu:>9}  {verdict}").trim_end())
     };
     let mut out = row("step", "wall", "CPU", "");
     for (name, end) in ends {
         out += &match end {
+            _ if skips.iter().any(|line| line.starts_with(&format!("the step {name}:"))) => {
+                row(name, "", "", "skipped, see below")
+            }
             End::Ran(Usage { result, wall_time, cpu_time }) => {
                 let verdict = result.as_ref().map_or_else(|why| format!("FAILED  {why}"), |()| "passed".to_owned());
                 row(name, &seconds(*wall_time), &seconds(*cpu_time), &verdict)
@@ -134,7 +141,8 @@ fn report(command: &mut std::process::Command) -> bool {
 mod tests {
     use super::*;
 
-    const GOOD: Step = Step { name: "good", about: "", level: Level::Default, needs: &[], run: |_| Ok(()) };
+    const GOOD: Step =
+        Step { name: "good", about: "", level: Level::Default, needs: &[], install: || Ok(()), run: |_| Ok(()) };
     const BAD: Step = Step { name: "bad", run: |_| Err("it broke".into()), ..GOOD };
     const NEEDY: Step = Step { name: "needy", needs: &["bad"], ..GOOD };
 
@@ -153,13 +161,18 @@ mod tests {
     #[test]
     fn the_table_lists_passed_failed_and_skipped_steps() {
         assert_eq!(
-            table(&run_here(&[&GOOD, &BAD, &NEEDY]), Duration::from_secs(62)),
+            table(
+                &run_here(&[&GOOD, &BAD, &NEEDY, &Step { name: "go", ..GOOD }]),
+                &["the step go: no Go".to_owned()].into(),
+                Duration::from_secs(62)
+            ),
             "\
 step            wall       CPU
 good           1.2 s     2.0 s  passed
 bad            1.2 s     2.0 s  FAILED  it broke
 needy                           skipped, bad did not pass
-total         62.0 s     4.0 s
+go                              skipped, see below
+total         62.0 s     6.0 s
 "
         );
     }

@@ -1,14 +1,13 @@
-//! The time of each part of a step: its build, its test programs or its tests.
+//! The time of each part of a step: its build or its tests.
 //!
 //! A step writes a line `SECONDS PART` for each part into its file. Parts may run in parallel.
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::cargo::{run, target};
+use crate::cargo::target;
 
 /// Returns the file of a step.
 pub(crate) fn file(step: &str) -> PathBuf {
@@ -18,15 +17,6 @@ pub(crate) fn file(step: &str) -> PathBuf {
 /// Removes the times of an earlier run.
 pub(crate) fn remove(step: &str) {
     let _ = fs::remove_file(file(step));
-}
-
-/// Runs the build of a step as its first part.
-pub(crate) fn build(step: &str, command: &mut Command) -> Result<(), String> {
-    remove(step);
-    let start = Instant::now();
-    let result = run(command);
-    add(&file(step), start.elapsed(), "build");
-    result
 }
 
 /// Adds a part to a step's file.

@@ -69,6 +69,7 @@ pub async fn wait_until_scheduled(broker: &Running) {
 /// Returns the configuration of the test cases: name `bk1`, cluster `C1`, a free port, the store in `root`,
 /// small files, no name server.
 pub fn setup(root: &Path, adjust: impl FnOnce(&mut BrokerSetup)) -> BrokerSetup {
+    test_support::fail_on_server_panic();
     let mut setup = BrokerSetup::default();
     setup.broker.broker_name = "bk1".into();
     setup.broker.broker_cluster_name = "C1".into();

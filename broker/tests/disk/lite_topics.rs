@@ -14,7 +14,7 @@ async fn start() -> Option<(LoopDevice, Cluster)> {
     let builder = Cluster::builder().key("enableLmq", true).key("enableMultiDispatch", true);
     let builder = builder.key("flushDiskType", "SYNC_FLUSH").key("cleanFileForciblyEnable", false);
     let mut cluster = builder.key("mappedFileSizeCommitLog", 256 << 10).without_starting_brokers().await;
-    let disk = LoopDevice::mount("ext4", &cluster.store(0)).inspect_err(|why| eprintln!("SKIPPED: {why}")).ok()?;
+    let disk = LoopDevice::mount("ext4", &cluster.store(0)).map_err(test_support::skip).ok()?;
     cluster.start_brokers().await;
     cluster.client(0).ok(lite::create_parent(600)).await;
     cluster.client(0).ok(lite::create_group("G", &[("lite.sub.wildcard", "true")])).await;

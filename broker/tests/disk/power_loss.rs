@@ -99,7 +99,7 @@ async fn start(file_system: &str, keys: &[(&str, &str)]) -> Option<(LoopDevice, 
         monitored(Cluster::builder()).key("messageDelayLevel", "1s").key("mappedFileSizeCommitLog", 256 << 10);
     let builder = keys.iter().fold(builder, |builder, (key, value)| builder.key(key, value));
     let mut cluster = builder.without_starting_brokers().await;
-    let disk = LoopDevice::mount(file_system, &cluster.store(0)).inspect_err(|why| eprintln!("SKIPPED: {why}")).ok()?;
+    let disk = LoopDevice::mount(file_system, &cluster.store(0)).map_err(test_support::skip).ok()?;
     cluster.start_brokers().await;
     let workload = Workload::new(FLOWS, WorkloadSettings::new(Some(cluster.addr(0))));
     workload.create_topics_and_groups(&workload.connect().await.unwrap()).await.unwrap();
@@ -271,7 +271,7 @@ async fn retention_leaves_a_compacted_topic_whole() {
 async fn a_full_disk_does_not_stop_a_repair() {
     let builder = monitored(Cluster::builder()).replicas(2).key("mappedFileSizeCommitLog", 128 << 10);
     let mut cluster = builder.without_starting_brokers().await;
-    let Ok(_disk) = LoopDevice::mount("ext4", &cluster.store(0)).inspect_err(|why| eprintln!("SKIPPED: {why}")) else {
+    let Ok(_disk) = LoopDevice::mount("ext4", &cluster.store(0)).map_err(test_support::skip) else {
         return;
     };
     cluster.start_brokers().await;

@@ -68,6 +68,7 @@ impl Files {
 
     /// Starts the broker, and waits until it has its role and is registered.
     pub async fn start_broker(&self) -> broker::Running {
+        test_support::fail_on_server_panic();
         let broker = broker::start(BrokerSetup::read(self.path(BROKER).as_deref()).unwrap().0).await.unwrap();
         eventually(async || broker.parts().link.why_unregistered().is_none()).await;
         broker

@@ -66,6 +66,7 @@ impl Controllers {
     }
 
     async fn run(&mut self, number: usize, members: &[String]) {
+        test_support::fail_on_server_panic();
         let mut setup = ControllerSetup::default();
         for (key, value) in &self.keys {
             assert!(setup.controller.set(key, value).unwrap() || setup.protection.set(key, value).unwrap(), "{key}");

@@ -18,6 +18,7 @@ pub struct World {
 }
 
 pub fn setup(folder: &Path) -> NamesrvSetup {
+    test_support::fail_on_server_panic();
     let mut setup = NamesrvSetup::default();
     setup.netty_server.listen_port = 0;
     setup.netty_server.bind_address = "127.0.0.1".into();

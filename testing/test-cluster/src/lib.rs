@@ -10,8 +10,8 @@ mod half;
 mod metadata;
 pub mod requests;
 pub mod responses;
-pub mod workload;
 pub mod sdk;
+pub mod workload;
 
 pub use client::TestClient;
 pub use cluster::{

@@ -18,7 +18,7 @@ impl SmallDisk {
         if mounted.is_ok_and(|output| output.status.success()) {
             return Some(SmallDisk(dir));
         }
-        eprintln!("skipped: a tmpfs cannot be mounted here (needs root)");
+        crate::skip("a tmpfs cannot be mounted here (needs root)");
         None
     }
 

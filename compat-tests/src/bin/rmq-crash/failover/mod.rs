@@ -75,7 +75,7 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
     let network = match Network::create(MACHINES) {
         Ok(network) => network,
         Err(error) => {
-            println!("skipped, because it needs root, network namespaces and nftables: {error}");
+            test_support::skip(format_args!("the failover test needs root, network namespaces and nftables: {error}"));
             return ExitCode::SUCCESS;
         }
     };
