@@ -92,6 +92,19 @@ impl Seen {
         self.phases.extend((outcome == SendOutcome::Acked && began == self.phase).then_some((id, began)));
     }
 
+    fn sends_in_phase(&self, flow: usize) -> u64 {
+        self.phases.iter().filter(|(id, phase)| id.flow == flow && **phase == self.phase).count() as u64
+    }
+
+    /// Whether a gRPC producer must pause, so that a busy machine does not make the test larger.
+    fn is_ahead(&self, flow: usize) -> bool {
+        let counts = self.checker.counts(flow);
+        match self.phase {
+            Phase::Growing | Phase::Draining => counts.acked >= counts.consumed + KEYS,
+            _ => self.sends_in_phase(flow) >= 3 * KEYS,
+        }
+    }
+
     /// Returns the message's id, and whether it is the first delivery.
     fn deliver(&mut self, flow: usize, body: &[u8], broker: &str, queue: i32) -> (SendId, bool) {
         let id = self.checker.received(GroupId::new(flow, 0), body).expect("a message of the flow");
@@ -105,6 +118,10 @@ impl Load {
     async fn produce(self: Arc<Self>, client: Client, flow: usize) {
         let topic = FLOWS[flow].name;
         while !self.is_stopped.load(Ordering::SeqCst) {
+            if self.seen.lock().is_ahead(flow) {
+                tokio::time::sleep(PAUSE).await;
+                continue;
+            }
             let (id, began) = self.seen.lock().begin(flow);
             let body = id.body(0);
             let key = format!("key{}", id.number % KEYS);
@@ -165,7 +182,6 @@ impl Load {
             let route = query_route(&client, topic).await.message_queues;
             for broker in route.into_iter().filter_map(|queue| Some(queue.broker?.name)).collect::<BTreeSet<_>>() {
                 let request = proto::ReceiveMessageRequest {
-                    invisible_duration: Duration::from_secs(if topic == "normal" { 2 } else { 600 }).try_into().ok(),
                     long_polling_timeout: Some(Default::default()),
                     ..receive_request(&broker, topic, topic)
                 };
@@ -175,6 +191,17 @@ impl Load {
                     let queue = if topic == "lite" { 0 } else { properties.queue_id };
                     let (id, is_first) = self.seen.lock().deliver(flow, &message.body, &holder, queue);
                     if topic == "normal" && id.number.is_multiple_of(5) && is_first {
+                        let retry = proto::ChangeInvisibleDurationRequest {
+                            group: resource(topic),
+                            topic: resource(topic),
+                            receipt_handle: properties.receipt_handle().to_owned(),
+                            invisible_duration: Duration::from_secs(2).try_into().ok(),
+                            message_id: properties.message_id.clone(),
+                            ..Default::default()
+                        };
+                        let response: proto::ChangeInvisibleDurationResponse =
+                            client.unary("ChangeInvisibleDuration", &retry).await.unwrap();
+                        assert_eq!(code(&response.status), Code::Ok, "{response:?}");
                         continue;
                     }
                     if topic == "normal"
@@ -251,9 +278,10 @@ impl Load {
     /// Enters a phase, and waits until each key of each topic was sent in it.
     async fn run(&self, site: &Site, phase: Phase) {
         self.seen.lock().phase = phase;
-        let sends = |flow| self.seen.lock().phases.iter().filter(|(id, at)| id.flow == flow && **at == phase).count();
-        let has_enough = async || (0..FLOWS.len()).all(|flow| sends(flow) as u64 >= 2 * KEYS).then_some(());
-        site.wait(&format!("sends in {phase:?}"), has_enough).await;
+        for (flow, Flow { name, .. }) in FLOWS.iter().enumerate() {
+            let has_enough = async || (self.seen.lock().sends_in_phase(flow) >= 2 * KEYS).then_some(());
+            site.wait(&format!("sends of {name} in {phase:?}"), has_enough).await;
+        }
     }
 }
 
