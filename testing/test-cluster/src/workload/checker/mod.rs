@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use self::audit::StorePosition;
-use crate::workload::flows::{Flow, Order};
+use crate::workload::flows::{Consumer, Flow, Order};
 use crate::workload::message::SendId;
 use crate::workload::violations::{Violation, Violations};
 
@@ -150,7 +150,8 @@ struct Message {
 struct Progress {
     /// The uptime at which it was first consumed.
     consumed: Option<Duration>,
-    /// Acks, commits and returns that the broker has not confirmed. Each of them excuses redeliveries.
+    /// Acks, commits and returns that the broker has not confirmed. Each of them excuses redeliveries, except
+    /// for [`Consumer::Pop`]: after a failed ack its message stays invisible, and a later ack is final.
     unconfirmed: u32,
     confirmed_at: Option<Instant>,
     invisible: Option<Range<Instant>>,
@@ -249,7 +250,7 @@ impl Checker {
         let progress = &mut message.groups[group.index];
         let repeated = progress.consumed.is_some();
         let excused = may_have_copies
-            || progress.unconfirmed > 0
+            || (progress.unconfirmed > 0 && flow.groups[group.index].consumer != Consumer::Pop)
             || crashed_before(progress.consumed.map_or(self.uptime, |at| at + MAX_SAVE_DELAY));
         let (start, end) = (delivery.requested_at, delivery.received_at);
         let first_position = message.position.or(delivery.position);
@@ -299,9 +300,10 @@ impl Checker {
 
     /// Records that a consumer is about to return a message for a retry or as a dead letter.
     pub(super) fn returned(&mut self, group: GroupId, id: SendId) {
+        let consumer = self.flows[group.flow].flow.groups[group.index].consumer;
         if let Some(progress) = self.progress(group, id) {
             progress.unconfirmed += 1;
-            progress.invisible = None;
+            progress.invisible.take_if(|_| consumer != Consumer::Pop);
         }
     }
 

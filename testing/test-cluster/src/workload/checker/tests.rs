@@ -140,8 +140,14 @@ fn a_message_may_come_again_after_its_invisible_time_or_a_failed_ack() {
     it.receive(POP, id);
     it.expect(&[(Violation::Redelivered, 1)]);
     it.checker.consumed(POP, id);
+    it.receive(POP, id);
+    it.expect(&[(Violation::Redelivered, 1)]);
+    it.wait(INVISIBLE_TIME);
     it.consume(POP, id);
     it.expect(&[]);
+    it.wait(INVISIBLE_TIME);
+    it.receive(POP, id);
+    it.expect(&[(Violation::Redelivered, 1)]);
 }
 
 #[test]
