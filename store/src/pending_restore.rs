@@ -1,11 +1,12 @@
 //! Whether the store may lack queues that only tiered storage knows: queue files were lost, or a replica's log begins
-//! after the first message. Until the restore has ended, no empty queue can tell its next offset.
+//! after the first message. Until the restore has ended, only a queue with a local record can tell its next offset.
 //!
 //! Crash: the empty file `queues-incomplete` is durable before a checkpoint accepts the remaining queues, and is removed
 //! when the restored ones are durable.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,19 +26,39 @@ const ENDED: u64 = 1;
 pub(crate) struct PendingRestore {
     marker: PathBuf,
     state: Watermark,
-    /// The topics, queue ids and offsets that [`crate::Store::clamp_position`] has kept. The restore ends under this lock.
-    pub(crate) positions: Mutex<Vec<(String, i32, i64)>>,
+    /// The local log began at this offset when the restore began.
+    log_start: AtomicI64,
+    /// The restore ends under this lock.
+    pub(crate) positions: Mutex<Vec<SavedPosition>>,
+}
+
+/// A reader's offset after the end of its queue, which [`crate::Store::clamp_position`] has kept.
+#[derive(Debug)]
+pub(crate) struct SavedPosition {
+    pub(crate) topic: String,
+    pub(crate) queue_id: i32,
+    pub(crate) offset: i64,
+    pub(crate) queue_end: i64,
 }
 
 impl PendingRestore {
     pub(crate) fn new(root: &Path) -> PendingRestore {
         let marker = root.join("queues-incomplete");
-        PendingRestore { marker, state: Watermark::new(ENDED), positions: Mutex::default() }
+        PendingRestore {
+            marker,
+            state: Watermark::new(ENDED),
+            log_start: AtomicI64::new(0),
+            positions: Mutex::default(),
+        }
     }
 
     #[inline]
     pub(crate) fn is_pending(&self) -> bool {
         self.state.get() == PENDING
+    }
+
+    pub(crate) fn log_start(&self) -> i64 {
+        self.log_start.load(Ordering::SeqCst)
     }
 
     pub(crate) async fn ended(&self) {
@@ -55,9 +76,12 @@ impl PendingRestore {
         sync_parent(&self.marker)
     }
 
-    pub(crate) fn begin_if_marked(&self) {
+    pub(crate) fn begin_if_marked(&self, log_start: u64) {
         if self.marker.exists() {
-            tracing::warn!("empty queues reject requests until their offsets are restored from tiered storage");
+            tracing::warn!(
+                "queues without local messages reject requests until their offsets are restored from tiered storage"
+            );
+            self.log_start.store(log_start.cast_signed(), Ordering::SeqCst);
             self.state.reset(PENDING);
         }
     }

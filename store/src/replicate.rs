@@ -108,7 +108,7 @@ impl Sink {
         let begins = self.core.log.range().is_empty();
         if begins && offset > 0 && self.core.remote().is_some() {
             self.core.queues.restore().mark().map_err(AppendError::NoSpace)?;
-            self.core.queues.restore().begin_if_marked();
+            self.core.queues.restore().begin_if_marked(offset);
         }
         self.core.log.append_copy(offset, records)?;
         if begins {

@@ -69,7 +69,7 @@ impl Store {
         core.queues.set_has_remote();
         match core.log.range().start {
             0 => core.queues.restore().end()?,
-            _ => core.queues.restore().begin_if_marked(),
+            start => core.queues.restore().begin_if_marked(start),
         }
         Store::start(core)
     }

@@ -234,10 +234,10 @@ impl Queue {
         self.min_stored_offset().max(self.hidden.load(Ordering::Relaxed))
     }
 
-    /// Whether the queue is empty, but may yet get its offsets from tiered storage. Ask before reading the offsets.
+    /// Whether the queue has no local record, and may yet get its offsets from tiered storage. Ask before reading them.
     #[inline]
     pub fn awaits_restore(&self) -> bool {
-        self.shared.restore.is_pending() && self.max_offset() == 0
+        self.shared.restore.is_pending() && self.max_phys() <= self.shared.restore.log_start()
     }
 
     /// Whether [`Queue::expire_remote_before`] has been called.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::dispatch::Arrival;
 use crate::error::StoreError;
 use crate::lmq::{LiteTopic, split_lite};
+use crate::pending_restore::SavedPosition;
 use crate::queue::Queue;
 use crate::read_error::{Missing, ReadError};
 use crate::store::Store;
@@ -49,7 +50,7 @@ impl Store {
     /// Checks that the offsets of a queue, or its absence, can be trusted from now on. It usually costs one load.
     ///
     /// # Errors
-    /// The queue is missing or empty, and may yet be restored.
+    /// The queue is missing or has no local record, and may yet be restored.
     #[inline]
     pub fn check_restored(&self, topic: &str, id: i32) -> Result<(), ReadError> {
         match self.awaits_restore() && self.queue(topic, id).is_none_or(|queue| queue.awaits_restore()) {
@@ -62,25 +63,34 @@ impl Store {
     /// the remote log lacks then begins there, so that the reader skips no new message.
     pub fn clamp_position(&self, topic: &str, id: i32, saved: i64) -> i64 {
         let mut positions = self.core().queues.restore().positions.lock();
+        let queue_end = self.queue_end(topic, id);
         // A client can commit any offset, but the log has had more bytes than messages.
-        if self.check_restored(topic, id).is_err() && (1..self.log_range().start.cast_signed()).contains(&saved) {
-            positions.push((topic.to_owned(), id, saved));
+        if self.check_restored(topic, id).is_err()
+            && (queue_end + 1..self.log_range().start.cast_signed()).contains(&saved)
+        {
+            positions.push(SavedPosition { topic: topic.to_owned(), queue_id: id, offset: saved, queue_end });
             return saved;
         }
-        saved.min(self.queue(topic, id).map_or(0, |queue| queue.max_offset()))
+        saved.min(queue_end)
     }
 
-    /// Makes the queues of [`Store::restore_queue`] durable, and lets the remaining empty ones serve requests.
+    fn queue_end(&self, topic: &str, id: i32) -> i64 {
+        self.queue(topic, id).map_or(0, |queue| queue.max_offset())
+    }
+
+    /// Makes the queues of [`Store::restore_queue`] durable, and lets all queues serve requests.
     ///
     /// # Errors
     /// The disk has failed or is full. The call can be repeated.
     pub fn end_restore(&self) -> Result<(), StoreError> {
         let restore = self.core().queues.restore();
         let mut positions = restore.positions.lock();
-        positions.sort_unstable();
+        positions.sort_unstable_by_key(|position| position.offset);
         // The highest position in a queue comes first, and the others have no effect.
-        for (topic, id, next) in positions.iter().rev() {
-            self.restore_queue(topic, *id, *next, self.log_range().start)?;
+        for SavedPosition { topic, queue_id, offset, queue_end } in positions.iter().rev() {
+            if self.queue_end(topic, *queue_id) == *queue_end {
+                self.restore_queue(topic, *queue_id, *offset, self.log_range().start)?;
+            }
         }
         let Some(_change) = self.core().begin_change().filter(|_| restore.is_pending()) else { return Ok(()) };
         self.sync_all()?;
@@ -89,7 +99,8 @@ impl Store {
     }
 
     /// Creates a queue whose messages are all in the remote log, unless it exists or was deleted. `next` is the offset
-    /// after its last message, whose record ends at `log_end`. The next checkpoint makes it durable.
+    /// after its last message, whose record ends at `log_end`. The next checkpoint makes it durable. A queue that awaits its
+    /// restore and has lost its last entries is extended.
     ///
     /// # Errors
     /// The disk.
@@ -103,13 +114,22 @@ impl Store {
             Some(_) => core.deletions.covers_lite_topic(&LiteTopic::new(topic.into(), 0..next, log_end.cast_signed())),
             None => core.deletions.topic_deleted_after(topic, last),
         };
-        if is_deleted || next <= 0 || log_end > start || self.queue(topic, id).is_some_and(|it| it.max_offset() > 0) {
+        let is_complete = |queue: &Queue| match queue.max_offset() {
+            0 => false,
+            end => end >= next || !queue.awaits_restore() || queue.max_phys() >= log_end.cast_signed(),
+        };
+        if is_deleted || next <= 0 || log_end > start || self.queue(topic, id).is_some_and(|it| is_complete(&it)) {
             return Ok(());
         }
         let queue = core.queues.get_or_create(topic, id);
         core.dispatcher.paused(|| {
-            if queue.max_offset() > 0 || !core.log.begin_numbering(queue.next_offset(), next) {
+            let end = queue.max_offset();
+            // A queue that awaits its restore has no appends. Its numbering moves with the entry, so a failed write can be repeated.
+            if is_complete(&queue) || !(queue.awaits_restore() || core.log.begin_numbering(queue.next_offset(), next)) {
                 return Ok(());
+            }
+            if end > 0 && !queue.is_batch() {
+                queue.begin_empty(next - 1)?;
             }
             // The entry only tells where the queue ends: it is hidden at once.
             let unit = Unit { phys: last.cast_signed(), size: 1, tags_code: 0 };

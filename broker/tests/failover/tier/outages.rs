@@ -1,6 +1,7 @@
 //! A broker that starts while its tier cannot be read.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 
 use remoting::{RequestCode, ResponseCode};
 use test_cluster::Cluster;
@@ -91,4 +92,27 @@ async fn an_old_receipt_handle_acknowledges_no_message_of_unknown_age() {
     client.ack("G", "T", handle).await;
     client.ok(ack("Lite", lite::PARENT, handle).field("liteTopic", "a")).await;
     assert_eq!([client.offset("G", "T", 0).await, client.offset("Lite", &lite::queue("a"), 0).await], [Some(0); 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_evicted_queue_that_has_lost_its_last_entries_reuses_no_offset() {
+    let (tier, builder) = tiered(Cluster::builder());
+    let mut cluster = builder.start().await;
+    send(&cluster.client(0), "T", 0..5).await;
+    cluster.evict_log(0).await;
+    cluster.broker(0).stop().await;
+    let file = fs::File::options().write(true).open(cluster.store(0).join("consumequeue/T/0/00000000000000000000"));
+    file.unwrap().write_all_at(&[0; 3 * 20], 2 * 20).unwrap();
+    fs::rename(tier.path().join("ferromq"), tier.path().join("away")).unwrap();
+    cluster.broker(0).start().await;
+
+    let client = cluster.client(0);
+    assert_eq!(client.call(message("T", 0, "", "early")).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
+    fs::rename(tier.path().join("away"), tier.path().join("ferromq")).unwrap();
+    let retry = async || (client.call(queue_request(RequestCode::GET_MAX_OFFSET, "T")).await.code == 0).then_some(());
+    cluster.wait("the restore", retry).await;
+    send(&client, "T", 5..6).await;
+    assert_eq!(client.bodies("T", 0).await, bodies(0..6));
+    cluster.broker(0).restart().await;
+    assert_eq!(cluster.client(0).bodies("T", 0).await, bodies(0..6));
 }
