@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use crate::{target, workspace};
 
 /// The commit of the last release, 0.3.0.
-pub const LAST_RELEASE: &str = "dd5ded4";
+pub const LAST_RELEASE: &str = "1613511";
 
 /// A profile of the revision's own `Cargo.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

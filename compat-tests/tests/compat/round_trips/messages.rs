@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use compat_tests::harness::{Connection, Frame, until};
+use compat_tests::harness::{Connection, Frame};
 use serde_json::Value;
 
 use super::{Exit, Feature, Turn};
@@ -57,8 +57,6 @@ impl Feature for Messages {
     }
 
     fn verify(&mut self, turn: &Turn<'_>) {
-        // The name server lists a broker before its topics.
-        until("the registration of the topics", || topics(turn).is_superset(&self.topics));
         assert_eq!(topics(turn), self.topics, "topics");
         assert_eq!(dump(turn.namesrv, &self.topics), self.dump, "messages");
         turn.topic(TOPIC).option("size", 600).run("verify");
