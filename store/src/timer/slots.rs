@@ -6,11 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Debug)]
 pub(super) struct Slots {
     words: Vec<AtomicU64>,
+    /// This has one bit for each word that is not zero, so a search of an empty wheel reads few words.
+    summary: Option<Box<Slots>>,
 }
 
 impl Slots {
     pub(super) fn new(count: usize) -> Slots {
-        Slots { words: (0..count.div_ceil(64)).map(|_| AtomicU64::new(0)).collect() }
+        let words = count.div_ceil(64);
+        Slots {
+            words: (0..words).map(|_| AtomicU64::new(0)).collect(),
+            summary: (words > 1).then(|| Box::new(Slots::new(words))),
+        }
     }
 
     pub(super) fn has(&self, index: usize) -> bool {
@@ -18,27 +24,36 @@ impl Slots {
     }
 
     pub(super) fn set(&self, index: usize) {
-        if let Some(word) = self.words.get(index / 64) {
-            word.fetch_or(1 << (index % 64), Ordering::Relaxed);
+        if let Some(word) = self.words.get(index / 64)
+            && word.fetch_or(1 << (index % 64), Ordering::Relaxed) == 0
+            && let Some(summary) = &self.summary
+        {
+            summary.set(index / 64);
         }
     }
 
     pub(super) fn clear(&self, index: usize) {
-        if let Some(word) = self.words.get(index / 64) {
-            word.fetch_and(!(1 << (index % 64)), Ordering::Relaxed);
+        if let Some(word) = self.words.get(index / 64)
+            && word.fetch_and(!(1 << (index % 64)), Ordering::Relaxed) == 1 << (index % 64)
+            && let Some(summary) = &self.summary
+        {
+            summary.clear(index / 64);
         }
     }
 
     /// The first set bit at or behind an index, with wrap-around.
     pub(super) fn next(&self, from: usize) -> Option<usize> {
-        let first = from / 64;
-        let ahead = self.words.get(first)?.load(Ordering::Relaxed) & (u64::MAX << (from % 64));
-        let at = |word: usize, bits: u64| (bits != 0).then(|| word * 64 + bits.trailing_zeros() as usize);
-        at(first, ahead).or_else(|| {
-            // The first word is searched again at the end, for the bits before `from`.
-            let round = (first + 1..self.words.len()).chain(0..=first);
-            round.into_iter().find_map(|word| at(word, self.words[word].load(Ordering::Relaxed)))
-        })
+        self.first_from(from).or_else(|| self.first_from(0))
+    }
+
+    fn first_from(&self, mut from: usize) -> Option<usize> {
+        loop {
+            let bits = self.words.get(from / 64)?.load(Ordering::Relaxed) >> (from % 64);
+            if bits != 0 {
+                return Some(from + bits.trailing_zeros() as usize);
+            }
+            from = self.summary.as_ref()?.first_from(from / 64 + 1)? * 64;
+        }
     }
 
     /// All that are set.
@@ -57,6 +72,23 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn searches_agree_with_a_sorted_set(toggled in proptest::collection::vec(0..200_usize, 0..100)) {
+            let slots = Slots::new(8000);
+            let mut set = std::collections::BTreeSet::new();
+            for index in toggled.into_iter().map(|index| index * 40) {
+                assert_eq!(slots.next(index), set.range(index..).chain(&set).next().copied());
+                if set.remove(&index) {
+                    slots.clear(index);
+                } else {
+                    slots.set(index);
+                    set.insert(index);
+                }
+            }
+        }
+    }
 
     #[test]
     fn goes_round() {
