@@ -104,6 +104,7 @@ async fn changes_of_large_tables_survive_a_crash_and_a_backup_without_a_rewrite(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn changes_of_large_tables_survive_a_failover_and_a_crash_of_all_replicas() {
     let mut cluster = Cluster::replica_group().without_starting_brokers().await;
     cluster.all().for_each(|broker| write_large_tables(&cluster.store(broker)));

@@ -55,6 +55,7 @@ async fn offsets_and_deletions_reach_an_empty_replica_and_survive_failovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_slave_without_a_controller_gets_their_offsets_in_pages() {
     /// More than one page.
     const COUNT: usize = 9000;

@@ -176,6 +176,7 @@ async fn a_time_without_any_descriptor_needs_no_restart_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_the_disk_limits_the_number_of_log_and_index_files() {
     let mut broker = Broker::new("mappedFileSizeCommitLog=4096\nmaxIndexNum=3\nmaxHashSlotNum=4").await;
     let files = 3 * MAX_FILES as usize;

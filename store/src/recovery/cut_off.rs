@@ -92,6 +92,10 @@ pub(super) fn data_end(segment: &Segment) -> usize {
 fn next_data(file: &File, from: u64, segment: &Segment) -> io::Result<Option<u64>> {
     let mut found = None;
     each_piece(file, from, segment, |at, bytes| {
+        // Nearly all pieces are empty, and a comparison of slices is much faster than a loop over bytes.
+        if bytes.chunks(512).all(|chunk| *chunk == [0; 512][..chunk.len()]) {
+            return Ok(true);
+        }
         found = bytes.iter().position(|byte| *byte != 0).map(|first| at + first as u64);
         Ok(found.is_none())
     })?;

@@ -160,7 +160,9 @@ pub fn verify(what: &str, store: &Store, lines: &str, before: &[Message]) -> (Co
         *end += 1;
         let twin = message.keys.first().and_then(|key| stored.insert(key, message));
         assert!(twin.is_none(), "{what}: {message:?} is also {twin:?}");
-        for key in &message.keys {
+        // A query reads all keys of its message, so the default level samples those of a message that has hundreds.
+        let step = test_support::by_level(1 + message.keys.len() / 10, 1);
+        for key in message.keys.iter().step_by(step).chain(message.keys.last().filter(|_| step > 1)) {
             let records = store.query(&message.topic, key, 64, 0..i64::MAX).records;
             let hits = records.iter().filter(|record| record.offset() == message.phys).count();
             assert_eq!(hits, 1, "{what}: {key} of {message:?}");

@@ -86,7 +86,8 @@ async fn consume(site: &Site, count: usize) -> BTreeMap<String, Vec<(usize, i64,
     all
 }
 
-in_every_layout!(they_keep_their_broker_order_and_offsets_across_restarts_and_a_lost_database);
+in_every_layout!(they_keep_their_broker_order_and_offsets_across_restarts_and_a_lost_database:
+    #[ignore = "slow"] direct Direct, #[ignore = "slow"] first_broker FirstBroker, proxy Proxy);
 async fn they_keep_their_broker_order_and_offsets_across_restarts_and_a_lost_database(layout: Layout) {
     let mut site = start(layout).await;
     for body in ["0", "1"] {

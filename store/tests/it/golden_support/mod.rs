@@ -134,7 +134,7 @@ fn fingerprint(path: &Path) -> u32 {
         while at < hole {
             let bytes = &mut page[..PAGE.min((len - at) as usize)];
             file.read_exact_at(bytes, at).unwrap();
-            if bytes.iter().any(|byte| *byte != 0) {
+            if *bytes != [0; PAGE][..bytes.len()] {
                 crc.update(&at.to_be_bytes());
                 crc.update(bytes);
             }
