@@ -32,18 +32,6 @@ pub(crate) fn cargo() -> Command {
     command
 }
 
-/// Returns cargo with a target directory of its own, whose lock does not block the builds of the tests.
-pub(crate) fn linter() -> Command {
-    let mut command = cargo();
-    command.env("CARGO_TARGET_DIR", linter_target());
-    command
-}
-
-/// Returns the target directory of [`linter`].
-pub(crate) fn linter_target() -> PathBuf {
-    target().join("lint")
-}
-
 /// Returns the directory of the programs that the step `binaries` has built.
 pub(crate) fn binaries_dir() -> PathBuf {
     target().join("debug")

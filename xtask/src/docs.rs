@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::cargo::{built, linter, linter_target, root, run};
+use crate::cargo::{built, cargo, output, program, root, run, target};
 
 /// Fails on a warning of rustdoc.
 pub(crate) fn check(_: &[String]) -> Result<(), String> {
@@ -10,7 +10,11 @@ pub(crate) fn check(_: &[String]) -> Result<(), String> {
     let _ = std::fs::remove_dir_all(json_dir());
     // With examples among the targets cargo chooses the features of the step `clippy`, and reuses its dependencies.
     let targets = ["--lib", "--bin", "ferromq", "--examples"];
-    run(linter()
+    let sysroot = output(program("rustc".as_ref()).args(["--print", "sysroot"]))?;
+    run(cargo()
+        // With the environment that `cargo clippy` sets, cargo does not check our own crates a second time either.
+        .env("RUSTC_WORKSPACE_WRAPPER", format!("{}/bin/clippy-driver", sysroot.lines().next().unwrap_or_default()))
+        .env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
         .args(["doc", "--locked", "--no-deps", "--workspace"])
         .args(targets)
         .env("RUSTDOC", root().join("xtask/src/rustdoc-json.sh"))
@@ -29,5 +33,5 @@ pub(crate) fn record_api(file: &str) -> Result<(), String> {
 }
 
 fn json_dir() -> PathBuf {
-    linter_target().join("doc")
+    target().join("doc")
 }

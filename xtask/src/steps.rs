@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Instant;
 
-use crate::cargo::{binaries_dir, built, cargo, linter, run, target};
+use crate::cargo::{binaries_dir, built, cargo, run, target};
 use crate::level::Level;
 use crate::{
     browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, nextest, node,
@@ -91,8 +91,9 @@ pub(crate) const STEPS: &[Step] =
     ];
 
 /// The steps that need only CPU time, in the order in which they run beside the others: first those that `compat` needs.
+/// Clippy and rustdoc are not among them: they share the build's macros and build scripts, and therefore cargo's lock.
 pub(crate) const BACKGROUND: &[&str] =
-    &["java", "go", "python", "node", "browser", "prometheus", "shell", "clippy", "docs", "api", "simulation", "fuzz"];
+    &["java", "go", "python", "node", "browser", "prometheus", "shell", "api", "simulation", "fuzz"];
 
 /// Returns the named steps and those that they need, in order; all steps of the level for an empty list.
 pub(crate) fn choose(names: &[impl AsRef<str>], level: Level) -> Result<Vec<&'static Step>, String> {
@@ -121,7 +122,7 @@ fn check_licences(_: &[String]) -> Result<(), String> {
 }
 
 fn clippy(_: &[String]) -> Result<(), String> {
-    run(linter().args(["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]))
+    run(cargo().args(["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]))
 }
 
 /// Returns a command of cargo for all packages. The steps with tests use the same packages and so the same features,
