@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use crate::{target, workspace};
 
-/// The commit of the last release, 0.3.0.
+/// The commit of the last release, 0.4.0.
 pub const LAST_RELEASE: &str = "1613511";
 
 /// A profile of the revision's own `Cargo.toml`.
