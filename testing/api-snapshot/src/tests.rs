@@ -8,7 +8,8 @@ use super::*;
 #[test]
 fn the_known_breaks_of_dd5ded4_are_found() {
     let releases = read_releases(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../compat-tests/golden/released"));
-    let releases = releases.unwrap();
+    let mut releases = releases.unwrap();
+    releases.retain(|release| ["b167253", "dd5ded4"].contains(&release.name.as_str()));
     let [old, new] = ["b167253", "dd5ded4"].map(|name| releases.iter().find(|release| release.name == name).unwrap());
     let breaks = check::breaks(&new.api, old);
     let names: BTreeSet<_> = breaks.iter().map(check::Violation::name).collect();
