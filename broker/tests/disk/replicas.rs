@@ -112,6 +112,8 @@ async fn replication_continues_without_any_intact_copy() {
     let (file, start, _) = damage::find(&cluster.store(master), &sent.remove(100));
     Damage::FlippedByte.apply(&file, start + 5);
     cluster.broker(1 - master).start().await;
+    // A replica forwards pulls until it has the topic.
+    cluster.wait_for_equal_logs(&[0, 1]).await;
     cluster.client(1 - master).wait_for_own_offset("T", 0, MESSAGES as i64).await;
     for broker in cluster.all() {
         assert_eq!(difference(&bodies(&cluster, broker, "T", 0).await, &sent), None);

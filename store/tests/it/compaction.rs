@@ -196,7 +196,8 @@ fn lost_pages_are_rebuilt_from_the_log() {
 /// Messages that the log has lost must not come back, and their offsets are used again.
 #[test]
 fn messages_lost_by_the_log_are_not_served() {
-    let dir = dir(NEVER);
+    // Zeros in a part of the log that was fsynced are corruption, and there the compacted log keeps its copies.
+    let dir = dir(NEVER).with("flushIntervalCommitLog=3600000\nflushCommitLogThoroughInterval=3600000\n");
     let store = open(&dir);
     let sent = send(&store, 250, 7);
     // The seven files have forty messages each.
