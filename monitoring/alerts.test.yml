@@ -48,7 +48,7 @@ tests:
           - exp_labels: {instance: i, severity: critical}
             exp_annotations:
               summary: A background job of i has panicked
-              description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes.
+              description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes
 
   - name: OpenFilesNearLimit
     interval: 1m

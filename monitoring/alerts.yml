@@ -22,7 +22,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A background job of {{ $labels.instance }} has panicked"
-          description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes.
+          description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes
 
       - alert: OpenFilesNearLimit
         expr: process_open_fds{job="rocketmq"} / process_max_fds > 0.8

@@ -64,7 +64,9 @@ async fn a_master_and_its_slave_repair_each_other() {
         cluster.broker(broker).start().await;
         assert_eq!(difference(&bodies(&cluster, broker, "T", 0).await, &sent), None, "{what}");
         assert!(fs::read(&file).unwrap()[changed.clone()] == intact[changed], "{what}");
-        assert!(findings(&cluster, broker, "commitlog").await > 0 && unrepaired(&cluster, broker).await == 0, "{what}");
+        assert!(findings(&cluster, broker, "commitlog").await > 0, "{what}");
+        // Repaired records are readable at once, but they count as repaired only after their fsync.
+        cluster.wait(&what, async || (unrepaired(&cluster, broker).await == 0).then_some(())).await;
         sent.push(body("after", seed as usize));
         send_until_replicated(&cluster, sent.last().unwrap()).await;
         cluster.client(1).wait_for_offset("T", 0, sent.len() as i64).await;

@@ -87,6 +87,8 @@ impl Group {
     fn replace_master(&mut self, master: usize) {
         let other = 1 - master;
         self.brokers[other].pause();
+        // After an outage of the controller, sends need the replica until the master has renewed its lease.
+        wait_until_writable(&self.brokers[master]);
         for body in ["only here 0", "only here 1", "only here 2"] {
             assert_eq!(send(&self.brokers[master], body), Some(0));
         }

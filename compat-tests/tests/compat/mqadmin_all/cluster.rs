@@ -75,6 +75,8 @@ impl<'a> Cluster<'a> {
                 ("brokerIP2", "127.0.0.1"),
                 ("enableLmq", "true"),
                 ("enableMultiDispatch", "true"),
+                // The lite subscription is sent only once, and must last for the whole test.
+                ("liteSubscriptionCheckTimeoutMills", "3600000"),
             ])
         };
         let settings = [("traceTopicEnable", "true")];
