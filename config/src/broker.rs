@@ -8,7 +8,7 @@ config_keys! {
 /// Settings of the broker above its store: identity, topics and groups, requests, long polling, registration.
 pub struct BrokerConfig {
     "brokerName" broker_name: String = environment::broker_name(), static,
-        "Name of the replica group: a master and its slaves share it.", important, inherited;
+        "Name of the replica group: a master and its slaves share it. Without controllers and tiered storage, a change at runtime restarts the broker.", important, inherited;
     "brokerClusterName" broker_cluster_name: String = "DefaultCluster".into(), static,
         "Cluster that the broker belongs to.", important, inherited;
     "brokerId" broker_id: i64 = 0, static,
@@ -305,7 +305,7 @@ pub struct BrokerConfig {
     "transactionCheckRocksdbQueueCapacity" transaction_check_rocksdb_queue_capacity: i32 = 2000, inert,
         "Checks of transactions kept in RocksDB that may wait.";
     "transactionOpMsgMaxSize" transaction_op_msg_max_size: i32 = 4096, dynamic,
-        "Maximum size of a record of commits and rollbacks, in bytes.";
+        "Maximum size of a record of commits and rollbacks, in bytes. 0 writes a record for each, as RocketMQ 4 does.";
     "transactionOpBatchInterval" transaction_op_batch_interval: i32 = 3000, dynamic,
         "Time for which commits and rollbacks are batched into one record, in ms.";
     "aclEnable" acl_enable: bool = false, static,

@@ -82,21 +82,9 @@ pub fn namesrv_addr() -> Option<String> {
     java_property("rocketmq.namesrv.addr").or_else(|| variable("NAMESRV_ADDR"))
 }
 
-/// The system properties of RocketMQ that a broker obeys. Those of TLS have other names.
-const OBEYED: [&str; 7] = [
-    "rocketmq.broker.diskSpaceCleanForciblyRatio",
-    "rocketmq.broker.diskSpaceWarningLevelRatio",
-    "rocketmq.broker.multiPathSplitter",
-    "rocketmq.home.dir",
-    "rocketmq.namesrv.addr",
-    "rocketmq.namesrv.domain",
-    "rocketmq.namesrv.domain.subgroup",
-];
-
 /// Returns the names of the given system properties of RocketMQ that a broker does not obey.
 pub fn ignored_properties() -> Vec<String> {
-    let of_rocketmq = |name: &String| name.starts_with("rocketmq.") || name.starts_with("com.rocketmq.");
-    java_properties().into_keys().filter(|name| of_rocketmq(name) && !OBEYED.contains(&name.as_str())).collect()
+    java_properties().into_keys().filter(|name| crate::history::is_ignored_property(name)).collect()
 }
 
 /// Where the system keeps the data of time zones.

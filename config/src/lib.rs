@@ -10,6 +10,7 @@
 //! - [`Live`] holds a struct that can change while the server runs, [`LiveFile`] several with their file;
 //! - [`remote_update`] decides which keys a request may change;
 //! - [`unsupported`] lists the values that stop the start, [`secret`] masks secret values;
+//! - [`history`] lists what has changed since RocketMQ 4.4, and the ranges of values;
 //! - [`properties`] reads and rewrites Java's `.properties` format;
 //! - [`text`] decodes every file that people edit, [`spelling`] finds the key that a misspelt one stands for;
 //! - [`replace`](mod@replace) replaces a file atomically and durably;
@@ -22,6 +23,8 @@ mod broker;
 mod console;
 mod controller;
 pub mod environment;
+pub mod history;
+mod java_version;
 mod jraft;
 pub mod live;
 pub mod live_file;
@@ -34,6 +37,7 @@ mod namesrv;
 mod netty_client;
 mod netty_server;
 pub mod open_files;
+mod plain_acl;
 pub mod properties;
 mod protection;
 mod proxy;
@@ -56,6 +60,7 @@ pub use auth::AuthConfig;
 pub use broker::BrokerConfig;
 pub use console::ConsoleConfig;
 pub use controller::ControllerConfig;
+pub use java_version::JavaVersion;
 pub use jraft::JraftConfig;
 pub use live::Live;
 pub use live_file::LiveFile;
@@ -65,6 +70,7 @@ pub use namespaces::NamespaceConfig;
 pub use namesrv::NamesrvConfig;
 pub use netty_client::NettyClientConfig;
 pub use netty_server::NettyServerConfig;
+pub use plain_acl::PlainAclConfig;
 pub use protection::{ProtectionConfig, QuotaConfig};
 pub use proxy::{ProxyConfig, ProxyMode, ProxySetup};
 pub use registry::{BadValue, Config, Effect, Key, dump};
@@ -91,6 +97,7 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         ConsoleConfig::keys(),
         ReplicaGroupConfig::keys(),
         NamespaceConfig::keys(),
+        PlainAclConfig::keys(),
         TierConfig::keys(),
         TlsConfig::keys(),
     ];

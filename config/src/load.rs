@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use thiserror::Error;
 
 pub(crate) use self::critical::{check_value, protects};
+use crate::history::{self, Rule};
 use crate::properties::{Entry, Properties, SyntaxError};
 use crate::registry::{BadValue, Config, Effect, Key};
 use crate::text::{self, LineError};
@@ -212,7 +213,15 @@ pub fn parse(
             .map_err(|source| LoadError::Value { file: path.to_owned(), line: entry.line, source })?;
     }
     for entry in entries() {
-        let Some(reason) = check_entry(entry, targets) else { continue };
+        if let Some(rule) = history::retired(&entry.key) {
+            warnings.extend(retired_key_warning(entry, rule, targets).map(|text| Warning::about(path, entry, text)));
+            continue;
+        }
+        let Some(reason) = check_entry(entry, targets) else {
+            let clamped = history::range_warning(&entry.key, &entry.value);
+            warnings.extend(clamped.map(|text| Warning::about(path, entry, text)));
+            continue;
+        };
         let key = printable_key(entry).to_owned();
         if let Reason::Unknown { similar: Some(meant) } = reason
             && let Some(protected) = critical::protects(meant)
@@ -226,6 +235,20 @@ pub fn parse(
     }
     warnings.sort_by_key(|warning| warning.line);
     Ok((properties, warnings))
+}
+
+/// Java's `updateBrokerConfig` writes every key into the file, so a retired key with its default gets no warning.
+fn retired_key_warning(entry: &Entry, rule: Rule, targets: &[&mut dyn Target]) -> Option<String> {
+    let value = entry.value.trim();
+    match rule {
+        Rule::Removed { since, default } if value != default => {
+            Some(format!("RocketMQ {since} has removed this key, so {value} is ignored"))
+        }
+        Rule::Renamed { since, to } if values(targets).get(to).is_none_or(|current| current != value) => Some(format!(
+            "RocketMQ {since} has renamed this key to {to}, so {value} applies only to a store from an earlier version"
+        )),
+        _ => None,
+    }
 }
 
 /// Returns the current values of all targets.

@@ -456,7 +456,7 @@ fn not_negative(port: i32) -> i32 {
 }
 
 /// The timer's precision: rounded down to one of the steps that Java knows.
-fn timer_precision(milliseconds: i32) -> i32 {
+pub(crate) fn timer_precision(milliseconds: i32) -> i32 {
     match milliseconds {
         ..200 => 100,
         200..500 => 200,

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use crate::{MessageStoreConfig, environment};
+use crate::{MessageStoreConfig, environment, history};
 
 impl MessageStoreConfig {
     /// Returns the directory of the store.
@@ -76,21 +76,22 @@ impl MessageStoreConfig {
     /// Returns the percentage of used disk space above which old files are deleted at any hour:
     /// `diskMaxUsedSpaceRatio`, limited to 10 to 95.
     pub fn disk_max_used_ratio(&self) -> i32 {
-        self.disk_max_used_space_ratio.clamp(10, 95)
+        history::clamp("diskMaxUsedSpaceRatio", self.disk_max_used_space_ratio.into()) as i32
     }
 
-    /// Returns the used part of the disk, 0.35 to 0.90, above which messages are refused: the system property
+    /// Returns the used part of the disk above which messages are refused: the system property
     /// `rocketmq.broker.diskSpaceWarningLevelRatio`, or else `diskSpaceWarningLevelRatio`.
     pub fn disk_warning_level(&self) -> f64 {
-        let property = environment::java_property("rocketmq.broker.diskSpaceWarningLevelRatio");
-        fraction(property, self.disk_space_warning_level_ratio).clamp(0.35, 0.90)
+        disk_ratio("diskSpaceWarningLevelRatio", self.disk_space_warning_level_ratio)
     }
 
-    /// Returns the used part of the disk, 0.30 to 0.85, above which files are deleted at any age: the system property
+    /// Returns the used part of the disk above which files are deleted at any age: the system property
     /// `rocketmq.broker.diskSpaceCleanForciblyRatio`, or else `diskSpaceCleanForciblyRatio`.
     pub fn disk_clean_forcibly_level(&self) -> f64 {
-        let property = environment::java_property("rocketmq.broker.diskSpaceCleanForciblyRatio");
-        fraction(property, self.disk_space_clean_forcibly_ratio).clamp(0.30, 0.85)
+        const KEY: &str = "diskSpaceCleanForciblyRatio";
+        // The disk stops filling at the warning level, so it would never reach a system property above that level.
+        let reachable = self.disk_warning_level().max(history::clamp(KEY, 100.0) / 100.0);
+        disk_ratio(KEY, self.disk_space_clean_forcibly_ratio).min(reachable)
     }
 }
 
@@ -104,10 +105,9 @@ pub(crate) fn has_log_records(dir: &Path) -> bool {
     })
 }
 
-/// Returns a system property such as `0.75`, or else a number of percents as a part of 1.
-fn fraction(property: Option<String>, percents: i32) -> f64 {
-    let property = property.and_then(|text| text.trim().parse().ok()).filter(|fraction: &f64| !fraction.is_nan());
-    property.unwrap_or_else(|| f64::from(percents) / 100.0)
+/// Returns the system property of a key, such as `0.75`, or else the key's percentage as a part of 1.
+fn disk_ratio(key: &str, percent: i32) -> f64 {
+    history::numeric_property(&format!("rocketmq.broker.{key}")).unwrap_or(history::clamp(key, percent.into()) / 100.0)
 }
 
 /// Returns the separator of a list of paths.
@@ -161,11 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_property_overrules_percents() {
-        assert_eq!(fraction(Some("0.7".into()), 85), 0.7);
-        for none in [None, Some("".into()), Some("NaN".into()), Some("70%".into())] {
-            assert_eq!(fraction(none, 85), 0.85);
-        }
+    fn disk_levels_stay_in_their_ranges() {
         let store = MessageStoreConfig { disk_space_warning_level_ratio: 99, ..Default::default() };
         assert_eq!((store.disk_warning_level(), store.disk_clean_forcibly_level()), (0.90, 0.85));
     }

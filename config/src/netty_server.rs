@@ -1,6 +1,6 @@
 //! The table of [`NettyServerConfig`].
 
-use crate::config_keys;
+use crate::{config_keys, history};
 
 config_keys! {
 /// The listening side of a server. The name is Java's, after its network library.
@@ -21,15 +21,15 @@ pub struct NettyServerConfig {
         "Requests to clients in flight.";
     "serverChannelMaxIdleTimeSeconds" server_channel_max_idle_time_seconds: i32 = 120, static,
         "Idle timeout of a connection, in s.";
-    "serverSocketSndBufSize" server_socket_snd_buf_size: i32 = 0, static,
+    "serverSocketSndBufSize" server_socket_snd_buf_size: i32 = socket_option("sndbuf.size", 0), static,
         "Socket send buffer, in bytes. 0 leaves it to the kernel.";
-    "serverSocketRcvBufSize" server_socket_rcv_buf_size: i32 = 0, static,
+    "serverSocketRcvBufSize" server_socket_rcv_buf_size: i32 = socket_option("rcvbuf.size", 0), static,
         "Socket receive buffer, in bytes. 0 leaves it to the kernel.";
     "writeBufferHighWaterMark" write_buffer_high_water_mark: i32 = 0, static,
         "Unsent data above which a connection is not writable, in bytes. 0 selects the built-in limit.";
     "writeBufferLowWaterMark" write_buffer_low_water_mark: i32 = 0, inert,
         "Unsent bytes below which it counts as writable again; 0 is the default.";
-    "serverSocketBacklog" server_socket_backlog: i32 = 1024, static,
+    "serverSocketBacklog" server_socket_backlog: i32 = socket_option("backlog", 1024), static,
         "Listen backlog: connections that may wait to be accepted.";
     "serverNettyWorkerGroupEnable" server_netty_worker_group_enable: bool = true, inert,
         "Decode requests in threads apart from those that read.";
@@ -42,3 +42,8 @@ pub struct NettyServerConfig {
     "useEpollNativeSelector" use_epoll_native_selector: bool = false, inert,
         "Use Netty's own epoll.";
 }}
+
+/// As in Java, a system property replaces the default of a key.
+fn socket_option(name: &str, default: i32) -> i32 {
+    history::numeric_property(&format!("com.rocketmq.remoting.socket.{name}")).map_or(default, |value| value as i32)
+}

@@ -109,7 +109,7 @@ fn is_protection(key: &str, value: &str) -> bool {
         ReplicaGroupConfig::key(key),
         TierConfig::key(key),
     ];
-    matches!(key, "aclEnable" | "useTLS" | "enableResourceNamespace")
+    matches!(key, "aclEnable" | "aclAllowlistEnabled" | "useTLS" | "enableResourceNamespace")
         || (key, value.trim()) == (tier::PLUG_IN_KEY, tier::PLUG_IN)
         || key.starts_with("tls.")
         || known.into_iter().flatten().any(|key| key.effect == Effect::Static)

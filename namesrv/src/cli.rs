@@ -60,7 +60,8 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
 /// Reads the configuration file and logs the warnings.
 fn read(flags: &Flags) -> Result<NamesrvSetup, LoadError> {
     let (setup, of_file) = NamesrvSetup::read(flags.config_file.as_deref())?;
-    for warning in of_file.iter().map(ToString::to_string).chain(setup.warnings()) {
+    let of_options = config::history::property_warnings(&config::environment::java_properties());
+    for warning in of_file.iter().map(ToString::to_string).chain(setup.warnings()).chain(of_options) {
         tracing::warn!("{warning}");
     }
     Ok(setup)

@@ -64,6 +64,8 @@ pub fn options(netty: &NettyServerConfig, listen: SocketAddr) -> ServerOptions {
             0 => defaults.high_water,
             bytes => bytes,
         },
+        max_frame: config::history::numeric_property("com.rocketmq.remoting.frameMaxLength")
+            .map_or(defaults.max_frame, |bytes| bytes as usize),
         send_buffer: size(netty.server_socket_snd_buf_size),
         receive_buffer: size(netty.server_socket_rcv_buf_size),
         backlog: u32::try_from(netty.server_socket_backlog).unwrap_or(defaults.backlog).max(1),

@@ -1,9 +1,12 @@
 //! Requests that change the configuration of a running server.
 
+use config::properties::{Entry, Properties};
 use config::remote_update::{self, Refusal};
-use config::{BadValue, LiveFile};
+use config::{BadValue, LiveFile, history};
 use remoting::server::Cx;
 use remoting::{Reply, ResponseCode};
+
+const MAX_WARNINGS: usize = 16;
 
 /// Changes the keys in the body of a request, which is in `.properties` format. Unknown keys are ignored, as in Java.
 /// So are locked keys with their current value. Invalid values are refused, where Java keeps the old ones without an
@@ -26,7 +29,15 @@ pub fn change(
     let bad = |value: BadValue| Reply::error(ResponseCode::SYSTEM_ERROR, value.to_string());
     let keys: Vec<_> = settings.update(&pairs).map_err(bad)?.iter().map(|key| key.name).collect();
     tracing::info!(target: "audit", client = %cx.conn().client(), ?keys, "the configuration was changed");
+    range_warning(cx.body()).inspect(|warning| tracing::warn!("{warning}"));
     Ok(keys)
+}
+
+/// Names the values in the body of a request that the server does not use as they are written.
+pub fn range_warning(body: &[u8]) -> Option<String> {
+    let warning = |entry: &Entry| Some(format!("{}: {}", entry.key, history::range_warning(&entry.key, &entry.value)?));
+    let warnings: Vec<_> = Properties::parse(body).ok()?.entries().filter_map(warning).take(MAX_WARNINGS).collect();
+    (!warnings.is_empty()).then(|| warnings.join("; "))
 }
 
 fn refused(refusal: &Refusal) -> Reply {

@@ -38,7 +38,8 @@ impl SerializeType {
     /// # Errors
     /// The value is neither JSON nor ROCKETMQ.
     pub fn from_env() -> Result<SerializeType, UnknownSerializeType> {
-        match std::env::var_os(Self::VARIABLE) {
+        let property = config::environment::java_property("rocketmq.serialize.type");
+        match property.map(Into::into).or_else(|| std::env::var_os(Self::VARIABLE)) {
             Some(name) => Self::from_name(&name.to_string_lossy()),
             None => Ok(SerializeType::Json),
         }

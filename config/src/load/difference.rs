@@ -45,6 +45,12 @@ pub(super) const TRAILING_SPACE: Difference = Difference {
     java: "does not trim it",
     remedy: "Remove the space",
 };
+pub(super) const DECIMAL_POINT: Difference = Difference {
+    name: "a decimal point",
+    cause: "the whole number has a decimal point",
+    java: "ignores the line",
+    remedy: "Remove the point and the zeros after it",
+};
 pub(super) const COMMENT: Difference = Difference {
     name: "a comment",
     cause: "a comment follows the value",

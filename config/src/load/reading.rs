@@ -5,7 +5,9 @@ use std::path::Path;
 
 use super::Warning;
 use super::critical::{Identity, LAYOUT, STORE_ROOT};
-use super::difference::{BYTE_ORDER_MARK, COMMENT, INVISIBLE, Note, QUOTES, TRAILING_SPACE, UTF_8, UTF_16, Values};
+use super::difference::{
+    BYTE_ORDER_MARK, COMMENT, DECIMAL_POINT, INVISIBLE, Note, QUOTES, TRAILING_SPACE, UTF_8, UTF_16, Values,
+};
 use super::earlier_run::{self, Choice};
 use crate::properties::{Entry, Properties, Source, unescape};
 use crate::registry::Key;
@@ -138,6 +140,13 @@ fn interpret(
         }
         None => {}
     }
+    if let Some(whole) = without_zero_fraction(&value).filter(|_| matches!(key.java_type, "int" | "long")) {
+        if is_layout {
+            return Ok((None, vec![Note::Kept(DECIMAL_POINT)]));
+        }
+        notes.push(Note::Applied(DECIMAL_POINT));
+        value = whole.to_owned();
+    }
     if matches!(identity, Some(Identity::Root | Identity::Topic)) && (escaped.is_empty() || escaped.starts_with('#')) {
         notes.push(Note::Literal(EMPTY));
     }
@@ -163,6 +172,11 @@ fn without_comment(escaped: &str) -> Option<&str> {
     let mut comments =
         spaces.filter(|(at, space)| ["#", "//"].iter().any(|mark| escaped[at + space.len()..].starts_with(mark)));
     comments.next().map(|(at, _)| escaped[..at].trim_end())
+}
+
+/// Accepts `95.0` and `95.00`. In `1.000` the point may separate thousands.
+fn without_zero_fraction(value: &str) -> Option<&str> {
+    value.strip_suffix(".0").or(value.strip_suffix(".00")).filter(|whole| whole.parse::<i64>().is_ok())
 }
 
 fn without_quotes(escaped: &str) -> Option<&str> {

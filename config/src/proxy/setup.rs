@@ -233,7 +233,7 @@ fn unknown(
     }
     let mut names = rows.map(|row| row.name);
     if value.starts_with(['{', '['])
-        && let Some(inner) = names.clone().find(|name| is_critical(name) && value.contains(name))
+        && let Some(inner) = names.clone().find(|name| is_critical(name) && would_change(value, name, values))
     {
         return Err(LineError::new(
             line,
@@ -249,6 +249,15 @@ fn unknown(
     }
 }
 
+/// Whether a nested JSON text mentions a key with anything but the boolean value that the key has anyway.
+fn would_change(nested: &str, key: &str, values: &BTreeMap<String, String>) -> bool {
+    let current = values.get(key).filter(|value| value.parse::<bool>().is_ok());
+    nested.split(key).skip(1).any(|rest| {
+        let value = rest.trim_start_matches(|char: char| char.is_whitespace() || "\":".contains(char));
+        current.is_none_or(|current| !value.starts_with(current))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -261,6 +270,13 @@ mod tests {
         let warnings = setup.parse(Path::new("f"), text.as_bytes()).map_err(|error| error.to_string())?;
         setup.apply_certificate();
         Ok((setup, warnings.iter().map(ToString::to_string).collect()))
+    }
+
+    #[test]
+    fn a_nested_security_key_stops_startup_only_if_it_asks_for_a_change() {
+        let nested = |value| parse(&format!(r#"{{"authenticationConfig": {{"authenticationEnabled": {value}}}}}"#));
+        assert!(nested(false).unwrap().1.concat().contains("unknown key authenticationConfig"));
+        assert!(nested(true).unwrap_err().contains("must be at the top level"));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::registry::Config;
 use crate::unsupported::{self, Unsupported};
 use crate::{
     AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NamespaceConfig, NettyClientConfig,
-    NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig,
+    NettyServerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -81,7 +81,7 @@ impl BrokerSetup {
             // Only validated here; their `from_properties` return the values.
             let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
             let (mut namespaces, mut tier) = (NamespaceConfig::default(), TierConfig::default());
-            let mut targets: [&mut dyn Target; 12] = [
+            let mut targets: [&mut dyn Target; 13] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -94,6 +94,7 @@ impl BrokerSetup {
                 &mut replica_group,
                 &mut namespaces,
                 &mut tier,
+                &mut PlainAclConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             setup.file = Some(path.to_owned());
@@ -159,6 +160,7 @@ impl BrokerSetup {
             self.broker.broker_id = -1;
         }
         self.check_supported()?;
+        self.store.apply_former_file_sizes(&self.properties);
         if self.store.ha_listen_port <= 0 {
             self.store.ha_listen_port = self.netty_server.listen_port + 1;
         }

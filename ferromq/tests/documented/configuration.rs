@@ -1,8 +1,9 @@
 //! Generates the tables of `docs/configuration.md` from the key tables of the crate `config`.
 
+use config::history::{self, Adoption, Rule};
 use config::{
-    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamespaceConfig, NamesrvSetup, ProxyConfig,
-    ReplicaGroupConfig, TierConfig, environment, unsupported,
+    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamespaceConfig, NamesrvSetup, PlainAclConfig,
+    ProxyConfig, ReplicaGroupConfig, TierConfig, environment, unsupported,
 };
 
 use crate::page;
@@ -95,12 +96,45 @@ fn unsupported_table() -> String {
     table
 }
 
+fn history_table() -> String {
+    let range = |min: f64, max: f64| {
+        if max >= f64::from(i32::MAX) { format!("at least {min}") } else { format!("{min} to {max}") }
+    };
+    let mut table = "| key or option | rule |\n| --- | --- |\n".to_owned();
+    for row in history::TABLE {
+        let rule = match row.rule {
+            Rule::Default { since, old, adoption, meaning } => {
+                let advice = match adoption {
+                    Adoption::Inherited => " **A store from RocketMQ 4 keeps that value.**",
+                    Adoption::ForRollback => " **Set that value while you plan a rollback.**",
+                    _ => "",
+                };
+                format!("Before {since}: `{old}`. {meaning}{advice}")
+            }
+            Rule::DefaultPath { since, old } => {
+                format!("Before {since}: `~/{old}`. Set the key if your store is elsewhere.")
+            }
+            Rule::Renamed { since, to } => {
+                format!("{since} renamed it to `{to}`. The old name applies only to an older store.")
+            }
+            Rule::Removed { since, .. } => format!("{since} removed it."),
+            Rule::Range(min, max) => format!("Its range is {}.", range(min, max)),
+            Rule::NumericProperty(min, max) => format!("It applies, and its range is {}.", range(min, max)),
+            Rule::IgnoredProperty(reason) => format!("It has no effect: {reason}."),
+            Rule::Property => "It applies.".to_owned(),
+            rule => panic!("the manual has no text for {rule:?}"),
+        };
+        table += &format!("| `{}{}` | {rule} |\n", if row.name.contains('.') { "-D" } else { "" }, row.name);
+    }
+    table
+}
+
 #[test]
 fn the_configuration_reference_is_current() {
     let (setup, controller_setup) = (BrokerSetup::default(), ControllerSetup::default());
     let namespaces = rows(&NamespaceConfig::default());
     let broker = [rows(&setup.broker), rows(&ReplicaGroupConfig::default()), namespaces.clone()].concat();
-    let (store, auth) = (rows(&setup.store), rows(&setup.auth));
+    let (store, auth) = (rows(&setup.store), [rows(&setup.auth), rows(&PlainAclConfig::default())].concat());
     let tier = rows(&TierConfig::default());
     let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
     let namesrv = rows(&NamesrvSetup::default().namesrv);
@@ -127,6 +161,7 @@ fn the_configuration_reference_is_current() {
         ("proxy", table(&proxy)),
         ("network", table(&[network, rows(&setup.protection)].concat())),
         ("tls", table(&rows(&setup.tls))),
+        ("history", history_table()),
         ("unsupported", unsupported_table()),
         ("ignored", ignored.iter().map(|(heading, names)| list(heading, names)).collect()),
     ];

@@ -168,6 +168,8 @@ pub(crate) struct ConnShared {
     pub(crate) clock: Arc<Clock>,
     /// Number of reads that returned bytes.
     pub(crate) reads: AtomicU32,
+    /// The version in the peer's first response.
+    pub(crate) peer_version: OnceLock<i32>,
     /// Time at which the first byte of the unfinished frame arrived; [`NO_FRAME`] if there is none.
     pub(crate) frame_since: AtomicU32,
     /// The limits for all peers.
@@ -248,6 +250,7 @@ impl ConnShared {
             active: AtomicU32::new(clock.0.load(Ordering::Relaxed)),
             clock,
             reads: AtomicU32::new(0),
+            peer_version: OnceLock::new(),
             frame_since: AtomicU32::new(NO_FRAME),
             deferred: AtomicUsize::new(0),
             threads: OnceLock::new(),
@@ -425,6 +428,7 @@ impl ConnShared {
 
     /// Passes an answer of the peer to the waiting call; an unknown opaque is ignored.
     pub(crate) fn complete(&self, answer: Command) {
+        self.peer_version.get_or_init(|| answer.version);
         if let Some(waiting) = self.pending.lock().remove(&answer.opaque) {
             // Sending fails if the caller has given up.
             let _ = waiting.send(answer);
