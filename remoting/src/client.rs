@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::command::Command;
 use crate::introduction::Introduction;
+use crate::peer_version::Requirement;
 use crate::server::conn::{self, Opening, Shared};
 use crate::server::handle::{CallError, Clock, ConnHandle, ConnShared};
 use crate::server::{Budget, Held, QUEUE_LIMIT_FACTOR, Router, ServerOptions};
@@ -31,6 +32,9 @@ const DEFAULT_USER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server may take for the membership of an [`Introduction`], and again for its lite subscriptions.
 const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(3);
 const INTRODUCTION_RETRY_DELAY: Duration = Duration::from_millis(20);
+
+/// How long a new connection waits for its first response before it asks for the server's version.
+const VERSION_PROBE_DELAY: Duration = Duration::from_millis(250);
 
 /// Why a call to a server failed.
 #[derive(Debug, Error)]
@@ -159,7 +163,8 @@ impl Client {
     /// Sends a request to `addr` (`host:port`) and waits for the answer, whatever its code.
     ///
     /// If the server sends nothing at all within the time limit, its connection is closed, because the server
-    /// may be unreachable or may not read. The next call opens a new one.
+    /// may be unreachable or may not read. The next call opens a new one. For a server that is too old for the
+    /// request, the client creates the response REQUEST_CODE_NOT_SUPPORTED.
     ///
     /// # Errors
     /// The connection cannot be opened or closes, or there is no answer within `timeout`, which includes
@@ -171,7 +176,14 @@ impl Client {
         let conn = self.connection(addr, timeout).await?;
         let left = deadline.saturating_duration_since(Instant::now());
         let reads = conn.0.reads.load(Ordering::Relaxed);
-        let response = conn.call(command, left).await;
+        let code = RequestCode(command.code);
+        let response = match (Requirement::of(code), conn.0.peer_version.get()) {
+            (Some(requirement), None) => Box::pin(self.call_unknown_version(&conn, command, requirement, left)).await,
+            (Some(requirement), Some(version)) if let Some(rejection) = requirement.rejection(code, *version) => {
+                Ok(rejection)
+            }
+            _ => conn.call(command, left).await,
+        };
         workers::delay::async_point("after-call").await;
         response.map_err(|error| match error {
             CallError::Closed => ClientError::Broken(addr.to_owned()),
@@ -182,6 +194,35 @@ impl Client {
                 ClientError::Timeout { addr: addr.to_owned(), after: timeout }
             }
         })
+    }
+
+    /// Sends a request that the server may ignore. A current server responds before the probe, and so gets none.
+    async fn call_unknown_version(
+        &self,
+        conn: &ConnHandle,
+        command: Command,
+        requirement: Requirement,
+        timeout: Duration,
+    ) -> Result<Command, CallError> {
+        let code = RequestCode(command.code);
+        let rejection = || requirement.rejection(code, *conn.0.peer_version.get()?);
+        let probe = async {
+            tokio::time::sleep(VERSION_PROBE_DELAY.min(timeout / 2)).await;
+            if conn.0.peer_version.get().is_none() {
+                let mut probe = requirement.probe();
+                self.sign(&mut probe);
+                conn.call(probe, timeout).await.ok()?;
+            }
+            rejection()
+        };
+        tokio::select! {
+            biased;
+            response = conn.call(command, timeout) => match response? {
+                response if response.code == ResponseCode::SUCCESS.0 => Ok(response),
+                response => Ok(rejection().unwrap_or(response)),
+            },
+            Some(rejection) = probe => Ok(rejection),
+        }
     }
 
     /// Sends a one-way request.

@@ -17,6 +17,7 @@ mod introduction;
 mod json;
 mod long_poll;
 mod origin;
+mod peer_version;
 pub mod reply;
 pub mod server;
 pub mod sharding;

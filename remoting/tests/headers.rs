@@ -100,6 +100,12 @@ fn codes(text: &str) -> BTreeMap<String, i32> {
 fn every_request_code_is_javas() {
     let ours: BTreeMap<_, _> = RequestCode::ALL.iter().map(|(code, name)| ((*name).to_owned(), code.0)).collect();
     let mut javas = codes(include_str!("data/request-codes.json"));
+    // These belong to ACL 1.0, which 5.3.3 has removed.
+    javas.insert("UPDATE_AND_CREATE_ACL_CONFIG".to_owned(), 50);
+    javas.insert("DELETE_ACL_CONFIG".to_owned(), 51);
+    javas.insert("GET_BROKER_CLUSTER_ACL_INFO".to_owned(), 52);
+    javas.insert("UPDATE_GLOBAL_WHITE_ADDRS_CONFIG".to_owned(), 53);
+    javas.insert("GET_BROKER_CLUSTER_ACL_CONFIG".to_owned(), 54);
     // Added in 5.5.1.
     javas.insert("DELETE_TOPIC_IN_BROKER_LIST".to_owned(), 5002);
     javas.insert("DELETE_SUBSCRIPTION_GROUP_LIST".to_owned(), 5003);

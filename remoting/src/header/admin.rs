@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use crate::header;
 
+/// The field of a successful response in which FerroMQ sends a warning for the operator.
+pub const WARNING: &str = "warning";
+
 header! {
     /// GET_BROKER_CONFIG (26) and UPDATE_BROKER_CONFIG (25): the data version of the configuration.
     pub struct GetBrokerConfigResponse<'a> {

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use crate::header;
 
+/// A request with this field is authenticated even if an IP allowlist of ACL 1.0 has its sender.
+pub const IGNORE_ALLOWLIST: &str = "ignoreAllowlist";
+
 header! {
     /// AUTH_CREATE_USER (3001).
     pub struct CreateUser<'a> {
