@@ -12,6 +12,7 @@ use config::setup::{check_directory, check_file};
 
 pub(crate) use self::missing_log::check_log;
 use crate::abort::AbortFile;
+use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::compacted::layout::{Sizes, of_kinds};
 use crate::compacted::load::check_sizes;
@@ -24,6 +25,11 @@ use crate::timer::TimerLog;
 
 /// The directory in which `store-ctl restore` builds a store, until that is complete.
 pub(crate) const UNFINISHED_RESTORE: &str = "restoring";
+
+/// Whether a Java broker has written the store's checkpoint after any FerroMQ broker.
+pub fn was_last_used_by_java(root: &Path) -> bool {
+    matches!(Checkpoint::open_read_only(&root.join("checkpoint")), Ok(Some(checkpoint)) if !checkpoint.has_fingerprints())
+}
 
 /// Checks that the store's directories are writable, or can be created.
 ///

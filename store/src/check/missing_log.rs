@@ -43,6 +43,19 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
         return Ok(());
     }
     let Some(queue) = QueueTable::find_used_queue(&TableOptions::new(&root, config))? else { return Ok(()) };
+    if let Some((former, since)) = config::history::former_default_path("storePathCommitLog")
+        && !is_ours
+        && config.store_path_commit_log.is_none()
+        && entries(&former).is_ok_and(|files| !files.is_empty())
+    {
+        // Another broker on this host may own that log, so the operator must confirm the path.
+        let what = format!(
+            "cannot find the commit log in the store. Before {since}, RocketMQ keeps it in {0} with any \
+             storePathRootDir. If that is this broker's log, set storePathCommitLog={0}",
+            former.display()
+        );
+        return Err(failure(root, io::ErrorKind::NotFound, what));
+    }
     let dirs: Vec<_> = config.commit_log_dirs().iter().map(|dir| dir.display().to_string()).collect();
     let what = format!(
         "cannot find the commit log in {}, but the consume queue {} refers to it. Check storePathCommitLog and that \

@@ -164,7 +164,10 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
             let filter = DumpFilter { topic: topic.clone(), queue: *queue };
             ctl::dump(&open(dir)?, *what, &filter, out).map(|()| true)
         }
-        Command::Check { dir } => ctl::check(&open(dir)?, out).map(|found| found.errors == 0),
+        Command::Check { dir } => {
+            super::check::check_with_progress(&StoreDir::open_any(dir, conf)?, &mut progress(), out)
+                .map(|found| found.errors == 0)
+        }
         Command::Backup { store, dir, keep, full } => {
             ctl::backup(&Backup { store, dir, conf, keep: *keep, full: *full }, &mut progress(), out).map(|()| true)
         }
@@ -195,7 +198,7 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
     }
 }
 
-/// Shows how much of a copy is done: in place on a terminal, and otherwise in a line now and then.
+/// Shows how much of a copy or a check is done: in place on a terminal, and otherwise in a line now and then.
 fn progress() -> impl FnMut(u64, u64) {
     let (is_terminal, mut last, mut logged) = (io::stderr().is_terminal(), None, Instant::now());
     move |done, all| {

@@ -17,11 +17,35 @@ pub(super) struct History {
     pub(super) has_files: bool,
     /// The position and the queue offset of the first record that has its entry.
     pub(super) first_entry: Option<(u64, i64)>,
-    /// The same for all records that do not, in the order of the log.
-    pub(super) unmatched: Vec<(u64, i64)>,
+    /// The records that do not, in the order of the log.
+    pub(super) unmatched: Vec<Run>,
+}
+
+/// Records with consecutive queue offsets.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) first_phys: u64,
+    pub(super) last_phys: u64,
+    pub(super) first_offset: i64,
+    pub(super) records: usize,
+}
+
+impl Run {
+    pub(super) fn end_offset(&self) -> i64 {
+        self.first_offset.saturating_add(self.records as i64)
+    }
 }
 
 impl History {
+    /// Notes a record without its entry. A deleted topic can have millions, so only the first ones are listed singly.
+    pub(super) fn add_unmatched(&mut self, phys: u64, offset: i64) {
+        const MAX_SINGLE_RECORDS: usize = 100;
+        match self.unmatched.get_mut(MAX_SINGLE_RECORDS..).and_then(<[Run]>::last_mut) {
+            Some(run) if run.end_offset() == offset => (run.last_phys, run.records) = (phys, run.records + 1),
+            _ => self.unmatched.push(Run { first_phys: phys, last_phys: phys, first_offset: offset, records: 1 }),
+        }
+    }
+
     /// The position of the queue's first message, if it has its entry. Earlier records are of a deleted queue.
     fn start(&self) -> Option<u64> {
         self.first_entry.filter(|(_, offset)| *offset == 0).map(|(phys, _)| phys)
@@ -54,7 +78,9 @@ impl Metadata {
         // A deletion that covers live entries is outdated: the log was rewritten since.
         let recorded = self.deletions.get(topic).copied().filter(|offset| *offset <= first_live).unwrap_or(0);
         let recreated = queues.values().any(|queue| {
-            queue.start().is_some_and(|start| queue.unmatched.iter().any(|(phys, _)| (recorded..start).contains(phys)))
+            queue
+                .start()
+                .is_some_and(|start| queue.unmatched.iter().any(|run| (recorded..start).contains(&run.last_phys)))
         });
         let config = self.topics.as_ref().map(|topics| topics.get(topic));
         let queue_count = config.flatten().and_then(|config| {
@@ -66,7 +92,7 @@ impl Metadata {
             }
             let topic_is_gone = !queue.has_files && matches!(config, Some(None));
             let queue_is_gone = !queue.has_files && queue_count.is_some_and(|count| i64::from(id) >= count);
-            let is_older = queue.unmatched.last().is_some_and(|(phys, _)| *phys < first_live);
+            let is_older = queue.unmatched.last().is_some_and(|run| run.last_phys < first_live);
             if topic_is_gone || is_older && (recreated || queue_is_gone) { u64::MAX } else { 0 }
         };
         queues.iter().map(|(id, queue)| (*id, inferred(*id, queue).max(recorded))).collect()

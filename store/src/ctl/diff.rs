@@ -78,11 +78,11 @@ fn units(store: &StoreDir) -> Result<BTreeMap<(String, i32, i64), Entry>, CtlErr
 }
 
 fn entries(store: &StoreDir) -> Result<BTreeMap<(usize, usize), IndexEntry>, CtlError> {
-    let files = store.index_files()?;
-    let numbered = files.iter().enumerate().flat_map(|(file, index)| {
-        index.entries.iter().enumerate().skip(1).map(move |(number, entry)| ((file, number), *entry))
-    });
-    Ok(numbered.collect())
+    let mut numbered = BTreeMap::new();
+    for (file, index) in store.index_files()?.iter().enumerate() {
+        numbered.extend((1..).map(|number| (file, number)).zip(index.entries(1..index.used())?));
+    }
+    Ok(numbered)
 }
 
 fn checkpoint(store: &StoreDir) -> Result<BTreeMap<&'static str, i64>, CtlError> {

@@ -136,14 +136,14 @@ fn index(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlError> {
             out,
             "index file={} beginTime={} endTime={} beginPhys={} endPhys={} slots={} count={}",
             file.path.display(),
-            file.begin_timestamp,
-            file.end_timestamp,
-            file.begin_phys,
-            file.end_phys,
-            file.slot_count,
-            file.count
+            file.header.begin_timestamp,
+            file.header.end_timestamp,
+            file.header.begin_phys,
+            file.header.end_phys,
+            file.header.slot_count,
+            file.header.count
         )?;
-        for (number, entry) in file.entries.iter().enumerate().skip(1) {
+        for (number, entry) in (1..).zip(file.entries(1..file.used())?) {
             writeln!(
                 out,
                 "entry number={number} hash={} phys={} seconds={} older={}",

@@ -40,7 +40,7 @@ use crate::error::StoreError;
 use crate::index::Geometry;
 use crate::queue::TableOptions;
 use crate::record::Checksums;
-use index::IndexDump;
+use index::IndexFile;
 use log::LogFile;
 use queues::QueueDump;
 
@@ -95,6 +95,7 @@ pub enum CtlError {
 #[derive(Debug)]
 pub struct StoreDir {
     root: PathBuf,
+    conf: Option<PathBuf>,
     log_dirs: Vec<PathBuf>,
     geometry: Geometry,
     queues: TableOptions,
@@ -111,6 +112,12 @@ impl StoreDir {
     /// # Errors
     /// No store is there, or the configuration file cannot be read.
     pub fn open(root: &Path, conf: Option<&Path>) -> Result<StoreDir, CtlError> {
+        let store = StoreDir::open_any(root, conf)?;
+        if store.log_dirs.iter().any(|dir| dir.is_dir()) { Ok(store) } else { Err(CtlError::NoStore(root.to_owned())) }
+    }
+
+    /// As [`StoreDir::open`], but also accepts the store of a DLedger member.
+    fn open_any(root: &Path, conf: Option<&Path>) -> Result<StoreDir, CtlError> {
         let mut config = MessageStoreConfig::default();
         let conf = conf_file(root, conf);
         if let Some(path) = &conf {
@@ -123,14 +130,14 @@ impl StoreDir {
             }
         }
         let log_dirs = log_dirs(&root.join("commitlog"), &config);
-        if !log_dirs.iter().any(|dir| dir.is_dir()) {
+        if !log_dirs.iter().any(|dir| dir.is_dir()) && !dledger::MemberLog::exists(root) {
             return Err(CtlError::NoStore(root.to_owned()));
         }
         let geometry = Geometry::new(config.max_hash_slot_num, config.max_index_num);
         let queues = TableOptions::new(root, &config);
-        let checksums = conf.map(|_| scan::configured_checksums(&config));
+        let checksums = conf.as_ref().map(|_| scan::configured_checksums(&config));
         let epoch_file = root.join("epochFileCheckpoint");
-        Ok(StoreDir { root: root.to_owned(), log_dirs, geometry, queues, epoch_file, checksums })
+        Ok(StoreDir { root: root.to_owned(), conf, log_dirs, geometry, queues, epoch_file, checksums })
     }
 
     /// The directory.
@@ -148,8 +155,8 @@ impl StoreDir {
         Ok(found)
     }
 
-    fn index_files(&self) -> Result<Vec<IndexDump>, CtlError> {
-        IndexDump::all(&self.root.join("index"), self.geometry)
+    fn index_files(&self) -> Result<Vec<IndexFile>, CtlError> {
+        IndexFile::all(&self.root.join("index"), self.geometry)
     }
 
     /// The end of the log that the replicas have confirmed; `None` unless the store has been in controller mode.

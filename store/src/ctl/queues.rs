@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use super::{CtlError, list, offset_of, read_error};
@@ -59,6 +60,22 @@ impl QueueDump {
             }
         }
         Ok(self.stored.last().map(|entry| (entry.next_offset(), entry.unit.phys)))
+    }
+
+    /// Reads up to `count` entries from one file, beginning with the one that [`QueueDump::walk`] visits as number `first`.
+    pub(super) fn read(&self, first: u64, count: usize) -> Result<Vec<Entry>, CtlError> {
+        let Some(oldest) = self.files.first() else {
+            return Ok(self.stored.iter().skip(first as usize).take(count).copied().collect());
+        };
+        let unit_len = if self.batch { BATCH_UNIT_LEN } else { UNIT_LEN };
+        let file_len = oldest.metadata().map_err(|source| read_error(oldest, source))?.len();
+        let per_file = (file_len / unit_len as u64).max(1);
+        let Some(path) = self.files.get((first / per_file) as usize) else { return Ok(Vec::new()) };
+        let (skipped, mut bytes) = (first % per_file, vec![0; count * unit_len]);
+        let read = File::open(path).and_then(|file| file.read_at(&mut bytes, skipped * unit_len as u64));
+        let units = bytes[..read.map_err(|source| read_error(path, source))?].chunks_exact(unit_len);
+        let numbers = (offset_of(path)? / unit_len as u64 + skipped) as i64..;
+        Ok(numbers.zip(units).map_while(|(number, unit)| Entry::decode(number, unit)).collect())
     }
 
     /// Visits the written units in order, fillers included: up to the first that was not written, as a broker does

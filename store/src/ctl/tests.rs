@@ -160,7 +160,7 @@ fn corrupt_queues_of_a_recreated_topic_are_found() {
             (|bytes| bytes.fill(0), "(T 0 0): has no unit"),
             // The first entry points to the next message, or to the first one of the deleted topic.
             (|bytes| bytes.copy_within(20..40, 0), "(T 0 0): its unit points to"),
-            (|bytes| bytes[..8].fill(0), "(T 0 0): has no unit"),
+            (|bytes| bytes[..8].fill(0), "(T 0 0): its unit points to 0 "),
         ];
         for (corrupt, expected) in corruptions {
             let mut bytes = sound.clone();
@@ -183,6 +183,35 @@ fn a_key_that_is_not_in_the_index_is_found() {
     fs::write(&path, &bytes).unwrap();
     let (found, said) = checked(&store);
     assert!(found.errors >= 1 && said.contains("is not in the index"), "{said}");
+}
+
+#[test]
+fn tags_that_an_old_version_has_not_indexed_are_one_note() {
+    let (dir, store) = store(10);
+    let path = list(&dir.path().join("index")).unwrap().remove(0);
+    let mut bytes = fs::read(&path).unwrap();
+    // Each record has an entry for its key, and then one for its tag. The new file has only the former.
+    let (head, entries) = bytes.split_at_mut(40 + 31 * 4);
+    head[36..].fill(0);
+    head[39] = 11;
+    for number in 1..=10 {
+        entries.copy_within((2 * number - 1) * 20..2 * number * 20, number * 20);
+        let hash = u32::from_be_bytes(entries[number * 20..][..4].try_into().unwrap()) as usize;
+        entries[number * 20 + 19] = std::mem::replace(&mut head[43 + hash % 31 * 4], number as u8);
+    }
+    fs::write(&path, &bytes).unwrap();
+    let (found, said) = checked(&store);
+    assert_eq!((found.errors, said.lines().count()), (0, 2), "{said}");
+    assert!(said.starts_with("note: the tags of 10 records"), "{said}");
+}
+
+#[test]
+fn a_lost_queue_counts_each_record_but_lists_only_the_first_ones() {
+    let (dir, store) = store(600);
+    assert_eq!(checked(&store).0, Findings { errors: 0, records: 600, units: 600, entries: 1200, without_queue: 0 });
+    fs::remove_dir_all(queue_file(dir.path()).parent().unwrap()).unwrap();
+    let (found, said) = checked(&store);
+    assert_eq!((found.errors, said.lines().count()), (300, 102), "{said}");
 }
 
 #[test]

@@ -21,7 +21,8 @@ const ADVICE: &str = "pass the broker's configuration file with --conf";
 pub(super) fn read(conf: Option<&Path>) -> Result<MessageStoreConfig, CtlError> {
     let mut config = MessageStoreConfig::default();
     if let Some(path) = conf {
-        config::load::read(path, &mut [&mut config])?;
+        let (file, _) = config::load::read(path, &mut [&mut config])?;
+        config.apply_former_file_sizes(&file);
     }
     Ok(config)
 }

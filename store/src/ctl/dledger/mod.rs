@@ -3,6 +3,7 @@
 //! The records move to other physical offsets, because the heads of their entries are left out. The new log is written
 //! as a slave writes its master's: the store adds queues and index on the way. Queue offsets stay as they are.
 
+mod check;
 mod copy;
 mod entry;
 mod files;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 
 use config::{BrokerRole, FlushDiskType, Live, MessageStoreConfig};
 
+pub(super) use self::check::MemberLog;
 use self::copy::{Copied, Marked};
 pub use self::entry::EntryId;
 use self::member::Member;
@@ -99,6 +101,7 @@ fn configuration(store: &Path, conf: Option<&Path>) -> Result<MessageStoreConfig
     let mut config = MessageStoreConfig::default();
     if let Some(path) = conf_file(store, conf) {
         let (file, _) = config::load::read(&path, &mut [&mut config])?;
+        config.apply_former_file_sizes(&file);
         // Their databases have offsets of the log, which change.
         for key in ["timerRocksDBEnable", "transRocksDBEnable"] {
             let value = file.get(key).unwrap_or_default();
