@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::codes::ResourceKind;
 use crate::files::{Change, Files, FilesError};
 use crate::ownership::{self, TopicOwner};
+use crate::plain_acl::LiveAcl;
 use crate::policy::Policies;
 use crate::refusal::Refusal;
 use crate::replicated::Replicated;
@@ -32,6 +33,10 @@ pub struct Directory {
     listeners: Mutex<Vec<Listener>>,
     /// Set in controller mode.
     pub(crate) replicated: Option<Replicated>,
+    /// Set while the users follow the files of ACL 1.0.
+    pub(crate) plain_acl: OnceLock<LiveAcl>,
+    /// Whether the database had no user at startup.
+    pub(crate) was_opened_empty: bool,
 }
 
 impl fmt::Debug for Directory {
@@ -65,7 +70,10 @@ impl Directory {
     }
 
     fn new(files: Files, snapshot: Snapshot, replicated: Option<Replicated>) -> Directory {
+        let was_opened_empty = snapshot.users().next().is_none();
         Directory {
+            was_opened_empty,
+            plain_acl: OnceLock::new(),
             current: ArcSwap::from_pointee(snapshot),
             files: Mutex::new(Some(files)),
             topic_owners: OnceLock::new(),
@@ -76,6 +84,7 @@ impl Directory {
 
     /// Closes the databases, so that they can be opened again while this is still in use. Later changes fail.
     pub fn close(&self) {
+        self.plain_acl.get().into_iter().for_each(LiveAcl::close);
         *self.files.lock() = None;
         self.listeners.lock().clear();
     }
@@ -119,8 +128,6 @@ impl Directory {
     }
 
     /// Adds a user with policies, unless there is a user or a tombstone of that name. Returns whether it was added.
-    ///
-    /// This adds the users in the configuration and in `plain_acl.yml`. Later changes there have no effect.
     ///
     /// # Errors
     /// The disk.

@@ -135,12 +135,12 @@ struct Subject {
     username: String,
 }
 
-fn open(directory: &Path) -> Result<(Database, Records), FilesError> {
+pub(crate) fn open(directory: &Path) -> Result<(Database, Records), FilesError> {
     let (database, mut contents) = Database::open(directory, LIMIT)?;
     Ok((database, contents.remove("default").unwrap_or_default()))
 }
 
-fn read_all<T, V>(
+pub(crate) fn read_all<T, V>(
     directory: &Path,
     records: Records,
     convert: impl Fn(&str, T) -> (String, V),
@@ -160,6 +160,6 @@ where
     records.into_iter().map(read).collect()
 }
 
-fn json(value: &impl Serialize) -> String {
+pub(crate) fn json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("strings and numbers can be written")
 }

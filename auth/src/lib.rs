@@ -29,7 +29,10 @@ pub use directory::Directory;
 pub use files::FilesError;
 pub use manage::{Answer, CopyError, Page};
 pub use ownership::TopicOwner;
-pub use plain_acl::{OpenAddress, PlainAcl, PlainAclError};
+pub use plain_acl::{
+    AllowlistScope, OpenAddress, PlainAccount, PlainAcl, PlainAclDocument, PlainAclEdit, PlainAclError, PlainAclFiles,
+    PlainAclVersion,
+};
 pub use policy::{Entry, Environment, Policies, Policy, Resource};
 pub use refusal::Refusal;
 pub use rights::Need;

@@ -1,9 +1,15 @@
 //! The access lists of version 4: `conf/plain_acl.yml` and the YAML files below `conf/acl/`.
 //!
-//! Each account becomes a user with policies. White lists of addresses are not taken over: version 4 accepted unsigned
-//! requests from these addresses, and now such requests are refused.
+//! Each account becomes a user with policies. With `aclEnable=true` the users then follow the files, see `live.rs`.
 
 mod accounts;
+mod allowlist;
+mod applied;
+mod document;
+mod edit;
+mod live;
+mod merge;
+mod permissions;
 mod yaml;
 
 use std::collections::HashSet;
@@ -12,9 +18,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use config::text::{self, LineError};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use crate::policy::Policies;
+pub use self::document::{PlainAccount, PlainAclDocument, PlainAclVersion};
+pub use self::edit::PlainAclEdit;
+pub use self::live::AllowlistScope;
+pub(crate) use self::live::LiveAcl;
+use crate::codes::UserType;
+use crate::policy::{Policies, Policy};
 use crate::user::User;
 
 /// The maximum size of a file in bytes.
@@ -32,6 +44,31 @@ pub struct PlainAcl {
     pub unusable: Vec<String>,
     /// The addresses from which requests were taken without a signature.
     pub open_addresses: Vec<OpenAddress>,
+}
+
+/// Where the files of a broker are.
+#[derive(Clone, Debug)]
+pub struct PlainAclFiles {
+    main: PathBuf,
+    directory: PathBuf,
+}
+
+/// The paths and bytes of all files, in their order of precedence.
+type FileContents = Vec<(PathBuf, Vec<u8>)>;
+
+/// An account with all permissions that it has in RocketMQ 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct FileAccount {
+    user: User,
+    policies: Policies,
+}
+
+impl FileAccount {
+    fn new(user: &User, rules: &[Policy]) -> FileAccount {
+        let policies =
+            if user.user_type == UserType::Super { rules.to_vec() } else { permissions::with_implied(rules) };
+        FileAccount { user: user.clone(), policies }
+    }
 }
 
 /// An address that was in a white list.
@@ -85,16 +122,62 @@ impl PlainAcl {
     /// # Errors
     /// A file cannot be read, or a mistake in it could give an account more permissions than intended.
     pub fn read_with_warnings(conf: &Path) -> Result<(PlainAcl, Vec<String>), PlainAclError> {
-        let mut files = Vec::new();
-        find(&conf.join("acl"), MAX_DEPTH, &mut files)?;
-        files.push(conf.join("plain_acl.yml"));
+        PlainAclFiles { main: conf.join("plain_acl.yml"), directory: conf.join("acl") }.read()
+    }
+
+    /// Lists the entries of the IP allowlists for a message. Returns `None` if there are none.
+    pub fn describe_open_addresses(&self) -> Option<String> {
+        let entries = self.open_addresses.iter().map(|OpenAddress { address, account }| match account {
+            Some(account) => format!("{address} ({account})"),
+            None => address.clone(),
+        });
+        (!self.open_addresses.is_empty()).then(|| entries.collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl PlainAclFiles {
+    /// Finds the files below `rocketmqHome`. As in Java, `-Drocketmq.acl.plain.file` is relative to that directory even
+    /// if it begins with a slash.
+    pub fn in_home(home: &Path) -> PlainAclFiles {
+        let main = config::environment::java_property("rocketmq.acl.plain.file");
+        let main = main.as_deref().unwrap_or("conf/plain_acl.yml").trim_start_matches('/');
+        PlainAclFiles { main: home.join(main), directory: home.join("conf/acl") }
+    }
+
+    /// Returns the path of the main file, `conf/plain_acl.yml` by default.
+    pub fn main(&self) -> &Path {
+        &self.main
+    }
+
+    /// Reads the files as [`PlainAcl::read_with_warnings`] does.
+    ///
+    /// # Errors
+    /// A file cannot be read, or a mistake in it could give an account more permissions than intended.
+    pub fn read(&self) -> Result<(PlainAcl, Vec<String>), PlainAclError> {
+        self.parse(&self.contents()?)
+    }
+
+    fn is_used(&self, path: &Path) -> bool {
+        has_yaml_extension(path) || path == self.main
+    }
+
+    fn contents(&self) -> Result<FileContents, PlainAclError> {
+        let mut paths = Vec::new();
+        find(&self.directory, MAX_DEPTH, &mut paths)?;
+        paths.retain(|path| *path != self.main);
+        paths.push(self.main.clone());
+        let read = |path: &Path| if self.is_used(path) { content(path) } else { Ok(Vec::new()) };
+        paths.into_iter().map(|path| read(&path).map(|bytes| (path, bytes))).collect()
+    }
+
+    fn parse(&self, contents: &FileContents) -> Result<(PlainAcl, Vec<String>), PlainAclError> {
         let (mut acl, mut names, mut warnings) = (PlainAcl::default(), HashSet::new(), Vec::new());
-        for path in files {
-            if !has_yaml_extension(&path) {
+        for (path, bytes) in contents {
+            if !self.is_used(path) {
                 warnings.push(format!("{}: ignored, because its name does not end in .yml or .yaml", path.display()));
                 continue;
             }
-            let found = accounts::read(&content(&path)?, &mut acl, &mut names)
+            let found = accounts::read(bytes, &mut acl, &mut names)
                 .map_err(|error| PlainAclError::Io { path: path.clone(), source: error.into() })?;
             warnings
                 .extend(found.iter().map(|LineError { line, cause }| format!("{}:{line}: {cause}", path.display())));

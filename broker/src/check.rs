@@ -25,6 +25,7 @@ use crate::pop::order::OrderedQueues;
 use crate::proxy_ports::ProxyPorts;
 use crate::schedule::Schedule;
 use crate::start_error::StartError;
+use crate::store_origin::StoreOrigin;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::request_modes::RequestModes;
@@ -70,6 +71,7 @@ pub fn check(mut setup: BrokerSetup, report: &mut Report) {
     report.note(format!("the store is {} (storePathRootDir)", absolute.display()));
     warnings::differences_from_java(&setup).for_each(|difference| report.note(difference));
     let settings = report.step(settings(&mut setup));
+    StoreOrigin::of(&root).apply(&mut setup).into_iter().for_each(|note| report.note(note));
     let has_directories = report.step(store::check::directories(&setup.store).map_err(StartError::from)).is_some();
     if has_directories {
         report.step(databases::users(&setup));

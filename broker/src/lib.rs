@@ -46,6 +46,7 @@ pub mod start_error;
 mod state_log;
 pub mod static_topics;
 pub mod stats;
+mod store_origin;
 pub mod tables;
 pub mod timer;
 pub mod transaction;

@@ -10,6 +10,7 @@ mod advertised;
 pub(crate) mod layout_sync;
 mod lookup;
 mod master_first;
+mod members;
 pub mod other_masters;
 mod reconnect;
 pub(crate) mod requests;

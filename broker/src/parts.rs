@@ -47,6 +47,7 @@ use crate::start_error::StartError;
 use crate::state_log::StateLog;
 use crate::static_topics::{Cleaner, LogicalOffsets};
 use crate::stats::Stats;
+use crate::store_origin::StoreOrigin;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::request_modes::RequestModes;
@@ -157,8 +158,11 @@ impl Parts {
     ///
     /// # Errors
     /// Damaged files, a store that cannot be opened, delay levels that cannot be read.
-    pub fn assemble(setup: BrokerSetup, listen: SocketAddr, ha_port: u16) -> Result<Parts, StartError> {
+    pub fn assemble(mut setup: BrokerSetup, listen: SocketAddr, ha_port: u16) -> Result<Parts, StartError> {
         let serialize = SerializeType::from_env()?;
+        let origin = StoreOrigin::of(&setup.store.root_dir());
+        origin.save(&setup.store.root_dir());
+        origin.apply(&mut setup).iter().for_each(|note| tracing::info!("{note}"));
         // Before any table creates its missing file.
         let inventory =
             setup.broker.enable_controller_mode.then(|| crate::state_log::Inventory::open(&setup)).transpose()?;
@@ -264,7 +268,7 @@ impl Parts {
             )?)),
             false => None,
         };
-        let sender = Arc::new(Sender::new(SenderParts {
+        let sender = Sender::new(SenderParts {
             config: config.clone(),
             store_config: store_config.clone(),
             topics: topics.clone(),
@@ -279,7 +283,8 @@ impl Parts {
             timer: timer.clone(),
             ha: ha.clone(),
             link: link.clone(),
-        }));
+        });
+        let sender = Arc::new(sender.with_origin(origin));
         let state_log = failover::open_state_log(&dir, &store, &store_config, inventory, &sender)?;
         if let Some(state_log) = &state_log {
             failover::replicate_locks(&dir, &clients, state_log)?;

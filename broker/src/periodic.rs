@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use auth::Directory;
 use chrono::Local;
 use program::off_worker;
 use tokio_util::sync::CancellationToken;
@@ -28,6 +29,11 @@ pub(crate) fn spawn(parts: &Arc<Parts>, tasks: &Tasks) {
     spawner.spawn_periodic_jobs();
     if parts.store_config.load().enable_lmq {
         spawner.spawn_lite();
+    }
+    if parts.users.directory.as_ref().is_some_and(Directory::follows_plain_acl) {
+        let reload =
+            |parts: &Parts, _| off_worker(|| parts.users.directory.iter().for_each(Directory::reload_plain_acl));
+        spawner.every("acl-files-reload", |_| SECOND / 2, reload);
     }
 }
 

@@ -1,14 +1,15 @@
 //! The users of this broker and their rights, as the configuration and the files of the store have them.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use auth::{
-    ACCESS_KEY, Action, Checks, Directory, FilesError, Need, PlainAcl, PlainAclError, Policies, Policy, ResourceKind,
-    Settings, SettingsError, Signer, User,
+    ACCESS_KEY, Action, AllowlistScope, Checks, Directory, FilesError, Need, PlainAcl, PlainAclError, PlainAclFiles,
+    Policies, ResourceKind, Settings, SettingsError, Signer, User,
 };
-use config::{AuthConfig, BrokerRole, BrokerSetup, text};
+use config::{AuthConfig, BrokerRole, BrokerSetup, PlainAclConfig, text};
 use remoting::{Request, RequestCode, Text};
 use thiserror::Error;
 
@@ -61,7 +62,7 @@ impl Users {
     /// Whether a client may send messages to a topic. `user` is what [`Users::sender`] returned for it.
     pub fn may_publish(&self, user: Option<&str>, address: IpAddr, topic: &str) -> bool {
         let (Some(user), Some(directory)) = (user, &self.directory) else { return true };
-        if !self.checks.needs_rights(RequestCode::SEND_MESSAGE.0) {
+        if !self.checks.needs_rights(RequestCode::SEND_MESSAGE.0) || directory.is_allowlisted(user, address) {
             return true;
         }
         let need = Need { kind: ResourceKind::Topic, name: Some(topic), actions: &[Action::Pub] };
@@ -74,7 +75,7 @@ impl Users {
     /// # Errors
     /// See [`UsersError`]. The broker must not start then, because it would serve everybody.
     pub fn open(setup: &BrokerSetup) -> Result<(Users, Option<Signer>), UsersError> {
-        let Configured { settings, accounts, required_file, mut warnings } = Configured::read(setup)?;
+        let Configured { settings, accounts, live_files, mut warnings } = Configured::read(setup)?;
         let Settings { checks, has_users, first_users, mut signer } = settings;
         if !has_users {
             return Ok((Users { checks, directory: None }, signer));
@@ -84,7 +85,7 @@ impl Users {
         let files = setup.auth.auth_config_path.clone().unwrap_or_else(default_files);
         let open = if setup.broker.enable_controller_mode { Directory::open_replicated } else { Directory::open };
         let directory = open(Path::new(&files))?;
-        for user in first_users {
+        for user in &first_users {
             directory.add(user.clone(), Vec::new())?;
             let current = directory.current();
             let Some(stored) = current.user(&user.username) else {
@@ -107,14 +108,24 @@ impl Users {
             ));
         }
         warnings.extend(migrate(&directory, accounts)?);
-        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-        if let Some(file) = required_file
-            && directory.current().users().next().is_none()
-        {
-            return Err(UsersError::NoAccounts(file));
-        }
         if let Some(signer) = signer.as_ref().filter(|_| checks.are_on()) {
             directory.protect_replica_user(signer.clone());
+        }
+        if let Some((acl_files, names)) = &live_files {
+            let scope = allowlist_scope(setup);
+            warnings.extend(directory.follow_plain_acl::<UsersError>(Path::new(&files), acl_files.clone(), scope)?);
+            let is_configured =
+                |name: &String| names.contains(name) || first_users.iter().any(|user| user.username == *name);
+            let current = directory.current();
+            let others = current.users().map(|user| &user.username).filter(|name| !is_configured(name));
+            warnings.extend(others.filter_map(|name| directory.rollback_warning(name)));
+        }
+        warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        if let Some((acl_files, _)) = live_files
+            && directory.current().users().next().is_none()
+            && !directory.has_allowlist()
+        {
+            return Err(UsersError::NoAccounts(acl_files.main().to_owned()));
         }
         Ok((Users { checks, directory: Some(directory) }, signer))
     }
@@ -123,9 +134,10 @@ impl Users {
 /// What the configuration and the ACL files of version 4 say.
 struct Configured {
     settings: Settings,
+    /// The accounts that `migrateAuthFromV1Enabled` imports once.
     accounts: Vec<(User, Policies)>,
-    /// The file that must have accounts unless there are other users.
-    required_file: Option<PathBuf>,
+    /// The files that the users follow with `aclEnable`, and the names of their accounts.
+    live_files: Option<(PlainAclFiles, HashSet<String>)>,
     warnings: Vec<String>,
 }
 
@@ -146,27 +158,27 @@ impl Configured {
             set_usual_providers(&mut config);
         }
         let settings = Settings::read(&config)?;
-        let (mut acl, mut required_file, mut warnings) = (PlainAcl::default(), None, Vec::new());
+        let (mut acl, mut live_files, mut warnings) = (PlainAcl::default(), None, Vec::new());
         if let Some(key) = old_lists.filter(|_| settings.has_users) {
-            let conf = Path::new(setup.broker.rocketmq_home.as_ref().ok_or(UsersError::NoHome(key))?).join("conf");
-            (acl, warnings) = PlainAcl::read_with_warnings(&conf)?;
-            required_file = is_version_4.then(|| conf.join("plain_acl.yml"));
+            let files =
+                PlainAclFiles::in_home(Path::new(setup.broker.rocketmq_home.as_ref().ok_or(UsersError::NoHome(key))?));
+            let read = files.read()?;
+            if is_version_4 {
+                live_files = Some((files, read.0.accounts.into_iter().map(|(user, _)| user.username).collect()));
+            } else {
+                (acl, warnings) = read;
+            }
         }
-        if !acl.open_addresses.is_empty() {
-            let addresses = acl.open_addresses.iter().map(|open| match &open.account {
-                Some(account) => format!("{} ({account})", open.address),
-                None => open.address.clone(),
-            });
+        if let Some(addresses) = acl.describe_open_addresses() {
             warnings.push(format!(
                 "version 4 took requests from these addresses without a signature; give their clients a user, because \
-                 unsigned requests are refused now: {}",
-                addresses.collect::<Vec<_>>().join(", ")
+                 unsigned requests are refused now: {addresses}"
             ));
         }
         if settings.checks.are_on() && settings.signer.is_none() {
             warnings.push(
                 "innerClientAuthenticationCredentials is not set: brokers that check their clients, such as the master \
-                 of a slave, refuse the requests of this broker"
+                 of a slave, refuse the requests of this broker, unless an IP allowlist of ACL 1.0 admits it"
                     .to_owned(),
             );
         }
@@ -178,7 +190,17 @@ impl Configured {
                     .to_owned(),
             );
         }
-        Ok(Configured { settings, accounts: acl.accounts, required_file, warnings })
+        Ok(Configured { settings, accounts: acl.accounts, live_files, warnings })
+    }
+}
+
+fn allowlist_scope(setup: &BrokerSetup) -> AllowlistScope {
+    match &setup.protection.ha_addresses {
+        _ if PlainAclConfig::from_properties(&setup.properties).is_ok_and(|it| it.acl_allowlist_enabled) => {
+            AllowlistScope::All
+        }
+        brokers if brokers.are_all() => AllowlistScope::Off,
+        brokers => AllowlistScope::Slaves(brokers.clone()),
     }
 }
 
@@ -198,19 +220,10 @@ fn migrate(directory: &Directory, accounts: Vec<(User, Policies)>) -> Result<Vec
     let (mut added, mut warnings) = (0, Vec::new());
     for (user, policies) in accounts {
         added += usize::from(directory.add(user.clone(), policies.clone())?);
-        let current = directory.current();
-        let Some(stored) = current.user(&user.username) else {
+        let Some(differences) = directory.current().differences_from(&user, &policies) else {
             warnings.push(stays_deleted(&user.username));
             continue;
         };
-        let stored_policies = current.policies_of(&user.username).map_or(&[][..], Vec::as_slice);
-        let differences = [
-            ("secretKey", stored.password != user.password),
-            ("admin", stored.user_type != user.user_type),
-            ("permissions", !has_rules_of(stored_policies, &policies) || !has_rules_of(&policies, stored_policies)),
-        ];
-        let differences: Vec<_> =
-            differences.into_iter().filter_map(|(what, differs)| differs.then_some(what)).collect();
         if !differences.is_empty() {
             warnings.push(format!(
                 "account {} in the ACL files of version 4 differs from the stored user in: {}. The stored user stays in \
@@ -232,15 +245,6 @@ fn stays_deleted(user: &str) -> String {
         "user {user} was deleted and is not imported again; remove it from the configuration, or create it with \
          `mqadmin createUser`"
     )
-}
-
-/// Whether `policies` has every rule of `other`, in any order.
-fn has_rules_of(policies: &[Policy], other: &[Policy]) -> bool {
-    other.iter().all(|wanted| {
-        let policy = policies.iter().find(|policy| policy.policy_type == wanted.policy_type);
-        let entries = policy.map_or(&[][..], |policy| &policy.entries);
-        entries == wanted.entries || wanted.entries.iter().all(|entry| entries.contains(entry))
-    })
 }
 
 #[cfg(test)]

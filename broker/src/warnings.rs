@@ -5,8 +5,7 @@ use store::disk;
 
 /// Returns one text for each finding.
 pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
-    let mut found: Vec<_> =
-        environment::ignored_properties().iter().map(|name| format!("-D{name} has no effect")).collect();
+    let mut found = config::history::property_warnings(&environment::java_properties());
     if let Some(zone) = environment::missing_time_zone() {
         found.push(format!("TZ={zone}: time zone data not found, so deleteWhen is in UTC: install the package tzdata"));
     }

@@ -8,6 +8,7 @@ use crate::codes::{UserStatus, UserType};
 use crate::directory::Directory;
 use crate::files::{Change, FilesError};
 use crate::policy::Policies;
+use crate::snapshot::Snapshot;
 use crate::user::User;
 use crate::wire::{self, AclInfo, UserInfo, read_json, user_of};
 
@@ -42,7 +43,7 @@ impl Directory {
         let policies: Result<BTreeMap<_, _>, _> = policies.into_iter().filter_map(policies_of_user).collect();
         let policies = policies.map_err(|what| CopyError::Answer(what.to_owned()))?;
 
-        self.change(|current| {
+        let changes = |current: &Snapshot| {
             let mut changes = Vec::new();
             let names: HashSet<_> =
                 current.policies().map(|(name, _)| name).chain(policies.keys().map(|name| &**name)).collect();
@@ -58,9 +59,9 @@ impl Directory {
                     changes.push(Change::User(name.to_owned(), users.get(name).cloned()));
                 }
             }
-            let count = changes.len();
-            Ok((changes, count))
-        })
+            changes
+        };
+        Ok(self.change_from_master(|_| true, changes)?)
     }
 }
 

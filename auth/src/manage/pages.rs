@@ -114,6 +114,8 @@ impl Directory {
     /// # Errors
     /// The disk.
     pub fn apply_page(&self, page: &Page, is_replica: impl FnOnce() -> bool) -> Result<(), CopyError> {
-        self.change(|current| Ok((if is_replica() { page.changes(current) } else { Vec::new() }, ())))
+        let is_covered = |name: &str| Some(name) > page.after.as_deref() && page.next().is_none_or(|last| name <= last);
+        self.change_from_master(is_covered, |current| if is_replica() { page.changes(current) } else { Vec::new() })?;
+        Ok(())
     }
 }

@@ -220,10 +220,10 @@ impl Reader<'_> {
 }
 
 /// The fields of a mapping.
-struct Fields<'a>(&'a [Field]);
+pub(super) struct Fields<'a>(pub(super) &'a [Field]);
 
 impl<'a> Fields<'a> {
-    fn get(&self, key: &str) -> Option<&'a Field> {
+    pub(super) fn get(&self, key: &str) -> Option<&'a Field> {
         self.0.iter().find(|field| field.key == key)
     }
 
@@ -239,7 +239,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    fn flag(&self, key: &str) -> Result<bool, LineError> {
+    pub(super) fn flag(&self, key: &str) -> Result<bool, LineError> {
         let Some(Field { line, value, .. }) = self.get(key) else { return Ok(false) };
         let truth = match value {
             Value::Typed { truth, .. } => *truth,
@@ -249,7 +249,7 @@ impl<'a> Fields<'a> {
         truth.ok_or_else(|| LineError::new(*line, format!("{key}: expected true or false")))
     }
 
-    fn list(&self, key: &str) -> Result<&'a [Node], LineError> {
+    pub(super) fn list(&self, key: &str) -> Result<&'a [Node], LineError> {
         match self.get(key) {
             None | Some(Field { value: Value::Null, .. }) => Ok(&[]),
             Some(Field { value: Value::List(items), .. }) => Ok(items),
@@ -260,7 +260,7 @@ impl<'a> Fields<'a> {
     }
 }
 
-fn scalar(value: &Value) -> Option<&str> {
+pub(super) fn scalar(value: &Value) -> Option<&str> {
     match value {
         Value::Text(text) | Value::Typed { text, .. } => Some(text),
         Value::Null | Value::List(_) | Value::Map(_) => None,

@@ -4,6 +4,7 @@
 //! an [`Operation`], and calls [`Authorizer::check`]. A request that waits keeps its [`Principal`], and is authorized
 //! again before it gets messages.
 
+mod allowlist;
 mod audit;
 mod authorizer;
 mod operation;

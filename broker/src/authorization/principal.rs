@@ -4,9 +4,10 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use auth::{Account, Action, Level, Need, ResourceKind, Snapshot};
+use remoting::header::IGNORE_ALLOWLIST;
 use remoting::{Origin, Request, RequestCode, ResponseCode};
 
-use super::{Rejection, audit};
+use super::{Rejection, allowlist, audit};
 use crate::message::refusal::Refusal;
 use crate::users::Users;
 
@@ -62,6 +63,49 @@ impl Users {
         code: RequestCode,
         verify: impl FnOnce(&Snapshot) -> Result<&Arc<Account>, auth::Refusal>,
     ) -> Principal {
+        let principal = self.log_in(level, user, address, code, verify);
+        if self.is_exempt(&principal) { principal.exempted() } else { principal }
+    }
+
+    /// As [`Users::authenticate`], for a remoting request. A super user may forward it for a client.
+    pub(crate) fn authenticate_request(
+        self: &Arc<Self>,
+        user: &str,
+        address: IpAddr,
+        request: &Request<'_>,
+        verify: impl FnOnce(&Snapshot) -> Result<&Arc<Account>, auth::Refusal>,
+    ) -> Principal {
+        let principal =
+            self.log_in(self.checks.of_code(request.code), user, address, RequestCode(request.code), verify);
+        let principal = principal.or_origin(request);
+        // The console acts for people at other addresses.
+        if self.is_exempt(&principal) && request.fields.get(IGNORE_ALLOWLIST).is_none() {
+            principal.exempted()
+        } else {
+            principal
+        }
+    }
+
+    /// Whether an IP allowlist of ACL 1.0 admits a request that might be rejected otherwise.
+    fn is_exempt(&self, principal: &Principal) -> bool {
+        let user = match &principal.login {
+            Login::Authenticated { account, .. } if !account.is_super() => account.name(),
+            Login::Failed(failed) => &failed.user,
+            Login::Authenticated { .. } | Login::Unchecked => return false,
+        };
+        self.directory
+            .as_ref()
+            .is_some_and(|directory| allowlist::exempts(directory, user, principal.address, principal.code))
+    }
+
+    fn log_in(
+        self: &Arc<Self>,
+        level: Level,
+        user: &str,
+        address: IpAddr,
+        code: RequestCode,
+        verify: impl FnOnce(&Snapshot) -> Result<&Arc<Account>, auth::Refusal>,
+    ) -> Principal {
         if level == Level::Open {
             return Principal { address, code, login: Login::Unchecked };
         }
@@ -80,6 +124,10 @@ impl Principal {
         Principal { address: Ipv4Addr::UNSPECIFIED.into(), code: RequestCode(0), login: Login::Unchecked }
     }
 
+    fn exempted(self) -> Principal {
+        Principal { login: Login::Unchecked, ..self }
+    }
+
     /// The client for which a super user has forwarded a request; otherwise this principal.
     #[inline]
     pub(crate) fn or_origin(self, request: &Request<'_>) -> Principal {
@@ -88,7 +136,7 @@ impl Principal {
             return self;
         };
         let Some(user) = user else { return Principal { address, ..self } };
-        users.authenticate_at(*level, &user, address, self.code, |current| current.enabled_account(&user))
+        users.log_in(*level, &user, address, self.code, |current| current.enabled_account(&user))
     }
 
     /// Checks that the sender may still consume a topic in a group. A rejection goes to the audit log.

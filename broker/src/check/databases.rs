@@ -14,7 +14,7 @@ use crate::users::Users;
 
 /// Validates authentication and authorization: their keys, the stored users, and `plain_acl.yml`.
 pub(super) fn users(setup: &BrokerSetup) -> Result<(), StartError> {
-    with_copies(&setup.store.root_dir().join("config"), &["users", "acls", "deletedUsers"], |copies| {
+    with_copies(&setup.store.root_dir().join("config"), &["users", "acls", "deletedUsers", "plainAcl"], |copies| {
         let mut setup = setup.clone();
         setup.auth.auth_config_path = Some(copies.display().to_string());
         Users::open(&setup)?;

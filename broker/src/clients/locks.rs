@@ -79,7 +79,11 @@ struct Holder {
 
 impl Holder {
     fn is_expired(&self, now: i64) -> bool {
-        now - self.at > LOCK_LIFE
+        static LIFE_MILLIS: std::sync::LazyLock<i64> = std::sync::LazyLock::new(|| {
+            let option = config::history::numeric_property("rocketmq.broker.rebalance.lockMaxLiveTime");
+            option.map_or(LOCK_LIFE, |millis| millis as i64)
+        });
+        now - self.at > *LIFE_MILLIS
     }
 }
 

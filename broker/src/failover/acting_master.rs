@@ -23,7 +23,7 @@ use super::{HaInfo, MasterClient, Slave, SyncError};
 use crate::failover::master_services::MasterServices;
 use crate::identity::{Identity, Members};
 use crate::names;
-use crate::namesrv_link::{NamesrvLink, requests};
+use crate::namesrv_link::NamesrvLink;
 use crate::pull::Puller;
 use crate::replication::Ha;
 use crate::schedule::Schedule;
@@ -175,22 +175,20 @@ impl ActingMaster {
     /// Addresses of the group's brokers by id, as all name servers together know them. A name server
     /// that was restarted does not know every broker yet.
     pub(super) async fn member_group(&self) -> Result<BTreeMap<i64, String>, SyncError> {
-        let who = &self.parts.identity;
-        let by_topic = self.parts.config.load().compatible_with_old_name_srv;
-        let request = if by_topic {
-            let topic = format!("{}{}", names::SYNC_MEMBER_PREFIX, who.name);
-            Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic)
+        let link = &self.parts.link;
+        let groups: Vec<_> = if self.parts.config.load().compatible_with_old_name_srv {
+            let topic = format!("{}{}", names::SYNC_MEMBER_PREFIX, self.parts.identity.name);
+            let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
+            let responses = link.servers.ask_all(&request).await?;
+            responses
+                .iter()
+                .filter_map(|response| self.members_by_topic(response).transpose())
+                .collect::<Result<_, _>>()?
         } else {
-            requests::member_group(who)
+            link.members().await?
         };
-        let mut group = BTreeMap::new();
-        for answer in self.parts.link.servers.ask_all(&request).await? {
-            let known = if by_topic { self.members_by_topic(&answer)? } else { requests::members(&answer) };
-            for (id, addr) in known.unwrap_or_default() {
-                group.entry(id).or_insert(addr);
-            }
-        }
-        Ok(group)
+        // The first name server that knows an id decides about its address.
+        Ok(groups.into_iter().rev().flatten().collect())
     }
 
     /// The brokers of the group in the route of a topic; `None` if the name server does not have it.

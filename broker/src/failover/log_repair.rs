@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Slave, SyncError};
 use crate::identity::Identity;
-use crate::namesrv_link::{NamesrvLink, requests};
+use crate::namesrv_link::NamesrvLink;
 use crate::replication::{Ha, Lookup, MasterLog};
 
 /// How long readers wait for a broker that may have a copy.
@@ -108,8 +108,8 @@ impl LogRepair {
 
     /// The addresses of the other brokers, and the result if none of them has a copy.
     async fn peers(&self) -> (BTreeSet<String>, Attempt) {
-        let responses = self.link.servers.ask_all(&requests::member_group(&self.identity)).await;
-        let members = responses.iter().flatten().filter_map(requests::members).flat_map(|group| group.into_values());
+        let responses = self.link.members().await;
+        let members = responses.iter().flatten().flat_map(|group| group.values().cloned());
         let mut peers: BTreeSet<_> = members.chain(self.slave.sync.master()).collect();
         peers.remove(&self.identity.addr);
         // The others may be restarting, or not have registered yet.

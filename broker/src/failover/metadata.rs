@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
+use remoting::ResponseCode;
 use remoting::body::topic::DataVersion;
 use store::{Store, TopicPolicy};
 use tokio::sync::watch;
@@ -422,6 +423,8 @@ impl MetadataSync {
     fn report(&self, result: Result<(), SyncError>) {
         match result {
             Ok(()) => {}
+            // An older master does not have this table.
+            Err(SyncError::Refused { code, .. }) if code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0 => {}
             Err(error) if self.failing.swap(true, Ordering::Relaxed) => {
                 tracing::debug!(%error, "cannot copy a table of the master");
             }

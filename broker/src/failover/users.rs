@@ -73,6 +73,10 @@ impl MetadataSync {
     /// Copies users and policies. A master without users has none to copy.
     pub(super) async fn copy_users(&self, master: &str) -> Result<(), SyncError> {
         let Some(directory) = &self.parts.users.directory else { return Ok(()) };
+        // As in RocketMQ 4, a slave without credentials has only the accounts of its own files.
+        if directory.follows_plain_acl() && self.parts.identity.signer.is_none() {
+            return Ok(());
+        }
         let _turn = self.copying_users.lock().await;
         if let Fetched::List(users) = self.copy_user_pages(directory, master).await?
             && !users.is_empty()

@@ -112,7 +112,7 @@ impl Gate {
                 operation.scope = resources.as_deref().map_or(Scope::Malformed, Scope::Resources);
             }
             if is_change {
-                let named = ["username", "subject"].map(|name| field(request, name));
+                let named = ["username", "subject", "accessKey"].map(|name| field(request, name));
                 subject = named.into_iter().filter(|user| !user.is_empty()).collect::<Vec<_>>().join(", ");
                 operation.subject = (!subject.is_empty()).then_some(&*subject);
             }
@@ -208,8 +208,7 @@ impl Users {
             return Principal::clone(&principal);
         }
         let user = self.sender(request).unwrap_or_default();
-        let (address, code) = (conn.peer().ip(), RequestCode(request.code));
-        self.authenticate(&user, address, code, |current| verify(current, &user, request)).or_origin(request)
+        self.authenticate_request(&user, conn.peer().ip(), request, |current| verify(current, &user, request))
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! A store whose disk has failed takes no more messages until it is opened again. The disk may work again a moment
 //! later, so the broker restarts then, too. If it does not start, it tries again.
+//!
+//! Most parts keep the broker's name, so a change of `brokerName` at runtime also needs a restart.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -41,6 +43,7 @@ impl Running {
             tokio::select! {
                 result = &mut end => return Ok((self, result)),
                 () = must_remove(removal.as_mut()) => {}
+                () = renamed(&self.parts) => tracing::info!("the broker restarts, because brokerName has changed"),
                 () = disk_failed(&self.parts, &mut pause) => {
                     tracing::warn!("the broker restarts, because its disk has failed");
                     pause = double(pause);
@@ -115,6 +118,21 @@ async fn must_remove(removal: Option<&mut watch::Receiver<Option<Removal>>>) {
         // The sender lives as long as the parts.
         Some(removal) => _ = removal.wait_for(Option::is_some).await,
         None => std::future::pending().await,
+    }
+}
+
+/// Waits until a request has changed `brokerName`, and no other change has followed for a moment: a script may set several
+/// keys in a row. Controllers and tiered storage find a broker's data by its name, so such a broker waits for the operator.
+async fn renamed(parts: &Parts) {
+    if parts.controller_link.is_some() || parts.tier().is_some() {
+        return std::future::pending().await;
+    }
+    loop {
+        let version = parts.settings.version();
+        tokio::time::sleep(LOOK).await;
+        if parts.config.load().broker_name != parts.identity.name && parts.settings.version() == version {
+            return;
+        }
     }
 }
 

@@ -11,8 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::servers::SHORT_TIMEOUT;
-use super::{NamesrvLink, requests};
+use super::NamesrvLink;
 
 /// How long a former master leaves its registration as it is until its successor has replaced it.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,8 +44,7 @@ impl NamesrvLink {
         let role = &self.who.role;
         let Some(deadline) = role.writes().last_local().map(|demoted| demoted + SUCCESSOR_TIMEOUT) else { return };
         while role.is_slave() && Instant::now() < deadline {
-            let answers = self.servers.send(addresses, &requests::member_group(&self.who), SHORT_TIMEOUT).await;
-            let mut groups = answers.into_iter().filter_map(|(_, answer)| requests::members(&answer.ok()?));
+            let mut groups = self.members_at(addresses).await.into_iter().filter_map(|(_, group)| group.ok()?);
             if groups.all(|group| group.get(&0) != Some(&self.address())) {
                 return;
             }
@@ -61,9 +59,9 @@ impl NamesrvLink {
         }
         self.await_successor(addresses).await;
         let mut ready = Vec::with_capacity(addresses.len());
-        for (addr, answer) in self.servers.send(addresses, &requests::member_group(&self.who), SHORT_TIMEOUT).await {
-            let group = match answer {
-                Ok(answer) => requests::members(&answer),
+        for (addr, result) in self.members_at(addresses).await {
+            let group = match result {
+                Ok(group) => group,
                 Err(error) => {
                     self.servers.is_lost(&addr, &error);
                     continue;

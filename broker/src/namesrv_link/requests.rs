@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use config::BrokerConfig;
+use config::{BrokerConfig, environment};
 use remoting::body::broker_member::BrokerMemberGroupBody;
 use remoting::body::fastjson;
 use remoting::body::register::RegisterBrokerBody;
@@ -73,7 +73,11 @@ pub fn register(who: &Identity, addr: &str, config: &BrokerConfig, topics: Topic
         compressed,
         body_crc32: (crc32fast::hash(&body) & 0x7FFF_FFFF) as i32,
     };
-    Command::request(RequestCode::REGISTER_BROKER).header(&header).body(body)
+    let request = Command::request(RequestCode::REGISTER_BROKER).header(&header).body(body);
+    match environment::java_property("rocketmq.zone").or_else(|| environment::variable("ROCKETMQ_ZONE")) {
+        Some(zone) if !zone.trim().is_empty() => request.field("__ZONE_NAME", zone),
+        _ => request,
+    }
 }
 
 /// REGISTER_TOPIC_IN_NAMESRV (217) for a single topic (`enableSingleTopicRegister`).

@@ -2,6 +2,7 @@
 //! for each level.
 
 mod deliver;
+mod java_progress;
 mod progress;
 mod service;
 

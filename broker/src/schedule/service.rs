@@ -284,6 +284,9 @@ impl Schedule {
     /// Moves the offsets past the messages that were delivered before a crash or a failover.
     fn recover(&self) {
         let mut progress = self.checkpoint();
+        if progress.log_offset.is_none() && progress.rewind(&self.parts, &self.queues).is_some() {
+            self.file.changed();
+        }
         let delivered_until = progress.skip_delivered(&self.parts.store, &self.queues);
         let mut state = self.state.lock();
         (state.offsets, state.unrecorded) = (progress.offsets, Unrecorded::None);

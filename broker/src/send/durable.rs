@@ -5,12 +5,16 @@
 //! is stored if there are too few replicas. With `enableAutoInSyncReplicas` the connected replicas suffice, but
 //! at least `minInSyncReplicas`.
 //!
+//! On a store from RocketMQ 4 the master does not wait while no slave is connected and close to the end of the log. It
+//! stores the message and responds with SLAVE_NOT_AVAILABLE, because a producer's own timeout would end the wait first.
+//!
 //! In controller mode a message is refused when fewer than `minInSyncReplicas` brokers are in sync and connected. If
 //! they become fewer during the wait for all of them (`allAckInSyncStateSet`), the answer is that of a timeout. A master
 //! that may have been replaced waits for a replica under every setting, and rejects the message if it has none.
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use config::{BrokerRole, FlushDiskType, MessageStoreConfig};
@@ -22,6 +26,7 @@ use super::Sender;
 use crate::message::refusal::Refusal;
 use crate::replication::Ha;
 use crate::replication::lease::Contact;
+use crate::store_origin::StoreOrigin;
 
 /// The conditions for the answer to a send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +43,8 @@ enum Copies {
     Any(usize),
     /// All that the controller may elect, and at least so many brokers, including this one.
     AllInSync(i32),
+    /// A slave must have the message, but none is available.
+    Unavailable,
 }
 
 impl Need {
@@ -56,6 +63,11 @@ pub struct Durable {
 }
 
 impl Sender {
+    /// Selects how the master responds without a slave.
+    pub(crate) fn with_origin(self, origin: StoreOrigin) -> Sender {
+        Sender { connected_slaves: (origin == StoreOrigin::RocketMq4).then(|| self.parts.ha.connected()), ..self }
+    }
+
     /// The conditions for the next message; `waits` is the producer's property `WAIT`.
     ///
     /// # Errors
@@ -113,6 +125,12 @@ impl Sender {
             }
             if wanted > there {
                 return Err(too_few());
+            }
+        } else if let Some(connected) = self.connected_slaves.as_ref().filter(|_| wanted > 1) {
+            let lag =
+                self.parts.ha.replicated(1).map_or(0, |mark| self.parts.store.wrote().get().saturating_sub(mark.get()));
+            if connected.load(Ordering::Relaxed) == 0 || lag > u64::from(config.ha_max_gap_not_in_sync.unsigned_abs()) {
+                return Ok(Copies::Unavailable);
             }
         }
         Ok(Copies::Any(usize::try_from(wanted).unwrap_or(0).saturating_sub(1)))
@@ -184,12 +202,14 @@ impl Durable {
                     (Copies::Any(slaves), _) if let Some(mark) = self.ha.replicated(slaves) => {
                         mark.reached(self.end).await
                     }
+                    (Copies::Unavailable, _) => false,
                     _ => std::future::pending().await,
                 }
             };
             self.need.copies == Copies::Any(0) || tokio::time::timeout(self.copies_limit, copied).await.unwrap_or(false)
         };
         match tokio::join!(flushed, copied) {
+            (_, false) if self.need.copies == Copies::Unavailable => ResponseCode::SLAVE_NOT_AVAILABLE,
             (_, false) => ResponseCode::FLUSH_SLAVE_TIMEOUT,
             (false, true) => ResponseCode::FLUSH_DISK_TIMEOUT,
             (true, true) => ResponseCode::SUCCESS,

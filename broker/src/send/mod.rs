@@ -100,6 +100,8 @@ pub struct Sender {
     owner: u64,
     /// Bytes of replies that clients have not confirmed yet.
     unconfirmed: Arc<AtomicUsize>,
+    /// The number of connected slaves. It is set only for a store from RocketMQ 4.
+    connected_slaves: Option<Arc<AtomicUsize>>,
 }
 
 /// The cached data and buffers of a thread.
@@ -145,6 +147,7 @@ impl Sender {
         Sender {
             ids: UniqueIds::new(parts.identity.store_host.ip()),
             own,
+            connected_slaves: None,
             owner: OWNERS.fetch_add(1, Ordering::Relaxed),
             unconfirmed: Arc::default(),
             parts,

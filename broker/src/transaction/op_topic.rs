@@ -4,7 +4,8 @@
 //! topic RMQ_SYS_TRANS_OP_HALF_TOPIC, queue as that of the half message, tag "d", body "123,124,"
 //! ```
 //!
-//! The body lists queue offsets of half messages, each followed by a comma (old brokers wrote a single number).
+//! The body lists queue offsets of half messages, each followed by a comma. Before 5.1, Java reads only a
+//! single number without a comma; `transactionOpMsgMaxSize=0` writes that format.
 //! Ends are buffered: a record is written when they fill `transactionOpMsgMaxSize` bytes, and every
 //! `transactionOpBatchInterval`; in controller mode also with each flush of the state log. A crash loses the buffered
 //! ends: commits are [recovered](super::recovery) from the commit log, and for rollbacks the producers are asked again.
@@ -111,7 +112,11 @@ impl OpLog {
     }
 
     fn write_buffer(&self, buffer: &mut Vec<u8>) -> bool {
-        let is_written = buffer.is_empty() || self.write(0, buffer);
+        let is_written = if self.parts.config.load().transaction_op_msg_max_size > 0 {
+            buffer.is_empty() || self.write(0, buffer)
+        } else {
+            buffer.split(|byte| *byte == b',').all(|number| number.is_empty() || self.write(0, number))
+        };
         if is_written {
             buffer.clear();
         } else if buffer.len() > MAX_RECORD {

@@ -36,6 +36,7 @@ mod list_users;
 mod log_copy;
 mod min_broker_id_change;
 mod page;
+mod plain_acl;
 mod pop_rollback;
 mod read_ahead;
 mod replica_state;
@@ -140,4 +141,9 @@ pub(super) const ROUTES: &[Route] = &[
     delete_acl::ROUTE,
     list_acls::GET,
     list_acls::LIST,
+    plain_acl::UPDATE_ACCOUNT,
+    plain_acl::DELETE_ACCOUNT,
+    plain_acl::VERSIONS,
+    plain_acl::UPDATE_ALLOWLIST,
+    plain_acl::LIST,
 ];

@@ -190,7 +190,8 @@ impl RuntimeInfo {
     fn production(&self, table: &mut Table) {
         let checks = &self.users.checks;
         let is_checked = |code: &RequestCode| checks.needs_login(code.0) && checks.needs_rights(code.0);
-        table.add(ACCESS_CONTROL_ENTRY, MESSAGE_REQUESTS.iter().all(is_checked));
+        let has_allowlist = self.users.directory.as_ref().is_some_and(auth::Directory::has_allowlist);
+        table.add(ACCESS_CONTROL_ENTRY, MESSAGE_REQUESTS.iter().all(is_checked) && !has_allowlist);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
         table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));

@@ -8,7 +8,7 @@ use config::{BrokerConfig, Live, LiveFile};
 use program::settings;
 use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
-use remoting::header::Empty;
+use remoting::header::{Empty, WARNING};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -98,12 +98,14 @@ impl Handler for UpdateSettings {
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         let check =
             |pairs: &[(String, String)]| pairs.iter().try_for_each(|(key, value)| self.check(key, value.trim()));
+        let warning = settings::range_warning(cx.body());
+        let reply = warning.into_iter().fold(Reply::ok(), |reply, warning| reply.field(WARNING, warning));
         match settings::change(cx, &self.settings, &self.config.load().config_black_list, check) {
             Ok(keys) if keys.contains(&"brokerIP1") || keys.contains(&"listenPort") => {
                 self.link.update_address(&self.settings);
             }
             Ok(keys) if keys.contains(&"brokerPermission") => {}
-            Ok(_) => return Reply::ok().into(),
+            Ok(_) => return reply.into(),
             Err(refusal) => return refusal.into(),
         }
         // Routes contain the address, and the permission of every topic.
@@ -111,7 +113,7 @@ impl Handler for UpdateSettings {
         let link = self.link.clone();
         Outcome::Later(Box::pin(async move {
             link.register_all(true).await;
-            Reply::ok()
+            reply
         }))
     }
 }

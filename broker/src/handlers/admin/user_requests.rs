@@ -1,8 +1,9 @@
 //! What the requests for users and policies (3001 to 3010) have in common.
 
 use auth::{Answer, Directory};
+use remoting::header::WARNING;
 use remoting::server::{Cx, Outcome};
-use remoting::{Reply, RequestCode, ResponseCode};
+use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::handlers::route::OnReplica;
 use crate::users::{NO_DIRECTORY, Users};
@@ -27,5 +28,21 @@ pub(super) fn answer(users: &Users, cx: &Cx<'_>, ask: impl FnOnce(&Directory, Op
         return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into();
     };
     let answer = ask(directory, users.sender(request).as_deref());
-    Reply::error(ResponseCode(answer.code), answer.remark).body(answer.body).into()
+    let reply = Reply::error(ResponseCode(answer.code), answer.remark).body(answer.body);
+    let changed = changed_user(request).filter(|_| answer.code == ResponseCode::SUCCESS.0);
+    let Some(warning) = changed.and_then(|name| directory.rollback_warning(&name)) else { return reply.into() };
+    tracing::warn!("{warning}");
+    reply.field(WARNING, warning).into()
+}
+
+fn changed_user(request: &Request<'_>) -> Option<String> {
+    match RequestCode(request.code) {
+        RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER | RequestCode::AUTH_DELETE_USER => {
+            Some(request.fields.get("username")?.to_cow().into_owned())
+        }
+        RequestCode::AUTH_CREATE_ACL | RequestCode::AUTH_UPDATE_ACL | RequestCode::AUTH_DELETE_ACL => {
+            Some(request.fields.get("subject")?.to_cow().split_once(':')?.1.to_owned())
+        }
+        _ => None,
+    }
 }

@@ -1,0 +1,75 @@
+//! Recognizes a store that comes from RocketMQ 4, whose configuration file relies on that version's defaults.
+//!
+//! RocketMQ 4 saves `consumerOffset.json` every few seconds without `dataVersion`, and `topics.json` without
+//! `stateVersion`. FerroMQ's first save removes that evidence, so startup creates `config/from-rocketmq-4` before it.
+//! Only the existence of that file counts, and Java ignores it.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+
+use config::{BrokerRole, BrokerSetup};
+
+const MARKER: &str = "config/from-rocketmq-4";
+const MARKER_TEXT: &str =
+    "While this file exists, FerroMQ applies the defaults of RocketMQ 4. See docs/migration.md.\n";
+
+/// The software whose defaults apply to a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StoreOrigin {
+    RocketMq4,
+    /// The store is new, or comes from RocketMQ 5 or FerroMQ.
+    Current,
+}
+
+impl StoreOrigin {
+    /// Inspects the store without changing it.
+    pub(crate) fn of(root: &Path) -> StoreOrigin {
+        let has_old_topics = || lacks_member(&root.join("config/topics.json"), "dataVersion", "stateVersion");
+        // One table is not enough, because a person may have written it. A converted DLedger store has two.
+        let has_old_tables =
+            || match lacks_member(&root.join("config/consumerOffset.json"), "offsetTable", "dataVersion") {
+                Some(true) => store::check::was_last_used_by_java(root) || has_old_topics() == Some(true),
+                Some(false) => false,
+                None => store::check::was_last_used_by_java(root) && has_old_topics() == Some(true),
+            };
+        if root.join(MARKER).exists() || has_old_tables() { StoreOrigin::RocketMq4 } else { StoreOrigin::Current }
+    }
+
+    /// Keeps the origin for later startups.
+    pub(crate) fn save(self, root: &Path) {
+        let path = root.join(MARKER);
+        if self == StoreOrigin::RocketMq4
+            && !path.exists()
+            && let Err(error) = config::replace::replace(&path, MARKER_TEXT.as_bytes())
+        {
+            let path = path.display();
+            tracing::error!(%path, %error, "cannot create the file, so a restart may lose the defaults of RocketMQ 4");
+        }
+    }
+
+    /// Applies the defaults of the origin, and returns notes about them.
+    pub(crate) fn apply(self, setup: &mut BrokerSetup) -> Vec<String> {
+        let notes = if self == StoreOrigin::RocketMq4 { setup.inherit_from_version_4() } else { Vec::new() };
+        let is_unset = setup.store.in_sync_replicas < 2 && setup.properties.get("inSyncReplicas").is_none();
+        if setup.store.broker_role == BrokerRole::SyncMaster && is_unset {
+            tracing::warn!(
+                "brokerRole=SYNC_MASTER waits for no slave, because inSyncReplicas is not set, so a lost disk loses \
+                 acknowledged messages. Set inSyncReplicas=2 to wait as RocketMQ 4 does, or inSyncReplicas=1 to keep this"
+            );
+        }
+        notes
+    }
+}
+
+/// Whether a JSON file lacks the member `newer`. Returns `None` if it is unreadable, or also lacks the member `common`.
+fn lacks_member(path: &Path, common: &str, newer: &str) -> Option<bool> {
+    let mut has_common = false;
+    for text in BufReader::new(File::open(path).ok()?).split(b'"') {
+        match text.ok()? {
+            text if text == newer.as_bytes() => return Some(false),
+            text => has_common |= text == common.as_bytes(),
+        }
+    }
+    has_common.then_some(true)
+}
