@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use config::Addresses;
+use config::{Addresses, JavaVersion};
 use remoting::body::fastjson;
 use remoting::client::{Check, Client, ClientOptions};
+use remoting::header::{IGNORE_ALLOWLIST, WARNING};
 use remoting::{Command, ResponseCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -26,6 +27,7 @@ pub struct Admin {
     deadline: Option<Instant>,
     /// The index of the name server to try first.
     name_server: Arc<AtomicUsize>,
+    on_warning: fn(&str),
 }
 
 impl Admin {
@@ -35,7 +37,8 @@ impl Admin {
     }
 
     /// Creates a client that connects only to the name servers, and to registered brokers whose addresses are in
-    /// `brokers`. Any other address, such as one in a message id, is [`Error::Unreachable`].
+    /// `brokers`. Any other address, such as one in a message id, is [`Error::Unreachable`]. Such a client acts for
+    /// other people, so it gets no permissions from an IP allowlist of ACL 1.0.
     pub fn restricted(settings: Settings, brokers: Addresses) -> Admin {
         let name_servers = Admin::new(Settings { credentials: None, ..settings.clone() });
         Admin::create(settings, Some(Arc::new(Restriction::new(brokers, name_servers))))
@@ -53,6 +56,7 @@ impl Admin {
             settings: Arc::new(settings),
             deadline: None,
             name_server: Arc::default(),
+            on_warning: |_| {},
         }
     }
 
@@ -62,6 +66,22 @@ impl Admin {
         let settings = Settings { credentials: credentials.into(), ..Settings::clone(&self.settings) };
         let other = Admin::create(settings, self.restriction.clone());
         Admin { client: other.client, settings: other.settings, ..self.clone() }
+    }
+
+    /// Sets the function that gets warnings about operations that have succeeded. By default they are dropped.
+    #[must_use]
+    pub fn with_warning_handler(self, on_warning: fn(&str)) -> Admin {
+        Admin { on_warning, ..self }
+    }
+
+    pub(crate) fn warn(&self, warning: &str) {
+        (self.on_warning)(&crate::text::one_line(warning));
+    }
+
+    /// Returns a client for another cluster, with the same credentials.
+    pub(crate) fn with_name_servers(&self, list: &str) -> Admin {
+        let settings = Settings { name_servers: crate::split_addresses(list), ..Settings::clone(&self.settings) };
+        Admin { settings: Arc::new(settings), name_server: Arc::default(), ..self.clone() }
     }
 
     /// Returns a clone whose requests all end at `deadline` at the latest.
@@ -98,7 +118,10 @@ impl Admin {
     /// # Errors
     /// The server is unreachable or does not respond in time.
     pub async fn call_any(&self, address: &str, request: Command) -> Result<Command, Error> {
-        Ok(self.client_for(address).await?.call(address, request, self.time_left(address)?).await?)
+        let response =
+            self.client_for(address).await?.call(address, self.marked(request), self.time_left(address)?).await?;
+        response.get(WARNING).into_iter().for_each(|warning| self.warn(&format!("{address}: {warning}")));
+        Ok(response)
     }
 
     /// Sends a request and reads the body of its response as JSON in fastjson's dialect.
@@ -114,7 +137,7 @@ impl Admin {
     /// # Errors
     /// The server is unreachable.
     pub async fn call_oneway(&self, address: &str, request: Command) -> Result<(), Error> {
-        Ok(self.client_for(address).await?.oneway(address, request, self.time_left(address)?).await?)
+        Ok(self.client_for(address).await?.oneway(address, self.marked(request), self.time_left(address)?).await?)
     }
 
     /// Sends a request to one name server after the other, until one responds.
@@ -178,6 +201,10 @@ impl Admin {
         }
     }
 
+    fn marked(&self, request: Command) -> Command {
+        if self.restriction.is_some() { request.field(IGNORE_ALLOWLIST, true) } else { request }
+    }
+
     async fn client_for(&self, address: &str) -> Result<&Client, Error> {
         let Some(restriction) = &self.restriction else { return Ok(&self.client) };
         if self.settings.name_servers.iter().any(|server| server == address) {
@@ -203,6 +230,11 @@ impl Admin {
 /// The body does not match `T`.
 pub fn read_json<T: DeserializeOwned>(address: &str, response: &Command) -> Result<T, Error> {
     fastjson::from_slice(&response.body).map_err(|error| Error::invalid_response(address, error))
+}
+
+/// Whether a response comes from a release of RocketMQ before `version`.
+pub(crate) fn is_older_than(response: &Command, version: JavaVersion) -> bool {
+    JavaVersion::from_wire(response.version).is_some_and(|found| found < version)
 }
 
 /// Writes the body of a request in fastjson's dialect.

@@ -89,7 +89,14 @@ impl Error {
 
     /// Whether authentication or authorization failed.
     pub fn is_denied(&self) -> bool {
+        // ACL 1.0 has no response code of its own.
         self.code() == Some(ResponseCode::NO_PERMISSION)
+            || matches!(self, Error::Rejected { remark, .. } if remark.starts_with("org.apache.rocketmq.acl.common.AclException"))
+    }
+
+    /// Whether the server's version lacks the request.
+    pub(crate) fn is_unsupported(&self) -> bool {
+        self.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED)
     }
 
     /// Whether no server responded, so that its state is unknown.

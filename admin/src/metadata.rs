@@ -129,6 +129,12 @@ impl Settings {
         plain.chain(self.attributes().into_iter().map(|(name, value)| (name, value.into()))).collect()
     }
 
+    /// Returns the values as texts.
+    pub(crate) fn without_password(&self) -> BTreeMap<String, String> {
+        let values = self.flattened().into_iter().filter(|(name, _)| name != PASSWORD);
+        values.map(|(name, value)| (name, SettingValue(Some(value)).to_string())).collect()
+    }
+
     /// What changes from these to `new`.
     pub(crate) fn differences(&self, new: &Settings) -> Vec<Difference> {
         let (mut old, mut new) = (self.flattened(), new.flattened());

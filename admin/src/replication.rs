@@ -1,16 +1,55 @@
 //! Replication as brokers see it.
 
 use remoting::body::epochs::EpochEntryCache;
-use remoting::body::ha::HaStatus;
+use remoting::body::ha::{HaClientInfo, HaConnectionInfo, HaStatus};
 use remoting::header::ResetMasterFlushOffset;
 use remoting::{Command, RequestCode};
 
-use crate::{Admin, Error};
+use crate::{Admin, Error, Replicas, Target};
 
 impl Admin {
     /// Returns a master's connections to its slaves, or a slave's connection to its master.
     pub async fn ha_status(&self, address: &str) -> Result<HaStatus, Error> {
-        self.call_json(address, Command::request(RequestCode::GET_BROKER_HA_STATUS)).await
+        match self.call_json(address, Command::request(RequestCode::GET_BROKER_HA_STATUS)).await {
+            Err(error) if error.is_unsupported() => self.ha_status_from_log_ends(address).await,
+            result => result,
+        }
+    }
+
+    /// RocketMQ 4 reports no connections. A registered slave counts as in sync if it has the master's whole log.
+    async fn ha_status_from_log_ends(&self, address: &str) -> Result<HaStatus, Error> {
+        self.warn(&format!(
+            "{address} reports no replication state, so the logs of the registered brokers are compared"
+        ));
+        let keys = self.configuration(crate::configuration::Server::Broker, address).await?;
+        let name = keys.get("brokerName").cloned().unwrap_or_default();
+        let members = self.brokers(&Target::BrokerName(name), Replicas::All).await?;
+        let end = self.log_end(address).await?;
+        if keys.get("brokerRole").is_some_and(|role| role == "SLAVE") {
+            let master_addr = members.into_iter().find(|member| member.is_master()).map(|master| master.address);
+            let ha_client_runtime_info = HaClientInfo { master_addr, max_offset: end, ..HaClientInfo::default() };
+            return Ok(HaStatus { ha_client_runtime_info, ..HaStatus::default() });
+        }
+        let mut status = HaStatus { master: true, master_commit_log_max_offset: end, ..HaStatus::default() };
+        for slave in members.into_iter().filter(|member| !member.is_master()) {
+            let offset = self.log_end(&slave.address).await?;
+            status.in_sync_slave_nums += i32::from(offset >= end);
+            status.ha_connection_info.push(HaConnectionInfo {
+                addr: slave.address,
+                diff: (end - offset).max(0),
+                in_sync: offset >= end,
+                slave_ack_offset: offset,
+                transfer_from_where: offset,
+                ..HaConnectionInfo::default()
+            });
+        }
+        Ok(status)
+    }
+
+    async fn log_end(&self, address: &str) -> Result<i64, Error> {
+        let end = self.runtime_stats(address).await?.commit_log_max_offset;
+        end.map(u64::cast_signed)
+            .ok_or_else(|| Error::invalid_response(address, "the response has no commitLogMaxOffset"))
     }
 
     /// Returns the epochs of a broker in controller mode. The last one ends at the end of the commit log.

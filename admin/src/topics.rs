@@ -85,7 +85,14 @@ impl Admin {
     /// Returns the settings of a topic on a broker.
     pub async fn topic_config(&self, address: &str, topic: &str) -> Result<TopicConfig, Error> {
         let header = header::GetTopicConfig { topic: topic.into(), ..Default::default() };
-        self.call_json(address, Command::request(RequestCode::GET_TOPIC_CONFIG).header(&header)).await
+        match self.call_json(address, Command::request(RequestCode::GET_TOPIC_CONFIG).header(&header)).await {
+            Err(error) if error.is_unsupported() => self
+                .topic_configs(address)
+                .await?
+                .remove(topic)
+                .ok_or_else(|| Error::NotFound(format!("topic {topic}"))),
+            result => result,
+        }
     }
 
     /// Returns the groups that consume a topic.
@@ -117,7 +124,12 @@ impl Admin {
         };
         let attributes: Vec<_> = config.attributes.iter().map(change).collect();
         let header = header::CreateTopic { attributes: Some(attributes.join(",").into()), ..create_header(config) };
-        self.call(address, Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC).header(&header)).await.map(drop)
+        let response =
+            self.call(address, Command::request(RequestCode::UPDATE_AND_CREATE_TOPIC).header(&header)).await?;
+        if !attributes.is_empty() && crate::client::is_older_than(&response, config::JavaVersion::V5) {
+            self.warn(&format!("{address} ignores the attributes of {}, which need RocketMQ 5", config.topic_name));
+        }
+        Ok(())
     }
 
     /// Like [`Admin::update_topic`] for several topics, with one request.

@@ -39,7 +39,8 @@ impl Context {
             Some(timeout) => settings.timeout = timeout,
             None => {}
         }
-        Ok(self.admin.get_or_init(|| Admin::new(settings)))
+        let warn = |warning: &str| output::report(format_args!("warning: {warning}"));
+        Ok(self.admin.get_or_init(|| Admin::new(settings).with_warning_handler(warn)))
     }
 
     /// Returns the broker address in `-b`, or else the cluster in `-c`.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use config::JavaVersion;
 use remoting::body::kv::KvTable;
 use remoting::{Command, RequestCode};
 use serde::Serialize;
@@ -14,6 +15,13 @@ impl Admin {
     pub async fn runtime_stats(&self, address: &str) -> Result<RuntimeStats, Error> {
         let stats: KvTable = self.call_json(address, Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await?;
         Ok(RuntimeStats::from(stats.table))
+    }
+}
+
+impl RuntimeStats {
+    /// Returns the release of RocketMQ that the broker is, or whose behaviour it has.
+    pub(crate) fn java_version(&self) -> Option<JavaVersion> {
+        JavaVersion::from_wire(self.table.get("brokerVersion")?.parse().ok()?)
     }
 }
 

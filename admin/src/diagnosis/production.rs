@@ -9,6 +9,8 @@ mod tests;
 use std::cmp::Reverse;
 use std::str::FromStr;
 
+use config::history::{self, Rule};
+
 use super::cluster::about;
 use super::{Cause, Finding, Severity, Thresholds};
 use crate::Entries;
@@ -54,6 +56,15 @@ struct Configured<'a> {
 impl Configured<'_> {
     fn key<T: FromStr>(&self, name: &str) -> Option<T> {
         self.keys.get(name)?.trim().parse().ok()
+    }
+
+    /// Returns what a key is in effect on a broker whose version does not have it.
+    fn implied<T: FromStr>(&self, name: &str) -> Option<T> {
+        let version = self.state.runtime.as_ref()?.java_version()?;
+        history::TABLE.iter().find_map(|row| match row.rule {
+            Rule::Default { since, old, .. } if row.name == name && version < since => old.parse().ok(),
+            _ => None,
+        })
     }
 
     fn is_set(&self, name: &str, value: &str) -> bool {

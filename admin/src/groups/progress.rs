@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use config::JavaVersion;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::consume_stats::{ConsumeStats, OffsetWrapper};
 use remoting::{Command, RequestCode, header};
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
+use crate::client::{is_older_than, read_json};
 use crate::clients::GroupMembers;
 use crate::partial::{MAX_CONCURRENT_REQUESTS, Survey};
 use crate::topics::{Queue, is_group_topic, unless_missing};
@@ -109,7 +111,12 @@ impl Admin {
             ..Default::default()
         };
         let request = Command::request(RequestCode::GET_CONSUME_STATS).header(&header);
-        let stats: ConsumeStats = self.call_json(address, request).await?;
+        let response = self.call(address, request).await?;
+        let mut stats: ConsumeStats = read_json(address, &response)?;
+        if is_older_than(&response, JavaVersion::new(5, 1, 0)) {
+            // Such a broker does not track pulls, so no message counts as in flight.
+            stats.offset_table.values_mut().for_each(|offsets| offsets.pull_offset = offsets.consumer_offset);
+        }
         let queues =
             stats.offset_table.into_iter().map(|(queue, offsets)| QueueProgress { queue: queue.into(), offsets });
         Ok(GroupProgress { queues: queues.collect(), consume_rate: stats.consume_tps })

@@ -7,7 +7,7 @@ use remoting::{Command, RequestCode, ResponseCode};
 use serde::{Deserialize, Serialize};
 
 use super::{Message, QueueRoute};
-use crate::{Admin, Broker, Error, Replicas, Target};
+use crate::{Admin, Error, Replicas, Target};
 
 /// The state of a message in one consumer group.
 #[derive(Clone, Debug, Serialize)]
@@ -115,13 +115,6 @@ impl Admin {
                 Consumption { group, state: ConsumptionState::Unknown, consume_type: None, error: Some(error) }
             }
         }
-    }
-}
-
-impl QueueRoute {
-    fn on(broker: &Broker, topic: &str, id: i32) -> QueueRoute {
-        let Broker { name, address, .. } = broker.clone();
-        QueueRoute { topic: topic.to_owned(), broker: name, id, address, is_master: broker.is_master() }
     }
 }
 

@@ -150,7 +150,15 @@ impl Admin {
         if let Some(last_key) = query.last_key {
             request = request.field("lastKey", last_key);
         }
-        let mut messages = match self.call(&broker.address, request).await {
+        let response = match self.call(&broker.address, request.clone()).await {
+            // RocketMQ 4.7 to 4.9 expect the signature of a client up to 4.9.3, which omits `_UNIQUE_KEY_QUERY`.
+            Err(Error::Rejected { remark, .. }) if remark.contains("Check signature failed") => {
+                const V4_9_3: i32 = 399;
+                self.call(&broker.address, Command { version: V4_9_3, ..request }).await
+            }
+            response => response,
+        };
+        let mut messages = match response {
             Err(error) if error.code() == Some(ResponseCode::QUERY_NOT_FOUND) => Vec::new(),
             response => Message::decode_all(&broker.address, &broker.name, &response?.body)?,
         };

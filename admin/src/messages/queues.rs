@@ -9,7 +9,7 @@ use remoting::body::topic_queue_mapping::{GLOBAL_SCOPE, TopicQueueMappingInfo};
 use remoting::{Command, RequestCode};
 use serde::Serialize;
 
-use crate::{Admin, Error};
+use crate::{Admin, Broker, Error};
 
 /// A queue, and the broker that serves it now.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -107,6 +107,12 @@ impl Admin {
 }
 
 impl QueueRoute {
+    /// Names a queue of one broker, whatever the route says.
+    pub(crate) fn on(broker: &Broker, topic: &str, id: i32) -> QueueRoute {
+        let Broker { name, address, .. } = broker.clone();
+        QueueRoute { topic: topic.to_owned(), broker: name, id, address, is_master: broker.is_master() }
+    }
+
     /// A request about this queue.
     pub(crate) fn request(&self, code: RequestCode) -> Command {
         Command::request(code).field("topic", &self.topic).field("queueId", self.id).field("bname", &self.broker)

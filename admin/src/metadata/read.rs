@@ -6,7 +6,7 @@ use remoting::body::data_version::DataVersion;
 use remoting::body::request_mode::MessageRequestModes;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::{TopicConfig, TopicConfigAndMapping, TopicConfigTable};
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, RequestCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -113,7 +113,7 @@ impl Admin {
     async fn mode_records(&self, address: &str) -> Result<Metadata, Error> {
         let request = Command::request(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
         let modes: MessageRequestModes = match self.call_json(address, request).await {
-            Err(error) if is_unsupported(&error) => return Ok(Metadata::new()),
+            Err(error) if error.is_unsupported() => return Ok(Metadata::new()),
             result => result?,
         };
         let mut records = Metadata::new();
@@ -125,16 +125,18 @@ impl Admin {
         Ok(records)
     }
 
-    /// Users and ACLs. A broker without a metadata provider has none.
+    /// Users and ACLs. A broker without a metadata provider has at most the accounts of ACL 1.0.
     async fn access_records(&self, address: &str) -> Result<Metadata, Error> {
         let (users, acls) = tokio::join!(self.users(address, None), self.acls(address, None, None));
         let has_no_provider = |error: &Error| {
-            is_unsupported(error)
+            error.is_unsupported()
                 || matches!(error, Error::Rejected { remark, .. } if remark.contains("is not configured"))
         };
         let (users, acls) = match (users, acls) {
             // Only the error about ACLs says why.
-            (Err(Error::Rejected { .. }), Err(error)) if has_no_provider(&error) => return Ok(Metadata::new()),
+            (Err(Error::Rejected { .. }), Err(error)) if has_no_provider(&error) => {
+                self.converted_plain_acl(address).await?
+            }
             (users, Err(error)) if has_no_provider(&error) => (users?, Vec::new()),
             (users, acls) => (users?, acls?),
         };
@@ -163,6 +165,19 @@ impl Admin {
 
     /// The offsets that the groups of applications have on a broker.
     pub(crate) async fn stored_offsets(&self, address: &str) -> Result<Offsets, Error> {
+        Ok(self
+            .committed_offsets(address)
+            .await?
+            .into_iter()
+            .map(|(key, queues)| (key, queues.into_keys().collect()))
+            .collect())
+    }
+
+    /// Returns the values of these offsets, by topic, group and queue id.
+    pub(crate) async fn committed_offsets(
+        &self,
+        address: &str,
+    ) -> Result<BTreeMap<(String, String), BTreeMap<i32, i64>>, Error> {
         #[derive(Default, Deserialize)]
         #[serde(rename_all = "camelCase", default)]
         struct Table {
@@ -172,7 +187,7 @@ impl Admin {
         let entry = |(key, queues): (String, BTreeMap<i32, i64>)| {
             let (topic, group) =
                 key.split_once('@').filter(|(_, group)| !is_system_group(group) && !queues.is_empty())?;
-            Some(((topic.to_owned(), group.to_owned()), queues.into_keys().collect()))
+            Some(((topic.to_owned(), group.to_owned()), queues))
         };
         Ok(table.offset_table.into_iter().filter_map(entry).collect())
     }
@@ -183,10 +198,6 @@ pub(super) fn rule(entry: &PolicyEntry) -> Value {
     let (actions, sources) =
         (BTreeSet::from_iter(&entry.actions), BTreeSet::from_iter(entry.source_ips.iter().flatten()));
     json!({"actions": actions, "decision": entry.decision, "sourceIps": sources})
-}
-
-fn is_unsupported(error: &Error) -> bool {
-    error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED)
 }
 
 impl Page for TopicConfigAndMapping {

@@ -93,7 +93,10 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<String, SubscriptionGroupConfig>, Error> {
         let request = Command::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG).field("group", group);
-        Ok([(group.to_owned(), self.call_json(address, request).await?)].into())
+        match self.call_json(address, request).await {
+            Err(error) if error.is_unsupported() => self.group_configs(address).await,
+            result => Ok([(group.to_owned(), result?)].into()),
+        }
     }
 
     async fn queue_ranges(&self, address: &str, topic: &str) -> Result<Vec<QueueStats>, Error> {

@@ -86,13 +86,18 @@ async fn apply(context: &Context) -> Result<(), Failure> {
     carry_out(context, &plan(context).await?, Guard::of(context)).await
 }
 
-async fn plan(context: &Context) -> Result<Plan, Failure> {
-    let (path, mut content) = (context.required("f")?, Vec::new());
+pub(super) fn read_file(path: &str) -> Result<Vec<u8>, Failure> {
+    let mut content = Vec::new();
     let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content));
     if read.map_err(|error| Failure::file(path, error))? as u64 > MAX_FILE_BYTES {
         return Err(Failure::file(path, "the file is larger than 256 MiB"));
     }
-    let file = MetadataFile::parse(path, &content)
+    Ok(content)
+}
+
+async fn plan(context: &Context) -> Result<Plan, Failure> {
+    let path = context.required("f")?;
+    let file = MetadataFile::parse(path, &read_file(path)?)
         .map_err(|error| Failure::new(format!("{path}:{}: {}", error.line, error.cause)))?;
     Ok(context.admin()?.plan_file(context.required("c")?, &file).await?)
 }

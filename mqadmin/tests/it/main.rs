@@ -1,9 +1,12 @@
 //! The commands that change and check a running cluster, against real brokers.
 
 mod alter;
+mod compare;
 mod doctor;
 mod drain;
 mod file;
+mod old_versions;
+mod plain_acl;
 mod production;
 
 use remoting::RequestCode;

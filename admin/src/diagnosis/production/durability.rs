@@ -10,7 +10,7 @@ fn has_controller(broker: &Configured<'_>) -> bool {
 
 /// Whether the master acknowledges a send only when another broker has it too.
 fn waits_for_a_replica(broker: &Configured<'_>) -> bool {
-    let is_two_or_more = |key| broker.key::<u32>(key).is_some_and(|replicas| replicas >= 2);
+    let is_two_or_more = |key| broker.implied::<u32>(key).or(broker.key(key)).is_some_and(|replicas| replicas >= 2);
     if has_controller(broker) {
         return broker.is_set("allAckInSyncStateSet", "true") && is_two_or_more("minInSyncReplicas");
     }

@@ -1,6 +1,7 @@
 //! Commands for users and their access control lists.
 
 mod acls;
+mod plain_acl;
 mod users;
 
 use admin::{Error, Replicas};
@@ -21,6 +22,13 @@ pub(super) const COMMANDS: &[Command] = &[
     acls::UPDATE_ACL,
     acls::DELETE_ACL,
     acls::COPY_ACL,
+    plain_acl::GET,
+    plain_acl::UPDATE,
+    plain_acl::DELETE,
+    plain_acl::UPDATE_ALLOWLIST,
+    plain_acl::VERSIONS,
+    plain_acl::FORMER_GET,
+    plain_acl::FORMER_DELETE,
 ];
 
 const FROM: Opt = Opt::value("f", "fromBroker", "the source broker, as HOST:PORT").required();

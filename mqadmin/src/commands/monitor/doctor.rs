@@ -33,13 +33,15 @@ pub(super) const DOCTOR: Command =
             Opt::added_flag("quick", "does not measure rates, which some causes need"),
             Opt::added_flag("production", "also reports each item of the production checklist that a broker misses"),
             Opt::added("min-open-files", "with --production, the open file limit that brokers need; default: 65536"),
+            Opt::added_flag("migration", "instead assesses a Java cluster for a migration to FerroMQ"),
         ])
-        .at_most_one_of(&["g", "t", "production"])
+        .at_most_one_of(&["g", "t", "production", "migration"])
         .details(
             "Healthy means that producers can send, every subscription gets its messages, and the servers agree.\n\
              If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
              --production checks flush, acknowledgements, replicas, authentication, TLS, retention against disk size, \
              and the open file limit. It needs Get on the cluster.\n\
+             --migration only reads, and needs an admin account. A cluster with a blocker counts as unhealthy.\n\
              Exit code: 0 healthy, 3 unhealthy, 1 if not everything could be checked.",
         );
 
@@ -76,6 +78,9 @@ struct Check<'a> {
 
 async fn doctor(context: &Context) -> Result<(), Failure> {
     let check = Check::new(context)?;
+    if context.has("migration") {
+        return super::migration::assess(context).await;
+    }
     let wait = context.duration("wait")?.unwrap_or_default();
     let mut sampler = Sampler::new(context, check.group.map_or(Scope::Cluster, |name| Scope::Group(name.to_owned())))?;
     let (start, mut first_timestamp) = (Instant::now(), None);

@@ -1,6 +1,8 @@
 //! Commands that watch the health of a cluster.
 
+mod compare;
 mod doctor;
+mod migration;
 mod start_monitoring;
 mod top;
 
@@ -13,7 +15,8 @@ use admin::snapshot::{Scope, Snapshot};
 
 use crate::{Command, Context, Failure};
 
-pub(super) const COMMANDS: &[Command] = &[doctor::DOCTOR, top::TOP, start_monitoring::START_MONITORING];
+pub(super) const COMMANDS: &[Command] =
+    &[doctor::DOCTOR, top::TOP, compare::COMPARE, start_monitoring::START_MONITORING];
 
 /// Takes consecutive snapshots, so that they have rates.
 struct Sampler {

@@ -51,6 +51,8 @@ pub struct Builder {
     controller_keys: Vec<(String, String)>,
     proxy_keys: Map<String, Value>,
     admin: Option<(&'static str, &'static str)>,
+    /// The end of `conf/plain_acl.yml`, if the brokers use ACL 1.0.
+    plain_acl: Option<&'static str>,
     users: Vec<User>,
     is_tuned: bool,
     implementation: Implementation,
@@ -75,6 +77,7 @@ impl Cluster {
             controller_keys: Vec::new(),
             proxy_keys: Map::new(),
             admin: None,
+            plain_acl: None,
             users: Vec::new(),
             is_tuned: true,
             implementation: Implementation::FerroMq,
@@ -156,6 +159,12 @@ impl Builder {
     /// Enables authentication and authorization in brokers and proxies. The cluster's clients then sign as [`ADMIN`].
     pub fn authentication(self) -> Builder {
         Builder { admin: Some(ADMIN), ..self }
+    }
+
+    /// Enables ACL 1.0. Each broker gets a `conf/plain_acl.yml` that begins with the account [`ADMIN`] and ends with
+    /// `rest`, in which a line `- accessKey: NAME` adds an account.
+    pub fn plain_acl(self, rest: &'static str) -> Builder {
+        Builder { plain_acl: Some(rest), ..self.authentication() }
     }
 
     /// Enables [`Builder::authentication`], and creates a user with only these permissions on all brokers, as in
@@ -255,7 +264,14 @@ impl Builder {
             broker.set_key("totalReplicas", self.replicas);
             broker.set_key("inSyncReplicas", 2);
         }
-        if let Some((name, password)) = self.admin {
+        if let Some(((name, password), rest)) = self.admin.zip(self.plain_acl) {
+            let home = broker.home().to_owned();
+            let text = format!("accounts:\n- accessKey: {name}\n  secretKey: \"{password}\"\n  admin: true\n{rest}");
+            std::fs::create_dir(home.join("conf")).unwrap();
+            std::fs::write(home.join("conf/plain_acl.yml"), text).unwrap();
+            broker.set_env("ROCKETMQ_HOME", home.to_str().unwrap());
+            broker.set_key("aclEnable", true);
+        } else if let Some((name, password)) = self.admin {
             broker.set_keys(AUTHENTICATION_KEYS);
             broker.set_key("initAuthenticationUser", json!({"username": name, "password": password}));
             broker.set_key("innerClientAuthenticationCredentials", inner_credentials());

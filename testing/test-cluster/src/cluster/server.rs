@@ -113,6 +113,11 @@ impl Server {
         self.metrics_port.number()
     }
 
+    /// Returns the directory with its configuration, its log and its store.
+    pub fn home(&self) -> &Path {
+        &self.dir
+    }
+
     /// Returns the directory with its data.
     pub fn store(&self) -> PathBuf {
         self.dir.join("store")
@@ -126,6 +131,11 @@ impl Server {
     /// Sets a key for the next startup.
     pub fn set_key(&mut self, key: &str, value: impl ToString) {
         self.set_json_key(key, value.to_string().into());
+    }
+
+    /// Removes a key for the next startup.
+    pub fn remove_key(&mut self, key: &str) {
+        self.keys.remove(key);
     }
 
     /// Sets keys for the next startup, from lines of `KEY=VALUE`.
