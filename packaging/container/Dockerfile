@@ -8,7 +8,7 @@ FROM rust:1.95.0-bookworm AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd tini tzdata
 WORKDIR /source
 COPY . .
-RUN cargo xtask dist --only tarball
+RUN cargo xtask dist --no-pgo --only tarball
 RUN sh packaging/container/rootfs.sh target/staging/ferromq-*/ /rootfs
 
 FROM scratch AS image

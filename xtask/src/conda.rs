@@ -1,7 +1,7 @@
 //! Provides programs that Debian lacks. micromamba installs them from conda-forge into `target/conda/`.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::cargo::{run, target};
@@ -32,9 +32,7 @@ impl Program {
             if !not_on_path(&["micromamba"]).is_empty() {
                 return Err(format!("{name} was not found. Put it on the PATH, or micromamba, which can install it."));
             }
-            let mut install = Command::new("micromamba");
-            install.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
-            run(install.arg(self.prefix()).arg(package))?;
+            install(package, &self.prefix())?;
         }
         let mut command = Command::new(name);
         command.env("PATH", path());
@@ -42,8 +40,20 @@ impl Program {
     }
 
     fn prefix(&self) -> PathBuf {
-        target().join("conda").join(self.package)
+        prefix(self.package)
     }
+}
+
+/// Returns the directory of an installation.
+pub(crate) fn prefix(name: &str) -> PathBuf {
+    target().join("conda").join(name)
+}
+
+/// Installs a package with micromamba.
+pub(crate) fn install(package: &str, prefix: &Path) -> Result<(), String> {
+    let mut install = Command::new("micromamba");
+    install.args(["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix"]);
+    run(install.arg(prefix).arg(package))
 }
 
 /// Returns the PATH with the installed programs at its end.

@@ -58,6 +58,22 @@ impl Installation {
 
 #[test]
 #[ignore = "cargo xtask packages"]
+fn needs_only_the_libraries_of_centos_7() {
+    let scratch = Scratch::new();
+    let program = Installation::unpack(&scratch.join("opt"), &scratch.join("home")).tree.join("ferromq/ferromq");
+    let versions = output(Command::new("readelf").arg("--version-info").arg(program));
+    for (library, newest) in [("GLIBC_", [2, 17]), ("GCC_", [4, 8])] {
+        let needed = versions.split_whitespace().filter_map(|word| word.strip_prefix(library));
+        let needed = needed
+            .map(|version| version.split('.').map(|part| part.parse().unwrap()).collect::<Vec<u32>>())
+            .max()
+            .unwrap();
+        assert!(needed[..2] <= newest[..], "the program needs {library}{needed:?}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
 fn carries_messages_across_a_restart_and_a_new_installation() {
     isolated(|| {
         let scratch = Scratch::new();

@@ -10,6 +10,7 @@ mod image;
 mod notices;
 mod options;
 mod pgo;
+mod sysroot;
 mod tarball;
 mod tree;
 
@@ -68,7 +69,7 @@ impl Dist {
             return Err("the artifacts are for Linux, and can be built only there".to_owned());
         }
         let binary = match &options.binary {
-            Binary::Compiled => compile()?,
+            Binary::Compiled => compile(&target(), None)?,
             Binary::ProfileGuided => pgo::compile()?,
             Binary::Given(path) => path.clone(),
         };
@@ -100,9 +101,15 @@ impl Dist {
     }
 }
 
-fn compile() -> Result<PathBuf, String> {
-    run(cargo().args(BUILD_ARGUMENTS))?;
-    Ok(target().join("dist/ferromq"))
+/// Builds the program in a target directory, and returns its path.
+fn compile(directory: &Path, rust_flags: Option<String>) -> Result<PathBuf, String> {
+    // With an explicit target the flags do not apply to build scripts and macros.
+    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
+    let mut command = cargo();
+    command.args(BUILD_ARGUMENTS).args(["--target", host.trim(), "--target-dir"]).arg(directory);
+    sysroot::set_flags(&mut command, host.trim(), rust_flags)?;
+    run(&mut command)?;
+    Ok(directory.join(host.trim()).join("dist/ferromq"))
 }
 
 /// The names of the artifacts must be true of the program, and staging must not delete it.

@@ -2,10 +2,9 @@
 //! with the recorded profile. Everything is in `target/pgo/`.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use super::{BUILD_ARGUMENTS, files};
-use crate::cargo::{cargo, output, run, target};
+use super::files;
+use crate::cargo::{cargo, run, target};
 use crate::conda::LLVM_PROFDATA;
 
 /// The arguments of `rmq-bench` for the training. Code that they do not reach is optimized for size.
@@ -35,10 +34,5 @@ pub(crate) fn compile() -> Result<PathBuf, String> {
 }
 
 fn build(directory: &Path, option: &str, path: &Path) -> Result<PathBuf, String> {
-    // With an explicit target the flag does not apply to build scripts and macros.
-    let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    let mut command = cargo();
-    command.args(BUILD_ARGUMENTS).args(["--target", host.trim(), "--target-dir"]).arg(directory);
-    run(command.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display())))?;
-    Ok(directory.join(host.trim()).join("dist/ferromq"))
+    super::compile(directory, Some(format!("-C{option}={}", path.display())))
 }

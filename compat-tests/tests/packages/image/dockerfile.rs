@@ -20,7 +20,7 @@ for word; do case $word in update | install | -*) ;; *) dpkg-query --status "$wo
 END
 cat >stubs/cargo <<'END'
 #!/bin/sh
-[ "$*" = 'xtask dist --only tarball' ] && mkdir -p target/staging && tar -C target/staging -xf /tarball
+[ "$*" = 'xtask dist --no-pgo --only tarball' ] && mkdir -p target/staging && tar -C target/staging -xf /tarball
 END
 chmod +x stubs/*"#;
 
