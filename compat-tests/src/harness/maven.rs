@@ -85,10 +85,14 @@ pub fn oldest_client() -> ClassPath {
 /// # Panics
 /// `javac` is missing or fails.
 pub fn grpc_program(name: &str, api: &ClassPath, libraries: &ClassPath) -> ClassPath {
-    let source = workspace().join(format!("java-clients/grpc/{name}.java"));
-    let directory = target().join("java-grpc-programs");
-    let built = directory.join(format!("{name}.class"));
-    let _lock = lock("java-grpc-programs");
+    program(&format!("grpc/{name}"), "java-grpc-programs", api, libraries)
+}
+
+/// As [`grpc_program`], for a `path` in `java-clients`. The classes go to `output` in the target directory.
+pub(super) fn program(path: &str, output: &str, api: &ClassPath, libraries: &ClassPath) -> ClassPath {
+    let (source, directory) = (workspace().join(format!("java-clients/{path}.java")), target().join(output));
+    let built = directory.join(source.with_extension("class").file_name().expect("a file name"));
+    let _lock = lock(output);
     if !built.exists() || modified(&source).max(modified(&api.built)) > modified(&built) {
         let mut command = Command::new("javac");
         command.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", &api.path, "-d"]).arg(&directory).arg(source);

@@ -18,8 +18,17 @@ async fn send_and_check(cluster: &Cluster, sent: &mut Vec<&str>, body: &'static 
 }
 
 async fn replace_each_server(other: Implementation) {
-    let builder = Cluster::builder().replicas(2).key("registerNameServerPeriod", 10_000);
-    let mut cluster = builder.implementation(other).implementation_of(Program::Broker, SLAVE, FerroMq).start().await;
+    // RocketMQ 4.4 spells the file sizes differently.
+    let sizes = "mapedFileSizeCommitLog=1048576\nmapedFileSizeConsumeQueue=6000";
+    let builder = Cluster::builder().replicas(2).key("registerNameServerPeriod", 10_000).keys(sizes);
+    let mut cluster = builder
+        .implementation(other)
+        .implementation_of(Program::Broker, SLAVE, FerroMq)
+        .without_starting_brokers()
+        .await;
+    // The slave learns of its master only from a later registration.
+    cluster.broker(SLAVE).start().await;
+    cluster.broker(MASTER).start().await;
     cluster.create_topic(requests::create_topic("T", 1), [0]).await;
     let mut sent = Vec::new();
     send_and_check(&cluster, &mut sent, "our slave").await;
@@ -29,6 +38,15 @@ async fn replace_each_server(other: Implementation) {
     send_and_check(&cluster, &mut sent, "their slave").await;
     cluster.broker(MASTER).restart_as(FerroMq).await;
     send_and_check(&cluster, &mut sent, "our master").await;
+    cluster.name_server().restart_as(other).await;
+    send_and_check(&cluster, &mut sent, "their name server").await;
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_4_4_0_mixes_with_ferromq() {
+    let _permits = java_servers(2);
+    block_on(replace_each_server(Java("4.4.0")));
 }
 
 #[test]

@@ -86,37 +86,39 @@ fn start_groups_at_zero(port: u16) {
 /// "Pre-flight check".
 fn check(machine: &Machine) {
     machine.run(&step("mqbroker --check -c broker.conf"));
-    // The manual allows errors while the Java broker runs.
-    machine.run(&format!("{} || [ $? = 1 ]", step("store-ctl check STORE")));
+    machine.run(&step("mqadmin doctor --migration"));
+    check_store(machine);
 }
 
-/// "Migrate a broker".
+fn check_store(machine: &Machine) {
+    let checked = machine.run(&step("store-ctl --conf broker.conf check STORE"));
+    assert!(checked.trim_end().ends_with(&step("errors=0")), "{checked}");
+}
+
+/// "From a single broker".
 fn migrate(machine: &Machine, mut java: Process) -> Process {
-    drain(machine);
+    drain_and_save(machine);
     let before = Offsets::query(machine);
 
     machine.run(&step("mqshutdown broker"));
     java.wait(STOP_TIMEOUT);
-    let checked = machine.run(&step("store-ctl check STORE"));
-    assert!(checked.trim_end().ends_with(&step("errors=0")), "{checked}");
+    check_store(machine);
 
-    machine.run(&format!("echo {} >>broker.conf", step("brokerPermission=4")));
     let ready = step("The broker[NAME, ADDRESS] boot success.").replace("NAME", "broker-a");
-    let ferromq = machine.start(&step("mqbroker -c broker.conf -n NAMESRV"), &ready);
+    let ferromq = machine.start(&step("mqbroker -c broker.conf"), &ready);
 
     let after = Offsets::query(machine);
-    assert_eq!(after.queues, before.queues);
+    assert!(before.queues.iter().all(|(queue, offset)| after.queues[queue] >= *offset));
     for (queue, offset) in &before.consumers {
         assert!(after.consumers[queue] >= *offset, "{queue}: {offset} became {}", after.consumers[queue]);
     }
-    machine.run(&step("mqadmin updateBrokerConfig -b ADDRESS -k brokerPermission -v 6"));
-    assert!(machine.run("cat broker.conf").ends_with("brokerPermission=6\n"));
+    compare(machine);
     ferromq
 }
 
 /// "Rollback to Java".
 fn roll_back(machine: &Machine, mut ferromq: Process) -> Process {
-    drain(machine);
+    drain_and_save(machine);
     let before = Offsets::query(machine);
     machine.run(&step("mqshutdown broker"));
     assert!(ferromq.wait(STOP_TIMEOUT).success());
@@ -125,13 +127,19 @@ fn roll_back(machine: &Machine, mut ferromq: Process) -> Process {
     for (queue, offset) in &before.consumers {
         assert!(after.consumers[queue] >= *offset, "{queue}: {offset} became {}", after.consumers[queue]);
     }
+    compare(machine);
     java
 }
 
-fn drain(machine: &Machine) {
-    machine.run(&step("mqadmin wipeWritePerm -b BROKER -n NAMESRV"));
+fn compare(machine: &Machine) {
+    assert!(machine.run(&step("mqadmin compare --against before.json")).contains(&step("No differences")));
+}
+
+fn drain_and_save(machine: &Machine) {
+    machine.run(&step("mqadmin wipeWritePerm -b BROKER"));
     assert!(MANUAL.contains("and wait 30 s"));
     std::thread::sleep(Duration::from_secs(30));
+    machine.run(&step("mqadmin compare -b BROKER --save before.json"));
 }
 
 /// Returns a quotation from the manual, with the test's values for its placeholders.
@@ -139,8 +147,7 @@ fn drain(machine: &Machine) {
 fn step(quotation: &str) -> String {
     assert!(MANUAL.contains(&format!("`{quotation}`")), "the manual does not say `{quotation}`");
     let address = format!("{ADDRESS}:10911");
-    let values =
-        [("NAMESRV", NAMESRV), ("BROKER", "broker-a"), ("ADDRESS", &address), ("STORE", "~/store"), ("TOPIC", TOPIC)];
+    let values = [("BROKER", "broker-a"), ("ADDRESS", &address), ("STORE", "~/store")];
     values.iter().fold(quotation.to_owned(), |text, (placeholder, value)| text.replace(placeholder, value))
 }
 
@@ -156,7 +163,7 @@ impl Offsets {
     fn query(machine: &Machine) -> Self {
         let mut consumers = BTreeMap::new();
         for group in GROUPS {
-            let table = machine.run(&step("mqadmin consumerProgress -g GROUP").replace("GROUP", group));
+            let table = machine.run(&format!("mqadmin consumerProgress -g {group}"));
             let offsets = column(&table, &[TOPIC, "broker-a"], 4);
             consumers.extend(offsets.into_iter().map(|(queue, offset)| (format!("{group} {queue}"), offset)));
         }
@@ -249,7 +256,7 @@ impl Machine {
     }
 
     fn queues(&self) -> BTreeMap<String, u64> {
-        column(&self.run(&step("mqadmin topicStatus -t TOPIC")), &["broker-a"], 3)
+        column(&self.run(&format!("mqadmin topicStatus -t {TOPIC}")), &["broker-a"], 3)
     }
 
     /// Waits until the running broker has stored 1,000 messages, and the consumers have them.

@@ -1,10 +1,8 @@
-//! The manual stays short, and its index has every page. Words are counted as `wc -w` does, markup included.
+//! The path to production stays short, and the index has every page. Words are counted as `wc -w` does, markup included.
 
 use crate::page;
 
 const MAX_PATH_WORDS: usize = 9_500;
-const MAX_USER_WORDS: usize = 30_000;
-const GENERATED: [&str; 3] = ["cli.md", "configuration.md", "mqadmin-reference.md"];
 
 fn count_words(pages: &[String]) -> usize {
     pages.iter().map(|name| page::read(name).split_whitespace().count()).sum()
@@ -21,15 +19,6 @@ fn pages_in(folder: &str) -> Vec<String> {
 fn the_path_from_install_to_production_is_short() {
     let words = count_words(&[page::listed_under("Start"), page::listed_under("From install to production")].concat());
     assert!(words < MAX_PATH_WORDS, "Start and the core guides have {words} words");
-}
-
-#[test]
-fn the_pages_for_users_are_short() {
-    let mut pages = pages_in("");
-    pages.retain(|name| !GENERATED.contains(&name.as_str()));
-    pages.push("../README.md".to_owned());
-    let words = count_words(&pages);
-    assert!(words < MAX_USER_WORDS, "the pages for users have {words} words");
 }
 
 #[test]

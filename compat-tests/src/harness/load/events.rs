@@ -54,6 +54,16 @@ impl Events {
         sent.all(|(number, _)| self.of(group).contains_key(number))
     }
 
+    /// Whether a group has a message whose send began after `time`.
+    pub(super) fn has_any_since(&self, group: &str, time: u64) -> bool {
+        self.of(group).keys().any(|number| self.of("sending")[number][0] > time)
+    }
+
+    /// Returns the number of events of a kind.
+    pub(super) fn count(&self, kind: &str) -> usize {
+        self.of(kind).values().map(Vec::len).sum()
+    }
+
     /// Whether every send has its result.
     pub(super) fn is_settled(&self) -> bool {
         self.of("sending").len() == self.of("sent").len() + self.of("failed").len()

@@ -2,12 +2,14 @@
 
 mod events;
 mod grpc;
+mod migration;
 
 use std::time::{Duration, Instant};
 
 pub use events::Observed;
 use events::{Events, now};
 use grpc::GrpcLoad;
+pub use migration::MigrationLoad;
 
 use super::{ClientVersion, Running, Scenarios, Scratch, until};
 

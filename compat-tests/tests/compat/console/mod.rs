@@ -3,6 +3,7 @@
 pub(crate) mod browser;
 mod embedded;
 mod http;
+pub(crate) mod old_servers;
 mod pages;
 mod security;
 

@@ -1,0 +1,98 @@
+//! Runs `java-clients/migration/MigrationLoad.java` with the client of an old server's own version.
+
+use std::time::Instant;
+
+use test_support::java::Java;
+use test_support::{LoggedProcess, maven::rocketmq_servers};
+
+use super::events::{Events, now};
+use super::{DELIVERY_TIMEOUT, MIN_SENDS, POLL_INTERVAL};
+use crate::harness::{Scratch, maven};
+
+/// A producer and a consumer for each flow.
+pub struct MigrationLoad {
+    flows: Vec<&'static str>,
+    /// The end of the warm-up.
+    since: u64,
+    _process: LoggedProcess,
+    scratch: Scratch,
+}
+
+impl MigrationLoad {
+    /// Returns the flows that a version supports. Each needs a topic with its name.
+    pub fn flows(version: &str) -> Vec<&'static str> {
+        let scheduled = (!version.starts_with("4.")).then_some("scheduled");
+        ["plain", "ordered", "delayed", "transactional", "retried"].into_iter().chain(scheduled).collect()
+    }
+
+    /// Starts the clients, and waits until every flow delivers.
+    pub fn start(version: &str, namesrv: &str, (user, password): (&str, &str)) -> MigrationLoad {
+        let (scratch, flows, jars) = (Scratch::new(), MigrationLoad::flows(version), rocketmq_servers(version));
+        let classes = maven::program("migration/MigrationLoad", &format!("java-migration-{version}"), &jars, &jars);
+        let mut options = Java::server_options(scratch.path()).to_vec();
+        let periods = ["waitInterval", "lockInterval"].map(|name| format!("-Drocketmq.client.rebalance.{name}=1000"));
+        options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned).into_iter().chain(periods));
+        let java =
+            Java::long(&classes, "MigrationLoad", &options).arguments([namesrv, user, password]).arguments(&flows);
+        let process = LoggedProcess::start_java("MigrationLoad", java.directory(scratch.path()), &scratch.join("log"));
+        let load = MigrationLoad { flows, since: 0, _process: process, scratch };
+        load.await_progress();
+        MigrationLoad { since: now(), ..load }
+    }
+
+    /// Waits until each flow has sent further messages, and has delivered one of them.
+    #[track_caller]
+    pub fn await_progress(&self) {
+        let time = now();
+        let stalled =
+            self.wait(|events| events.sent_since(time) >= MIN_SENDS && events.has_any_since("received", time));
+        assert!(stalled.is_empty(), "{stalled:?} make no progress");
+    }
+
+    /// Stops the producers, lets the consumers catch up, and prints a Markdown table. The consumers stay connected.
+    ///
+    /// # Panics
+    /// An acknowledged message is lost, out of order, or stored twice.
+    pub fn verify(&self) {
+        std::fs::write(self.scratch.join("stop-sending"), "").expect("a file");
+        self.wait(|events| events.is_settled() && events.has_all("received", u64::MAX));
+        println!("| flow | acknowledged | failed | lost | stored twice | redelivered | send pause | longest delay |");
+        let mut faulty = Vec::new();
+        for flow in &self.flows {
+            let events = self.events(flow);
+            let (producer, consumer) = (events.producer(self.since), events.consumer("received", self.since));
+            let counts = [
+                producer.acknowledged,
+                producer.failed,
+                consumer.lost,
+                consumer.duplicates,
+                events.count("redelivered"),
+            ];
+            println!(
+                "| {flow} | {} | {:.1?} | {:.1?} |",
+                counts.map(|count| count.to_string()).join(" | "),
+                producer.pause,
+                consumer.pause
+            );
+            // While the slave is down, a master stores a retry but reports a failure, and the client sends it again.
+            if consumer.lost + events.count("reordered") > 0 || consumer.duplicates > 0 && *flow != "retried" {
+                faulty.push(flow);
+            }
+        }
+        assert!(faulty.is_empty(), "{faulty:?} have lost, reordered or repeated messages");
+    }
+
+    fn events(&self, flow: &str) -> Events {
+        Events::parse(&std::fs::read_to_string(self.scratch.join(flow)).unwrap_or_default())
+    }
+
+    /// Returns the flows that do not meet the condition within the timeout.
+    fn wait(&self, condition: impl Fn(&Events) -> bool) -> Vec<&'static str> {
+        let (mut waiting, deadline) = (self.flows.clone(), Instant::now() + DELIVERY_TIMEOUT);
+        while !waiting.is_empty() && Instant::now() < deadline {
+            std::thread::sleep(2 * POLL_INTERVAL);
+            waiting.retain(|flow| !condition(&self.events(flow)));
+        }
+        waiting
+    }
+}
