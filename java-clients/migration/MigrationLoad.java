@@ -114,6 +114,11 @@ public final class MigrationLoad implements TransactionListener {
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setConsumeThreadMin(2);
         consumer.subscribe(flow, "tag");
+        if (flow.equals("popped")) {
+            // The clients of RocketMQ 4 lack these methods.
+            consumer.getClass().getMethod("setClientRebalance", boolean.class).invoke(consumer, false);
+            consumer.getClass().getMethod("setPopInvisibleTime", long.class).invoke(consumer, 10_000L);
+        }
         if (flow.equals("ordered")) {
             consumer.registerMessageListener((MessageListenerOrderly) (messages, context) -> {
                 received(messages.get(0));

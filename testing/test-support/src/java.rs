@@ -12,6 +12,9 @@ use rustix::fs::{FlockOperation, flock};
 use crate::maven::modified;
 use crate::target;
 
+/// Before 5.0 the Java servers use these packages of the JDK by reflection.
+const JAVA_4_PACKAGES: [&str; 4] = ["java.lang", "java.nio", "jdk.internal.ref", "sun.nio.ch"];
+
 /// A class path with the time of its last build.
 #[derive(Clone, Debug)]
 pub struct ClassPath {
@@ -45,14 +48,18 @@ impl Java {
         Java { command, archive: None }
     }
 
-    /// Returns the JVM options of a RocketMQ server that keeps its files in `directory`.
-    pub fn server_options(directory: &Path) -> [String; 3] {
-        [
+    /// Returns the JVM options for a program of this RocketMQ version that keeps its files in `directory`.
+    pub fn options_for(version: &str, directory: &Path) -> Vec<String> {
+        let mut options = vec![
             "--add-exports=java.base/sun.nio.ch=ALL-UNNAMED".to_owned(),
             format!("-Duser.home={}", directory.display()),
             // A killed JVM leaves its native libraries and certificates behind.
             format!("-Djava.io.tmpdir={}", directory.display()),
-        ]
+        ];
+        if version.starts_with("4.") {
+            options.extend(JAVA_4_PACKAGES.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")));
+        }
+        options
     }
 
     /// Adds arguments of the program.

@@ -9,6 +9,9 @@ use super::events::{Events, now};
 use super::{DELIVERY_TIMEOUT, MIN_SENDS, POLL_INTERVAL};
 use crate::harness::{Scratch, maven};
 
+/// A consumer processes at most so many messages during the shutdowns of a test.
+const MAX_IN_FLIGHT: usize = 10;
+
 /// A producer and a consumer for each flow.
 pub struct MigrationLoad {
     flows: Vec<&'static str>,
@@ -21,15 +24,15 @@ pub struct MigrationLoad {
 impl MigrationLoad {
     /// Returns the flows that a version supports. Each needs a topic with its name.
     pub fn flows(version: &str) -> Vec<&'static str> {
-        let scheduled = (!version.starts_with("4.")).then_some("scheduled");
-        ["plain", "ordered", "delayed", "transactional", "retried"].into_iter().chain(scheduled).collect()
+        let newer = ["scheduled", "popped"].into_iter().filter(|_| !version.starts_with("4."));
+        ["plain", "ordered", "delayed", "transactional", "retried"].into_iter().chain(newer).collect()
     }
 
     /// Starts the clients, and waits until every flow delivers.
     pub fn start(version: &str, namesrv: &str, (user, password): (&str, &str)) -> MigrationLoad {
         let (scratch, flows, jars) = (Scratch::new(), MigrationLoad::flows(version), rocketmq_servers(version));
         let classes = maven::program("migration/MigrationLoad", &format!("java-migration-{version}"), &jars, &jars);
-        let mut options = Java::server_options(scratch.path()).to_vec();
+        let mut options = Java::options_for(version, scratch.path());
         let periods = ["waitInterval", "lockInterval"].map(|name| format!("-Drocketmq.client.rebalance.{name}=1000"));
         options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned).into_iter().chain(periods));
         let java =
@@ -74,8 +77,9 @@ impl MigrationLoad {
                 producer.pause,
                 consumer.pause
             );
-            // While the slave is down, a master stores a retry but reports a failure, and the client sends it again.
-            if consumer.lost + events.count("reordered") > 0 || consumer.duplicates > 0 && *flow != "retried" {
+            // A shutdown can lose the response to a retry, or the acknowledgement of a pop.
+            let max_duplicates = if ["retried", "popped"].contains(flow) { MAX_IN_FLIGHT } else { 0 };
+            if consumer.lost + events.count("reordered") > 0 || consumer.duplicates > max_duplicates {
                 faulty.push(flow);
             }
         }

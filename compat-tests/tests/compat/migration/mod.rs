@@ -35,6 +35,9 @@ fn builder(version: &'static str) -> Builder {
 async fn start_load(cluster: &Cluster, version: &str) -> MigrationLoad {
     for flow in MigrationLoad::flows(version) {
         cluster.create_topic(create_topic(flow, 2), [0]).await;
+        if flow == "popped" {
+            cluster.mqadmin().ok("setConsumeMode -c C1 -t popped -g popped -m POP").await;
+        }
     }
     MigrationLoad::start(version, &cluster.name_server_addr().to_string(), APP)
 }
@@ -53,6 +56,10 @@ fn run_beside(server: &Server, line: &str) -> String {
 
 async fn replace_broker(cluster: &mut Cluster, broker: usize, implementation: Implementation, load: &MigrationLoad) {
     cluster.mqadmin().ok("compare --save before.json --all").await;
+    let set_role = format!("updateBrokerConfig -b {} -k brokerRole -v", cluster.addr(MASTER));
+    if broker == SLAVE {
+        cluster.mqadmin().ok(&format!("{set_role} ASYNC_MASTER")).await;
+    }
     cluster.broker(broker).stop().await;
     run_beside(cluster.broker(broker), "store-ctl check store");
     cluster.broker(broker).set_implementation(implementation);
@@ -61,6 +68,9 @@ async fn replace_broker(cluster: &mut Cluster, broker: usize, implementation: Im
     let is_in_sync =
         async || cluster.mqadmin().run("haStatus -c C1").await.stdout.contains("#InSyncSlaveNum\t1").then_some(());
     cluster.wait("a slave in sync", is_in_sync).await;
+    if broker == SLAVE {
+        cluster.mqadmin().ok(&format!("{set_role} SYNC_MASTER")).await;
+    }
     println!("{}", cluster.mqadmin().ok("compare --against before.json").await.stdout);
 }
 

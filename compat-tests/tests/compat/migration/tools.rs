@@ -19,7 +19,7 @@ pub(super) fn edit_accounts_with_javas_tool(cluster: &mut Cluster, version: &str
         let java = Java::short(
             &rocketmq_servers(version),
             "org.apache.rocketmq.tools.command.MQAdminStartup",
-            &Java::server_options(&home),
+            &Java::options_for(version, &home),
         );
         let java =
             java.arguments(line.split(' ')).arguments(["-c", "C1", "-n", &cluster.name_server_addr().to_string()]);

@@ -9,8 +9,6 @@ use std::process::Command;
 use test_support::java::Java;
 use test_support::{LoggedProcess, binary, maven, revisions};
 
-/// Before 5.0 the Java servers use these packages of the JDK by reflection.
-const JAVA_4_PACKAGES: [&str; 4] = ["java.lang", "java.nio", "jdk.internal.ref", "sun.nio.ch"];
 /// Before 5.0 the Java servers need a logging configuration. This one prints warnings.
 const JAVA_4_LOGGING: &str = r#"<configuration>
 <appender name="out" class="ch.qos.logback.core.ConsoleAppender"><encoder><pattern>%d %p %m%n</pattern></encoder></appender>
@@ -96,9 +94,8 @@ impl Launcher {
             Program::Proxy => (maven::rocketmq_proxy(version), "proxy.ProxyStartup"),
         };
         let main = format!("org.apache.rocketmq.{main}");
-        let mut options = [&self.jvm_options[..], &Java::server_options(home)].concat();
+        let mut options = [&self.jvm_options[..], &Java::options_for(version, home)].concat();
         if version.starts_with("4.") {
-            options.extend(JAVA_4_PACKAGES.map(|package| format!("--add-opens=java.base/{package}=ALL-UNNAMED")));
             fs::create_dir_all(home.join("conf")).unwrap();
             for file in ["conf/logback_namesrv.xml", "conf/logback_broker.xml"] {
                 fs::write(home.join(file), JAVA_4_LOGGING).unwrap();
