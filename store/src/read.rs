@@ -33,19 +33,26 @@ pub(crate) struct Source<'a> {
     pub(crate) remote: Option<&'a dyn RemoteLog>,
 }
 
-/// Whether a read from an offset on has to wait for the disk. If so, the system begins to read what later reads need.
+/// Whether a read from an offset on has to wait for the disk. The check itself starts no I/O.
 pub(crate) fn waits_for_disk(queue: &Queue, log: &CommitLog, offset: i64, filter: &dyn ReadFilter) -> bool {
+    queue.is_on_disk(offset) || filters_cold_records(queue, log, offset, filter)
+}
+
+/// Makes the system read what a cold read and the next ones need. This blocks while the device's queue is full.
+pub(crate) fn read_ahead(queue: &Queue, log: &CommitLog, offset: i64, filter: &dyn ReadFilter) {
     if queue.is_on_disk(offset) {
-        return true;
+        queue.read_ahead(offset);
     }
-    let is_old = |entry: Entry| log.may_be_on_disk(entry.unit.phys.cast_unsigned());
-    let is_on_disk = filter.reads_records()
-        && queue.entry(offset).is_some_and(is_old)
-        && log.has_ranges_on_disk(&next_records(queue, offset, filter, READ_AHEAD_ENTRIES));
-    if is_on_disk {
+    if filters_cold_records(queue, log, offset, filter) {
         log.read_ranges_ahead(&next_records(queue, offset, filter, FILTER_READ_AHEAD_ENTRIES));
     }
-    is_on_disk
+}
+
+fn filters_cold_records(queue: &Queue, log: &CommitLog, offset: i64, filter: &dyn ReadFilter) -> bool {
+    let is_old = |entry: Entry| log.may_be_on_disk(entry.unit.phys.cast_unsigned());
+    filter.reads_records()
+        && queue.entry(offset).is_some_and(is_old)
+        && log.has_ranges_on_disk(&next_records(queue, offset, filter, READ_AHEAD_ENTRIES))
 }
 
 /// Where the records of some entries are that a filter may want.

@@ -138,7 +138,10 @@ impl Store {
             let mut selected = Ok(());
             let mut select = || selected = read::select(queue, source, &limits, request, filter, result);
             match read::waits_for_disk(queue, &core.log, request.offset, filter) {
-                true => core.log.block(&mut select),
+                true => core.log.block(&mut || {
+                    read::read_ahead(queue, &core.log, request.offset, filter);
+                    select();
+                }),
                 false => select(),
             }
             selected?;

@@ -127,13 +127,20 @@ impl Queue {
         })
     }
 
-    /// Whether a reader from an offset on has to wait for the disk. If so, the system begins to read the entries there.
+    /// Whether a reader from an offset on has to wait for the disk.
     pub(crate) fn is_on_disk(&self, offset: i64) -> bool {
         // In a batch queue an offset is no index.
         if self.is_batch() || offset.saturating_add(NEW) >= self.max_offset() {
             return false;
         }
         self.files.get().and_then(|files| files.find(offset)).is_some_and(|file| file.is_on_disk(offset))
+    }
+
+    /// Makes the system read the entries for which [`Queue::is_on_disk`] holds.
+    pub(crate) fn read_ahead(&self, offset: i64) {
+        if let Some(file) = self.files.get().and_then(|files| files.find(offset)) {
+            file.read_ahead(offset);
+        }
     }
 
     /// The entry that holds a queue offset.

@@ -164,16 +164,20 @@ impl UnitFile {
         Ok(units)
     }
 
-    /// Whether a reader from a unit on has to wait for the disk. If so, the system begins to read the units there.
+    /// Whether a reader from a unit on has to wait for the disk.
     pub(super) fn is_on_disk(&self, index: i64) -> bool {
         let Ok(mapped) = self.map() else { return false };
         let Some(cells) = mapped.as_deref().map(Mapped::cells) else { return false };
         let at = self.at(index);
-        let is_on_disk = !cells.is_present(at..at + LOOKED_THROUGH);
-        if is_on_disk {
+        !cells.is_present(at..at + LOOKED_THROUGH)
+    }
+
+    /// Makes the system read the units from one on.
+    pub(super) fn read_ahead(&self, index: i64) {
+        let (Ok(mapped), at) = (self.map(), self.at(index)) else { return };
+        if let Some(cells) = mapped.as_deref().map(Mapped::cells) {
             cells.read_ahead(at..(at + READ_AHEAD).min(self.shape.file_len()));
         }
-        is_on_disk
     }
 
     /// Copies a unit out without mapping the file for it.
@@ -423,7 +427,7 @@ mod tests {
         let (path, shape) = (dir.path().join("0"), Shape { unit_len: 20, per_file: 100_000 });
         File::create(&path).unwrap().set_len(shape.file_len() as u64).unwrap();
         let file = UnitFile::new(path, 0, shape);
-        assert!(file.is_on_disk(0));
+        assert!((0..3).all(|_| file.is_on_disk(0)), "the check must not read the file");
         // At least one unit of each page.
         (0..2000).step_by(200).for_each(|index| file.peek(index, &mut [0; 20]).unwrap());
         assert!(!file.is_on_disk(0));
