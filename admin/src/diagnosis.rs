@@ -297,6 +297,8 @@ causes! {
     NotChecked = "not-checked", "Not checked";
     /// A background job of a server has panicked.
     JobPanicked = "job-panicked", "Job panicked";
+    /// An ACL 1.0 file of a broker has a mistake.
+    InvalidAclFile = "invalid-acl-file", "Invalid ACL file";
 }
 
 impl Serialize for Cause {

@@ -93,7 +93,11 @@ impl Admin {
         };
         // The progress of a slave is an outdated copy.
         if broker.is_master() {
-            found.delayed_messages = delayed_messages(&runtime);
+            for (queue_id, _) in (0..).zip(source.value("messageDelayLevel").split_whitespace()) {
+                let end = self.max_offset(&QueueRoute::on(broker, "SCHEDULE_TOPIC_XXXX", queue_id)).await?;
+                found.delayed_messages +=
+                    (end - next_delayed(&runtime, queue_id + 1).unwrap_or(0)).max(0).unsigned_abs();
+            }
             found.scheduled_messages = runtime.timer.as_ref().map_or(0, |timer| timer.pending.max(0).unsigned_abs());
             let half = QueueRoute::on(broker, "RMQ_SYS_TRANS_HALF_TOPIC", 0);
             let checked = self
@@ -137,9 +141,7 @@ impl Admin {
     }
 }
 
-/// A broker reports each delay level as `NEXT,END`.
-fn delayed_messages(runtime: &RuntimeStats) -> u64 {
-    let levels = runtime.table.iter().filter(|(name, _)| name.starts_with("scheduleMessageOffset_"));
-    let waiting = |(next, end): (&str, &str)| end.parse::<u64>().ok()?.checked_sub(next.parse().ok()?);
-    levels.filter_map(|(_, offsets)| waiting(offsets.split_once(',')?)).sum()
+/// A broker reports a delay level as `NEXT,END`, once that level has delivered a message.
+fn next_delayed(runtime: &RuntimeStats, level: i32) -> Option<i64> {
+    runtime.table.get(&format!("scheduleMessageOffset_{level}"))?.split_once(',')?.0.parse().ok()
 }

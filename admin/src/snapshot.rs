@@ -146,7 +146,7 @@ pub struct BrokerState {
     pub replication: Option<HaStatus>,
     /// Whether `brokerPermission` allows writes.
     pub writable: Option<bool>,
-    /// In controller mode: how many brokers must be in sync for it to accept messages, including itself.
+    /// With controllers or `SYNC_MASTER`: how many brokers must be in sync for a send to succeed, including itself.
     pub min_in_sync_replicas: Option<usize>,
     /// When its disk reaches 90%, where it rejects messages, if the commit log goes on growing and nothing expires.
     #[serde(rename = "secondsUntilDiskFull", serialize_with = "seconds")]

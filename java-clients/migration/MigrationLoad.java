@@ -3,6 +3,7 @@ import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import org.apache.rocketmq.acl.common.AclClientRPCHook;
@@ -36,6 +37,7 @@ public final class MigrationLoad implements TransactionListener {
     private final String flow;
     private final PrintStream events;
     private final Set<String> positions = ConcurrentHashMap.newKeySet();
+    private final Map<Long, Long> storeTimes = new ConcurrentHashMap<>();
     private long highest = -1;
 
     private MigrationLoad(String flow) throws IOException {
@@ -150,6 +152,11 @@ public final class MigrationLoad implements TransactionListener {
         }
         if (flow.equals("ordered") && number < highest) {
             record("reordered", number);
+        }
+        Long firstStoreTime = storeTimes.putIfAbsent(number, message.getStoreTimestamp());
+        if (firstStoreTime != null) {
+            events.println("first-copy " + number + " " + firstStoreTime);
+            events.println("later-copy " + number + " " + message.getStoreTimestamp());
         }
         highest = Math.max(highest, number);
         record("received", number);

@@ -68,6 +68,10 @@ impl Admin {
         }
         let mut state = ClusterState { format: FORMAT, ..ClusterState::default() };
         for broker in brokers {
+            if !broker.is_master() {
+                // A slave would hide that the new master has not started.
+                state.errors.insert(format!("{}: no master is registered", broker.name));
+            }
             if let Err(error) = self.read_broker(&broker, selection, &mut state).await {
                 state.errors.insert(format!("{}: {error}", broker.name));
             }

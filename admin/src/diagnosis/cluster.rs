@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
+use remoting::body::diagnostics::{INVALID_ACL_FILE_ENTRY, PANICKED_JOBS_ENTRY};
 use remoting::header::DEAD_REPLICAS;
 
 use super::corruption::corrupt_data;
@@ -26,6 +26,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
                 unreachable(broker, members),
                 not_writable(broker).or_else(|| too_few_in_sync(broker)),
                 broker_panics(broker),
+                invalid_acl_file(broker),
                 disk(broker, thresholds),
                 corrupt_data(broker),
                 corrupt_objects(broker),
@@ -38,6 +39,15 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
         }
     }
     findings
+}
+
+fn invalid_acl_file(broker: &BrokerState) -> Option<Finding> {
+    broker.runtime.as_ref()?.table.get(INVALID_ACL_FILE_ENTRY)?;
+    let summary = "It has not applied an edit of its ACL 1.0 files, and would fail to start.";
+    Some(
+        about(broker, Cause::InvalidAclFile, Severity::Warning, summary)
+            .advice("Correct the line that its log or `mqbroker --check` names."),
+    )
 }
 
 fn broker_panics(broker: &BrokerState) -> Option<Finding> {
@@ -155,7 +165,7 @@ fn too_few_in_sync(broker: &BrokerState) -> Option<Finding> {
     let required = broker.min_in_sync_replicas.filter(|required| in_sync < *required)?;
     Some(
         about(broker, Cause::NotWritable, Severity::Critical, "It rejects messages: too few replicas are in sync.")
-            .evidence([format!("minInSyncReplicas is {required}, and the number of in-sync brokers is {in_sync}")])
+            .evidence([format!("a send needs {required} brokers, and the number of in-sync brokers is {in_sync}")])
             .advice("Start the other brokers of its replica group, and check their logs.")
             .commands([CommandLine::new("haStatus").option("-b", &broker.address)]),
     )

@@ -46,7 +46,9 @@ impl Admin {
     pub async fn read_queues_in_route_order(&self, topic: &str) -> Result<Vec<QueueRoute>, Error> {
         let queues = queues(topic, &self.route(topic).await?, PERM_READ);
         if queues.is_empty() {
-            return Err(Error::Failed(format!("the topic {topic} has no readable queue: check its permission")));
+            return Err(Error::Failed(format!(
+                "the topic {topic} has no readable queue: check its permission, which `mqadmin updateTopicPerm` sets"
+            )));
         }
         Ok(queues)
     }

@@ -161,16 +161,17 @@ impl Source<'_> {
             found.advise(
                 "aclAllowlistEnabled",
                 "true",
-                "Without it, the clients and slaves in the IP allowlists need a signature.",
+                "Without it, the clients in the IP allowlists need a signature. If they are all slaves, list them in \
+                 haAddresses instead.",
             );
         }
         const CREDENTIALS: &str = "innerClientAuthenticationCredentials";
-        if self.replicas > 1 && document.global_allowlist.is_empty() && self.value(CREDENTIALS).is_empty() {
+        if self.replicas > 1 && self.value(CREDENTIALS).is_empty() {
             let value = r#"{"accessKey":"ADMIN","secretKey":"PASSWORD"}"#;
             found.advise(
                 CREDENTIALS,
                 value,
-                "A slave needs an admin account to copy topics and offsets from its master.",
+                "The brokers of a replica group sign their requests to each other with this admin account.",
             );
         }
     }

@@ -72,8 +72,14 @@ impl Admin {
             let config = gaps.check(&address, Missing::BrokerStatus, config);
             let key = |name| config.as_ref()?.get(name);
             permission = key("brokerPermission").and_then(|bits| bits.parse::<i32>().ok());
-            if key("enableControllerMode").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-                broker.min_in_sync_replicas = key("minInSyncReplicas").and_then(|count| count.parse().ok());
+            let is_set = |name, value| key(name).is_some_and(|found| found.eq_ignore_ascii_case(value));
+            let count = |name| key(name)?.parse().ok();
+            if is_set("enableControllerMode", "true") {
+                broker.min_in_sync_replicas = count("minInSyncReplicas");
+            } else if is_set("brokerRole", "SYNC_MASTER") && !is_set("enableDLegerCommitLog", "true") {
+                let may_shrink =
+                    is_set("enableSlaveActingMaster", "true") && is_set("enableAutoInSyncReplicas", "true");
+                broker.min_in_sync_replicas = count(if may_shrink { "minInSyncReplicas" } else { "inSyncReplicas" });
             }
             broker.writable = permission.map(|bits| bits & PERM_WRITE != 0);
         }

@@ -1,6 +1,6 @@
 //! The ACL commands of RocketMQ 4, which read and rewrite the files. As in Java, a rewritten file loses its comments.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ impl Directory {
         Ok(self.live_acl()?.read_documents()?.1)
     }
 
-    /// Rewrites the files, and applies them. Returns a warning if the edit does not have its whole effect.
+    /// Rewrites the files, and applies them. Returns a warning if the edit resets a setting, or lacks an effect.
     ///
     /// # Errors
     /// The edit is invalid, a file has a mistake or is not writable, or the disk fails.
@@ -43,7 +43,9 @@ impl Directory {
         let live = self.live_acl()?;
         let mut state = live.state.lock();
         let (mut contents, mut documents) = live.read_documents()?;
+        let before = edit.settings_in(&documents);
         let changed = edit.apply(&mut documents)?;
+        let dropped = Vec::from_iter(&before - &edit.settings_in(&documents));
         for (path, document) in documents.iter_mut().filter(|(path, _)| changed.contains(path)) {
             let counter = document.version.counter.saturating_add(1);
             document.version = PlainAclVersion { counter, timestamp: chrono::Utc::now().timestamp_millis() };
@@ -63,7 +65,9 @@ impl Directory {
             write(path, bytes).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         }
         live.apply(self, &mut state, contents, &acl, edit.account()).map_err(|error| error.to_string())?;
-        Ok(live.allowlist_warning(&acl).filter(|_| edit.addresses().next().is_some()))
+        let reset = (!dropped.is_empty()).then(|| format!("the account no longer has {}", dropped.join(", ")));
+        let allowlist = live.allowlist_warning(&acl).filter(|_| edit.addresses().next().is_some());
+        Ok(reset.into_iter().chain(allowlist).reduce(|first, second| format!("{first}; {second}")))
     }
 
     fn live_acl(&self) -> Result<&LiveAcl, &'static str> {
@@ -97,6 +101,15 @@ impl PlainAclEdit {
             }
             PlainAclEdit::SetAllowlist(..) => None,
         }
+    }
+
+    /// Returns the settings of the updated account that an update can reset without naming them.
+    fn settings_in(&self, documents: &[(PathBuf, PlainAclDocument)]) -> BTreeSet<String> {
+        let PlainAclEdit::UpdateAccount(update) = self else { return BTreeSet::new() };
+        let mut accounts = documents.iter().flat_map(|(_, document)| &document.accounts);
+        let Some(account) = accounts.find(|it| it.access_key == update.access_key) else { return BTreeSet::new() };
+        let rules = [&account.topic_perms, &account.group_perms].into_iter().flatten().flatten();
+        rules.cloned().chain(account.admin.then(|| "admin: true".to_owned())).collect()
     }
 
     fn addresses(&self) -> impl Iterator<Item = &String> {
@@ -139,11 +152,16 @@ impl PlainAclEdit {
     }
 }
 
-fn updated(old: PlainAccount, update: PlainAccount) -> Result<PlainAccount, String> {
-    let secret_key = update.secret_key.clone().or(old.secret_key).unwrap_or_default();
-    if [&update.access_key, secret_key.reveal()].iter().any(|key| key.trim().chars().count() < MIN_KEY_CHARS) {
+pub(super) fn check_key_lengths(name: &str, password: &str) -> Result<(), String> {
+    if [name, password].iter().any(|key| key.trim().chars().count() < MIN_KEY_CHARS) {
         return Err(format!("accessKey and secretKey need at least {MIN_KEY_CHARS} characters each"));
     }
+    Ok(())
+}
+
+fn updated(old: PlainAccount, update: PlainAccount) -> Result<PlainAccount, String> {
+    let secret_key = update.secret_key.clone().or(old.secret_key).unwrap_or_default();
+    check_key_lengths(&update.access_key, secret_key.reveal())?;
     let update = PlainAccount { secret_key: Some(secret_key), ..update };
     // An administrator may have rules, which only get a warning.
     let alone = PlainAclDocument {

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwap;
 use config::Addresses;
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::allowlist::Allowlist;
 use super::applied::{Applied, AppliedAccounts};
+use super::edit::check_key_lengths;
 use super::{FileContents, PlainAcl, PlainAclError, PlainAclFiles};
 use crate::directory::Directory;
 use crate::files::{Change, FilesError};
@@ -34,6 +36,7 @@ pub(crate) struct LiveAcl {
     pub(super) files: PlainAclFiles,
     scope: AllowlistScope,
     allowlist: ArcSwap<Allowlist>,
+    is_invalid: AtomicBool,
     pub(super) state: Mutex<State>,
 }
 
@@ -66,7 +69,13 @@ impl Directory {
             self.import_accounts(&acl, &mut applied)?;
         }
         let state = Mutex::new(State { applied, last_read: Ok(contents.clone()), is_handled: true });
-        let live = self.plain_acl.get_or_init(|| LiveAcl { files, scope, allowlist: ArcSwap::default(), state });
+        let live = self.plain_acl.get_or_init(|| LiveAcl {
+            files,
+            scope,
+            allowlist: ArcSwap::default(),
+            is_invalid: false.into(),
+            state,
+        });
         warnings.extend(live.apply(self, &mut live.state.lock(), contents, &acl, None)?);
         Ok(warnings)
     }
@@ -96,9 +105,15 @@ impl Directory {
             },
             Err(error) => {
                 state.is_handled = true;
+                live.is_invalid.store(true, Ordering::Relaxed);
                 tracing::error!("the edited ACL 1.0 files are not applied, and the previous accounts stay: {error}");
             }
         }
+    }
+
+    /// Whether the last reload has found a mistake.
+    pub fn has_invalid_plain_acl(&self) -> bool {
+        self.plain_acl.get().is_some_and(|live| live.is_invalid.load(Ordering::Relaxed))
     }
 
     /// Whether a client that names `account` needs no signature and no permission from this address.
@@ -178,19 +193,23 @@ impl LiveAcl {
             self.allowlist.store(Arc::new(Allowlist::new(&acl.open_addresses, &mut warnings)));
             warnings.extend(directory.merge_accounts(acl, &mut state.applied, forced)?);
             warnings.extend(self.allowlist_warning(acl));
+            warnings.extend(acl.accounts.iter().filter_map(|(user, _)| {
+                let error = check_key_lengths(&user.username, user.password.reveal()).err()?;
+                Some(format!("account {} would keep Java from starting after a rollback: {error}", user.username))
+            }));
             let (current, names) = (directory.current(), acl.accounts.iter().map(|(user, _)| &user.username));
             warnings.extend(names.filter_map(|name| self.rollback_warning(state, &current, name)));
         }
         (state.last_read, state.is_handled) = (Ok(contents), true);
+        self.is_invalid.store(false, Ordering::Relaxed);
         Ok(warnings)
     }
 
     pub(super) fn allowlist_warning(&self, acl: &PlainAcl) -> Option<String> {
         let addresses = acl.describe_open_addresses().filter(|_| !matches!(self.scope, AllowlistScope::All))?;
         Some(format!(
-            "RocketMQ 4 accepts requests without a signature from these addresses, but FerroMQ rejects them. Give their \
-             clients an account, or set aclAllowlistEnabled=true. A slave among them needs only to be in haAddresses: \
-             {addresses}"
+            "the IP allowlists of ACL 1.0 apply only to slaves that are also in haAddresses. Give all other clients an \
+             account, or set aclAllowlistEnabled=true. RocketMQ 4 accepts requests without a signature from: {addresses}"
         ))
     }
 

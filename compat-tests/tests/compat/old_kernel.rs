@@ -62,7 +62,7 @@ fn a_replica_group_fails_over_and_recovers() {
 
 async fn fail_over_and_recover() {
     let builder = Cluster::replica_group().proxies(1).authentication().keys("flushDiskType=SYNC_FLUSH\nuseTLS=true");
-    let mut cluster = builder.start().await;
+    let mut cluster = builder.proxy_key("enableTopicMessageTypeCheck", false).start().await;
     cluster.create_topic(create_topic("T", 1), [0]).await;
     // These messages fill more than one commit log file.
     let (proxy, body) = (cluster.proxy(0).client(), "x".repeat(300_000));

@@ -133,6 +133,7 @@ fn roll_back(machine: &Machine, mut ferromq: Process) -> Process {
 
 fn compare(machine: &Machine) {
     assert!(machine.run(&step("mqadmin compare --against before.json")).contains(&step("No differences")));
+    machine.run("rm before.json");
 }
 
 fn drain_and_save(machine: &Machine) {

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use test_cluster::Cluster;
+use test_support::eventually;
 
 use crate::{assert_has, fill, start};
 
@@ -16,7 +17,8 @@ async fn progress_is_no_difference_but_each_loss_is() {
     assert_has(&mqadmin.ok("compare --save sample.json").await.stdout, &["2 queues and 99 messages"]);
     assert_has(&mqadmin.ok("compare --save all.json --all").await.stdout, &["103 messages"]);
     assert!(!std::fs::read_to_string(mqadmin.file("all.json")).unwrap().contains(reader.1));
-    assert_has(&mqadmin.as_user(reader).exits(1, "compare --save all.json").await.stdout, &["Not saved"]);
+    assert_has(&mqadmin.as_user(reader).exits(1, "compare --save part.json").await.stdout, &["Not saved"]);
+    assert_has(&mqadmin.exits(2, "compare --save all.json").await.stderr, &["all.json exists"]);
 
     fill(&cluster, 0, "orders", 1, 1).await;
     cluster.client(0).commit_offset("billing", "orders", 0, 41).await;
@@ -55,4 +57,18 @@ async fn a_copy_of_a_cluster_must_have_no_more_and_no_less() {
     fill(&copy, 0, "orders", 1, 1).await;
     copy.client(0).commit_offset("billing", "orders", 0, 2).await;
     assert_has(&mqadmin.exits(3, &line).await.stdout, &["ends at offset 6 instead of 5", "the offset 2 instead of 0"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_of_a_pair_passes_no_check() {
+    let mut cluster = Cluster::builder().replicas(2).start().await;
+    let mqadmin = cluster.mqadmin();
+    let prints = async |line, text| mqadmin.run(line).await.stdout.contains(text);
+    mqadmin.ok("compare --save before.json").await;
+    cluster.broker(1).stop().await;
+    eventually(async || prints("doctor --quick", "too few replicas are in sync").await).await;
+    cluster.broker(1).start().await;
+    eventually(async || prints("doctor --quick", "Healthy: 0 critical, 0 warnings; checked 2 brokers").await).await;
+    cluster.broker(0).kill();
+    eventually(async || prints("compare --against before.json", "FAILED     bk1: no master is registered").await).await;
 }

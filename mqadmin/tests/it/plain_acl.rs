@@ -49,6 +49,7 @@ async fn edits_apply_at_once_and_a_mistake_changes_nothing() {
 
     edit(&mut cluster, 0, "topicPerms", "topicPerm");
     until(|| cluster.log(0).contains("did you mean topicPerms")).await;
+    assert_has(&cluster.mqadmin().exits(3, "doctor --quick").await.stdout, &["Invalid ACL file"]);
     edit(&mut cluster, 0, "topicPerm:", "topicPerms:");
     let path = file(&mut cluster, 0);
     fs::rename(&path, path.with_extension("moved")).unwrap();
@@ -61,12 +62,16 @@ async fn edits_apply_at_once_and_a_mistake_changes_nothing() {
     assert!(!admits(&cluster, 0, APP).await);
     assert!(!allows(cluster.proxy(0).client(), APP, message("orders", 0, "", "m")).await);
 
+    cluster.mqadmin().ok("doctor --quick").await;
+    edit(&mut cluster, 0, APP.1, "abc");
+    until(|| cluster.log(0).contains("account successor would keep Java from starting")).await;
+
     // The option selects another file, and the accounts of the default file are gone.
     cluster.broker(0).kill();
     fs::write(path.with_file_name("own.yml"), format!("accounts:\n{ACCOUNT}")).unwrap();
     cluster.broker(0).set_env("JAVA_OPT", "-Drocketmq.acl.plain.file=/conf/own.yml");
     cluster.broker(0).start().await;
-    assert!(admits(&cluster, 0, APP).await && !admits(&cluster, 0, ("successor", APP.1)).await);
+    assert!(admits(&cluster, 0, APP).await && !admits(&cluster, 0, ("successor", "abc")).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +125,8 @@ async fn the_old_commands_write_the_files_and_the_new_ones_warn() {
     }
     mqadmin.exits(1, "updateGlobalWhiteAddr -c C1 -g 10.0.0.1 -p other.yml").await;
     assert_eq!(fs::read(file(&mut cluster, 0)).unwrap(), before);
-    mqadmin.ok(r#"updateAclConfig -c C1 -a application -s 007:#"é\x -g other=SUB"#).await;
+    let output = mqadmin.ok(r#"updateAclConfig -c C1 -a application -s 007:#"é\x -g other=SUB"#).await;
+    assert_has(&output.stderr, &["the account no longer has billing=SUB"]);
     assert!(admits(&cluster, 0, (APP.0, r#"007:#"é\x"#)).await);
     assert_has(&mqadmin.ok("getAclConfig -c C1").await.stdout, &["[orders=PUB|SUB, news=PUB]", "[other=SUB]"]);
     assert!(!mqadmin.ok("getAclConfig -c C1 --json").await.stdout.contains(ADMIN.1));

@@ -68,6 +68,8 @@ pub const TIER_PROBLEM_ENTRY: &str = "tierProblem";
 /// The background jobs that have panicked, separated by commas. A broker has this entry only after a panic. A name server
 /// responds with this field when it is asked for its uptime.
 pub const PANICKED_JOBS_ENTRY: &str = "panickedJobs";
+/// A broker has this entry while a mistake keeps it from applying its ACL 1.0 files.
+pub const INVALID_ACL_FILE_ENTRY: &str = "invalidAclFile";
 /// The entry with the age of the oldest message that is not in tiered storage.
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
 /// The entry with the number of downloads that have found a corrupt or missing object; 0 if none has lately.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
-    ACCESS_CONTROL_ENTRY, COMMIT_LOG_DISK_ENTRY, CORRUPTION_ENTRY, CorruptionReport, MAX_OPEN_FILES_ENTRY,
-    PANICKED_JOBS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY,
-    TLS_SELF_SIGNED_ENTRY,
+    ACCESS_CONTROL_ENTRY, COMMIT_LOG_DISK_ENTRY, CORRUPTION_ENTRY, CorruptionReport, INVALID_ACL_FILE_ENTRY,
+    MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
+    TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -192,6 +192,9 @@ impl RuntimeInfo {
         let is_checked = |code: &RequestCode| checks.needs_login(code.0) && checks.needs_rights(code.0);
         let has_allowlist = self.users.directory.as_ref().is_some_and(auth::Directory::has_allowlist);
         table.add(ACCESS_CONTROL_ENTRY, MESSAGE_REQUESTS.iter().all(is_checked) && !has_allowlist);
+        if self.users.directory.as_ref().is_some_and(auth::Directory::has_invalid_plain_acl) {
+            table.add(INVALID_ACL_FILE_ENTRY, true);
+        }
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
         table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));

@@ -14,6 +14,7 @@ const MAX_IN_FLIGHT: usize = 10;
 
 /// A producer and a consumer for each flow.
 pub struct MigrationLoad {
+    version: &'static str,
     flows: Vec<&'static str>,
     /// The end of the warm-up.
     since: u64,
@@ -29,7 +30,7 @@ impl MigrationLoad {
     }
 
     /// Starts the clients, and waits until every flow delivers.
-    pub fn start(version: &str, namesrv: &str, (user, password): (&str, &str)) -> MigrationLoad {
+    pub fn start(version: &'static str, namesrv: &str, (user, password): (&str, &str)) -> MigrationLoad {
         let (scratch, flows, jars) = (Scratch::new(), MigrationLoad::flows(version), rocketmq_servers(version));
         let classes = maven::program("migration/MigrationLoad", &format!("java-migration-{version}"), &jars, &jars);
         let mut options = Java::options_for(version, scratch.path());
@@ -38,9 +39,14 @@ impl MigrationLoad {
         let java =
             Java::long(&classes, "MigrationLoad", &options).arguments([namesrv, user, password]).arguments(&flows);
         let process = LoggedProcess::start_java("MigrationLoad", java.directory(scratch.path()), &scratch.join("log"));
-        let load = MigrationLoad { flows, since: 0, _process: process, scratch };
+        let load = MigrationLoad { version, flows, since: 0, _process: process, scratch };
         load.await_progress();
         MigrationLoad { since: now(), ..load }
+    }
+
+    /// Returns the version of the clients.
+    pub fn version(&self) -> &'static str {
+        self.version
     }
 
     /// Waits until each flow has sent further messages, and has delivered one of them.
@@ -80,6 +86,8 @@ impl MigrationLoad {
             // A shutdown can lose the response to a retry, or the acknowledgement of a pop.
             let max_duplicates = if ["retried", "popped"].contains(flow) { MAX_IN_FLIGHT } else { 0 };
             if consumer.lost + events.count("reordered") > 0 || consumer.duplicates > max_duplicates {
+                let text = std::fs::read_to_string(self.scratch.join(flow)).unwrap_or_default();
+                text.lines().filter(|line| line.contains("-copy ")).for_each(|line| println!("{line}"));
                 faulty.push(flow);
             }
         }

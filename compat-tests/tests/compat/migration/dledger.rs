@@ -75,12 +75,12 @@ fn a_group_is_converted_and_rolled_back() {
         load.await_progress();
         mqadmin.ok("compare --against before.json").await;
 
-        mqadmin.ok("compare --save before.json --all").await;
+        mqadmin.ok("compare --save later.json --all").await;
         stop_all(&mut cluster, &[&[leader], &followers[..]].concat()).await;
         cluster.all().for_each(|member| copy(&mut cluster, (leader, "new"), (member, "back")));
         let leader = start_java(&mut cluster, "back").await;
         load.await_progress();
-        mqadmin.ok("compare --against before.json").await;
+        mqadmin.ok("compare --against later.json").await;
         load.verify();
         run_beside(cluster.broker(leader), "store-ctl check back");
     });

@@ -32,7 +32,7 @@ fn builder(version: &'static str) -> Builder {
     Cluster::builder().implementation(Java(version)).plain_acl(ACL_FILE).keys(keys).key("timerPrecisionMs", 1000)
 }
 
-async fn start_load(cluster: &Cluster, version: &str) -> MigrationLoad {
+async fn start_load(cluster: &Cluster, version: &'static str) -> MigrationLoad {
     for flow in MigrationLoad::flows(version) {
         cluster.create_topic(create_topic(flow, 2), [0]).await;
         if flow == "popped" {
@@ -56,12 +56,18 @@ fn run_beside(server: &Server, line: &str) -> String {
 
 async fn replace_broker(cluster: &mut Cluster, broker: usize, implementation: Implementation, load: &MigrationLoad) {
     cluster.mqadmin().ok("compare --save before.json --all").await;
-    let set_role = format!("updateBrokerConfig -b {} -k brokerRole -v", cluster.addr(MASTER));
+    let [key, without_slave, with_slave] = if load.version().starts_with("4.") {
+        ["brokerRole", "ASYNC_MASTER", "SYNC_MASTER"]
+    } else {
+        ["inSyncReplicas", "1", "2"]
+    };
+    let update = format!("updateBrokerConfig -b {} -k {key} -v", cluster.addr(MASTER));
     if broker == SLAVE {
-        cluster.mqadmin().ok(&format!("{set_role} ASYNC_MASTER")).await;
+        cluster.mqadmin().ok(&format!("{update} {without_slave}")).await;
     }
     cluster.broker(broker).stop().await;
     run_beside(cluster.broker(broker), "store-ctl check store");
+    println!("broker {broker} becomes {implementation:?} at {}", store::clock::now_millis());
     cluster.broker(broker).set_implementation(implementation);
     cluster.broker(broker).start().await;
     load.await_progress();
@@ -69,9 +75,10 @@ async fn replace_broker(cluster: &mut Cluster, broker: usize, implementation: Im
         async || cluster.mqadmin().run("haStatus -c C1").await.stdout.contains("#InSyncSlaveNum\t1").then_some(());
     cluster.wait("a slave in sync", is_in_sync).await;
     if broker == SLAVE {
-        cluster.mqadmin().ok(&format!("{set_role} SYNC_MASTER")).await;
+        cluster.mqadmin().ok(&format!("{update} {with_slave}")).await;
     }
     println!("{}", cluster.mqadmin().ok("compare --against before.json").await.stdout);
+    std::fs::remove_file(cluster.mqadmin().file("before.json")).unwrap();
 }
 
 async fn migrate_and_roll_back(version: &'static str) {

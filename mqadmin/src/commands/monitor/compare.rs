@@ -18,7 +18,7 @@ pub(super) const COMPARE: Command = Command::new(
 )
 .options(&[
     Opt::added("with", "the name servers of another cluster, whose brokers have the same names"),
-    Opt::added("save", "writes the state to this file, for a later --against"),
+    Opt::added("save", "writes the state to this new file, for a later --against"),
     Opt::added("against", "checks that the brokers in this file of --save have lost nothing"),
     Opt::value("b", "brokerName", "reads only this replica group"),
     Opt::added_flag("all", "reads all messages; default: 96 of each queue"),
@@ -44,8 +44,11 @@ async fn compare(context: &Context) -> Result<(), Failure> {
         let earlier = ClusterState::parse(&read_file(path)?).map_err(|error| Failure::file(path, error))?;
         return conclude(context, &admin.compare_against(&earlier).await?);
     }
-    let (path, state) = (context.required("save")?, admin.cluster_state(&target, coverage).await?);
-    // An incomplete state must not replace a complete one.
+    let path = context.required("save")?;
+    if Path::new(path).is_file() {
+        return Err(Failure::usage(format!("{path} exists; compare with it by --against, or save under a new name")));
+    }
+    let state = admin.cluster_state(&target, coverage).await?;
     if state.errors.is_empty() {
         write_file(Path::new(path), &serde_json::to_vec(&state).map_err(Failure::new)?)?;
     }

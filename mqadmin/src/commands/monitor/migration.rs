@@ -14,7 +14,7 @@ pub(super) async fn assess(context: &Context) -> Result<(), Failure> {
     let printed = context.emit_outcomes(&outcomes, |out| {
         outcomes.successes().for_each(|(broker, found)| print_broker(out, broker, found));
         for (broker, found) in outcomes.successes().filter(|(_, found)| !found.keys.is_empty()) {
-            outln!(out, "Add to the broker.conf of {}:", one_line(&broker.to_string()));
+            outln!(out, "Add to the broker.conf of {}, after Java has stopped:", one_line(&broker.to_string()));
             found.keys.iter().for_each(|key| outln!(out, "  # {}\n  {}", key.reason, one_line(&key.line)));
             outln!(out);
         }
