@@ -138,6 +138,11 @@ impl Store {
         })
     }
 
+    /// Returns the store time (ms since the epoch) of the last message that was dispatched since startup.
+    pub fn last_store_time(&self) -> Option<i64> {
+        Some(self.core.dispatcher.last().0).filter(|time| *time > 0)
+    }
+
     /// Records in [`Store::deletions`] that the lite topics of a parent have expired whose messages all end before a log
     /// offset. Once that is saved, no recovery restores them.
     pub fn record_lite_expiry(&self, parent: &str, log_offset: u64) {

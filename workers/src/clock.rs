@@ -8,7 +8,22 @@ pub fn now_millis() -> i64 {
     #[cfg(feature = "failpoints")]
     if let Some(millis) = manual::get() {
         return millis;
+    } else if let Some(offset) = injected_offset() {
+        return system_millis() + offset;
     }
+    system_millis()
+}
+
+/// Returns the milliseconds in the file that `FERROMQ_CLOCK_FILE` names. A test steps a server's clock by replacing it.
+#[cfg(feature = "failpoints")]
+fn injected_offset() -> Option<i64> {
+    use std::sync::LazyLock;
+    static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FERROMQ_CLOCK_FILE").ok());
+    std::fs::read_to_string(PATH.as_ref()?).ok()?.parse().ok()
+}
+
+#[inline]
+fn system_millis() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64)
 }
 

@@ -4,7 +4,8 @@
 //! new master begins their lifetime anew, by its own clock.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use remoting::body::message_queue::MessageQueue;
@@ -16,6 +17,13 @@ const LOCK_BYTES: usize = 320;
 
 /// The lifetime of a lock that is not renewed (ms).
 pub const LOCK_LIFE: i64 = 60_000;
+
+/// Returns the current time for [`QueueLocks`], in milliseconds. It starts at the wall clock's time, but ignores that clock's
+/// steps, which would give a queue two owners.
+pub(crate) fn lock_time() -> i64 {
+    static START: LazyLock<(i64, Instant)> = LazyLock::new(|| (store::clock::now_millis(), Instant::now()));
+    START.0 + START.1.elapsed().as_millis() as i64
+}
 
 /// The locked queues by group. After `LOCK_LIFE` without a renewal another client can take the lock.
 ///
@@ -71,7 +79,7 @@ struct Table {
 
 struct Holder {
     client: Arc<str>,
-    /// The time of the last renewal (ms since the epoch).
+    /// The [`lock_time`] of the last renewal.
     at: i64,
     grant: Grant,
     memory: Reservation,
@@ -79,7 +87,7 @@ struct Holder {
 
 impl Holder {
     fn is_expired(&self, now: i64) -> bool {
-        static LIFE_MILLIS: std::sync::LazyLock<i64> = std::sync::LazyLock::new(|| {
+        static LIFE_MILLIS: LazyLock<i64> = LazyLock::new(|| {
             let option = config::history::numeric_property("rocketmq.broker.rebalance.lockMaxLiveTime");
             option.map_or(LOCK_LIFE, |millis| millis as i64)
         });

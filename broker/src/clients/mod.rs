@@ -18,7 +18,7 @@ pub(crate) use consumers::Departure;
 pub use consumers::{Consumers, Found, Membership, Subscriptions};
 pub use housekeeping::{Clients, ScanClock};
 pub use locks::QueueLocks;
-pub(crate) use locks::{LockId, LockRole, Locked};
+pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
 
 /// A connected client.

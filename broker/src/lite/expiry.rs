@@ -1,7 +1,8 @@
 //! Expiry and deletion of lite topics.
 //!
 //! The offsets of a lite topic are removed while its name can get no message, so a new one never inherits them.
-//! Replicas expire lite topics by the same rule as their master.
+//! Replicas expire lite topics by the same rule as their master, but never ahead of the master's clock, which they
+//! know from the newest message.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
@@ -43,6 +44,8 @@ impl LiteTopics {
         if now.saturating_sub(self.update(|state, _| state.since)) < min_age {
             return;
         }
+        let is_replica = self.parts.identity.role.is_slave();
+        let now = if is_replica { now.min(self.parts.store.last_store_time().unwrap_or(0)) } else { now };
         let mut expired = 0;
         for (parent, oldest) in self.oldest_of_parents() {
             let age = self.parts.topics.get(&parent).and_then(|parent| expiration(&parent));

@@ -11,9 +11,12 @@ pub(super) fn why_not_ready(parts: &Parts) -> Vec<&'static str> {
     parts.store.health().why_refused().into_iter().chain(availability).collect()
 }
 
-/// For a replica in controller mode.
+/// For a broker in controller mode.
 fn why_not_replicating(parts: &Parts) -> Option<&'static str> {
-    let link = parts.controller_link.as_ref().filter(|_| parts.identity.role.is_slave())?;
+    if !parts.identity.role.is_slave() {
+        return parts.ha.why_fenced();
+    }
+    let link = parts.controller_link.as_ref()?;
     let controller_mode = parts.ha.controller_mode()?;
     if controller_mode.blocked_truncation().is_some() {
         Some("the replica has confirmed messages that its master lacks, and waits for an operator; see the server log")

@@ -38,7 +38,8 @@ impl Exported for Source {
     }
 
     fn why_not_master(&self) -> Vec<&'static str> {
-        self.parts.identity.role.is_slave().then_some("this broker is a replica").into_iter().collect()
+        let replica = self.parts.identity.role.is_slave().then_some("this broker is a replica");
+        replica.or_else(|| self.parts.ha.why_fenced()).into_iter().collect()
     }
 
     fn collect(self: Arc<Self>, out: &mut Output<'_>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! Whether a master whose sends wait for no replica can know that it has not been replaced.
+//! Whether a master can know that it has not been replaced.
 //!
 //! The controllers replace a silent master only after the heartbeat timeout. So a response that names this broker as the
 //! master is a lease for that time. Without it, connected replicas show that they follow no other master. Times are
@@ -13,6 +13,9 @@ use super::clock;
 const MAX_PAUSE: u64 = 2000;
 /// How long a resumed process needs to notice the connections that were closed meanwhile.
 const RESUME_TIME: u64 = 1000;
+
+/// The reason that a master with [`Contact::None`] gives.
+pub(crate) const FENCED: &str = "this master has lost contact with the controllers and its replicas";
 
 /// Who shows that a broker is still the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

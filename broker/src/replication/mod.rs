@@ -124,6 +124,11 @@ impl Ha {
         self.parts.controller_mode.as_ref()
     }
 
+    /// On a master: returns the reason if the controllers may have replaced it without its knowledge.
+    pub(crate) fn why_fenced(&self) -> Option<&'static str> {
+        (self.controller_mode()?.contact() == lease::Contact::None).then_some(lease::FENCED)
+    }
+
     /// Sets what a slave must fetch before it appends certain records. Later calls are ignored.
     pub(crate) fn set_prerequisite(&self, prerequisite: Weak<dyn Prerequisite>) {
         self.prerequisite.get_or_init(|| prerequisite);

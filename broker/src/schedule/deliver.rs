@@ -47,9 +47,7 @@ impl ReadFilter for Due {
         if self.later.get().is_some() {
             return false;
         }
-        // The time is too far ahead if the clock was set back or the levels were changed.
-        let wait = time.saturating_sub(self.now);
-        if wait <= 0 || wait > self.delay {
+        if time <= self.now {
             return true;
         }
         self.later.set(Some(time));
@@ -66,14 +64,26 @@ impl<'p> Delivery<'p> {
         Delivery { parts, read: ReadResult::default(), properties: Properties::default(), log_end: 0 }
     }
 
-    /// Delivers the due messages from `offset` on, and moves `offset` behind them.
-    pub(super) fn level(&mut self, queue: &Queue, offset: &mut i64, delay: i64, stop: &dyn Fn() -> bool) -> Next {
+    /// Delivers the due messages from `offset` on, and moves `offset` behind them. Those before `due_before` are due
+    /// whatever the wall clock says.
+    pub(super) fn level(
+        &mut self,
+        queue: &Queue,
+        offset: &mut i64,
+        delay: i64,
+        mut due_before: i64,
+        stop: &dyn Fn() -> bool,
+    ) -> Next {
         let next = loop {
             if stop() {
                 break Next::Failed;
             }
-            let due = Due { now: now_millis(), delay, later: Cell::new(None) };
-            let request = ReadRequest { offset: *offset, max_messages: BATCH, max_bytes: i32::MAX };
+            let (now, max_messages) = match due_before - *offset {
+                overdue @ 1.. => (i64::MAX, overdue.min(BATCH.into()) as i32),
+                _ => (now_millis(), BATCH),
+            };
+            let due = Due { now, delay, later: Cell::new(None) };
+            let request = ReadRequest { offset: *offset, max_messages, max_bytes: i32::MAX };
             let store = &self.parts.store;
             if store.with_downloads(|| store.read_queue(queue, &request, &due, &mut self.read)).is_err() {
                 break Next::Failed;
@@ -91,6 +101,14 @@ impl<'p> Delivery<'p> {
                     match due.later.get() {
                         // The read may have ended before an unavailable message that is due.
                         Some(_) if *offset > before => continue,
+                        // The level has become shorter since the message was stored.
+                        Some(time)
+                            if time.saturating_sub(delay) > now
+                                && time.saturating_sub(delay) > store.store_time(queue, before) =>
+                        {
+                            due_before = before + 1;
+                            continue;
+                        }
                         Some(time) => break Next::At(time),
                         None => {}
                     }

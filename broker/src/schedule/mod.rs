@@ -1,6 +1,7 @@
 //! Delay levels: delayed messages wait in [`SCHEDULE_TOPIC`](crate::names::SCHEDULE_TOPIC), which has one queue
 //! for each level.
 
+mod deadlines;
 mod deliver;
 mod java_progress;
 mod progress;

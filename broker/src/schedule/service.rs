@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
 use workers::{Job, NextRun, Now, Runner, Worker};
 
+use super::deadlines::Deadlines;
 use super::deliver::{Delivery, Next};
 use super::progress::{DelayProgress, State, Unrecorded};
 use crate::forward::{Forwarder, MAX_SCAN_BYTES, wait_until_durable};
@@ -272,6 +273,7 @@ impl Schedule {
             schedule: self,
             delivery: Delivery::new(&self.parts),
             due: vec![Some(0); self.queues.len()],
+            deadlines: vec![Deadlines::default(); self.queues.len()],
             next_save: Instant::now() + self.save_interval(),
         });
         self.state.lock().unrecorded = Unrecorded::From(self.parts.store.wrote().get());
@@ -297,7 +299,7 @@ impl Schedule {
     }
 
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
-    fn deliver(&self, index: usize, delivery: &mut Delivery<'_>) -> Option<i64> {
+    fn deliver(&self, index: usize, due_before: i64, delivery: &mut Delivery<'_>) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
         let delay = self.parts.levels.millis(level)?;
         let mut offset = {
@@ -305,7 +307,7 @@ impl Schedule {
             state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
             state.offset(level)
         };
-        let next = delivery.level(queue, &mut offset, delay, &|| self.worker.is_stopping());
+        let next = delivery.level(queue, &mut offset, delay, due_before, &|| self.worker.is_stopping());
         let mut state = self.state.lock();
         state.unrecorded = Unrecorded::None;
         state.delivered_until = state.delivered_until.max(delivery.log_end);
@@ -332,6 +334,7 @@ struct DelayJob<'a> {
     delivery: Delivery<'a>,
     /// When each level's next message is due (ms since the epoch); `None` while its queue is empty.
     due: Vec<Option<i64>>,
+    deadlines: Vec<Deadlines>,
     next_save: Instant,
 }
 
@@ -339,8 +342,13 @@ impl Job for DelayJob<'_> {
     fn step(&mut self, now: Now) -> NextRun {
         let schedule = self.schedule;
         for (index, due) in self.due.iter_mut().enumerate() {
-            if due.is_some_and(|due| due <= now.wall_millis) && !schedule.worker.is_stopping() {
-                *due = schedule.deliver(index, &mut self.delivery);
+            if let Some(time) = *due {
+                let (deadlines, delay) = (&mut self.deadlines[index], schedule.parts.levels.millis(index as i32 + 1));
+                let (known, delay) = (deadlines.due_before(), Duration::from_millis(delay.unwrap_or(0).unsigned_abs()));
+                deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
+                if (time <= now.wall_millis || deadlines.due_before() > known) && !schedule.worker.is_stopping() {
+                    *due = schedule.deliver(index, deadlines.due_before(), &mut self.delivery);
+                }
             }
             // An arrival moves the maximum offset and then swaps this flag, so one of the two threads sees the other.
             schedule.is_idle[index].swap(due.is_none(), Ordering::SeqCst);

@@ -25,7 +25,7 @@ use store::Store;
 use super::Sender;
 use crate::message::refusal::Refusal;
 use crate::replication::Ha;
-use crate::replication::lease::Contact;
+use crate::replication::lease::{Contact, FENCED};
 use crate::store_origin::StoreOrigin;
 
 /// The conditions for the answer to a send.
@@ -113,10 +113,7 @@ impl Sender {
             match controller_mode.contact() {
                 Contact::Controller => {}
                 Contact::Replicas => wanted = wanted.max(2),
-                Contact::None => {
-                    let remark = "this master has lost contact with the controllers and its replicas";
-                    return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark));
-                }
+                Contact::None => return Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, FENCED)),
             }
         } else if self.parts.config.load().enable_slave_acting_master {
             let there = self.parts.ha.in_sync_replicas();

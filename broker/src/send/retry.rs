@@ -6,11 +6,11 @@ use remoting::ResponseCode;
 use remoting::header::SendRequest;
 
 use super::Sender;
+use crate::clients::lock_time;
 use crate::forward::marks_pop_retry;
 use crate::message::properties::{Known, Properties};
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
-use crate::stats::now_millis;
 use crate::tables::topics::{PERM_READ, PERM_WRITE};
 
 /// The number of queues of a dead letter topic.
@@ -44,7 +44,7 @@ impl Sender {
             return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
         };
         let max = fields.max_reconsume_times.unwrap_or(group.retry_max_times);
-        if fields.reconsume_times <= max && self.parts.locks.is_free(name, now_millis()) {
+        if fields.reconsume_times <= max && self.parts.locks.is_free(name, lock_time()) {
             return Ok(None);
         }
         let read_from = properties.text(Known::RetryTopic).filter(|topic| self.parts.topics.contains(topic));

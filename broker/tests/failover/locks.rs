@@ -3,7 +3,7 @@
 use config::BrokerRole;
 use remoting::{Command, RequestCode};
 use test_cluster::{Cluster, Fault, TestClient};
-use test_support::until;
+use test_support::{eventually, http_get, until};
 
 use crate::common::{json, name_server, setup};
 
@@ -23,7 +23,7 @@ async fn granted(broker: &TestClient, request: Command) -> Vec<i64> {
 }
 
 /// Returns the queues that the client holds.
-async fn lock(broker: &TestClient, client: &str, queues: &[i64]) -> Vec<i64> {
+pub async fn lock(broker: &TestClient, client: &str, queues: &[i64]) -> Vec<i64> {
     granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, false)).await
 }
 
@@ -119,4 +119,29 @@ async fn in_strict_mode_a_lock_needs_a_majority_of_a_group_without_a_controller(
     assert_eq!(lock(&master, "A", &[0, 4]).await, [0, 4]);
     brokers.pop().unwrap().stop().await;
     names.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_without_peers_renews_no_lock_and_fails_its_probes() {
+    let mut cluster = Cluster::replica_group()
+        .replicas(2)
+        .key("controllerHeartBeatTimeoutMills", 10_000)
+        .key("metricsExporterType", "PROM")
+        .start()
+        .await;
+    let (master, client) = (cluster.master().await, cluster.master_client().await);
+    client.create_topic("T", 1).await;
+    assert_eq!(lock(&client, "A", &[0]).await, [0]);
+    let port = cluster.metrics_port(master);
+    let probes = async || [http_get(port, "/master").await.0, http_get(port, "/ready").await.0];
+    cluster.stop_controllers().await;
+    cluster.broker(1 - master).kill();
+    eventually(async || probes().await == [503; 2]).await;
+    let renewal = client.call(request(RequestCode::LOCK_BATCH_MQ, "A", &[0], false)).await;
+    assert!(renewal.code == 14 && renewal.remark.unwrap().contains("lost contact"));
+    assert_eq!(http_get(port, "/health").await.0, 200, "a restart would not help");
+
+    cluster.start_controllers().await;
+    eventually(async || probes().await == [200; 2]).await;
+    assert_eq!(lock(&client, "A", &[0]).await, [0]);
 }

@@ -7,6 +7,7 @@ mod common;
 mod acknowledgements;
 mod backup;
 mod candidates;
+mod clocks;
 mod completeness;
 mod consumers;
 mod elections;

@@ -9,9 +9,8 @@ use std::sync::Arc;
 use remoting::body::message_queue::MessageQueue;
 use store::StoreError;
 
-use crate::clients::{LockId, LockRole, QueueLocks};
+use crate::clients::{LockId, LockRole, QueueLocks, lock_time};
 use crate::state_log::{ApplyError, Collected, Entries, Section, StateLog, Value};
-use crate::stats::now_millis;
 use crate::tables::saved_table::{SavedTable, encode};
 
 pub(crate) struct LocksSection {
@@ -25,7 +24,7 @@ impl LocksSection {
         let file = SavedTable::new(dir.join("queueLocks.json"));
         for (key, client) in file.load::<BTreeMap<String, String>>()?.unwrap_or_default() {
             match parse_key(&key) {
-                Some(id) => locks.set_owner(id, Some(&client), now_millis()),
+                Some(id) => locks.set_owner(id, Some(&client), lock_time()),
                 None => tracing::warn!(key, file = %file.path().display(), "skipping an invalid queue lock"),
             }
         }
@@ -57,7 +56,7 @@ impl Section for LocksSection {
 
     fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
         let owner = value.map(Value::parse::<String>).transpose()?;
-        self.locks.set_owner(parse_key(key).ok_or(ApplyError::Key)?, owner.as_deref(), now_millis());
+        self.locks.set_owner(parse_key(key).ok_or(ApplyError::Key)?, owner.as_deref(), lock_time());
         self.file.changed();
         Ok(())
     }
@@ -67,7 +66,7 @@ impl Section for LocksSection {
     }
 
     fn promoted(&self) {
-        self.locks.renew_all(now_millis());
+        self.locks.renew_all(lock_time());
         // Under a master without a state log the locks have changed without entries.
         self.file.changed();
     }
@@ -133,16 +132,16 @@ mod tests {
         master.locks.sweep(LIFETIME + 1);
         replicate(|out| master.changes(out), &replica, Collected(0));
 
-        replica.locks.sweep(now_millis() + 10 * LIFETIME);
+        replica.locks.sweep(lock_time() + 10 * LIFETIME);
         assert!(replica.locks.try_lock("G", "C", queues(&[0]), i64::MAX).is_none());
         replica.save().unwrap();
         let restarted = owners(replica_dir.path(), 10, &role);
         restarted.locks.renew_all(0);
-        let before = now_millis();
+        let before = lock_time();
         restarted.promoted();
         *role.lock() = LockRole::Master;
         let all = || queues(&[0, 1, 2, 3]);
         assert_eq!(restarted.locks.lock("G", "C", all(), before + LIFETIME), queues(&[1, 3]));
-        assert_eq!(restarted.locks.lock("G", "C", all(), now_millis() + LIFETIME + 1), all());
+        assert_eq!(restarted.locks.lock("G", "C", all(), lock_time() + LIFETIME + 1), all());
     }
 }

@@ -9,7 +9,7 @@ use remoting::header::LockBatchMq;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
-use crate::clients::{LockRole, Locked, QueueLocks};
+use crate::clients::{LockRole, Locked, QueueLocks, lock_time};
 use crate::failover::{LockQuorum, LockQuorumParts};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
@@ -18,8 +18,8 @@ use crate::identity::Identity;
 use crate::limits::{self, CLIENT_ID, decode_body};
 use crate::message::refusal::{Refusal, no_group};
 use crate::parts::Parts;
+use crate::replication::Ha;
 use crate::state_log::{CommitError, StateLog};
-use crate::stats::now_millis;
 use crate::tables::groups::Groups;
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::TopicTable;
@@ -33,6 +33,7 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| {
         Arc::new(Lock {
             locks: parts.clients.locks.clone(),
+            ha: parts.ha.clone(),
             quorum: quorum(parts),
             state_log: parts.state_log().cloned(),
             identity: parts.identity.clone(),
@@ -80,6 +81,7 @@ pub(super) fn topics(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 /// replicated first; a renewal does not wait.
 struct Lock {
     locks: Arc<QueueLocks>,
+    ha: Arc<Ha>,
     quorum: Option<Arc<LockQuorum>>,
     state_log: Option<Arc<StateLog>>,
     identity: Arc<Identity>,
@@ -112,6 +114,10 @@ impl Handler for Lock {
             let remark = format!("the client id is longer than {CLIENT_ID} bytes");
             return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into();
         }
+        // Another master may give the queues to another client, so this client's locks must expire.
+        if let Some(reason) = self.ha.why_fenced().filter(|_| !self.identity.role.is_slave()) {
+            return Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, reason).into();
+        }
         // A slave may not have the master's newest groups and topics.
         let is_vote = request.only_this_broker
             && self.identity.role.is_slave()
@@ -125,7 +131,7 @@ impl Handler for Lock {
             queues.retain(|queue| self.exists(queue));
         }
         let Some(Locked { mut held, mut pending, last_grant, exceeded }) =
-            self.locks.try_lock(group, client, queues, now_millis())
+            self.locks.try_lock(group, client, queues, lock_time())
         else {
             return Refusal::from(CommitError::NotMaster).into();
         };

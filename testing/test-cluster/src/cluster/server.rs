@@ -153,6 +153,14 @@ impl Server {
         self.launcher.env.insert(name.to_owned(), value.to_owned());
     }
 
+    /// Sets how far its wall clock is ahead of the machine's. The first call applies from the next startup on, and later
+    /// calls at once. The times of files do not change.
+    pub fn set_clock_offset(&mut self, millis: i64) {
+        let (new, path) = (self.dir.join("clock.new"), self.dir.join("clock"));
+        std::fs::write(&new, millis.to_string()).and_then(|()| std::fs::rename(&new, &path)).unwrap();
+        self.set_env("FERROMQ_CLOCK_FILE", path.to_str().unwrap());
+    }
+
     /// Keeps a panic in the server's log from failing the test.
     pub fn expect_panic(&mut self) {
         self.expects_panic = true;
