@@ -189,8 +189,8 @@ mod tests {
     fn only_what_is_due_passes() {
         let due = Due { now: 1000, delay: 100, later: Cell::new(None) };
         assert!(due.by_tags_code(900) && due.by_tags_code(1000));
-        // The remaining time exceeds the delay of the level: due at once.
-        assert!(due.by_tags_code(1101));
+        // A master whose clock was ahead has stored this one.
+        assert!(!Due { later: Cell::new(None), ..due }.by_tags_code(1101));
         assert!(!due.by_tags_code(1050));
         assert_eq!(due.later.get(), Some(1050));
         // Later messages do not overtake it.

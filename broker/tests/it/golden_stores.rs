@@ -372,14 +372,11 @@ async fn popped_messages_in_rocksdb_are_taken_over() {
     let records = recorded.manifest["pop"]["kv_store"]["popState"].as_array().unwrap().len() as i64;
     let running = recorded.start().await;
     let store = running.parts().store.clone();
-    // A check point that is due later waits in the timer's topic.
-    let stored = || -> i64 {
-        let queues = store.queues_of("rmq_sys_REVIVE_LOG_DefaultCluster").into_iter().chain(store.queues_of(TIMERS));
-        let units = queues.flat_map(|queue| (0..queue.max_offset()).map(move |at| queue.entry(at).unwrap().unit));
-        let records = units.map(|unit| store.record(unit.phys as u64).unwrap());
-        // Other records say that a checkpoint is done.
-        records.filter(|record| RecordView::parse(record).unwrap().properties().get("TAGS") == Some("ck")).count()
-            as i64
+    // The response waits for the commit log, but not for the dispatch to the queues.
+    let stored = || {
+        let mut count = 0;
+        store.scan(store.log_range(), |_, record| count += i64::from(record.properties().get("TAGS") == Some("ck")));
+        count
     };
     let before = stored();
     assert!(records > 0 && recorded.path("kvStore").exists(), "the keys are not set");
