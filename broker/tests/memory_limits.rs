@@ -407,6 +407,8 @@ async fn lite_topics_are_limited_to_what_a_group_can_consume() {
     let send = |at: usize| lite::send(&format!("{at:0240}"), "body");
     let (created, code) = broker.flood(&["lite topics"], 200, send).await;
     assert_eq!(code, ResponseCode::LMQ_QUOTA_EXCEEDED);
+    // The flood can outlast the idle timeout of the first connection.
+    let peer = TestClient::connect(broker.addr).await;
     assert_success(&peer.call(send(created - 1)).await);
     lite::consume_wildcard(&peer, "G", created + 1).await;
     println!("{}", broker.memory());

@@ -183,6 +183,8 @@ async fn corrupt_timer_files_are_rebuilt_and_reported() {
         (&timer_log, Damage::FlippedByte, record(90, 15)),
         (&timer_log, Damage::FlippedByte, record(90, 25)),
         (&timer_log, Damage::FlippedByte, record(90, 35)),
+        // The time of the slot's last record, from which the wheel must not be rebuilt.
+        (&timer_log, Damage::FlippedByte, record(SCHEDULED - 1, 17)),
     ];
     let sent: Vec<_> = (0..SCHEDULED).map(|number| body("s", number)).collect();
     for (file, damage, at) in damages {

@@ -4,7 +4,7 @@
 //! A slot of the wheel is valid when its last record is in the log and has the slot's time. Records behind the
 //! checkpoint are added to the wheel. If a slot is invalid or the wheel is missing, all slots are rebuilt from the
 //! log. Messages that the log has lost are read from the topic again; all of them if the slots have fewer messages than
-//! the checkpoint has counted.
+//! the checkpoint has counted, or if a slot and its last record have different times.
 //!
 //! After a failed sync, the log is valid up to its end in the checkpoint, and all slots are rebuilt.
 //!
@@ -99,6 +99,16 @@ pub struct Found {
     pub stopped: bool,
 }
 
+/// How the wheel was found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WheelState {
+    Intact,
+    /// Its slots were rebuilt from the log.
+    Rebuilt,
+    /// A slot and its last record have different times. Either may be corrupt, so only the topic has the right time.
+    ContradictsLog,
+}
+
 impl TimerFiles {
     /// Opens or makes the files.
     ///
@@ -123,8 +133,11 @@ impl TimerFiles {
         }
         marks.read_time = files.wheel.floor(marks.read_time);
         let trusted = (there || files.log.is_empty()) && !files.checkpoint.sync_failed;
-        let rebuilt = files.revive_slots(&marks, trusted, replay.unwrap_or(known))?;
-        let is_incomplete = rebuilt && files.log.walk(0, |_, _| true) < end || !lost && files.lacks_messages(&marks);
+        let wheel = files.revive_slots(&marks, trusted, replay.unwrap_or(known))?;
+        let rebuilt = wheel != WheelState::Intact;
+        let is_incomplete = wheel == WheelState::ContradictsLog
+            || rebuilt && files.log.walk(0, |_, _| true) < end
+            || !lost && files.lacks_messages(&marks);
         if is_incomplete {
             files.discard()?;
             (end, lost) = (files.log.end(), true);
@@ -219,9 +232,8 @@ impl TimerFiles {
         Ok(end)
     }
 
-    /// Marks the undelivered slots as live. Returns whether the slots had to be rebuilt, as they are when the file is
-    /// not `trusted`.
-    fn revive_slots(&self, marks: &Marks, trusted: bool, replay: u64) -> Result<bool, StoreError> {
+    /// Marks the undelivered slots as live. It rebuilds them if the file is not `trusted`.
+    fn revive_slots(&self, marks: &Marks, trusted: bool, replay: u64) -> Result<WheelState, StoreError> {
         let mut live: Vec<Slot> = Vec::new();
         let mut odd = false;
         self.wheel.written(|slot| {
@@ -240,12 +252,18 @@ impl TimerFiles {
             self.wheel.set_live(&live);
             if self.knows_last(replay, marks.read_time) {
                 self.add_records(replay, marks.read_time)?;
-                return Ok(false);
+                return Ok(WheelState::Intact);
             }
+        }
+        let has_other_time =
+            |slot: &Slot| log.record(slot.last).is_some_and(|last| self.wheel.floor(last.slot_time()) != slot.time);
+        // Only our checkpoint tells which messages of the topic were delivered.
+        if !odd && trusted && marks.ours.is_some() && live.iter().any(has_other_time) {
+            return Ok(WheelState::ContradictsLog);
         }
         self.wheel.clear()?;
         self.add_records(0, marks.read_time)?;
-        Ok(true)
+        Ok(WheelState::Rebuilt)
     }
 
     /// Whether the wheel has any of the last records before a position that the checkpoint covers; otherwise the
