@@ -70,8 +70,10 @@ impl Dir {
 /// Copies like `cp -r --sparse=always`.
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
+    let mut entries = Vec::from_iter(fs::read_dir(from).unwrap().map(Result::unwrap));
+    // The newest file comes first, so that appends during the copy leave no gap, which a kill would not leave either.
+    entries.sort_by_key(|entry| std::cmp::Reverse(entry.file_name()));
+    for entry in entries {
         let target = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
             copy_tree(&entry.path(), &target);
