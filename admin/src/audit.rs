@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
-use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
+use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
 
@@ -37,6 +37,8 @@ pub struct Audit {
     pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
     /// The background jobs that have panicked, separated by commas, by the address of their name server.
     pub(crate) name_server_panics: BTreeMap<String, String>,
+    /// A sentence about each pair of brokers that claim one name and id.
+    pub(crate) conflicts: BTreeSet<String>,
 }
 
 impl Audit {
@@ -85,9 +87,9 @@ impl Admin {
         audit.routes = self.audit_routes(snapshot, &records).await;
         for server in snapshot.name_servers.iter().filter(|server| server.error.is_none()) {
             let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(UPTIME_MILLIS, true);
-            if let Ok(response) = self.call(&server.address, request).await
-                && let Some(jobs) = response.get(PANICKED_JOBS_ENTRY).filter(|jobs| !jobs.is_empty())
-            {
+            let Ok(response) = self.call(&server.address, request).await else { continue };
+            audit.conflicts.extend(response.get(CONFLICTS_ENTRY).unwrap_or_default().lines().map(str::to_owned));
+            if let Some(jobs) = response.get(PANICKED_JOBS_ENTRY).filter(|jobs| !jobs.is_empty()) {
                 audit.name_server_panics.insert(server.address.clone(), jobs.to_owned());
             }
         }

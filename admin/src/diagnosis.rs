@@ -4,6 +4,7 @@ mod audit;
 mod cluster;
 mod corruption;
 mod group;
+mod hosts;
 mod production;
 #[cfg(test)]
 mod tests;
@@ -299,6 +300,20 @@ causes! {
     JobPanicked = "job-panicked", "Job panicked";
     /// An ACL 1.0 file of a broker has a mistake.
     InvalidAclFile = "invalid-acl-file", "Invalid ACL file";
+    /// The writes of a broker's disk are slow, or hang.
+    SlowDisk = "slow-disk", "Slow disk";
+    /// A replica acknowledges messages much later than another one.
+    SlowReplica = "slow-replica", "Slow replica";
+    /// A broker has lost its peers, and sends its clients away.
+    Fenced = "fenced", "Fenced";
+    /// A broker reaches no leader of the controllers.
+    NoControllerQuorum = "no-controller-quorum", "No controller quorum";
+    /// A broker's clock differs from the other clocks.
+    ClockSkew = "clock-skew", "Clock skew";
+    /// Two brokers claim one name and id.
+    DuplicateBroker = "duplicate-broker", "Duplicate broker";
+    /// A server does not authenticate other servers.
+    OpenPort = "open-port", "Open port";
 }
 
 impl Serialize for Cause {

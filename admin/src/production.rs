@@ -1,9 +1,11 @@
 //! Reads what the production checklist needs beside a snapshot; [`missed_items`](crate::diagnosis::missed_items)
 //! judges it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use remoting::body::diagnostics::PEER_CHECK_ENTRY;
+use remoting::{Command, RequestCode};
 
 use crate::configuration::Server;
 use crate::snapshot::{Gap, Missing, Snapshot};
@@ -15,6 +17,10 @@ pub struct BrokerSettings {
     /// The brokers whose configuration could not be read.
     pub gaps: Vec<Gap>,
     pub(crate) by_address: BTreeMap<String, Entries<String>>,
+    /// The address of each name server, and how it checks its peers, if it has reported that.
+    pub(crate) name_servers: Vec<(String, Option<String>)>,
+    /// The same for the controllers that the brokers name.
+    pub(crate) controllers: Vec<(String, Option<String>)>,
 }
 
 impl Admin {
@@ -33,6 +39,23 @@ impl Admin {
                 }
             }
         }
+        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
+        settings.name_servers = self.peer_checks(name_servers.map(|server| server.address.clone()).collect()).await;
+        let controlled =
+            settings.by_address.values().filter(|it| it.get("enableControllerMode").is_some_and(|on| on == "true"));
+        let controllers =
+            controlled.flat_map(|keys| config::setup::addresses(keys.get("controllerAddr").map(String::as_str)));
+        let controllers = controllers.map(str::to_owned).collect();
+        settings.controllers = self.peer_checks(controllers).await;
         settings
+    }
+
+    async fn peer_checks(&self, addresses: BTreeSet<String>) -> Vec<(String, Option<String>)> {
+        let ask = |address: String| async move {
+            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(PEER_CHECK_ENTRY, true);
+            let response = self.call(&address, request).await.ok();
+            (address, response.and_then(|response| response.get(PEER_CHECK_ENTRY).map(str::to_owned)))
+        };
+        join_all(addresses.into_iter().map(ask)).await
     }
 }

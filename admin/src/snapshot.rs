@@ -24,6 +24,9 @@ pub use self::diagnostics::Rejections;
 use crate::brokers::RuntimeStats;
 use crate::topics::RETRY_PREFIX;
 
+/// A snapshot adds this entry to the runtime statistics. The broker's clock is ahead of this host's by at least so much.
+pub(crate) const CLOCK_OFFSET_ENTRY: &str = "clockOffsetMillis";
+
 /// What a snapshot covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Scope {

@@ -142,6 +142,11 @@ impl Admin {
     /// broker fails, so that the rest of the topic remains visible.
     pub async fn delete_topic(&self, cluster: &str, topic: &str) -> Result<PerBroker<()>, Error> {
         let brokers = self.brokers(&Target::Cluster(cluster.to_owned()), Replicas::Masters).await?;
+        // A name server that would reject the deletion rejects this read too, and then no message is deleted.
+        let probes = self.call_each_name_server(Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
+        if let Some(denial) = probes.into_iter().find_map(|(_, result)| result.err().filter(Error::is_denied)) {
+            return Err(denial);
+        }
         let deleted = ask(&brokers, |broker| self.delete_topic_at(&broker.address, topic)).await.brokers;
         if deleted.is_complete() {
             let header = header::DeleteTopicFromNamesrv {

@@ -111,7 +111,7 @@ pub fn check_with_proxy(setup: BrokerSetup, proxy: Option<&ProxySetup>, report: 
 }
 
 fn tls(setup: &BrokerSetup) -> Result<(), StartError> {
-    program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+    program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
     Ok(())
 }
 
@@ -145,6 +145,17 @@ fn metadata(setup: &BrokerSetup, identity: &Identity) -> Result<(), StartError> 
     Ok(())
 }
 
+/// Returns the address for replicas. `brokerIP2` may belong to another network than `clients`, so the port is open on
+/// every address, as in Java, unless both are loopback addresses.
+pub(crate) fn replication_address(setup: &BrokerSetup, clients: SocketAddr, port: u16) -> SocketAddr {
+    let advertised = match setup.broker.broker_ip2.trim_matches(['[', ']']) {
+        "localhost" => Some(clients.ip()),
+        host => host.parse().ok(),
+    };
+    let loopback = advertised.filter(|ip| ip.is_loopback() && clients.ip().is_loopback());
+    SocketAddr::new(loopback.unwrap_or_else(listen::all_addresses), port)
+}
+
 fn ports(setup: &BrokerSetup, settings: &Settings, report: &mut Report) {
     let config = &setup.broker;
     report.metrics::<Source>(&crate::metrics::settings(config));
@@ -154,7 +165,7 @@ fn ports(setup: &BrokerSetup, settings: &Settings, report: &mut Report) {
     if addr.port() != 0 {
         let vip = addr.port().checked_sub(VIP_DISTANCE).filter(|port| *port > 0);
         addresses.extend(vip.map(|port| SocketAddr::new(addr.ip(), port)));
-        addresses.push(SocketAddr::new(listen::all_addresses(), ha_port));
+        addresses.push(replication_address(setup, addr, ha_port));
     }
     for addr in addresses {
         report.port(addr, |source| StartError::Listen { addr, source });

@@ -1,5 +1,6 @@
 //! Start and stop of a broker, each as one list of steps.
 
+mod fencing;
 mod handover;
 mod listeners;
 mod restart;
@@ -132,7 +133,7 @@ async fn open(
     if let Some((ProxySetup { proxy, .. }, bound)) = proxy.as_mut().zip(proxy_addresses) {
         (proxy.grpc_server_port, proxy.remoting_listen_port) = (bound.grpc.port().into(), bound.remoting.port().into());
     }
-    let replicas = listen_for_replicas(parts)?;
+    let replicas = listen_for_replicas(check::replication_address(&setup, addr, parts.identity.ha_port))?;
 
     // 3. Delivery of delayed and timed messages, transaction checks, periodic work, clients.
     off_worker(|| -> Result<(), StartError> {
@@ -153,6 +154,7 @@ async fn open(
     }
     let tasks = Tasks::default();
     periodic::spawn(parts, &tasks);
+    fencing::spawn(parts, &service, &tasks);
     let sessions = service.clone().run(tasks.stop_token());
     tasks.spawn("grpc-sessions", async move {
         sessions.await;
@@ -311,10 +313,7 @@ impl Running {
     }
 }
 
-/// Listens for slaves on every address, as Java does: `brokerIP2` may belong to another network than the
-/// clients.
-fn listen_for_replicas(parts: &Parts) -> Result<TcpListener, StartError> {
-    let addr = SocketAddr::new(listen::all_addresses(), parts.identity.ha_port);
+fn listen_for_replicas(addr: SocketAddr) -> Result<TcpListener, StartError> {
     remoting::server::listen(addr).map_err(|source| StartError::Listen { addr, source })
 }
 

@@ -89,6 +89,8 @@ pub struct NamesrvLink {
     closed: AtomicBool,
     /// Set while the broker does not serve yet; no registration is sent.
     isolated: AtomicBool,
+    /// A fenced master registers with this id.
+    fenced_id: Mutex<Option<i64>>,
     /// Whether a name server has registered the broker since the start.
     was_registered: AtomicBool,
     registered: OnceLock<Box<Registered>>,
@@ -121,6 +123,7 @@ impl NamesrvLink {
             master_first: MasterFirst::default(),
             closed: AtomicBool::new(false),
             isolated: AtomicBool::new(false),
+            fenced_id: Mutex::default(),
             was_registered: AtomicBool::new(false),
             registered: OnceLock::new(),
         }
@@ -134,6 +137,11 @@ impl NamesrvLink {
     /// Sets whether registrations and heartbeats are held back.
     pub fn set_isolated(&self, isolated: bool) {
         self.isolated.store(isolated, Ordering::SeqCst);
+    }
+
+    /// Sets the id of a fenced master for later registrations, and returns the previous one.
+    pub(crate) fn replace_fenced_id(&self, id: Option<i64>) -> Option<i64> {
+        std::mem::replace(&mut self.fenced_id.lock(), id)
     }
 
     /// Whether registrations and heartbeats are held back.

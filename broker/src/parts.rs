@@ -170,7 +170,7 @@ impl Parts {
         let users = Arc::new(users);
         let identity = Identity::new(&setup.broker, listen.port(), ha_port, serialize);
         let brokers = setup.protection.ha_addresses.clone();
-        let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+        let tls = program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
         let identity = Arc::new(Identity { signer, brokers, tls: Some(tls), ..identity });
         let dir = Path::new(&setup.store.store_path_root_dir).join("config");
         let levels = Arc::new(DelayLevels::parse(&setup.store.message_delay_level)?);

@@ -7,12 +7,14 @@ use auth::Directory;
 use chrono::Local;
 use program::off_worker;
 use tokio_util::sync::CancellationToken;
+use workers::clock::{Step, StepDetector};
 use workers::{Now, Periodic, Tasks};
 
 use crate::clients::ScanClock;
 use crate::failover::{CopiedCounter, LogRepair};
 use crate::handlers::restore_subscriptions;
 use crate::parts::Parts;
+use crate::pop::deadlines::PopDeadlines;
 use crate::pull::cold_limits;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -89,6 +91,9 @@ impl TaskSpawner<'_> {
         tasks.spawn("log-repair", log_repair.run(tasks.stop_token()));
         self.run("replication-client", |parts, stop| parts.ha.clone().follow(stop));
         self.run("metadata-replication", async |parts, stop| parts.slave.run(stop).await);
+        self.run("retention-replication", async |parts, stop| {
+            _ = stop.run_until_cancelled(follow_retention(&parts)).await
+        });
         let mut copied = CopiedCounter::new(parts.identity.clone(), parts.store.clone(), parts.stats.clone());
         self.every("replication-statistics", |_| SECOND, move |_, _| off_worker(|| copied.count()));
     }
@@ -97,6 +102,7 @@ impl TaskSpawner<'_> {
     fn spawn_periodic_jobs(&self) {
         self.every("pop-flush", |_| SECOND / 5, |parts, now| parts.popper.settle(now.wall_millis, false));
         self.every("pop-order-save", |_| 10 * SECOND, |parts, _| parts.popper.save_order());
+        self.every("pop-deadlines", |_| SECOND, limit_invisible_times());
         self.every("pop-cleanup", |_| 60 * SECOND, |parts, now| parts.popper.clean(now.wall_millis));
         self.every("client-expiry", |_| 10 * SECOND, expire_clients());
         self.every("consumer-notifications", notification_interval, |parts, _| parts.clients.consumers.tell_waiting());
@@ -149,6 +155,22 @@ impl TaskSpawner<'_> {
     }
 }
 
+/// Tells a replica's store where the master's commit log starts, while the store has expired files.
+async fn follow_retention(parts: &Parts) {
+    let sync = &parts.slave.sync;
+    loop {
+        let interval = millis(parts.store_config.load().clean_resource_interval);
+        tokio::time::sleep(interval.clamp(SECOND, 10 * SECOND)).await;
+        let Some(master) = sync.master().filter(|_| parts.store.awaits_master_retention()) else { continue };
+        match sync.client().log_start(&master).await {
+            Ok(start) => parts.store.set_master_log_start(start),
+            Err(error) => {
+                tracing::warn!(master, %error, "this replica keeps its expired files until the master responds")
+            }
+        }
+    }
+}
+
 /// Converts a configured interval, which counts as at least 10 ms.
 fn millis(configured: impl Into<i64>) -> Duration {
     Duration::from_millis(configured.into().max(10).unsigned_abs())
@@ -165,6 +187,25 @@ fn expire_clients() -> impl FnMut(&Parts, Now) {
         if clock.is_steady(now.wall_millis) {
             parts.clients.scan(now.wall_millis);
         }
+    }
+}
+
+/// Looks for pops from the future after each step back of the clock, and when this broker has become the master.
+fn limit_invisible_times() -> impl FnMut(&Parts, Now) {
+    let (mut steps, mut deadlines, mut last_epoch) = (StepDetector::default(), PopDeadlines::default(), None);
+    move |parts, now| {
+        let role = &parts.identity.role;
+        let epoch = (!role.is_slave() && parts.master_services.are_running()).then(|| role.epoch());
+        let (is_new_role, step) = (std::mem::replace(&mut last_epoch, epoch) != epoch, steps.poll());
+        if epoch.is_none() {
+            deadlines = PopDeadlines::default();
+        } else if is_new_role || step == Some(Step::Back) {
+            off_worker(|| {
+                deadlines = PopDeadlines::find(&parts.popper);
+                parts.lite().limit_invisible_times();
+            });
+        }
+        deadlines.release_due(&parts.popper, now.monotonic);
     }
 }
 

@@ -21,8 +21,8 @@ pub struct Mode {
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
 /// The further ones, which `doctor --production` reads.
-const PRODUCTION_ENTRIES: [&str; 5] =
-    ["accessControl", "tlsEnforced", "tlsSelfSigned", "maxOpenFiles", "commitLogDiskBytes"];
+const PRODUCTION_ENTRIES: [&str; 7] =
+    ["clockMillis", "peerCheck", "accessControl", "tlsEnforced", "tlsSelfSigned", "maxOpenFiles", "commitLogDiskBytes"];
 
 pub(crate) fn is_extra_entry(name: &str) -> bool {
     EXTRA_ENTRIES.contains(&name) || PRODUCTION_ENTRIES.contains(&name)

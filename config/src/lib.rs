@@ -37,6 +37,7 @@ mod namesrv;
 mod netty_client;
 mod netty_server;
 pub mod open_files;
+mod peers;
 mod plain_acl;
 pub mod properties;
 mod protection;
@@ -70,6 +71,7 @@ pub use namespaces::NamespaceConfig;
 pub use namesrv::NamesrvConfig;
 pub use netty_client::NettyClientConfig;
 pub use netty_server::NettyServerConfig;
+pub use peers::PeerConfig;
 pub use plain_acl::PlainAclConfig;
 pub use protection::{ProtectionConfig, QuotaConfig};
 pub use proxy::{ProxyConfig, ProxyMode, ProxySetup};
@@ -97,6 +99,7 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         ConsoleConfig::keys(),
         ReplicaGroupConfig::keys(),
         NamespaceConfig::keys(),
+        PeerConfig::keys(),
         PlainAclConfig::keys(),
         TierConfig::keys(),
         TlsConfig::keys(),

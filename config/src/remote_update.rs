@@ -27,7 +27,7 @@ pub enum Refusal {
         key: String,
     },
     /// The key decides who may send requests, or what is encrypted.
-    #[error("{key} cannot be changed by a request: set it in the configuration file and restart the broker")]
+    #[error("{key} cannot be changed by a request: set it in the configuration file and restart the server")]
     Protection {
         /// The key.
         key: String,
@@ -105,6 +105,7 @@ fn is_protection(key: &str, value: &str) -> bool {
     let known = [
         AuthConfig::key(key),
         ProtectionConfig::key(key),
+        crate::PeerConfig::key(key),
         ConsoleConfig::key(key),
         ReplicaGroupConfig::key(key),
         TierConfig::key(key),

@@ -61,6 +61,11 @@ pub struct LogReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteBlock {
     DiskFull,
+    /// It stays the master, but it replaces no master whose disk is stalled.
+    DiskSlow,
+    DiskStalled {
+        all_ack: bool,
+    },
     /// It is the master, and fewer than `required` in-sync replicas, including itself, are connected.
     TooFewReplicas {
         required: usize,

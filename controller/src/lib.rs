@@ -151,7 +151,7 @@ impl Inputs {
         raft::check_members(&peers.members, &peers.me.id)?;
         let netty = NettyServerConfig { listen_port: peers.port(), ..setup.netty_server.clone() };
         let address = listen::address(&netty)?;
-        let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+        let tls = program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
         Ok(Inputs { serialize, peers, netty, address, tls })
     }
 }
@@ -212,7 +212,7 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
     let elections = Elections::new(Consensus::new(node.clone()), config, client);
     let protection = Arc::new(setup.protection);
     let services = Services { elections: elections.clone(), settings, peers: peers.clone(), protection };
-    let mut router = handlers::router(&services);
+    let mut router = handlers::router_with_tls(&services, Some(&tls));
     let meters = router.meters();
     let (heartbeats, lost) = (elections.heartbeats.clone(), elections.lost.clone());
     router.set_closed(move |conn| {

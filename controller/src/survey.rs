@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use remoting::client::{Client, ClientError};
-use remoting::header::{DISK_FULL, LOG_COMPLETE, LOG_START};
+use remoting::header::{DISK_FULL, DISK_STALLED, LOG_COMPLETE, LOG_START};
 use remoting::{Command, RequestCode};
 use tokio::task::JoinSet;
 
@@ -33,7 +33,7 @@ struct State {
     epoch: i32,
     start: i64,
     end: i64,
-    is_disk_full: bool,
+    has_disk_fault: bool,
     log: LogStatus,
 }
 
@@ -46,7 +46,7 @@ impl State {
             epoch: number("epoch")?.try_into().ok()?,
             start: number(LOG_START)?,
             end: number("maxOffset")?,
-            is_disk_full: response.get(DISK_FULL) == Some("true"),
+            has_disk_fault: [DISK_FULL, DISK_STALLED].iter().any(|field| response.get(field) == Some("true")),
             log: if response.get(LOG_COMPLETE)? == "true" { LogStatus::Complete } else { LogStatus::Incomplete },
         })
     }
@@ -95,12 +95,12 @@ impl Survey {
         let compares_starts = alive.heard.keys().all(|id| self.0.contains_key(id));
         let mut ranked: Vec<_> = alive.heard.iter_mut().collect();
         ranked.sort_by_key(|(id, log)| {
-            let (responds, is_disk_full, start) = match self.0.get(id) {
-                Some(Response::State(state)) => (true, state.is_disk_full, state.start),
+            let (responds, has_disk_fault, start) = match self.0.get(id) {
+                Some(Response::State(state)) => (true, state.has_disk_fault, state.start),
                 Some(Response::Missing) => (false, false, 0),
                 None => (true, false, 0),
             };
-            (Reverse(responds), is_disk_full, compares_starts.then_some(start), log.priority, **id)
+            (Reverse(responds), has_disk_fault, compares_starts.then_some(start), log.priority, **id)
         });
         for (rank, (id, log)) in (0..).zip(ranked) {
             log.priority = rank;
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
     use crate::elect::{Ballot, Outcome, Progress, elect};
 
-    fn state(start: i64, end: i64, is_disk_full: bool) -> Option<Response> {
-        Some(Response::State(State { epoch: 1, start, end, is_disk_full, log: LogStatus::Complete }))
+    fn state(start: i64, end: i64, has_disk_fault: bool) -> Option<Response> {
+        Some(Response::State(State { epoch: 1, start, end, has_disk_fault, log: LogStatus::Complete }))
     }
 
     /// By their heartbeats both logs end at 10, and 1 has the better priority.

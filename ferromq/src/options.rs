@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use broker::warnings::{before_start, unsafe_failover};
 use config::load::{LoadError, Warning};
 use config::setup::addresses;
-use config::{BadValue, BrokerSetup, Config, ConsoleConfig, NamesrvSetup, ProxySetup};
+use config::{BadValue, BrokerSetup, Config, ConsoleConfig, NamesrvSetup, PeerConfig, ProxySetup};
 use program::check::Report;
 use structopt::StructOpt;
 use thiserror::Error;
@@ -123,6 +123,9 @@ impl Options {
         if namesrv.file.is_none() {
             namesrv.tls = broker.tls.clone();
             namesrv.netty_client.use_tls = broker.netty_client.use_tls;
+            if let Some(value) = broker.properties.get(PeerConfig::CERTIFICATE_KEY) {
+                namesrv.properties.set(PeerConfig::CERTIFICATE_KEY, value);
+            }
         }
         if let Some(store) = &self.store {
             broker.store.store_path_root_dir.clone_from(store);
@@ -146,6 +149,17 @@ impl Options {
         if let Some(address) = &self.advertise {
             broker.broker.broker_ip1.clone_from(address);
             broker.broker.broker_ip2.clone_from(address);
+        }
+        let is_loopback =
+            |host: &&String| *host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+        if let Some(address) = self.bind.as_ref().filter(is_loopback) {
+            // Replication and metrics stay on this host too, unless their own keys name another address.
+            if broker.properties.get("brokerIP2").is_none() && !self.set.iter().any(|it| it.starts_with("brokerIP2")) {
+                broker.broker.broker_ip2.clone_from(address);
+            }
+            let hosts =
+                [&mut broker.broker.metrics_prom_exporter_host, &mut namesrv.controller.metrics_prom_exporter_host];
+            hosts.into_iter().filter(|host| host.is_empty()).for_each(|host| host.clone_from(address));
         }
 
         if namesrv.file.is_none() {
@@ -273,6 +287,7 @@ mod tests {
         let two = setups(&["-c", conf, "--store", "/s", "--bind", "127.0.0.1", "--advertise", "10.0.0.9"]).unwrap();
         assert_eq!(two.broker.store.store_path_root_dir, "/s");
         assert_eq!(two.namesrv.netty_server.bind_address, "127.0.0.1");
+        assert_eq!([&two.broker.broker.broker_ip2, &two.broker.broker.metrics_prom_exporter_host], ["127.0.0.1"; 2]);
         assert_eq!(two.broker.broker.broker_ip1, "10.0.0.9");
         assert_eq!(setups(&["--bind", "127.0.0.1"]).unwrap().broker.broker.broker_ip1, "127.0.0.1");
         let any = setups(&["--bind", "0.0.0.0"]).unwrap();

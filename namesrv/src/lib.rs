@@ -132,7 +132,7 @@ impl Inputs {
         if setup.namesrv.cluster_test {
             tracing::warn!("clusterTest has no effect");
         }
-        let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
+        let tls = program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
         Ok(Inputs { serialize, address, tls, kv })
     }
 }
@@ -182,7 +182,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let settings = Arc::new(settings);
     let services = Services { routes, kv, config: live, settings, started: Instant::now() };
 
-    let mut router = handlers::router(&services, &setup.protection);
+    let mut router = handlers::router_with_tls(&services, &setup.protection, Some(&tls));
     unregister_with_connection(&mut router, &services);
     let go_away = router.go_away();
     let server = Server::bind(options, Arc::new(router)).map_err(|source| StartError::Listen { address, source })?;

@@ -1,10 +1,25 @@
-//! The addresses from which a name server or a controller takes a request.
+//! The addresses and certificates that a name server or a controller requires for a request.
 
 use std::collections::HashMap;
 
-use config::ProtectionConfig;
+use config::{Addresses, ProtectionConfig};
+use remoting::body::diagnostics::PEER_CHECK_ENTRY;
 use remoting::server::{ConnHandle, Outcome, Router};
+use remoting::tls::Tls;
 use remoting::{Reply, RequestCode, ResponseCode};
+
+/// These requests only read, so that monitoring needs no certificate.
+const LISTINGS: [RequestCode; 9] = [
+    RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER,
+    RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_NS,
+    RequestCode::GET_UNIT_TOPIC_LIST,
+    RequestCode::GET_HAS_UNIT_SUB_TOPIC_LIST,
+    RequestCode::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST,
+    RequestCode::GET_TOPICS_BY_CLUSTER,
+    RequestCode::GET_KVLIST_BY_NAMESPACE,
+    RequestCode::CONTROLLER_GET_METADATA_INFO,
+    RequestCode::CONTROLLER_GET_SYNC_STATE_DATA,
+];
 
 /// Who sends a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,15 +40,45 @@ pub fn restrict(
     protection: &ProtectionConfig,
     senders: impl IntoIterator<Item = (RequestCode, Sender)>,
 ) {
-    if *protection == ProtectionConfig::default() {
-        return;
-    }
+    restrict_peers(router, protection, None, senders);
+}
+
+/// As [`restrict`], and requires certificates if `tls` authenticates peers.
+pub fn restrict_peers(
+    router: &mut Router,
+    protection: &ProtectionConfig,
+    tls: Option<&Tls>,
+    senders: impl IntoIterator<Item = (RequestCode, Sender)>,
+) {
     let senders: HashMap<i32, Sender> = senders.into_iter().map(|(code, sender)| (code.0, sender)).collect();
-    let protection = protection.clone();
+    let check = peer_check(tls, &[&protection.ha_addresses, &protection.admin_addresses]);
+    let (protection, needs_certificate) = (protection.clone(), tls.is_some_and(Tls::authenticates_peers));
     router.set_gate(move |conn, request| {
         let code = RequestCode(request.code);
-        refuse(&protection, *senders.get(&code.0)?, conn, code)
+        if code == RequestCode::GET_BROKER_CLUSTER_INFO && request.fields.get(PEER_CHECK_ENTRY).is_some() {
+            return Some(Reply::ok().field(PEER_CHECK_ENTRY, check).into());
+        }
+        let sender = *senders.get(&code.0)?;
+        if needs_certificate && sender != Sender::Anybody && !LISTINGS.contains(&code) && !conn.has_certificate() {
+            tracing::info!(target: "audit", address = %conn.peer().ip(), %code, "a request without a certificate was rejected");
+            let remark = "peerCertificateRequired is true, so this request needs TLS with a client certificate \
+                          (tls.enable, tls.client.certPath and tls.client.keyPath; mqadmin takes them as -D options \
+                          in JAVA_OPT_EXT)";
+            return Some(Reply::error(ResponseCode::NO_PERMISSION, remark).into());
+        }
+        refuse(&protection, sender, conn, code)
     });
+}
+
+/// Returns the value of [`PEER_CHECK_ENTRY`] for a port to which these allowlists apply.
+pub fn peer_check(tls: Option<&Tls>, allowlists: &[&Addresses]) -> &'static str {
+    if tls.is_some_and(Tls::authenticates_peers) {
+        "certificate"
+    } else if allowlists.iter().any(|list| list.are_all()) {
+        "none"
+    } else {
+        "allowlist"
+    }
 }
 
 /// Returns the refusal if `sender` may not send the request from this address.

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use config::{ClientAuth, TlsConfig, TlsMode};
+use config::properties::Properties;
+use config::{ClientAuth, PeerConfig, TlsConfig, TlsMode};
 use remoting::tls::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings, Tls, TlsError};
 
 /// Reads the files of a configuration. `is_client` tells whether connections to other servers use TLS.
@@ -11,9 +12,37 @@ use remoting::tls::{ClientCertificate, ClientSettings, Identity, Mode, ServerSet
 /// # Errors
 /// A file cannot be used, or a key needs another one.
 pub fn open(config: &TlsConfig, is_client: bool) -> Result<Arc<Tls>, TlsError> {
-    let tls = Tls::open(settings(config, is_client)?)?;
+    open_for_server(config, is_client, &Properties::default())
+}
+
+/// As [`open`], and applies the [`PeerConfig`] in a server's `file`.
+///
+/// # Errors
+/// See [`open`].
+pub fn open_for_server(config: &TlsConfig, is_client: bool, file: &Properties) -> Result<Arc<Tls>, TlsError> {
+    let mut tls = Tls::open(settings(config, is_client)?)?;
+    if PeerConfig::from_properties(file).peer_certificate_required {
+        check_mutual_tls(config, is_client)?;
+        tls = tls.with_peer_authentication();
+    }
     gaps(config, is_client).iter().for_each(|gap| tracing::warn!("{gap}"));
     Ok(Arc::new(tls))
+}
+
+/// Checks that a server verifies certificates in both directions, and has its own.
+fn check_mutual_tls(config: &TlsConfig, is_client: bool) -> Result<(), TlsError> {
+    let requirements = [
+        (config.test_mode_enable != Some(true), "tls.test.mode.enable=false"),
+        (config.server_mode != TlsMode::Disabled, "tls.server.mode=permissive or enforcing"),
+        (path(&config.server_cert_path).is_some(), "tls.server.certPath"),
+        (config.need_client_auth != ClientAuth::None, "tls.server.need.client.auth=optional or require"),
+        (config.auth_client, "tls.server.authClient=true"),
+        (is_client, "tls.enable=true"),
+        (path(&config.client_cert_path).is_some(), "tls.client.certPath"),
+        (config.auth_server, "tls.client.authServer=true"),
+    ];
+    let unmet = requirements.into_iter().find(|(is_met, _)| !is_met);
+    unmet.map_or(Ok(()), |(_, missing)| Err(TlsError::Missing { set: PeerConfig::CERTIFICATE_KEY, missing }))
 }
 
 /// Returns what stays open although a key asks for certificates or their check. As in Java, most need a second key.

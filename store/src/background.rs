@@ -122,7 +122,7 @@ pub(crate) struct Core {
     /// The dispatch wakes `queue_flush` when it reaches this offset of the log.
     queue_flush_offset: AtomicU64,
     clean: Worker,
-    cleaner: Cleaner,
+    pub(crate) cleaner: Cleaner,
 }
 
 /// The running threads that have their own loops.

@@ -9,9 +9,10 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use config::MessageStoreConfig;
+use workers::clock::{host_millis, untrusted_step};
 
 use crate::commitlog::CommitLog;
 use crate::disk::{self, Demand, Gauge, Use};
@@ -33,9 +34,14 @@ pub(crate) struct Cleaner {
     cleaned: AtomicU64,
     /// A queue could not be written because the disk is full.
     no_space: AtomicBool,
+    /// A replica deletes by age only the files before this offset.
+    pub(crate) master_start: AtomicU64,
+    /// The last round has kept an expired file because of `master_start`.
+    pub(crate) awaits_master: AtomicBool,
 }
 
 /// The parts of the store that a round works on.
+#[derive(Clone, Copy)]
 pub(crate) struct Round<'a> {
     pub(crate) config: &'a MessageStoreConfig,
     pub(crate) log: &'a CommitLog,
@@ -43,6 +49,7 @@ pub(crate) struct Round<'a> {
     pub(crate) index: Option<&'a Index>,
     /// The dispatched end of the log.
     pub(crate) dispatched: u64,
+    pub(crate) is_replica: bool,
     /// Sleeps; false when the store closes.
     pub(crate) sleep: &'a dyn Fn(Duration) -> bool,
     /// Flushes what was derived from the log before an offset: a compacted log has the only copy afterwards.
@@ -60,6 +67,8 @@ impl Default for Cleaner {
             asked: AtomicU32::new(0),
             cleaned: AtomicU64::new(0),
             no_space: AtomicBool::new(false),
+            master_start: AtomicU64::new(0),
+            awaits_master: AtomicBool::new(false),
         }
     }
 }
@@ -101,9 +110,15 @@ impl Cleaner {
         let asked = self.asked.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok();
         let hour = chrono::Timelike::hour(&chrono::Local::now());
         let pace = Pace::new(config.clean_resource_interval, round.sleep);
+        let mut awaits_master = false;
         if demand.delete || asked || disk::is_hour_to_delete(&config.delete_when, hour) {
             let at_once = demand.at_once && config.clean_file_forcibly_enable;
-            let gone = delete_old(round, at_once, &pace)?;
+            let follows_master = round.is_replica && !at_once && !asked;
+            let limit = if follows_master { self.master_start.load(Ordering::Relaxed) } else { u64::MAX };
+            let dispatched = round.dispatched.min(limit.saturating_add(1));
+            let gone = delete_old(&Round { dispatched, ..*round }, at_once, &pace)?;
+            let oldest = round.log.segments().first().filter(|it| (dispatched..round.dispatched).contains(&it.end()));
+            awaits_master = oldest.is_some_and(|oldest| has_expired(oldest.path(), config));
             if gone > 0 {
                 let start = round.log.range().start;
                 tracing::info!(files = gone, at_once, asked, ?used, start, "expired commitlog files were deleted");
@@ -111,6 +126,7 @@ impl Cleaner {
                 tracing::debug!(?used, "the disk is filling up, but no commitlog file has expired");
             }
         }
+        self.awaits_master.store(awaits_master, Ordering::Relaxed);
         if round.log.range().start <= self.cleaned.load(Ordering::Acquire) {
             return Ok(());
         }
@@ -213,12 +229,10 @@ fn millis(value: i32) -> Duration {
 /// The file with the last dispatched record stays, because a replica cannot join a log without records.
 fn delete_old(round: &Round<'_>, at_once: bool, pace: &Pace<'_>) -> Result<usize, StoreError> {
     let Round { config, log, dispatched, .. } = *round;
-    let hours = u64::try_from(config.file_reserved_time).unwrap_or(0);
-    let age = Duration::from_secs(hours * 3600);
     let most = usize::try_from(config.delete_file_batch_max).unwrap_or(0).max(1);
     let mut gone = 0;
     // One at a time: the pause must not keep the appender from a new file.
-    let is_old = |segment: &Segment| segment.end() < dispatched && (at_once || is_older(segment.path(), age));
+    let is_old = |segment: &Segment| segment.end() < dispatched && (at_once || has_expired(segment.path(), config));
     while let Some(end) = log.segments().first().filter(|first| is_old(first)).map(|first| first.end()) {
         match (round.checkpoint)(end) {
             // The flush may need the space.
@@ -238,9 +252,11 @@ fn delete_old(round: &Round<'_>, at_once: bool, pace: &Pace<'_>) -> Result<usize
     Ok(gone)
 }
 
-fn is_older(path: &Path, age: Duration) -> bool {
+fn has_expired(path: &Path, config: &MessageStoreConfig) -> bool {
+    let retention = Duration::from_secs(u64::try_from(config.file_reserved_time).unwrap_or(0) * 3600);
+    let now = UNIX_EPOCH + Duration::from_millis(u64::try_from(host_millis()).unwrap_or(0));
     let modified = std::fs::metadata(path).and_then(|meta| meta.modified());
-    modified.is_ok_and(|modified| SystemTime::now().duration_since(modified).is_ok_and(|since| since >= age))
+    modified.is_ok_and(|modified| now.duration_since(modified).is_ok_and(|age| age >= retention + untrusted_step()))
 }
 
 /// Bytes of all files of the log, the queues and the index.
@@ -281,6 +297,7 @@ mod tests {
             queues: &queues,
             index: None,
             dispatched,
+            is_replica: false,
             sleep: &sleep,
             checkpoint,
             changing_queues: &|change| change(),
@@ -289,7 +306,7 @@ mod tests {
             delete_old(&Round { dispatched, ..round }, at_once, &Pace::new(10_000, &sleep)).unwrap()
         };
         assert_eq!(delete(dispatched, false), 0);
-        let old = SystemTime::now() - Duration::from_secs(73 * 3600);
+        let old = std::time::SystemTime::now() - Duration::from_secs(73 * 3600);
         let set_old = |base| {
             let file = std::fs::File::options().write(true).open(log.segments().path_of(base)).unwrap();
             file.set_modified(old).unwrap();

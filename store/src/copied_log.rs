@@ -29,6 +29,16 @@ impl Store {
         self.set_copied_after(copied, || Ok(()))
     }
 
+    /// Returns whether this replica keeps an expired file until it learns that its master has deleted that file.
+    pub fn awaits_master_retention(&self) -> bool {
+        self.core().cleaner.awaits_master.load(Ordering::Relaxed)
+    }
+
+    /// Allows this replica to delete the expired files before the start of its master's commit log.
+    pub fn set_master_log_start(&self, offset: u64) {
+        self.core().cleaner.master_start.store(offset, Ordering::Relaxed);
+    }
+
     /// Rejects all appends until the next [`Store::set_copied`]. On return none is running.
     pub fn pause_appends(&self) {
         self.core().log.accept(Accepts::Nothing);
@@ -87,6 +97,10 @@ impl Store {
             return Err(error);
         }
         core.dispatcher.set_copied_log(copied);
+        if !copied {
+            // A new master expires messages by its own clock.
+            core.retention.apply(&core.queues, &core.log, core.expiry_time());
+        }
         core.log.accept(accepts(copied));
         Ok(())
     }

@@ -20,6 +20,7 @@
 //!
 //! A lack of file descriptors is no failed sync: the position stands still until the log's directory can be opened.
 
+mod latency;
 mod pace;
 mod syncer;
 #[cfg(test)]
@@ -30,8 +31,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
+use parking_lot::Mutex;
 use platform::WritebackThreshold;
 
+pub use self::latency::DiskState;
+use self::latency::SyncLatency;
 use self::pace::Pace;
 pub use self::syncer::Syncer;
 use crate::commitlog::CommitLog;
@@ -49,6 +53,7 @@ pub struct Flusher {
     flushed: Watermark,
     requested: AtomicU64,
     pace: Pace,
+    latency: Mutex<SyncLatency>,
     stopped: AtomicBool,
     failed: AtomicBool,
 }
@@ -96,6 +101,13 @@ impl Flusher {
     /// The time (ms) for which the next append would be delayed; `None` while the device keeps up.
     pub fn delay(&self) -> Option<i64> {
         self.pace.delay(|| self.behind())
+    }
+
+    /// See [`crate::Store::disk_state`].
+    pub(crate) fn disk_state(&self) -> DiskState {
+        let millis = |value: i64| Duration::from_millis(u64::try_from(value).unwrap_or(0));
+        let (append, timeout) = (self.log.locked_for().unwrap_or(0), self.config.load().sync_flush_timeout);
+        self.latency.lock().state(millis(append), millis(timeout.into()), Instant::now())
     }
 
     fn behind(&self) -> u64 {

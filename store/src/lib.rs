@@ -63,6 +63,7 @@ pub mod watermark;
 pub use commitlog::Scanned;
 pub use corruption::{FileKind, Finding, FindingCounts, QueueRange, Repair};
 pub use error::{AppendError, StoreError};
+pub use flush::DiskState;
 pub use name_case::NameCase;
 pub use read_error::{Missing, ReadError};
 pub use reader::Deferred;

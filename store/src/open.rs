@@ -90,6 +90,7 @@ impl Core {
         let note_failure = |error: &StoreError| note_failed_start(&abort, stop, &log, error);
         let (end, index_cut) = recovery.truncate(from).inspect_err(note_failure)?;
         point(Point::OpenCut)?;
+        log.newest_stamp.store(end.last_timestamp, std::sync::atomic::Ordering::Relaxed);
         let deletions = Arc::new(Deletions::open(&root, &log, end.last_timestamp)?);
         recovery.apply_deletions(&deletions)?;
         let flushed = recovery.flushed_until(from);

@@ -138,9 +138,10 @@ impl Store {
         })
     }
 
-    /// Returns the store time (ms since the epoch) of the last message that was dispatched since startup.
-    pub fn last_store_time(&self) -> Option<i64> {
-        Some(self.core.dispatcher.last().0).filter(|time| *time > 0)
+    /// Returns the time by which messages expire (ms since the epoch). On a replica it is never ahead of the master's clock,
+    /// which the newest message shows.
+    pub fn expiry_time(&self) -> i64 {
+        self.core.expiry_time()
     }
 
     /// Records in [`Store::deletions`] that the lite topics of a parent have expired whose messages all end before a log
@@ -265,6 +266,11 @@ impl Store {
     /// Whether appends are accepted, or the reason why not.
     pub fn health(&self) -> Health {
         self.core.health()
+    }
+
+    /// Judges the disk by the time that appends and flushes of the commit log take. This call never waits for the disk.
+    pub fn disk_state(&self) -> crate::DiskState {
+        self.core.flusher.disk_state()
     }
 
     /// Writes to all disks of the store, as a trial.

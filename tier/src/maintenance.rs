@@ -101,7 +101,7 @@ impl Maintenance {
         let expiry = if self.shared.mastership().is_some() { Expiry::Delete } else { Expiry::Follow };
         let is_enabled = self.shared.config.load().deletes_expired;
         let expire = move || {
-            let (topics, now) = (HashMap::<_, _>::from_iter(store.topic_retentions()), store::clock::now_millis());
+            let (topics, now) = (HashMap::<_, _>::from_iter(store.topic_retentions()), store.expiry_time());
             let default = store.retention_time();
             let cutoff = |topic: &str| match is_enabled {
                 true => expiry::cutoff(now, topics.get(topic).copied().unwrap_or(default)),

@@ -1,6 +1,10 @@
 //! The wall clock of the servers. With the feature `failpoints`, a test can set it.
 
+mod steps;
+
 use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use steps::{MAX_SMALL_STEP, Step, StepDetector, expiry_millis, untrusted_step};
 
 /// Milliseconds since the epoch.
 #[inline]
@@ -8,7 +12,15 @@ pub fn now_millis() -> i64 {
     #[cfg(feature = "failpoints")]
     if let Some(millis) = manual::get() {
         return millis;
-    } else if let Some(offset) = injected_offset() {
+    }
+    host_millis()
+}
+
+/// Returns the time that the times of files are compared with. The manual clock of a test does not change it.
+#[inline]
+pub fn host_millis() -> i64 {
+    #[cfg(feature = "failpoints")]
+    if let Some(offset) = injected_offset() {
         return system_millis() + offset;
     }
     system_millis()

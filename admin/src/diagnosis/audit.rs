@@ -31,6 +31,12 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(by_record.into_iter().map(|(record, settings)| disagreement(record, &settings)));
     findings.extend(audit.routes.unlisted.iter().map(|(address, brokers)| unlisted_brokers(address, brokers)));
     findings.extend(audit.drains.iter().map(draining));
+    findings.extend(audit.conflicts.iter().map(|conflict| {
+        Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(
+            "Clients switch between the two stores. Stop one of the brokers, and give it another brokerName. \
+             The other one returns to the routes within 30 s.",
+        )
+    }));
     for (address, jobs) in &audit.name_server_panics {
         findings.push(panicked_jobs(Subject::NameServer { address: address.clone() }, jobs));
     }

@@ -15,6 +15,7 @@ use crate::snapshot::{BrokerState, Missing, Snapshot};
 pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = name_servers(snapshot);
     findings.extend(missing_brokers(snapshot, thresholds));
+    findings.extend(super::hosts::findings(snapshot));
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for broker in &snapshot.brokers {
         groups.entry(&broker.name).or_default().push(broker);

@@ -27,7 +27,7 @@ pub fn missed_items(
     thresholds: &Thresholds,
     min_open_files: u64,
 ) -> Vec<Finding> {
-    let mut findings = Vec::new();
+    let mut findings = security::name_servers_and_controllers(settings);
     for state in &snapshot.brokers {
         let Some(keys) = settings.by_address.get(&state.address) else { continue };
         let broker = Configured { state, keys };
@@ -38,6 +38,7 @@ pub fn missed_items(
             durability::replicas(&broker, replicas.count()),
             security::authentication(&broker),
             security::tls(&broker),
+            security::replication_port(&broker),
             capacity::retention(&broker, snapshot.timestamp, thresholds.max_disk_usage),
             capacity::open_files(&broker, min_open_files),
         ];

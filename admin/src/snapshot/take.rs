@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use remoting::body::cluster::ClusterInfo;
-use remoting::body::diagnostics::Part;
+use remoting::body::diagnostics::{CLOCK_ENTRY, Part};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 use remoting::{Command, RequestCode, ResponseCode};
 use tokio::time::Instant;
 
 use super::merge::{self, Contents, GroupPart, TopicPart};
-use super::{BrokerState, Gap, Missing, NameServer, Scope, Snapshot};
+use super::{BrokerState, CLOCK_OFFSET_ENTRY, Gap, Missing, NameServer, Scope, Snapshot};
+use crate::brokers::RuntimeStats;
 use crate::configuration::Server;
 use crate::{Admin, Broker, Error, Replicas};
 
@@ -52,6 +53,16 @@ impl Admin {
         (name_servers, groups.map(|groups| Broker::list(groups.values(), Replicas::All)))
     }
 
+    async fn runtime_stats_with_clock_offset(&self, address: &str) -> Result<RuntimeStats, Error> {
+        let sent_at = crate::time::now();
+        let mut stats = self.runtime_stats(address).await?;
+        if let Some(clock) = stats.table.get(CLOCK_ENTRY).and_then(|millis| millis.parse::<i64>().ok()) {
+            let offset = clock.saturating_sub(clock.max(sent_at).min(crate::time::now()));
+            stats.table.insert(CLOCK_OFFSET_ENTRY.to_owned(), offset.to_string());
+        }
+        Ok(stats)
+    }
+
     async fn inspect(&self, mut broker: BrokerState, scope: &Scope) -> (BrokerState, Contents, Gaps) {
         let (mut contents, mut gaps) = (Contents::default(), Gaps::default());
         if broker.missing_since.is_some() {
@@ -62,7 +73,7 @@ impl Admin {
         let mut permission = None;
         if *scope == Scope::Cluster {
             let (runtime, replication, config) = tokio::join!(
-                self.runtime_stats(&address),
+                self.runtime_stats_with_clock_offset(&address),
                 self.ha_status(&address),
                 self.configuration(Server::Broker, &address)
             );

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use remoting::client::Client;
-use remoting::header::{DISK_FULL, LOG_COMPLETE, LOG_START, REQUIRED_REPLICAS};
+use remoting::header::{ALL_ACK, DISK_FULL, DISK_SLOW, DISK_STALLED, LOG_COMPLETE, LOG_START, REQUIRED_REPLICAS};
 use remoting::{Command, Reply};
+use store::DiskState;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -101,6 +102,11 @@ impl ControllerLink {
             heartbeat = heartbeat.field(DISK_FULL, true);
         }
         let config = parts.store_config.load();
+        heartbeat = match parts.store.disk_state() {
+            DiskState::Slow => heartbeat.field(DISK_SLOW, true),
+            DiskState::Stalled => heartbeat.field(DISK_STALLED, true).field(ALL_ACK, config.all_ack_in_sync_state_set),
+            _ => heartbeat,
+        };
         if config.all_ack_in_sync_state_set
             && !parts.identity.role.is_slave()
             && !parts.controller_mode.has_enough_in_sync()

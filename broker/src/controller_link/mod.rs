@@ -3,6 +3,7 @@
 //! `registration` decides what to ask next and which role follows from the answer. Name servers do not know
 //! the broker until its group has a master. Without a controller the brokers keep their roles, and only elections wait.
 
+mod contact;
 mod controllers;
 mod handover;
 mod heartbeats;
@@ -85,6 +86,7 @@ pub struct ControllerLink {
     /// Wakes the registration with the name servers.
     role_changed: Notify,
     membership: parking_lot::Mutex<readiness::Membership>,
+    contact: parking_lot::Mutex<contact::LastContact>,
     /// See [`ControllerLink::handover_requested`].
     handover_request: Notify,
     /// See [`ControllerLink::dead_replicas`].
@@ -131,6 +133,7 @@ impl ControllerLink {
             notice: Notify::new(),
             role_changed: Notify::new(),
             membership: parking_lot::Mutex::default(),
+            contact: parking_lot::Mutex::default(),
             handover_request: Notify::new(),
             dead_replicas: parking_lot::Mutex::default(),
             parts,
@@ -173,6 +176,9 @@ impl ControllerLink {
                     pause
                 }
                 Err(error) => {
+                    if matches!(error, StepError::Ask(_)) {
+                        self.note_failure(asked);
+                    }
                     let error = error.to_string();
                     if error == last {
                         tracing::debug!(?stage, error, "the request to the controllers still fails");
@@ -219,10 +225,10 @@ impl ControllerLink {
         let renewal = Renewal::begin(self.lease_time());
         let answer = self.ask_with_handover(stage, request).await?;
         let answer = requests::answer(stage, &answer)?;
-        if let Answer::Group(Group { master: Some(master), .. }) = &answer
-            && Some(master.id) == stage.id()
-        {
-            self.parts.controller_mode.lease().renew(renewal);
+        self.note_response(&answer);
+        if let Answer::Group(Group { master: Some(master), .. }) = &answer {
+            let lease = self.parts.controller_mode.lease();
+            if Some(master.id) == stage.id() { lease.renew(renewal) } else { lease.revoke() }
         }
         let next = stage.after(&answer, || format!("{};{}", who.addr, now_millis()));
         // A broker that shuts down is no candidate.
@@ -248,7 +254,7 @@ impl ControllerLink {
         }
         let period = self.parts.config.load().sync_broker_metadata_period;
         let mut period = Duration::from_millis(u64::try_from(period).unwrap_or(0));
-        if !who.role.is_slave() && !self.parts.store_config.load().all_ack_in_sync_state_set {
+        if !who.role.is_slave() {
             period = period.min(self.lease_time() / RENEWALS_PER_LEASE);
         }
         Ok(match stage {

@@ -372,6 +372,17 @@ impl MasterClient {
         Ok(self.log(addr).await?.0)
     }
 
+    /// Returns the start of a broker's commit log (28).
+    pub(crate) async fn log_start(&self, addr: &str) -> Result<u64, SyncError> {
+        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;
+        figures.table.get("commitLogMinOffset").and_then(|value| value.parse().ok()).ok_or(SyncError::Partial)
+    }
+
+    /// Succeeds if a broker responds at all (907).
+    pub(crate) async fn probe(&self, addr: &str) -> Result<(), ClientError> {
+        self.client.call(addr, Command::request(RequestCode::GET_BROKER_HA_STATUS), TIMEOUT).await.map(drop)
+    }
+
     /// The end of a broker's log, and the bytes before it that are not dispatched.
     async fn log(&self, addr: &str) -> Result<(u64, u64), SyncError> {
         let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
@@ -37,6 +37,8 @@ pub struct ConsumerFilters {
     topics: RwLock<Topics>,
     /// Whether there may be dead expressions to evict.
     has_dead: AtomicBool,
+    /// The store time of the last message that has got bits. It is ahead of the clock after a step back.
+    newest_store_time: AtomicI64,
 }
 
 /// The expressions by topic, then by group.
@@ -130,7 +132,14 @@ impl ConsumerFilters {
     }
 
     fn new(config: Arc<Live<BrokerConfig>>, bloom: Option<Bloom>, file: SavedTable, topics: Topics) -> ConsumerFilters {
-        ConsumerFilters { config, bloom, file, topics: RwLock::new(topics), has_dead: AtomicBool::new(true) }
+        ConsumerFilters {
+            config,
+            bloom,
+            file,
+            topics: RwLock::new(topics),
+            has_dead: AtomicBool::new(true),
+            newest_store_time: AtomicI64::new(0),
+        }
     }
 
     /// Applies the subscriptions in a group's heartbeat. Expressions for topics without a subscription are
@@ -208,6 +217,7 @@ impl ConsumerFilters {
             return None;
         }
         let topics = self.topics.read();
+        self.newest_store_time.store(record.store_timestamp(), Ordering::Relaxed);
         let filters = topics.get(std::str::from_utf8(record.topic_bytes()).ok()?)?;
         let mut bits = self.bloom?.empty();
         for Entry { filter, .. } in filters.values() {
@@ -271,7 +281,7 @@ impl ConsumerFilters {
             tracing::info!(group, topic, expression = text, version, "a filter expression was registered");
             let filter = ConsumerFilter {
                 bloom_filter_data: positions,
-                born_time: now,
+                born_time: now.max(self.newest_store_time.load(Ordering::Relaxed)),
                 client_version: version,
                 compiled,
                 ..ConsumerFilter::uncompiled(group, topic, text, kind)

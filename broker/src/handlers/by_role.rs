@@ -13,6 +13,7 @@ use super::route::{Commit, Condition, OnReplica, Route};
 use crate::controller_link::ControllerLink;
 use crate::failover::{LocalHandler, Relay, no_master};
 use crate::parts::Parts;
+use crate::replication::Ha;
 use crate::role::WritePermit;
 use crate::send;
 use crate::state_log::StateLog;
@@ -35,11 +36,12 @@ pub(super) fn create(route: &'static Route, parts: &Parts) -> Arc<dyn AnyHandler
     let state_log = parts.state_log().filter(|_| route.commit == Commit::Wait).cloned();
     let rights = MessageRights::of(route, parts);
     let local = Arc::new(Local { route, handler, rights, state_log, link, store: parts.store.clone() });
-    Arc::new(ByRole { relay, condition, local })
+    Arc::new(ByRole { relay, ha: parts.ha.clone(), condition, local })
 }
 
 struct ByRole {
     relay: Arc<Relay>,
+    ha: Arc<Ha>,
     condition: Option<Condition>,
     local: Arc<Local>,
 }
@@ -59,6 +61,13 @@ impl AnyHandler for ByRole {
             return local.serve(cx);
         }
         if let Some(_permit) = self.relay.gate().enter() {
+            // Another master may give the same locks and ordered messages to other clients.
+            if !local.is_repeatable()
+                && let Some(reason) = self.ha.why_fenced()
+                && self.condition.as_ref().is_none_or(|is_for_master| is_for_master(cx.request()))
+            {
+                return Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, reason).into();
+            }
             if local.is_repeatable() || !self.relay.has_pending_writes(cx.conn()) {
                 return local.serve_and_commit(cx);
             }

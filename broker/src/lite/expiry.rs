@@ -44,8 +44,7 @@ impl LiteTopics {
         if now.saturating_sub(self.update(|state, _| state.since)) < min_age {
             return;
         }
-        let is_replica = self.parts.identity.role.is_slave();
-        let now = if is_replica { now.min(self.parts.store.last_store_time().unwrap_or(0)) } else { now };
+        let now = self.parts.store.expiry_time();
         let mut expired = 0;
         for (parent, oldest) in self.oldest_of_parents() {
             let age = self.parts.topics.get(&parent).and_then(|parent| expiration(&parent));

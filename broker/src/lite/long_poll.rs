@@ -245,6 +245,18 @@ impl LiteTopics {
         }
     }
 
+    /// Shortens the invisible times that a step back of the clock has extended.
+    pub(crate) fn limit_invisible_times(&self) {
+        for (name, group) in self.change(|state, _| state.blocked()) {
+            self.update(|state, now| {
+                let cursors = state.topics.get_mut(&name).into_iter().flat_map(|topic| topic.cursors.iter_mut());
+                let deliveries = cursors.filter(|it| it.group == group).filter_map(|it| it.delivery.as_mut());
+                deliveries.for_each(|delivery| delivery.batch.limit_invisible_time(now));
+                state.refresh(&name, &group, now);
+            });
+        }
+    }
+
     /// Ends invisible times and waiting requests at their timeouts, until `stop`.
     pub(crate) async fn run(&self, stop: CancellationToken) {
         let time_out = |waiter: Waiter| waiter.request.responder.respond(Completion::Timeout);

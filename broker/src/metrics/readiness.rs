@@ -1,5 +1,7 @@
 //! The reasons for which `/ready` fails.
 
+use store::DiskState;
+
 use crate::parts::Parts;
 
 pub(super) fn why_not_ready(parts: &Parts) -> Vec<&'static str> {
@@ -8,15 +10,21 @@ pub(super) fn why_not_ready(parts: &Parts) -> Vec<&'static str> {
         true => None,
         false => parts.link.why_unregistered().or_else(|| why_not_replicating(parts)),
     };
-    parts.store.health().why_refused().into_iter().chain(availability).collect()
+    why_not_writable(parts).into_iter().chain(availability).collect()
+}
+
+pub(super) fn why_not_writable(parts: &Parts) -> Option<&'static str> {
+    let is_stalled = parts.store.disk_state() == DiskState::Stalled;
+    parts.store.health().why_refused().or(is_stalled.then_some("the disk is stalled: writes hang or time out"))
 }
 
 /// For a broker in controller mode.
 fn why_not_replicating(parts: &Parts) -> Option<&'static str> {
-    if !parts.identity.role.is_slave() {
-        return parts.ha.why_fenced();
-    }
     let link = parts.controller_link.as_ref()?;
+    let fenced = link.why_fenced();
+    if fenced.is_some() || !parts.identity.role.is_slave() {
+        return fenced;
+    }
     let controller_mode = parts.ha.controller_mode()?;
     if controller_mode.blocked_truncation().is_some() {
         Some("the replica has confirmed messages that its master lacks, and waits for an operator; see the server log")

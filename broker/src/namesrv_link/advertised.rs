@@ -61,7 +61,8 @@ impl NamesrvLink {
     /// REGISTER_BROKER with these topics, for the advertised `address`.
     pub(super) fn registration(&self, address: &str, config: &BrokerConfig, topics: requests::Topics) -> Command {
         let configs = topics.configs.into_iter().map(|topic| self.as_routed(topic)).collect();
-        let request = requests::register(&self.who, address, config, requests::Topics { configs, ..topics });
+        let id = self.fenced_id.lock().unwrap_or_else(|| self.who.role.id());
+        let request = requests::register(&self.who, id, address, config, requests::Topics { configs, ..topics });
         self.group_address().into_iter().fold(request, |request, address| request.field(REPLICA_GROUP_ADDRESS, address))
     }
 

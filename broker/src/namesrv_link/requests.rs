@@ -34,7 +34,7 @@ pub struct Topics {
 }
 
 /// REGISTER_BROKER (103) with these topics.
-pub fn register(who: &Identity, addr: &str, config: &BrokerConfig, topics: Topics) -> Command {
+pub fn register(who: &Identity, broker_id: i64, addr: &str, config: &BrokerConfig, topics: Topics) -> Command {
     let allowed = config.broker_permission;
     let restricted = allowed & PERM_READ == 0 || allowed & PERM_WRITE == 0;
     let Topics { configs, mappings, version: data_version } = topics;
@@ -67,7 +67,7 @@ pub fn register(who: &Identity, addr: &str, config: &BrokerConfig, topics: Topic
         broker_addr: Cow::Borrowed(addr),
         cluster_name: Cow::Borrowed(&who.cluster),
         ha_server_addr: Some(Cow::Borrowed(&who.ha_addr)),
-        broker_id: who.role.id(),
+        broker_id,
         heartbeat_timeout_millis: acting.then_some(config.broker_not_active_timeout_millis),
         enable_acting_master: Some(acting),
         compressed,
@@ -180,7 +180,7 @@ mod tests {
     fn one_changed_topic() {
         let version = DataVersion { counter: 1, state_version: 0, timestamp: 1_795_971_514_396 };
         let topic = TopicConfig::new("WireTopic", 4, 6);
-        let command = register(&who(), &who().addr, &BrokerConfig::default(), one(topic, version));
+        let command = register(&who(), 0, &who().addr, &BrokerConfig::default(), one(topic, version));
         let text = String::from_utf8(command.body.to_vec()).unwrap();
         let head = r#"{"filterServerList":[],"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":0,"timestamp":1795971514396},"mappingDataVersion":{"counter":0,"stateVersion":0,"timestamp":"#;
         let tail = r#"},"topicConfigTable":{"WireTopic":{"attributes":{},"order":false,"perm":6,"readQueueNums":4,"topicFilterType":"SINGLE_TAG","topicName":"WireTopic","topicSysFlag":0,"writeQueueNums":4}},"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}}}"#;
@@ -205,7 +205,7 @@ mod tests {
     fn a_broker_that_takes_no_writes_says_so_of_every_topic() {
         let config = BrokerConfig { broker_permission: PERM_READ, ..BrokerConfig::default() };
         let topic = TopicConfig::new("T", 4, 6);
-        let command = register(&who(), &who().addr, &config, one(topic, DataVersion::new()));
+        let command = register(&who(), 0, &who().addr, &config, one(topic, DataVersion::new()));
         assert!(String::from_utf8_lossy(&command.body).contains(r#""perm":4,"#));
     }
 

@@ -40,11 +40,20 @@ impl NamesrvLink {
     /// See [`RouteError`].
     pub async fn route(&self, topic: &str) -> Result<Option<TopicRouteData>, RouteError> {
         let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
-        let answer = self.servers.ask(&request.field(REAL_ADDRESSES, true)).await?;
-        match answer.code == ResponseCode::SUCCESS.0 {
-            true => Ok(fastjson::from_slice(&answer.body)?),
-            false => Ok(None),
+        let request = request.field(REAL_ADDRESSES, true);
+        let decode = |response: Command| match ResponseCode(response.code) {
+            ResponseCode::SUCCESS => fastjson::from_slice::<Option<TopicRouteData>>(&response.body),
+            _ => Ok(None),
+        };
+        let masters =
+            |it: &TopicRouteData| it.broker_datas.iter().filter(|it| it.broker_addrs.contains_key(&0)).count();
+        let route = decode(self.servers.ask(&request).await?)?;
+        if route.as_ref().is_none_or(|route| masters(route) == route.broker_datas.len()) {
+            return Ok(route);
         }
+        // That name server may be cut off from a master.
+        let responses = self.servers.ask_all(&request).await.unwrap_or_default();
+        Ok(responses.into_iter().filter_map(|response| decode(response).ok()?).chain(route).max_by_key(masters))
     }
 }
 

@@ -151,7 +151,7 @@ impl Popper {
         Ok(durable)
     }
 
-    fn write_ack(&self, place: Place<'_>, handle: &Handle<'_>, offsets: &[i64]) -> Written {
+    pub(super) fn write_ack(&self, place: Place<'_>, handle: &Handle<'_>, offsets: &[i64]) -> Written {
         let (offset, offsets) = match offsets {
             [single] => (*single, None),
             several => (-1, Some(several.to_vec())),

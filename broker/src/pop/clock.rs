@@ -31,6 +31,11 @@ impl Timestamp {
         Timestamp(self.0.saturating_add(1))
     }
 
+    /// Whether this time dates from before a step back, or from a master whose clock was ahead.
+    pub(super) fn is_ahead_of(self, now: Timestamp) -> bool {
+        self > now + MIN_CLOCK_STEP
+    }
+
     /// Whether a pop at `now` could get this time.
     fn is_current(self, now: Timestamp) -> bool {
         (now..=now + MIN_CLOCK_STEP).contains(&self)

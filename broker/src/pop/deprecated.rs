@@ -10,7 +10,7 @@ use remoting::server::{ConnHandle, Cx, Outcome};
 use store::clock::now_millis;
 
 use super::queue::ReadGuard;
-use super::remoting::{decode, remaining_timeout};
+use super::remoting::{decode, poll_timeout};
 use super::request::Fetch;
 use super::{
     GroupQueue, InitialPosition, InvisibleTime, Popped, Popper, QueueState, ScanOptions, ScanOrder, Subscription,
@@ -67,9 +67,9 @@ impl Popper {
         config: &BrokerConfig,
         request: &PopMessage<'_>,
         conn: &ConnHandle,
-        now: i64,
+        _now: i64,
     ) -> Result<Wanted, Refusal> {
-        let fetch = self.validate(config, &decode(config, request, conn, now)?)?;
+        let fetch = self.validate(config, &decode(request, conn))?;
         Ok(Wanted {
             shared: fetch.subscription,
             queue_id: fetch.queue_id,
@@ -88,7 +88,7 @@ impl Popper {
 
     #[deprecated = "use `receive`, which checks the user again after a wait"]
     pub fn answer_pop(self: &Arc<Self>, cx: &mut Cx<'_>, header: &PopMessage<'_>, wanted: Wanted) -> Outcome {
-        let timeout = remaining_timeout(header.born_time, header.poll_time, now_millis());
+        let timeout = poll_timeout(header.poll_time);
         self.respond_or_park(cx, wanted.to_fetch(), timeout, |_| Principal::unchecked())
     }
 

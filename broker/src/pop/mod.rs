@@ -20,6 +20,7 @@
 mod ack;
 mod admin;
 mod clock;
+pub(crate) mod deadlines;
 mod deprecated;
 mod fetch;
 mod flush;

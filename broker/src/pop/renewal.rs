@@ -115,6 +115,8 @@ impl Renewal {
         let serving_since = Timestamp(membership.serving_since.load(Ordering::SeqCst));
         let pop_time = Timestamp(pop_time);
         let limit = pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time };
+        // A pop from before a step back of the clock has preceded the owner's departure.
+        let pop_time = if !is_member && pop_time.is_ahead_of(Timestamp::now()) { Timestamp(0) } else { pop_time };
         let end = match (unregistered, removed) {
             (Some(at), _) if pop_time < at => at + RELEASE_DELAY,
             _ if is_member => limit,

@@ -9,7 +9,7 @@ mod truncation;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -39,6 +39,8 @@ use crate::inherited_tail::InheritedTail;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a master that stops waits for its replicas.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(3);
+/// A replica's heartbeat may be late by this time.
+const HEARTBEAT_GRACE_MILLIS: u64 = 4000;
 const POSITION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// See the module documentation.
@@ -61,6 +63,8 @@ pub struct ControllerMode {
     /// Whether an election makes this broker a provisional master, see [`Replicas::set_provisional`].
     begins_provisional: AtomicBool,
     lease: Lease,
+    /// From this time on, all in-sync replicas have missed a heartbeat.
+    replicas_silent_at: AtomicU64,
     confirmed: ConfirmedFile,
     inherited: Arc<InheritedTail>,
     /// The truncation that waits for an operator.
@@ -104,6 +108,7 @@ impl ControllerMode {
             in_sync_changed: Notify::new(),
             begins_provisional: AtomicBool::new(false),
             lease: Lease::default(),
+            replicas_silent_at: AtomicU64::new(0),
             confirmed,
             inherited,
             blocked: Mutex::default(),
@@ -274,8 +279,16 @@ impl ControllerMode {
         if self.is_alone() {
             Contact::Controller
         } else {
-            self.lease.contact(self.connected_in_sync() > 1, clock::now())
+            let now = clock::now();
+            self.lease
+                .contact(self.connected_in_sync() > 1 && now < self.replicas_silent_at.load(Ordering::Relaxed), now)
         }
+    }
+
+    /// Lists the slow replicas as `ID@HOST`. The list is empty if a stalled disk keeps the lock taken.
+    pub(crate) fn slow_replicas(&self) -> Vec<String> {
+        let replicas = self.replicas.try_lock_for(INTERVAL);
+        replicas.iter().flat_map(|it| it.slow(clock::now())).map(|(id, addr)| format!("{id}@{}", addr.ip())).collect()
     }
 
     /// On a master: the number of in-sync replicas that are connected and keep up, including this broker.
@@ -453,6 +466,8 @@ impl ControllerMode {
         let in_sync = i32::try_from(replicas.known_set().sync_state_set.len()).unwrap_or(i32::MAX);
         self.in_sync.store(in_sync, Ordering::SeqCst);
         self.alone.store(is_alone, Ordering::SeqCst);
+        let timeout = u64::try_from(config.ha_send_heartbeat_interval).unwrap_or(0) + HEARTBEAT_GRACE_MILLIS;
+        self.replicas_silent_at.store(replicas.last_report().map_or(0, |time| time + timeout), Ordering::Relaxed);
         let connected = if replicas.is_master() { 1 + replicas.in_sync(now, longest_lag).count() } else { 0 };
         let connected = i32::try_from(connected).unwrap_or(i32::MAX);
         if self.connected_in_sync.swap(connected, Ordering::SeqCst) != connected {

@@ -47,6 +47,9 @@ pub(super) async fn accept(
     if tls.requires_certificates() {
         return refused("the slave uses no TLS, and tls.server.need.client.auth=require asks for its certificate");
     }
+    if tls.authenticates_peers() {
+        return refused("the slave uses no TLS, and peerCertificateRequired is true");
+    }
     Ok(stream)
 }
 

@@ -15,7 +15,7 @@ const MAX_PAUSE: u64 = 2000;
 const RESUME_TIME: u64 = 1000;
 
 /// The reason that a master with [`Contact::None`] gives.
-pub(crate) const FENCED: &str = "this master has lost contact with the controllers and its replicas";
+pub(crate) const FENCED: &str = "this master has lost contact with the controllers and its replicas, or was replaced";
 
 /// Who shows that a broker is still the master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,11 @@ impl Lease {
         self.ends_at.store(renewal.ends_at, Ordering::Relaxed);
     }
 
+    /// The controllers have responded that another broker is the master.
+    pub(crate) fn revoke(&self) {
+        self.ends_at.store(0, Ordering::Relaxed);
+    }
+
     /// The replicas are being checked.
     pub(super) fn note_running(&self, now: u64) {
         if now.saturating_sub(self.ran_at.load(Ordering::Relaxed)) > MAX_PAUSE {
@@ -65,7 +70,7 @@ impl Lease {
         self.ran_at.store(now, Ordering::Release);
     }
 
-    /// `has_replica`: whether an in-sync replica was connected at the last check.
+    /// `has_replica`: whether an in-sync replica is connected and has reported lately.
     pub(super) fn contact(&self, has_replica: bool, now: u64) -> Contact {
         if now < self.ends_at.load(Ordering::Relaxed) {
             return Contact::Controller;

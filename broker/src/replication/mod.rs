@@ -7,6 +7,7 @@
 //! what the master does not have, and [`sync_set`] decides which replicas must have a message. [`confirmed`] keeps
 //! confirmed messages from truncation. The rest of the broker uses [`ControllerMode`].
 
+mod ack_delay;
 pub mod acks;
 pub mod claims;
 mod client;
@@ -124,9 +125,11 @@ impl Ha {
         self.parts.controller_mode.as_ref()
     }
 
-    /// On a master: returns the reason if the controllers may have replaced it without its knowledge.
+    /// Returns the reason if this broker is a master that the controllers may have replaced without its knowledge.
+    #[inline]
     pub(crate) fn why_fenced(&self) -> Option<&'static str> {
-        (self.controller_mode()?.contact() == lease::Contact::None).then_some(lease::FENCED)
+        let controller_mode = self.controller_mode().filter(|_| !self.parts.identity.role.is_slave())?;
+        (controller_mode.contact() == lease::Contact::None).then_some(lease::FENCED)
     }
 
     /// Sets what a slave must fetch before it appends certain records. Later calls are ignored.

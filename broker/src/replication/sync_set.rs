@@ -10,6 +10,8 @@
 //!
 //! The controller may refuse a replica. So lost ones are removed first, and new ones are proposed one at a time.
 //!
+//! With [`Policy::all_ack`] the slowest member sets the pace of all sends, so a slow one leaves while enough others remain.
+//!
 //! A replica stays electable until something is confirmed without it:
 //!
 //! - With [`Policy::all_ack`] a lost member is removed only when a message waits for it. No set below
@@ -26,6 +28,8 @@ use std::net::SocketAddr;
 use remoting::body::replica_report::MasterReport;
 use remoting::body::sync_state::SyncStateSet;
 use store::epochs::Epoch;
+
+use super::ack_delay::AckDelay;
 
 /// How long the members of the set may take to connect to a new master.
 const CONNECT_TIME: u64 = 5000;
@@ -63,6 +67,7 @@ struct Replica {
     last: (u64, u64),
     /// It does not join before this time.
     joins_at: u64,
+    delay: AckDelay,
 }
 
 /// See the module documentation.
@@ -197,7 +202,14 @@ impl Replicas {
     /// A replica has connected. Its older connection no longer counts.
     pub fn joined(&mut self, id: i64, addr: SocketAddr, now: u64) {
         self.gone.remove(&id);
-        let replica = Replica { addr, position: 0, caught_up: now, last: (u64::MAX, now), joins_at: 0 };
+        let replica = Replica {
+            addr,
+            position: 0,
+            caught_up: now,
+            last: (u64::MAX, now),
+            joins_at: 0,
+            delay: AckDelay::default(),
+        };
         self.connected.insert(id, replica);
         self.joining.remove(&id);
     }
@@ -217,7 +229,9 @@ impl Replicas {
             return;
         };
         let (last_end, last_time) = std::mem::replace(&mut replica.last, (end, now));
-        replica.position = position;
+        if position > std::mem::replace(&mut replica.position, position) {
+            replica.delay.advanced();
+        }
         let keeps_up = position >= end.min(last_end);
         if keeps_up {
             replica.caught_up = if position >= end { now } else { replica.caught_up.max(last_time) };
@@ -273,9 +287,17 @@ impl Replicas {
         if !self.is_master {
             return;
         }
+        let fastest = self.positions().map(|(_, position)| position).max().unwrap_or(0);
+        self.connected.values_mut().for_each(|it| it.delay.observe(it.position, fastest, now, longest_lag));
         let connected = &self.connected;
-        let lags = |replica: &Replica| now.saturating_sub(replica.caught_up) > longest_lag;
-        self.joining.retain(|id| connected.get(id).is_some_and(|replica| !lags(replica)));
+        let has_enough_fast = self.policy.all_ack && {
+            let is_fast = |(id, _): &(i64, u64)| !connected[id].delay.is_slow(now);
+            1 + self.in_sync(now, longest_lag).filter(is_fast).count() >= self.policy.min_in_sync.max(2)
+        };
+        let lags =
+            |it: &Replica| now.saturating_sub(it.caught_up) > longest_lag || has_enough_fast && it.delay.is_slow(now);
+        let would_delay = |it: &Replica| lags(it) || has_enough_fast && it.delay.is_late;
+        self.joining.retain(|id| connected.get(id).is_some_and(|replica| !would_delay(replica)));
         let position = |id: &i64| connected.get(id).map_or(0, |replica| replica.position);
         let everywhere = self.required().map(position).min().filter(|_| !self.alone);
         if self.alone || self.is_confirming() {
@@ -336,6 +358,16 @@ impl Replicas {
         })
     }
 
+    /// Returns the ids and addresses of the replicas that acknowledge much later than another one.
+    pub(super) fn slow(&self, now: u64) -> impl Iterator<Item = (i64, SocketAddr)> {
+        self.connected.iter().filter(move |(_, it)| it.delay.is_slow(now)).map(|(id, it)| (*id, it.addr))
+    }
+
+    /// Returns the time of the last report of a connected member.
+    pub(super) fn last_report(&self) -> Option<u64> {
+        self.known_set.sync_state_set.iter().filter_map(|id| Some(self.connected.get(id)?.last.1)).max()
+    }
+
     /// The connected replicas, each with the offset up to which it has the log.
     pub(super) fn positions(&self) -> impl Iterator<Item = (i64, u64)> {
         self.connected.iter().map(|(id, replica)| (*id, replica.position))
@@ -375,6 +407,37 @@ mod tests {
 
     fn proposed(replicas: &Replicas) -> Option<Vec<i64>> {
         replicas.proposed().map(|set| set.iter().copied().collect())
+    }
+
+    #[test]
+    fn a_slow_replica_leaves_only_while_enough_others_remain() {
+        // Each row has `minInSyncReplicas`, and the times that the replicas 2 and 3 need for an acknowledgement.
+        for (min_in_sync, times, leaves) in
+            [(2, [1, 500], true), (3, [1, 500], false), (2, [1, 300], false), (2, [2000, 2100], false)]
+        {
+            let mut replicas = master_of(&[1, 2, 3]);
+            replicas.set_policy(Policy { all_ack: true, min_in_sync });
+            [2, 3].into_iter().for_each(|id| replicas.joined(id, from(1), 0));
+            let mut changes = Vec::new();
+            for message in 1..100 {
+                for (id, time) in [2, 3].into_iter().zip(times) {
+                    let (end, now) = (1000 + message, message * times[1] + time);
+                    replicas.reported(id, from(1), end, end, now);
+                    replicas.settle(end, now, LAG);
+                    if let Some(members) = replicas.proposed().map(|it| Vec::from_iter(it.clone())) {
+                        replicas.take_set(set(6 + changes.len() as i32, &members));
+                        changes.push(members);
+                    }
+                }
+            }
+            assert_eq!(changes, Vec::from_iter(leaves.then(|| vec![1, 2])), "{min_in_sync} {times:?}");
+            if leaves {
+                replicas.left(2, from(1));
+                replicas.reported(3, from(1), 1099, 1099, 50_000);
+                replicas.settle(1099, 50_000, LAG);
+                assert_eq!(replicas.proposed(), Some(&[1, 3].into()), "a slow replica is better than none");
+            }
+        }
     }
 
     #[test]

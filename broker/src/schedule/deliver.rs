@@ -5,6 +5,7 @@ use std::cell::Cell;
 use store::record::RecordView;
 use store::{Queue, ReadFilter, ReadRequest, ReadResult, ReadStatus};
 
+use super::deadlines::Deadlines;
 use super::service::ScheduleParts;
 use crate::forward::{Destination, Forwarded};
 use crate::message::MessageType;
@@ -13,6 +14,7 @@ use crate::stats::now_millis;
 
 /// The number of messages in one read.
 const BATCH: i32 = 32;
+const DEADLINE_POLL_MILLIS: i64 = 100;
 
 /// The time of the next look at a level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,22 +66,24 @@ impl<'p> Delivery<'p> {
         Delivery { parts, read: ReadResult::default(), properties: Properties::default(), log_end: 0 }
     }
 
-    /// Delivers the due messages from `offset` on, and moves `offset` behind them. Those before `due_before` are due
-    /// whatever the wall clock says.
+    /// Delivers the due messages from `offset` on, and moves `offset` behind them. The deadlines take precedence over the
+    /// wall clock.
     pub(super) fn level(
         &mut self,
         queue: &Queue,
         offset: &mut i64,
         delay: i64,
-        mut due_before: i64,
+        deadlines: &Deadlines,
         stop: &dyn Fn() -> bool,
     ) -> Next {
+        let mut due_before = deadlines.due_before();
         let next = loop {
             if stop() {
                 break Next::Failed;
             }
             let (now, max_messages) = match due_before - *offset {
                 overdue @ 1.. => (i64::MAX, overdue.min(BATCH.into()) as i32),
+                _ if *offset < deadlines.stepped_at => break Next::At(now_millis() + DEADLINE_POLL_MILLIS),
                 _ => (now_millis(), BATCH),
             };
             let due = Due { now, delay, later: Cell::new(None) };

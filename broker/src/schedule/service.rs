@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
+use workers::clock::{Step, StepDetector};
 use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deadlines::Deadlines;
@@ -270,6 +271,7 @@ impl Schedule {
         }
         self.recover();
         runner.run(&mut DelayJob {
+            steps: StepDetector::default(),
             schedule: self,
             delivery: Delivery::new(&self.parts),
             due: vec![Some(0); self.queues.len()],
@@ -299,7 +301,7 @@ impl Schedule {
     }
 
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
-    fn deliver(&self, index: usize, due_before: i64, delivery: &mut Delivery<'_>) -> Option<i64> {
+    fn deliver(&self, index: usize, deadlines: &Deadlines, delivery: &mut Delivery<'_>) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
         let delay = self.parts.levels.millis(level)?;
         let mut offset = {
@@ -307,7 +309,7 @@ impl Schedule {
             state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
             state.offset(level)
         };
-        let next = delivery.level(queue, &mut offset, delay, due_before, &|| self.worker.is_stopping());
+        let next = delivery.level(queue, &mut offset, delay, deadlines, &|| self.worker.is_stopping());
         let mut state = self.state.lock();
         state.unrecorded = Unrecorded::None;
         state.delivered_until = state.delivered_until.max(delivery.log_end);
@@ -335,19 +337,23 @@ struct DelayJob<'a> {
     /// When each level's next message is due (ms since the epoch); `None` while its queue is empty.
     due: Vec<Option<i64>>,
     deadlines: Vec<Deadlines>,
+    steps: StepDetector,
     next_save: Instant,
 }
 
 impl Job for DelayJob<'_> {
     fn step(&mut self, now: Now) -> NextRun {
         let schedule = self.schedule;
+        if self.steps.poll() == Some(Step::Forward) {
+            self.deadlines.iter_mut().zip(&schedule.queues).for_each(|(it, queue)| it.stepped_at = queue.max_offset());
+        }
         for (index, due) in self.due.iter_mut().enumerate() {
             if let Some(time) = *due {
                 let (deadlines, delay) = (&mut self.deadlines[index], schedule.parts.levels.millis(index as i32 + 1));
                 let (known, delay) = (deadlines.due_before(), Duration::from_millis(delay.unwrap_or(0).unsigned_abs()));
                 deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
                 if (time <= now.wall_millis || deadlines.due_before() > known) && !schedule.worker.is_stopping() {
-                    *due = schedule.deliver(index, deadlines.due_before(), &mut self.delivery);
+                    *due = schedule.deliver(index, deadlines, &mut self.delivery);
                 }
             }
             // An arrival moves the maximum offset and then swaps this flag, so one of the two threads sees the other.

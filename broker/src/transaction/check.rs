@@ -15,6 +15,7 @@ use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::body::topic::TopicConfig;
 use store::record::RecordView;
 use store::{All, Queue, ReadRequest, ReadResult, ReadStatus, Store};
+use workers::clock::untrusted_step;
 
 use super::half::original_offset;
 use super::half_states::State;
@@ -237,7 +238,8 @@ impl Checker {
             now: now_millis(),
             time_out: config.transaction_time_out,
             check_max: config.transaction_check_max,
-            kept: i64::try_from(self.parts.store.retention_time().as_millis()).unwrap_or(i64::MAX),
+            kept: i64::try_from(self.parts.store.retention_time().saturating_add(untrusted_step()).as_millis())
+                .unwrap_or(i64::MAX),
         };
         let end = range.end;
         let mut notes = Notes::default();
@@ -270,7 +272,7 @@ impl Checker {
                     // If this fails the half message is open again.
                     State::Committing => Verdict::Wait,
                     State::Open if self.parts.forwarder.goes_elsewhere() => Verdict::Ask,
-                    State::Open => rules.judge(&half, view.born_timestamp()),
+                    State::Open => rules.judge(&half, view.born_timestamp(), view.store_timestamp()),
                 };
                 if verdict == Verdict::Wait {
                     at = offset;

@@ -2,6 +2,10 @@
 
 use super::Half;
 
+/// The producer's clock may be wrong, so it ends no transaction before so many checks. This is the default of
+/// `transactionCheckMax`.
+const MIN_CHECKS: i32 = 15;
+
 /// The decision about an open half message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -29,10 +33,11 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Decides about an open half message with this birth time.
-    pub(super) fn judge(&self, half: &Half<'_>, born: i64) -> Verdict {
+    /// Decides about an open half message with these times of its producer and of the broker.
+    pub(super) fn judge(&self, half: &Half<'_>, born: i64, stored: i64) -> Verdict {
         let age = self.now.saturating_sub(born);
-        if half.check_times.is_some() && half.times_checked() >= self.check_max || age > self.kept {
+        let is_age_certain = self.now.saturating_sub(stored) > self.kept || half.times_checked() >= MIN_CHECKS;
+        if half.check_times.is_some() && half.times_checked() >= self.check_max || age > self.kept && is_age_certain {
             return Verdict::GiveUp;
         }
         match half.own_immunity(self.time_out) {
@@ -52,7 +57,14 @@ mod tests {
     const RULES: Rules = Rules { now: 1_000_000, time_out: 6000, check_max: 3, kept: 100_000 };
 
     fn judged(half: Half<'_>, age: i64) -> Verdict {
-        RULES.judge(&half, RULES.now - age)
+        RULES.judge(&half, RULES.now - age, RULES.now - age)
+    }
+
+    #[test]
+    fn a_producer_whose_clock_is_behind_gets_its_checks() {
+        let rules = Rules { check_max: 1000, ..RULES };
+        let judge = |check_times| rules.judge(&Half { check_times, ..Half::default() }, 0, rules.now);
+        assert_eq!([None, Some("14"), Some("15")].map(judge), [Verdict::Ask, Verdict::Ask, Verdict::GiveUp]);
     }
 
     #[test]

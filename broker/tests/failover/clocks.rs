@@ -2,13 +2,17 @@
 
 use std::time::{Duration, Instant};
 
+use remoting::RequestCode;
+use test_cluster::requests::{self, set};
+use test_cluster::responses::number;
 use test_cluster::{Builder, Cluster};
 use test_support::eventually;
 
 use crate::common::lite;
 use crate::locks::lock;
 
-const HOUR: i64 = 3_600_000;
+const MINUTE: i64 = 60_000;
+const HOUR: i64 = 60 * MINUTE;
 const LEVELS: &str = "messageDelayLevel=1s 2h";
 const LITE_TOPICS: &str = "enableLmq=true\nenableMultiDispatch=true\nminLiteTTl=0\nliteTtlCheckInterval=20";
 
@@ -55,19 +59,21 @@ async fn a_replica_expires_lite_topics_by_the_clock_of_its_master() {
     let mut cluster = start(Cluster::replica_group().replicas(2).keys(LITE_TOPICS)).await;
     let (master, client) = (cluster.master().await, cluster.master_client().await);
     let replica = 1 - master;
-    client.ok(lite::create_parent(60)).await;
+    client.ok(lite::create_parent(3)).await;
     client.ok(lite::create_group("G", &[("lite.sub.wildcard", "true")])).await;
     lite::send_to_each(&client, 0..2, "old").await;
     lite::consume_wildcard(&client, "G", 2).await;
-    cluster.broker(master).set_clock_offset(2 * HOUR);
+    cluster.broker(master).set_clock_offset(4 * MINUTE);
     eventually(async || lite::count(&client).await == 0).await;
     // The replica still has the expired lite topic 1 when its name is used again.
     lite::send_to_each(&client, 1..3, "new").await;
     cluster.wait_for_equal_logs(&[master, replica]).await;
 
     cluster.broker(replica).set_clock_offset(10 * HOUR);
+    cluster.broker(replica).restart().await;
+    cluster.wait_until_all_in_sync().await;
     eventually(async || cluster.log(replica).contains("lite topics have expired")).await;
-    cluster.broker(replica).set_clock_offset(2 * HOUR);
+    cluster.broker(replica).set_clock_offset(4 * MINUTE);
     cluster.elect(replica).await;
     cluster.wait_until_all_in_sync().await;
     let client = cluster.master_client().await;
@@ -75,4 +81,75 @@ async fn a_replica_expires_lite_topics_by_the_clock_of_its_master() {
     let mut messages = lite::consume_wildcard(&client, "G", 2).await;
     messages.sort();
     assert_eq!(messages, [1, 2].map(|topic| (topic, "new".to_owned())));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invisible_times_end_after_a_step_back() {
+    let mut cluster = start(Cluster::builder().keys(LITE_TOPICS)).await;
+    let client = cluster.client(0);
+    client.create_topic("T", 1).await;
+    client.send("T", 0, "", "again").await;
+    for request in [lite::create_parent(60), lite::create_group("L", &[]), lite::subscribe(("L", "c"), &["a"])] {
+        client.ok(request).await;
+    }
+    client.ok(lite::send("a", "again")).await;
+    // The client's clock is far behind too.
+    let pops = [requests::pop("G", "T", -1), requests::pop("O", "T", 0).field("order", true), lite::pop(("L", "c"))]
+        .map(|pop| set(set(pop, "invisibleTime", 2000), "bornTime", 1));
+    for offset in [0, -8 * HOUR] {
+        cluster.broker(0).set_clock_offset(offset);
+        for pop in &pops {
+            eventually(async || !client.call(pop.clone()).await.body.is_empty()).await;
+        }
+    }
+    assert!(cluster.mqadmin().wait_for_finding("clock-skew").await.contains("behind"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_times_ascend_across_a_small_step_back_and_a_failover() {
+    let mut cluster = start(Cluster::replica_group().replicas(2)).await;
+    let (master, client) = (cluster.master().await, cluster.master_client().await);
+    client.create_topic("T", 1).await;
+    client.send("T", 0, "", "first").await;
+    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(-MINUTE));
+    client.send("T", 0, "", "after the step").await;
+    cluster.elect(1 - master).await;
+    let client = cluster.master_client().await;
+    client.send("T", 0, "", "after the failover").await;
+    let times = async || Vec::from_iter(client.messages("T", 0).await.iter().map(|it| it.store_timestamp));
+    assert!(times().await.is_sorted());
+    let search = requests::request(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &[("topic", "T"), ("queueId", "0")]);
+    assert_eq!(number(&client.ok(search.field("timestamp", times().await[0] - 1)).await, "offset"), 0);
+
+    cluster.broker(1 - master).set_clock_offset(-8 * HOUR);
+    client.send("T", 0, "", "a wrong time does not last").await;
+    assert!(!times().await.is_sorted());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_ahead_deletes_and_delivers_nothing() {
+    let every_hour = Vec::from_iter((0..24).map(|hour| hour.to_string())).join(";");
+    let builder = Cluster::builder().replicas(2).key("deleteWhen", every_hour).keys(LEVELS);
+    let mut cluster = start(builder.keys("fileReservedTime=1\ncleanResourceInterval=1000")).await;
+    let client = cluster.client(0);
+    client.ok(requests::create_topic("T", 2).field("attributes", "+retention.hours=1")).await;
+    for _ in 0..5 {
+        client.send("T", 0, "", &"m".repeat(300_000)).await;
+    }
+    client.send("T", 1, "DELAY=2", "in two hours").await;
+    // The slave cannot know that it has started with a wrong clock. The master sees the step.
+    cluster.broker(1).set_clock_offset(8 * HOUR);
+    cluster.broker(1).restart().await;
+    cluster.wait_until_all_in_sync().await;
+    cluster.broker(0).set_clock_offset(8 * HOUR);
+    eventually(async || cluster.log(0).contains("retention ignores this step")).await;
+    client.send("T", 1, "DELAY=1", "in a second").await;
+    client.wait_for_offset("T", 1, 1).await;
+    assert_eq!(client.bodies("T", 1).await, ["in a second"]);
+    assert_eq!(client.bodies("T", 0).await.len(), 5);
+    let first_files = [0, 1].map(|broker| cluster.store(broker).join(format!("commitlog/{:020}", 0)));
+    assert!(first_files.iter().all(|file| file.exists()));
+
+    client.update_config("fileReservedTime", 0).await;
+    eventually(async || first_files.iter().all(|file| !file.exists())).await;
 }

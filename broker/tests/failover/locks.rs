@@ -2,7 +2,7 @@
 
 use config::BrokerRole;
 use remoting::{Command, RequestCode};
-use test_cluster::{Cluster, Fault, TestClient};
+use test_cluster::{Cluster, Fault, TestClient, requests};
 use test_support::{eventually, http_get, until};
 
 use crate::common::{json, name_server, setup};
@@ -140,8 +140,16 @@ async fn a_master_without_peers_renews_no_lock_and_fails_its_probes() {
     let renewal = client.call(request(RequestCode::LOCK_BATCH_MQ, "A", &[0], false)).await;
     assert!(renewal.code == 14 && renewal.remark.unwrap().contains("lost contact"));
     assert_eq!(http_get(port, "/health").await.0, 200, "a restart would not help");
+    assert_eq!(client.call(requests::pop("G", "T", 0).field("order", true)).await.code, 14);
+    let (name_server, query) = (cluster.name_server_client(), Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC));
+    // The route loses its master, so the name server sends the client to another name server.
+    eventually(async || name_server.try_call(query.clone().field("topic", "T")).await.is_err()).await;
+    for cause in ["fenced", "no-controller-quorum", "no-master"] {
+        cluster.mqadmin().wait_for_finding(cause).await;
+    }
 
     cluster.start_controllers().await;
     eventually(async || probes().await == [200; 2]).await;
+    assert_eq!(cluster.master().await, master);
     assert_eq!(lock(&client, "A", &[0]).await, [0]);
 }

@@ -224,7 +224,6 @@ async fn invalid_requests_and_quotas() {
         (subscribe(("Plain", "c"), &["a"]), ResponseCode::INVALID_PARAMETER),
         (Command::request(RequestCode::LITE_SUBSCRIPTION_CTL), ResponseCode::ILLEGAL_OPERATION),
         (set(pop(C1), "maxMsgNum", 33), ResponseCode::INVALID_PARAMETER),
-        (set(pop(C1), "bornTime", 1), ResponseCode::POLLING_TIMEOUT),
         (set(pop(C1), "topic", "Missing"), ResponseCode::TOPIC_NOT_EXIST),
         (pop(("Missing", "c")), ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST),
         (pop(("G", &"c".repeat(2000))), ResponseCode::INVALID_PARAMETER),

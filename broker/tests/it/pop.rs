@@ -151,11 +151,9 @@ async fn o_04_invalid_pops() {
     let peer = broker.connect().await;
     peer.create_topic("TV", 1).await;
     peer.ok(set(requests::create_topic("WriteOnly", 1), "perm", 2)).await;
-    let old = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() - 100_000;
     let valid = || pop("GV", "TV", 0);
     let cases = [
         (set(valid(), "maxMsgNums", 33), 29, "the broker[127.0.0.1] pop message's num is greater than 32"),
-        (set(valid(), "bornTime", old), 210, "the broker[127.0.0.1] pop message is timeout too much"),
         (set(valid(), "queueId", 7), 29, "queueId[7] is illegal, topic:[TV] topicConfig.readQueueNums:[1]"),
         (set(valid(), "topic", "Unknown"), 17, "topic[Unknown] not exist, apply first please!"),
         (set(valid(), "topic", "WriteOnly"), 16, "the topic[WriteOnly] peeking message is forbidden"),

@@ -41,7 +41,9 @@ impl World {
         let dir = tempfile::tempdir().unwrap();
         let names = name_server(dir.path()).await;
         let addr = names.addr().to_string();
-        let other = broker::start(member(dir.path(), "bk2", 0, &addr, |_| {})).await.unwrap();
+        // Each check would store a half message again.
+        let no_checks = |setup: &mut BrokerSetup| setup.broker.transaction_check_interval = 3_600_000;
+        let other = broker::start(member(dir.path(), "bk2", 0, &addr, no_checks)).await.unwrap();
         let master = broker::start(member(dir.path(), "bk1", 0, &addr, &adjust)).await.unwrap();
         let slave = broker::start(member(dir.path(), "bk1", 1, &addr, &adjust)).await.unwrap();
         World { dir, names, master: Some(master), slave, other }

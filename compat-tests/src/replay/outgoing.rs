@@ -45,7 +45,7 @@ pub fn outgoing(frame: &Frame, answer: Option<&Frame>, memory: &Memory, opaque: 
             }
             (RequestCode::RECALL_MESSAGE, "recallHandle") => memory.handles.get(value.as_str()).cloned(),
             (RequestCode::SEND_MESSAGE_V2, "i") => as_far_from_now(value, frame.field("g")),
-            _ => memory.pops.as_ref().and_then(|pops| pops.field(code, name, value, answer)),
+            _ => memory.pops.as_ref().and_then(|pops| pops.field(code, name, value)),
         };
         if let Some(now) = now {
             *value = now;

@@ -23,14 +23,12 @@ impl Pops {
         }
     }
 
-    /// The value of a request's header field in this run. `answer` is the recorded one.
-    pub fn field(&self, code: RequestCode, name: &str, value: &str, answer: Option<&Frame>) -> Option<String> {
+    /// The value of a request's header field in this run.
+    pub fn field(&self, code: RequestCode, name: &str, value: &str) -> Option<String> {
         match (code, name) {
             (RequestCode::POP_MESSAGE | RequestCode::NOTIFICATION, "bornTime") => {
-                // A request that was too old then is so now.
-                let remark = answer.and_then(|answer| answer.remark.as_deref()).unwrap_or_default();
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-                (!remark.contains("is timeout too much")).then(|| now.to_string())
+                Some(now.to_string())
             }
             (_, "extraInfo") => {
                 let mut words: Vec<&str> = value.split(' ').collect();
@@ -60,7 +58,7 @@ mod tests {
     #[test]
     fn handles_name_the_pops_of_this_run() {
         let pops = Pops { pops: HashMap::from([("17".to_owned(), ["99".to_owned(), "3".to_owned()])]) };
-        let handle = |text| pops.field(RequestCode::ACK_MESSAGE, "extraInfo", text, None);
+        let handle = |text| pops.field(RequestCode::ACK_MESSAGE, "extraInfo", text);
         assert_eq!(handle("0 17 60000 1 0 b 0 4").as_deref(), Some("0 99 60000 3 0 b 0 4"));
         assert_eq!([handle("0 18 60000 1 0 b 0 4"), handle("x"), handle("0 17 2")], [None, None, None]);
         let body = pops.body(br#"{"acks":[{"b":"AQ==","pt":17,"rq":1}]}"#).unwrap();

@@ -94,6 +94,18 @@ pub struct Session {
 }
 
 impl Session {
+    /// Removes the responses whose remark contains `text`, and their requests.
+    pub fn remove_exchanges_with_remark(&mut self, text: &str) {
+        let exchange = |line: &Line, text: &str| match &line.event {
+            Event::Frame(frame) if frame.remark.as_deref().unwrap_or_default().contains(text) => {
+                Some((line.conn, frame.opaque))
+            }
+            _ => None,
+        };
+        let removed: Vec<_> = self.lines.iter().filter_map(|line| exchange(line, text)).collect();
+        self.lines.retain(|line| exchange(line, "").is_none_or(|id| !removed.contains(&id)));
+    }
+
     /// Returns the client's requests with their answers, in the order of the answers.
     pub fn exchanges(&self) -> Vec<(&Frame, &Frame)> {
         let mut asked: BTreeMap<(u64, i32), &Frame> = BTreeMap::new();

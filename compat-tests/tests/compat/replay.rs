@@ -208,7 +208,9 @@ fn play_pops(ledger: &Ledger) -> Vec<(String, Verdict)> {
     let memory = Memory { pops: Some(Pops::default()), ..Memory::default() };
     let mut replay = Replay { target: target(&servers), ledger, memory, surroundings: None };
     let mut verdicts = Vec::new();
-    for session in load_area(&golden("pop-messages")).into_iter().flatten() {
+    for mut session in load_area(&golden("pop-messages")).into_iter().flatten() {
+        // FerroMQ does not compare a client's clock with its own, so it would serve these pops.
+        session.remove_exchanges_with_remark("is timeout too much");
         let place = format!("pop-messages/{}", session.name);
         verdicts.extend(replay.play(&place, &session).into_iter().map(|verdict| (place.clone(), verdict)));
     }

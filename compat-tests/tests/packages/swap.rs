@@ -21,6 +21,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(300);
 const LOAD: Settings = Settings {
     send_interval: Duration::from_millis(2),
     route_interval: None,
+    connect_timeout: None,
     send_timeout: Some(Duration::from_secs(30)),
     user: None,
     version: None,

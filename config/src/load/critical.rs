@@ -7,6 +7,7 @@ use crate::{AuthConfig, ProtectionConfig, QuotaConfig, TlsConfig, environment};
 const SECURITY: &[&str] = &[
     "aclEnable",
     "useTLS",
+    "peerCertificateRequired",
     "bindAddress",
     "brokerPermission",
     "configBlackList",

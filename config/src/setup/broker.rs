@@ -13,7 +13,8 @@ use crate::registry::Config;
 use crate::unsupported::{self, Unsupported};
 use crate::{
     AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NamespaceConfig, NettyClientConfig,
-    NettyServerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig,
+    NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig,
+    TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -81,7 +82,7 @@ impl BrokerSetup {
             // Only validated here; their `from_properties` return the values.
             let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
             let (mut namespaces, mut tier) = (NamespaceConfig::default(), TierConfig::default());
-            let mut targets: [&mut dyn Target; 13] = [
+            let mut targets: [&mut dyn Target; 14] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -90,6 +91,7 @@ impl BrokerSetup {
                 &mut setup.protection,
                 &mut setup.quotas,
                 &mut setup.tls,
+                &mut PeerConfig::default(),
                 &mut console,
                 &mut replica_group,
                 &mut namespaces,

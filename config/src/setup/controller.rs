@@ -7,7 +7,9 @@ use crate::live_file::LiveFile;
 use crate::load::{self, LoadError, Target, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
-use crate::{ControllerConfig, JraftConfig, NettyClientConfig, NettyServerConfig, ProtectionConfig, TlsConfig};
+use crate::{
+    ControllerConfig, JraftConfig, NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, TlsConfig,
+};
 
 /// The configuration that a controller starts with.
 #[derive(Clone, Debug, Default)]
@@ -37,13 +39,14 @@ impl ControllerSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 6] = [
+            let mut targets: [&mut dyn Target; 7] = [
                 &mut setup.controller,
                 &mut setup.jraft,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
                 &mut setup.protection,
                 &mut setup.tls,
+                &mut PeerConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             if setup.properties.get("configStorePath").is_none() {

@@ -7,7 +7,7 @@ use crate::load::{self, LoadError, Target, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
 use crate::{
-    ControllerConfig, ControllerSetup, JraftConfig, NamesrvConfig, NettyClientConfig, NettyServerConfig,
+    ControllerConfig, ControllerSetup, JraftConfig, NamesrvConfig, NettyClientConfig, NettyServerConfig, PeerConfig,
     ProtectionConfig, TlsConfig,
 };
 
@@ -61,7 +61,7 @@ impl NamesrvSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 7] = [
+            let mut targets: [&mut dyn Target; 8] = [
                 &mut setup.namesrv,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -69,6 +69,7 @@ impl NamesrvSetup {
                 &mut setup.jraft,
                 &mut setup.protection,
                 &mut setup.tls,
+                &mut PeerConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             setup.namesrv.config_store_path = path.to_string_lossy().into_owned();

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::planned::responds;
-use super::{Elections, IfBehind};
+use super::{Asker, Elections, IfBehind};
 use crate::alive::WriteBlock;
 use crate::groups::{Group, Groups, LogStatus};
 
-const DISK_FULL_TIMEOUT: Duration = Duration::from_secs(3);
+const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replicas need some seconds to connect, after an election and after their own startup.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time between two attempts for one master.
 const BACKOFF: Duration = Duration::from_secs(30);
+const MAX_STALL_BACKOFF: Duration = Duration::from_secs(32 * 60);
 
 /// A master that another replica could replace now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,22 +24,30 @@ struct Replacement {
     successor: i64,
 }
 
-/// When each master is replaced, by broker name and epoch, if it stays replaceable until then.
 #[derive(Default)]
-pub(super) struct Deadlines(BTreeMap<(String, i32), Instant>);
+pub(super) struct Deadlines {
+    /// When each master is replaced, by broker name and epoch, if it stays replaceable until then.
+    masters: BTreeMap<(String, i32), Instant>,
+    /// The last election for a stalled disk in each group, and the backoff after it. An overload stalls each new master.
+    stalls: BTreeMap<String, (Instant, Duration)>,
+}
 
 impl Deadlines {
     /// Returns those of the `possible` replacements that are due, and forgets all others.
     fn due(&mut self, mut possible: Vec<Replacement>, now: Instant) -> Vec<Replacement> {
-        let known = std::mem::take(&mut self.0);
-        possible.retain(|replacement| {
-            let key = (replacement.broker_name.clone(), replacement.master_epoch);
-            let timeout = match replacement.block {
-                WriteBlock::DiskFull => DISK_FULL_TIMEOUT,
-                WriteBlock::TooFewReplicas { .. } => ISOLATION_TIMEOUT,
-            };
-            let deadline = known.get(&key).copied().unwrap_or(now + timeout);
-            self.0.insert(key, if deadline <= now { now + BACKOFF } else { deadline });
+        let known = std::mem::take(&mut self.masters);
+        self.stalls.retain(|_, (elected_at, backoff)| now - *elected_at < *backoff * 2);
+        possible.retain(|Replacement { broker_name, master_epoch, block, .. }| {
+            let key = (broker_name.clone(), *master_epoch);
+            let timeout = if let WriteBlock::TooFewReplicas { .. } = block { ISOLATION_TIMEOUT } else { DISK_TIMEOUT };
+            let mut deadline = known.get(&key).copied().unwrap_or(now + timeout);
+            if let WriteBlock::DiskStalled { .. } = block {
+                let last = self.stalls.get(broker_name);
+                deadline = last.map_or(deadline, |(elected_at, backoff)| deadline.max(*elected_at + *backoff));
+                let backoff = last.map_or(BACKOFF, |(_, backoff)| MAX_STALL_BACKOFF.min(*backoff * 4));
+                self.stalls.extend((deadline <= now).then(|| (broker_name.clone(), (now, backoff))));
+            }
+            self.masters.insert(key, if deadline <= now { now + BACKOFF } else { deadline });
             deadline <= now
         });
         possible
@@ -52,13 +61,19 @@ impl Elections {
             self.groups.peek(|all| all.iter().filter_map(|group| self.replacement(all, group, now)).collect());
         for Replacement { broker_name, block, successor, .. } in deadlines.due(possible, now) {
             tracing::warn!(broker_name, successor, ?block, "the master cannot accept writes: electing another replica");
-            let if_behind = match block {
-                WriteBlock::DiskFull => IfBehind::Reject,
-                // Only an all-ack master reports it, so electable replicas have every acknowledged message.
-                WriteBlock::TooFewReplicas { .. } => IfBehind::Elect,
-            };
             let elections = self.clone();
-            tokio::spawn(async move { elections.hold_for(&broker_name, successor, if_behind).await });
+            tokio::spawn(async move {
+                // With all-ack, electable replicas have every acknowledged message. Only such a master lacks replicas.
+                let if_behind = match block {
+                    WriteBlock::DiskStalled { all_ack: true } => {
+                        return elections.hold(&broker_name, Asker::Admin(successor)).await;
+                    }
+                    WriteBlock::DiskStalled { all_ack: false } => IfBehind::CompareLogs,
+                    WriteBlock::DiskFull | WriteBlock::DiskSlow => IfBehind::Reject,
+                    WriteBlock::TooFewReplicas { .. } => IfBehind::Elect,
+                };
+                elections.hold_for(&broker_name, successor, if_behind).await
+            });
         }
     }
 
@@ -66,7 +81,8 @@ impl Elections {
         let (master, blocks) = (group.master?, self.heartbeats.write_blocks(&group.name));
         let block = *blocks.get(&master)?;
         let required = match block {
-            WriteBlock::DiskFull => 1,
+            WriteBlock::DiskSlow => return None,
+            WriteBlock::DiskFull | WriteBlock::DiskStalled { .. } => 1,
             WriteBlock::TooFewReplicas { required } => required,
         };
         let (alive, logs) = (self.heartbeats.of(group, now), self.heartbeats.logs(&group.name));
@@ -75,7 +91,9 @@ impl Elections {
             return None;
         }
         let is_complete = |id| logs.get(id) != Some(&LogStatus::Incomplete);
-        let candidates = others.into_iter().filter(|(id, _)| is_complete(*id) && !blocks.contains_key(id));
+        let is_stalled = matches!(block, WriteBlock::DiskStalled { .. });
+        let can_write = |id| blocks.get(id).is_none_or(|block| *block == WriteBlock::DiskSlow && !is_stalled);
+        let candidates = others.into_iter().filter(|(id, _)| is_complete(*id) && can_write(*id));
         let candidates = candidates.filter(|(id, _)| groups.is_electable(&group.name, **id));
         let (successor, _) = candidates.min_by_key(|(id, log)| (log.priority, **id))?;
         Some(Replacement {
@@ -90,6 +108,17 @@ impl Elections {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stall_that_follows_the_master_causes_ever_fewer_elections() {
+        let (mut deadlines, start, mut elections) = (Deadlines::default(), Instant::now(), Vec::new());
+        for second in (0..2000).chain(9000..9010) {
+            let (master_epoch, block) = (elections.len() as i32, WriteBlock::DiskStalled { all_ack: true });
+            let possible = vec![Replacement { broker_name: "a".into(), master_epoch, block, successor: 2 }];
+            elections.extend(deadlines.due(possible, start + Duration::from_secs(second)).iter().map(|_| second));
+        }
+        assert_eq!(elections, [3, 33, 153, 633, 9000]);
+    }
 
     #[test]
     fn the_timeout_runs_only_while_a_replacement_is_possible() {

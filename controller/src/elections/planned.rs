@@ -18,6 +18,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IfBehind {
     Reject,
+    /// A master with a stalled disk stops its writes, but cannot finish the handover. The lengths of the logs decide then.
+    CompareLogs,
     Elect,
 }
 
@@ -30,9 +32,10 @@ impl Elections {
         let mut handover = None;
         if let Some(group) = self.groups.read(|groups| groups.get(broker_name).cloned()).await?
             && let Err(risk) = self.check_candidate(&group, id, &mut handover).await
+            && (if_behind != IfBehind::CompareLogs || self.check_against_replicas(&group, id).await.is_err())
         {
             tracing::warn!(broker_name, id, risk, ?if_behind, "the chosen replica may lack acknowledged messages");
-            if if_behind == IfBehind::Reject {
+            if if_behind != IfBehind::Elect {
                 let remark = format!(
                     "Failed to elect a new master: {risk}. Try again, or accept a possible loss of acknowledged \
                      messages with `electMaster --force`"

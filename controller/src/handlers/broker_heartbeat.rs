@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use remoting::header::{self, DISK_FULL, Empty, LOG_COMPLETE, REQUIRED_REPLICAS};
+use remoting::header::{self, ALL_ACK, DISK_FULL, DISK_SLOW, DISK_STALLED, Empty, LOG_COMPLETE, REQUIRED_REPLICAS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{FieldError, Reply, RequestCode, ResponseCode};
 
@@ -66,9 +66,12 @@ pub(super) fn log_status(cx: &Cx<'_>) -> Option<LogStatus> {
 
 fn write_block(cx: &Cx<'_>) -> Option<WriteBlock> {
     let field = |name| cx.request().fields.get(name).map(|value| value.to_cow());
+    let is_set = |name| field(name).is_some_and(|value| value == "true");
     match field(REQUIRED_REPLICAS).and_then(|required| required.parse().ok()) {
+        _ if is_set(DISK_STALLED) => Some(WriteBlock::DiskStalled { all_ack: is_set(ALL_ACK) }),
         Some(required) => Some(WriteBlock::TooFewReplicas { required }),
-        None => (field(DISK_FULL)? == "true").then_some(WriteBlock::DiskFull),
+        None if is_set(DISK_FULL) => Some(WriteBlock::DiskFull),
+        None => is_set(DISK_SLOW).then_some(WriteBlock::DiskSlow),
     }
 }
 

@@ -22,6 +22,7 @@ use program::requests;
 use program::senders::{self, Sender};
 use remoting::body::fastjson;
 use remoting::server::{Outcome, Router};
+use remoting::tls::Tls;
 use remoting::{Reply, ResponseCode};
 use serde::Serialize;
 
@@ -68,13 +69,17 @@ const OWN_ROUTES: &[Route] =
 
 /// Creates all handlers, and adds those of the messages between controllers.
 pub fn router(services: &Services) -> Router {
+    router_with_tls(services, None)
+}
+
+pub(crate) fn router_with_tls(services: &Services, tls: Option<&Tls>) -> Router {
     let mut router = Router::new();
     router.set_timed(metrics::is_on(&services.elections.config.load()));
     let all = || ROUTES.iter().chain(OWN_ROUTES);
     all().for_each(|route| route.add(&mut router, services));
     services.elections.groups.node().register(&mut router);
     let members = raft::CODES.iter().map(|code| (*code, Sender::Broker));
-    senders::restrict(&mut router, &services.protection, all().map(Route::allowed).chain(members));
+    senders::restrict_peers(&mut router, &services.protection, tls, all().map(Route::allowed).chain(members));
     router
 }
 

@@ -160,7 +160,7 @@ fn the_configuration_reference_is_current() {
         ("controller", table(&controller)),
         ("proxy", table(&proxy)),
         ("network", table(&[network, rows(&setup.protection)].concat())),
-        ("tls", table(&rows(&setup.tls))),
+        ("tls", table(&[rows(&setup.tls), rows(&config::PeerConfig::default())].concat())),
         ("history", history_table()),
         ("unsupported", unsupported_table()),
         ("ignored", ignored.iter().map(|(heading, names)| list(heading, names)).collect()),

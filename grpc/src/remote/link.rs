@@ -123,7 +123,13 @@ impl Link {
                 let call = tokio::time::timeout(timeout, client.call(&address, request, REQUEST_TIMEOUT));
                 Box::pin(call).await.unwrap_or_else(|_| Err(ClientError::Timeout { addr: address, after: timeout }))
             }
-            (address, client) => client.call(&address, request, timeout).await,
+            (address, client) => tokio::select! {
+                biased;
+                result = client.call(&address, request, timeout) => result,
+                () = self.peer.abandon_poll(code, &address, &client), if poll.is_some() => {
+                    Err(ClientError::Broken(address.clone()))
+                }
+            },
         };
         if !result.as_ref().is_ok_and(|response| !STALE_ROUTE.contains(&ResponseCode(response.code))) {
             self.peer.target.locator.invalidate(topic.as_deref());
@@ -170,7 +176,15 @@ impl Peer {
         let Target { name, address: fixed, locator, .. } = &self.target;
         let connect = async |address: String| {
             let client = self.client(&address);
-            match client.connect(&address, timeout).await {
+            let connected = tokio::select! {
+                biased;
+                connected = client.connect(&address, timeout) => connected,
+                // A host that has vanished would use up the whole timeout of a long poll.
+                () = locator.replaced(name, &address), if fixed.is_none() => {
+                    Err(ClientError::Connect { addr: address.clone(), source: std::io::ErrorKind::TimedOut.into() })
+                }
+            };
+            match connected {
                 Ok(()) => Ok((address, client)),
                 Err(error) => {
                     locator.invalidate(None);
@@ -189,6 +203,23 @@ impl Peer {
             return Box::pin(connect(other)).await.map_err(unreachable);
         }
         result.map_err(unreachable)
+    }
+
+    /// Returns when a long poll should leave a former master, which may get no more messages.
+    async fn abandon_poll(&self, code: RequestCode, address: &str, client: &Client) {
+        /// A master that has handed over usually responds within this time.
+        const GRACE_PERIOD: Duration = Duration::from_millis(500);
+        if self.target.address.is_none() {
+            self.target.locator.replaced(&self.target.name, address).await;
+            Box::pin(tokio::time::sleep(GRACE_PERIOD)).await;
+            if matches!(code, RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE) {
+                return;
+            }
+            // An abandoned pop could still take messages. This request closes the connection only if it is silent.
+            let probe = Command::request(RequestCode::GET_BROKER_HA_STATUS);
+            _ = Box::pin(client.call(address, probe, REQUEST_TIMEOUT)).await;
+        }
+        std::future::pending().await
     }
 
     /// Replaces each connection that breaks, as long as the client sends heartbeats.

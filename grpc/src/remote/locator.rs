@@ -11,6 +11,8 @@ use remoting::body::route::TopicRouteData;
 use remoting::client::Client;
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::cache::{Cache, LoadError};
@@ -21,6 +23,8 @@ use crate::proto::Code;
 
 /// A failover is noticed within this time even if no request fails.
 const MAX_BROKER_REFRESH: Duration = Duration::from_secs(5);
+/// A name server that is down delays requests by at most this time while a replica group has no master.
+const MASTER_SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The end of the error for a broker that no name server lists.
 const UNREGISTERED: &str = "is not registered with the name server";
@@ -28,6 +32,10 @@ const UNREGISTERED: &str = "is not registered with the name server";
 /// Whether a request has failed because no name server lists its broker.
 pub(crate) fn is_unregistered(error: &Error) -> bool {
     error.code == Code::InternalServerError && error.message.ends_with(UNREGISTERED)
+}
+
+fn masters(cluster: &ClusterInfo) -> usize {
+    cluster.broker_addr_table.values().filter(|group| group.broker_addrs.contains_key(&0)).count()
 }
 
 type Decode<T> = fn(&[u8]) -> Result<T, Error>;
@@ -43,6 +51,8 @@ pub(super) struct Locator {
     routes: Cache<Listed<TopicRouteData>>,
     /// Whether a route has changed since `brokers` was loaded. It may lack a broker that was down only between two loads.
     has_new_route: AtomicBool,
+    /// Publishes each change of `brokers`.
+    changes: watch::Sender<Arc<ClusterInfo>>,
 }
 
 impl Locator {
@@ -54,6 +64,7 @@ impl Locator {
             preferred: AtomicUsize::new(0),
             brokers: Cache::new(2, refresh.min(MAX_BROKER_REFRESH)),
             has_new_route: AtomicBool::new(false),
+            changes: watch::Sender::default(),
             routes: Cache::new(count(config.topic_route_service_cache_max_num), refresh),
         }
     }
@@ -71,14 +82,51 @@ impl Locator {
             cluster => Ok(cluster),
         };
         let (request, last) = (Command::request(RequestCode::GET_BROKER_CLUSTER_INFO), self.brokers.peek(""));
-        let brokers = self.load(request, decode, last.as_ref()).await?;
+        let mut brokers = self.load(request.clone(), decode, last.as_ref()).await?;
+        if masters(&brokers.value) < brokers.value.broker_addr_table.len() {
+            let search = self.find_more_masters(&request, masters(&brokers.value));
+            if let Ok(Some(better)) = tokio::time::timeout(MASTER_SEARCH_TIMEOUT, search).await {
+                brokers = Listed { value: Arc::new(better), confirmed: Instant::now() };
+            }
+        }
         // A broker that has left or returned is in many routes.
-        if self.has_new_route.swap(false, Ordering::Relaxed)
-            || last.is_some_and(|last| last.value.broker_addr_table != brokers.value.broker_addr_table)
-        {
+        let has_changed = last.is_some_and(|last| last.value.broker_addr_table != brokers.value.broker_addr_table);
+        if self.has_new_route.swap(false, Ordering::Relaxed) || has_changed {
             self.routes.invalidate_all();
         }
+        if has_changed {
+            self.changes.send_replace(brokers.value.clone());
+        }
         Ok(brokers)
+    }
+
+    /// Waits for a change of the brokers after which a group has another master than `address`.
+    pub(super) async fn replaced(&self, broker: &str, address: &str) {
+        let is_replaced = |cluster: &ClusterInfo| {
+            let master = cluster.broker_addr_table.get(broker).and_then(|group| group.broker_addrs.get(&0));
+            master.is_some_and(|master| master != address)
+        };
+        let mut changes = self.changes.subscribe();
+        while changes.changed().await.is_ok() && !is_replaced(&changes.borrow_and_update()) {}
+    }
+
+    /// Switches to a name server that lists more than `known` masters. The preferred one may be cut off from a master.
+    async fn find_more_masters(&self, request: &Command, known: usize) -> Option<ClusterInfo> {
+        let mut requests = JoinSet::new();
+        let preferred = self.preferred.load(Ordering::Relaxed);
+        for (index, address) in (self.addresses)().iter().enumerate().filter(|(index, _)| *index != preferred) {
+            let (client, address, request) = (self.client.clone(), address.clone(), request.clone());
+            requests.spawn(async move { (index, client.call(&address, request, REQUEST_TIMEOUT).await) });
+        }
+        loop {
+            if let Ok((index, Ok(response))) = requests.join_next().await?
+                && let Ok(cluster) = fastjson::from_slice(&response.body)
+                && masters(&cluster) > known
+            {
+                self.preferred.store(index, Ordering::Relaxed);
+                return Some(cluster);
+            }
+        }
     }
 
     /// Loads the brokers again if one of a route has registered since, so that requests that follow the route find it.

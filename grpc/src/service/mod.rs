@@ -43,6 +43,8 @@ pub struct Service {
     pub(crate) backend: Arc<dyn Backend>,
     pub(crate) namespaces: Namespaces,
     pub(crate) statistics: Statistics,
+    /// This token is cancelled during a suspension, and replaced after it.
+    pub(crate) suspended: parking_lot::Mutex<CancellationToken>,
     sessions: Sessions,
     queue_selector: send::QueueSelector,
     lite_rate_limiter: lite::RateLimiter,
@@ -65,6 +67,7 @@ impl Service {
             backend,
             namespaces: Namespaces::new(namespaces),
             statistics: Statistics::default(),
+            suspended: parking_lot::Mutex::default(),
             sessions: Sessions::new(Budget::process()),
             queue_selector: send::QueueSelector::default(),
             lite_rate_limiter: lite::RateLimiter::default(),

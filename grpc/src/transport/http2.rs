@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::TokioIo;
 use remoting::server::http2::{Account, Pipe, Serving};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::call::Responding;
 use super::connection::Connection;
@@ -35,6 +36,16 @@ pub(super) type Dispatch = fn(&Arc<Connection>, http::Request<Incoming>) -> Resp
 /// Serves calls until the client leaves or the server stops.
 pub(super) fn serve(connection: Arc<Connection>, pipe: Pipe, dispatch: Dispatch) -> Serving {
     let account = connection.account.clone();
+    let suspended = connection.service.suspended.lock().clone();
+    if suspended.is_cancelled() {
+        return Box::pin(async {});
+    }
+    // The token has its own task, so that the polls of the connection take no further lock.
+    let conn = account.conn().clone();
+    let closer = AbortOnDropHandle::new(tokio::spawn(async move {
+        suspended.cancelled().await;
+        conn.close();
+    }));
     let mut serving = Builder::new(Executor(account.clone()))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
@@ -44,6 +55,7 @@ pub(super) fn serve(connection: Arc<Connection>, pipe: Pipe, dispatch: Dispatch)
         .auto_date_header(false)
         .serve_connection(TokioIo::new(pipe), Dispatcher { connection, dispatch });
     Box::pin(async move {
+        let _closer = closer;
         let mut result = account.draining().run_until_cancelled(&mut serving).await;
         if result.is_none() {
             Pin::new(&mut serving).graceful_shutdown();

@@ -27,6 +27,7 @@ mod tests;
 use std::sync::Arc;
 
 use remoting::server::Router;
+use tokio_util::sync::CancellationToken;
 
 pub use statistics::Statistics;
 
@@ -40,6 +41,19 @@ impl Service {
         router.set_http2(move |pipe, account| {
             http2::serve(Connection::new(service.clone(), account), pipe, methods::dispatch)
         });
+    }
+
+    /// Closes all connections, and rejects new ones until the result is dropped. Clients then try their other endpoints.
+    #[must_use]
+    pub fn suspend(self: &Arc<Self>) -> impl Send + use<> {
+        struct Suspension(Arc<Service>);
+        impl Drop for Suspension {
+            fn drop(&mut self) {
+                *self.0.suspended.lock() = CancellationToken::new();
+            }
+        }
+        self.suspended.lock().cancel();
+        Suspension(self.clone())
     }
 
     /// Returns the counters of calls and connections.

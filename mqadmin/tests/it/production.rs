@@ -1,7 +1,6 @@
 //! `doctor --production` reports each item of the checklist that a broker misses.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use serde_json::Value;
 use test_cluster::Cluster;
@@ -42,7 +41,7 @@ async fn two_default_brokers_miss_every_item() {
         assert_eq!(brokers, ["bk1", "bk2"].into(), "{cause} in {findings:#?}");
         assert_has(checklist, &[cause]);
     }
-    assert_has(&mqadmin.exits(3, &doctor).await.stdout, &["flushDiskType=ASYNC_FLUSH", "Unhealthy: 0 critical, 14"]);
+    assert_has(&mqadmin.exits(3, &doctor).await.stdout, &["flushDiskType=ASYNC_FLUSH", "Unhealthy: 0 critical, 17"]);
     mqadmin.ok(&format!("{doctor} --fail-on critical")).await;
     mqadmin.exits(2, &format!("{doctor} -g billing")).await;
 }
@@ -59,16 +58,17 @@ async fn in_controller_mode_every_replica_must_wait_for_another() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secured_cluster_passes_for_a_user_with_get_on_the_cluster() {
-    let certificates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../remoting/tests/tls");
+    let keys = test_cluster::mutual_tls_keys() + "\npeerCertificateRequired=true";
     let builder = Cluster::builder()
         .masters(2)
         .replicas(2)
         .authentication()
-        .keys("flushDiskType=SYNC_FLUSH\ntls.server.mode=enforcing\ntls.enable=true\ntls.server.keyPassword=123456")
-        .key("tls.server.certPath", certificates.join("server.pem").display())
-        .key("tls.server.keyPath", certificates.join("server.key").display());
+        .keys(&keys)
+        .keys("flushDiskType=SYNC_FLUSH\ntls.server.mode=enforcing");
     // The cluster's own client has no TLS.
     let mut cluster = builder.without_starting_brokers().await;
+    cluster.name_server().set_keys(&keys);
+    cluster.name_server().restart().await;
     cluster.all().for_each(|broker| cluster.broker(broker).spawn());
     let (mqadmin, doctor) = (cluster.mqadmin().with_tls(), format!("{DOCTOR} --min-open-files 256 --min-brokers 4"));
     mqadmin.ok(&format!("{doctor} --wait 60s --fail-on info")).await;

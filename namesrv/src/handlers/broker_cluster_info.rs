@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use remoting::body::diagnostics::PANICKED_JOBS_ENTRY;
+use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
 use remoting::header::{Empty, UPTIME_MILLIS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
@@ -29,6 +29,7 @@ impl Handler for GetBrokerClusterInfo {
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         if cx.request().fields.get(UPTIME_MILLIS).is_some() {
             let status = Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis());
+            let status = status.field(CONFLICTS_ENTRY, self.routes.conflicts().join("\n"));
             return status.field(PANICKED_JOBS_ENTRY, workers::panicked_jobs().join(",")).into();
         }
         match self.routes.brokers().cluster_info() {

@@ -21,6 +21,7 @@ use program::requests;
 use program::senders::{self, Sender};
 use remoting::body::fastjson;
 use remoting::server::Router;
+use remoting::tls::Tls;
 use remoting::{Reply, ResponseCode};
 use serde::Serialize;
 
@@ -74,9 +75,13 @@ pub const ROUTES: &[Route] = &[
 
 /// Creates all handlers. `protection` says from where requests are taken.
 pub fn router(services: &Services, protection: &ProtectionConfig) -> Router {
+    router_with_tls(services, protection, None)
+}
+
+pub(crate) fn router_with_tls(services: &Services, protection: &ProtectionConfig, tls: Option<&Tls>) -> Router {
     let mut router = Router::new();
     ROUTES.iter().for_each(|route| route.add(&mut router, services));
-    senders::restrict(&mut router, protection, ROUTES.iter().map(Route::allowed));
+    senders::restrict_peers(&mut router, protection, tls, ROUTES.iter().map(Route::allowed));
     router
 }
 

@@ -1,13 +1,15 @@
 //! GET_ROUTEINFO_BY_TOPIC: every client asks for the routes of its topics every 30 seconds.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::{Live, NamesrvConfig};
+use parking_lot::Mutex;
 use remoting::body::fastjson;
 use remoting::fields::FieldError;
 use remoting::header::{self, Empty, REAL_ADDRESSES};
-use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::register_broker::ZONE_NAME;
@@ -23,6 +25,7 @@ pub(super) const ROUTE: Route = Route {
             routes: services.routes.clone(),
             config: services.config.clone(),
             started: services.started,
+            closing: Arc::default(),
         })
     },
 };
@@ -31,11 +34,35 @@ pub(super) const ROUTE: Route = Route {
 const V4_9_4: i32 = 401;
 /// The field with which a client asks for the brokers of its zone; it is not part of the header.
 const ZONE_MODE: &str = "__ZONE_MODE";
+/// Most elections end within this time. It also limits the rate at which a client reconnects.
+const CLOSE_DELAY: Duration = Duration::from_secs(1);
 
 struct GetRouteInfo {
     routes: Arc<Routes>,
     config: Arc<Live<NamesrvConfig>>,
     started: Instant,
+    /// The ids of the connections that wait for [`CLOSE_DELAY`].
+    closing: Arc<Mutex<HashSet<u64>>>,
+}
+
+impl GetRouteInfo {
+    /// This name server may be cut off from the master, and a Java client tries another one only after a disconnect.
+    #[cold]
+    fn close_later(&self, conn: &ConnHandle, topic: &str) {
+        if !self.closing.lock().insert(conn.id()) {
+            return;
+        }
+        let (routes, closing, conn, topic) =
+            (self.routes.clone(), self.closing.clone(), conn.clone(), topic.to_owned());
+        tokio::spawn(async move {
+            tokio::time::sleep(CLOSE_DELAY).await;
+            // A broker would lose its registration.
+            if routes.lacks_elected_master(&topic) && !routes.has_registered(conn.id()) {
+                conn.close();
+            }
+            closing.lock().remove(&conn.id());
+        });
+    }
 }
 
 impl Handler for GetRouteInfo {
@@ -49,6 +76,10 @@ impl Handler for GetRouteInfo {
                 return cx.write(ResponseCode::SYSTEM_ERROR, Some("name server not ready"), &Empty, &[]);
             }
         }
+        let wants_real = cx.request().fields.get(REAL_ADDRESSES).is_some_and(|value| value.to_cow() == "true");
+        if !wants_real && self.routes.lacks_elected_master(&request.topic) {
+            self.close_later(cx.conn(), &request.topic);
+        }
         let rules = RouteRules { acting_master: config.support_acting_master, order: config.order_message_enable };
         if let Some(zone) = wanted_zone(cx) {
             let Some(route) = self.routes.route(&request.topic, rules) else { return no_route(&request.topic).into() };
@@ -59,7 +90,7 @@ impl Handler for GetRouteInfo {
             };
         }
         let standard = cx.request().version >= V4_9_4 || request.accept_standard_json_only.unwrap_or(false);
-        if cx.request().fields.get(REAL_ADDRESSES).is_some_and(|value| value.to_cow() == "true") {
+        if wants_real {
             let route = self.routes.route_with_real_addresses(&request.topic, rules);
             return match route.map(|it| if standard { fastjson::to_vec_standard(&it) } else { fastjson::to_vec(&it) }) {
                 Some(Ok(body)) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),

@@ -66,6 +66,17 @@ impl Routes {
         self.build(&*self.topics.find(topic)?, topic, rules, MasterAddress::Real)
     }
 
+    /// Returns whether the topic's route lacks the master of a group that elects one. Such a group has an epoch.
+    pub(crate) fn lacks_elected_master(&self, topic: &str) -> bool {
+        let brokers = self.brokers.load();
+        let has_topic = |name: &&String| self.topics.find(topic).is_some_and(|entry| entry.queue(name).is_some());
+        brokers.masterless().iter().filter(has_topic).filter_map(|name| brokers.by_name.get(name)).any(|group| {
+            let mut members =
+                group.addrs.values().filter_map(|addr| self.live.find(&Instance::new(&group.cluster, addr)));
+            members.any(|member| member.version.state_version > 0)
+        })
+    }
+
     fn encode(&self, entry: &Topic, topic: &str, rules: RouteRules, standard: bool) -> Option<Bytes> {
         let route = self.build(entry, topic, rules, MasterAddress::OfGroup)?;
         let encoded = if standard { fastjson::to_vec_standard(&route) } else { fastjson::to_vec(&route) };

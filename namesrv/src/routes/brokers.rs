@@ -75,12 +75,13 @@ pub struct Brokers {
     pub(super) group_addresses: HashMap<Instance, String>,
     /// The cached answer to GET_BROKER_CLUSTER_INFO.
     cluster_info: OnceLock<Bytes>,
+    masterless: OnceLock<Vec<String>>,
 }
 
 impl Brokers {
     /// Returns a copy for a writer.
     pub fn edit(&self) -> Brokers {
-        Brokers { cluster_info: OnceLock::new(), ..self.clone() }
+        Brokers { cluster_info: OnceLock::new(), masterless: OnceLock::new(), ..self.clone() }
     }
 
     /// Whether both snapshots have the same content.
@@ -99,6 +100,14 @@ impl Brokers {
             Some(master) => of(master),
             None => broker.addrs.values().find_map(of),
         }
+    }
+
+    /// Returns the names of the groups whose routes have no address for writes.
+    pub(super) fn masterless(&self) -> &[String] {
+        let lacks_master = |it: &Broker| !it.addrs.contains_key(&MASTER_ID) && self.group_address(it).is_none();
+        self.masterless.get_or_init(|| {
+            self.by_name.iter().filter(|(_, it)| lacks_master(it)).map(|(name, _)| name.clone()).collect()
+        })
     }
 
     /// Returns the broker of that name for a change.

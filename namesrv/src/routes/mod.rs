@@ -16,6 +16,7 @@
 mod admin;
 mod answer;
 pub mod brokers;
+mod conflicts;
 mod limits;
 pub mod live;
 mod members;
@@ -53,6 +54,7 @@ pub struct Routes {
     brokers: ArcSwap<Brokers>,
     topics: Topics,
     live: LiveTable,
+    conflicts: Mutex<conflicts::Conflicts>,
     mappings: RwLock<HashMap<String, Arc<Mapping>>>,
     limits: Limits,
     cached: Arc<Cached>,
@@ -84,6 +86,7 @@ impl Routes {
             brokers: ArcSwap::default(),
             topics: Topics::default(),
             live: LiveTable::default(),
+            conflicts: Mutex::default(),
             mappings: RwLock::default(),
             limits,
             cached: Arc::new(Cached::new(limits.answers)),

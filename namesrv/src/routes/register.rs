@@ -176,6 +176,7 @@ impl Routes {
         broker.zone = registration.zone.map(str::to_owned);
         let new_least = broker.min_id().is_some_and(|least| registration.id < least);
 
+        self.note_conflict(registration, wrapper.data_version.state_version, broker);
         // An instance that changes its role keeps its address; its old broker id is removed.
         broker.addrs.retain(|id, addr| addr != registration.addr || *id == registration.id);
         let holder = broker.addrs.get(&registration.id);

@@ -70,6 +70,19 @@ pub const TIER_PROBLEM_ENTRY: &str = "tierProblem";
 pub const PANICKED_JOBS_ENTRY: &str = "panickedJobs";
 /// A broker has this entry while a mistake keeps it from applying its ACL 1.0 files.
 pub const INVALID_ACL_FILE_ENTRY: &str = "invalidAclFile";
+/// The entry with the broker's clock (ms since the epoch).
+pub const CLOCK_ENTRY: &str = "clockMillis";
+/// The entry that says why the broker is fenced.
+pub const FENCED_ENTRY: &str = "fenced";
+/// The entry with the time for which no leader of the controllers has responded.
+pub const CONTROLLER_OUTAGE_ENTRY: &str = "controllerOutageSeconds";
+/// The entry with a master's slow replicas as `ID@HOST`, separated by commas.
+pub const SLOW_REPLICAS_ENTRY: &str = "slowReplicas";
+/// A name server's response with its uptime has this field, with a line for each name and id that two brokers claim.
+pub const CONFLICTS_ENTRY: &str = "brokerConflicts";
+/// The entry that says how a server checks other servers: `certificate`, `allowlist` or `none`. A name server and a
+/// controller respond with only this field to a request that has it.
+pub const PEER_CHECK_ENTRY: &str = "peerCheck";
 /// The entry with the age of the oldest message that is not in tiered storage.
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
 /// The entry with the number of downloads that have found a corrupt or missing object; 0 if none has lately.

@@ -29,6 +29,12 @@ pub const LOG_START: &str = "minOffset";
 pub const LOG_COMPLETE: &str = "logComplete";
 /// A field of a heartbeat that Java does not have: `true` while the disk is too full for sends.
 pub const DISK_FULL: &str = "diskFull";
+/// A heartbeat and the runtime information have this field while the disk is slow.
+pub const DISK_SLOW: &str = "diskSlow";
+/// They have this field instead while writes hang or time out.
+pub const DISK_STALLED: &str = "diskStalled";
+/// A heartbeat with [`DISK_STALLED`] has the value of `allAckInSyncStateSet` in this field.
+pub const ALL_ACK: &str = "allAck";
 /// A field of a heartbeat that Java does not have. An all-ack master sends `minInSyncReplicas` while it has fewer.
 pub const REQUIRED_REPLICAS: &str = "requiredReplicas";
 

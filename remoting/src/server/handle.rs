@@ -81,6 +81,11 @@ impl ConnHandle {
         self.0.local
     }
 
+    /// Returns whether the peer has sent a certificate that the TLS settings accept.
+    pub fn has_certificate(&self) -> bool {
+        self.0.outbox.lock().session.as_ref().is_some_and(|session| session.has_peer_certificate())
+    }
+
     /// Returns the protocol of the client.
     pub fn protocol(&self) -> Protocol {
         if self.0.is_grpc.load(Ordering::Relaxed) { Protocol::Grpc } else { Protocol::Remoting }

@@ -46,6 +46,7 @@ pub struct Tls {
     current: Mutex<Configs>,
     /// The files as they were before they were read.
     files: Vec<Stamp>,
+    authenticates_peers: bool,
 }
 
 impl fmt::Debug for Tls {
@@ -63,7 +64,18 @@ impl Tls {
         let files = reload::stamps(&settings);
         let base = Base::new(&settings)?;
         let current = Mutex::new(base.read(&settings)?);
-        Ok(Tls { settings, base, current, files })
+        Ok(Tls { settings, base, current, files, authenticates_peers: false })
+    }
+
+    /// Makes [`Tls::accept_tunnel`] reject a server without a certificate, even if clients need none.
+    #[must_use]
+    pub fn with_peer_authentication(self) -> Tls {
+        Tls { authenticates_peers: true, ..self }
+    }
+
+    /// Returns whether other servers need a certificate of a trusted authority.
+    pub fn authenticates_peers(&self) -> bool {
+        self.authenticates_peers || self.requires_certificates() && self.settings.server.trusted.is_some()
     }
 
     /// Whether connections without TLS are refused.

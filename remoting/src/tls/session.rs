@@ -67,6 +67,10 @@ impl Session {
         Ok(records)
     }
 
+    pub(crate) fn has_peer_certificate(&self) -> bool {
+        self.0.peer_certificates().is_some_and(|chain| !chain.is_empty())
+    }
+
     /// Whether the handshake is unfinished.
     pub(crate) fn is_handshaking(&self) -> bool {
         self.0.is_handshaking()

@@ -36,7 +36,12 @@ impl Tls {
     pub async fn accept_tunnel(&self, remote: TcpStream) -> io::Result<TcpStream> {
         let config = self.current.lock().server.clone().ok_or(io::ErrorKind::Unsupported)?;
         let accept = TlsAcceptor::from(config).accept(remote);
-        tunnel(timeout(self.handshake_limit(), accept).await??, WRITE_LIMIT)
+        let stream = timeout(self.handshake_limit(), accept).await??;
+        if self.authenticates_peers && stream.get_ref().1.peer_certificates().is_none() {
+            let reason = "the peer has no client certificate, and peerCertificateRequired is true";
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+        }
+        tunnel(stream, WRITE_LIMIT)
     }
 }
 

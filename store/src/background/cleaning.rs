@@ -1,12 +1,12 @@
 //! The `clean` thread: deletes expired files, reports damaged ones, and unmaps queue files that are not used.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use workers::{Job, NextRun, Now};
 
 use super::Core;
 use crate::clean::Round;
-use crate::clock::now_millis;
 use crate::error::StoreError;
 use crate::segment::newly_damaged;
 
@@ -34,6 +34,12 @@ impl Core {
         holds.into_iter().filter_map(|(name, hold)| Some((name, hold()?))).min_by_key(|(_, offset)| *offset)
     }
 
+    /// See [`crate::Store::expiry_time`].
+    pub(crate) fn expiry_time(&self) -> i64 {
+        let now = workers::clock::expiry_millis();
+        if self.dispatcher.has_copied_log() { now.min(self.log.newest_stamp.load(Ordering::Relaxed)) } else { now }
+    }
+
     /// Makes the checkpoint cover the records before `end`.
     fn checkpoint_after(&self, end: u64) -> Result<(), StoreError> {
         if self.checkpoint.logics_phys_offset.get().cast_unsigned() >= end { Ok(()) } else { self.flush_derived() }
@@ -54,6 +60,7 @@ impl Core {
             queues: &self.queues,
             index: self.index.as_deref(),
             dispatched: limit.map_or(dispatched, |limit| dispatched.min(limit + 1)),
+            is_replica: self.dispatcher.has_copied_log(),
             sleep: &sleep,
             checkpoint: &|end| self.checkpoint_after(end),
             changing_queues: &|change| self.changing_queues(change),
@@ -69,7 +76,7 @@ impl Core {
                  rest is served; see docs/troubleshooting.md"
             );
         }
-        self.retention.apply(&self.queues, &self.log, now_millis());
+        self.retention.apply(&self.queues, &self.log, self.expiry_time());
         self.dispatched();
         if self.dispatcher.index_behind() {
             self.reput.wake();

@@ -35,7 +35,7 @@ impl Core {
                 // On a slave: the topic was deleted on the master and created again without the policy.
                 compaction.delete_topic(topic)?;
             }
-            self.retention.set(topic, policy.keep, &self.queues, &self.log, now_millis());
+            self.retention.set(topic, policy.keep, &self.queues, &self.log, self.expiry_time());
             return Ok(());
         };
         let result = self.dispatcher.paused(|| compaction.declare(topic, &self.queues));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::MutexGuard;
 use platform::simd;
+use workers::clock::MAX_SMALL_STEP;
 
 use super::{Accepts, CommitLog, Tail};
 use crate::clock::now_millis;
@@ -334,9 +335,21 @@ impl CommitLog {
         }
     }
 
-    /// The clock, once an append, in the lock: store timestamps are in the order of the log.
+    /// Returns the store time of an append that holds the lock. Searches by time need ascending times, so the time stands
+    /// still after a small step back, or after a failover to a host that is behind.
     #[inline]
     pub(super) fn stamp(&self) -> i64 {
+        let (now, newest) = (self.mark_locked(), self.newest_stamp.load(Ordering::Relaxed));
+        if (0..=MAX_SMALL_STEP.as_millis() as i64).contains(&newest.saturating_sub(now)) {
+            return newest;
+        }
+        self.newest_stamp.store(now, Ordering::Relaxed);
+        now
+    }
+
+    /// Starts the time of [`CommitLog::locked_for`], and returns it.
+    #[inline]
+    pub(super) fn mark_locked(&self) -> i64 {
         let now = now_millis();
         self.locked_at.store(now, Ordering::Relaxed);
         now
@@ -377,7 +390,7 @@ impl CommitLog {
         let has_room = |writer: &SegmentWriter| len + BLANK_MIN <= writer.room();
         if !tail.writer.as_ref().is_some_and(has_room) {
             // A new file may take long, and counts for [`CommitLog::locked_for`].
-            self.stamp();
+            self.mark_locked();
             self.roll(tail, len).inspect_err(|_| self.locked_at.store(0, Ordering::Relaxed))?;
         }
         match &mut tail.writer {

@@ -1,6 +1,7 @@
 //! Appends records of another broker's log, with the same bytes at the same offsets.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use thiserror::Error;
 
@@ -68,7 +69,8 @@ impl CommitLog {
         if offset != end {
             return Err(CopyError::NotTheEnd { end });
         }
-        self.stamp();
+        self.mark_locked();
+        timestamp.inspect(|time| self.newest_stamp.store(*time, Ordering::Relaxed));
         let mut at = offset;
         let mut result = Ok(());
         while !records.is_empty() && result.is_ok() {

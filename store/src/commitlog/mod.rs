@@ -50,6 +50,8 @@ pub struct CommitLog {
     tail: Mutex<Tail>,
     /// The time (ms since the epoch) at which the append lock was taken; 0 while it is free.
     locked_at: AtomicI64,
+    /// The store time of the newest record. It changes under the append lock.
+    pub(crate) newest_stamp: AtomicI64,
     /// The end before the first append.
     opened_at: AtomicU64,
     next: prepare::Prepared,
@@ -144,6 +146,7 @@ impl CommitLog {
             wrote: Watermark::new(end),
             tail: Mutex::default(),
             locked_at: AtomicI64::new(0),
+            newest_stamp: AtomicI64::new(0),
             opened_at: AtomicU64::new(end),
             next: prepare::Prepared::default(),
             pool: None,

@@ -59,6 +59,7 @@ impl Syncer {
             flushed: Watermark::new(flushed),
             requested: AtomicU64::new(0),
             pace: Pace::new(unflushed_limit()),
+            latency: Default::default(),
             stopped: AtomicBool::new(false),
             failed: AtomicBool::new(false),
         };
@@ -159,7 +160,10 @@ impl Syncer {
                 return Ok(());
             }
             let now = to.min(from + CHUNK);
-            self.sync(from, now)?;
+            self.flusher.latency.lock().begin(now - from, Instant::now());
+            let result = self.sync(from, now);
+            self.flusher.latency.lock().end(Instant::now());
+            result?;
             failpoint::pass(Point::FlushDone);
             if now >= self.stamped.0 {
                 self.checkpoint.physic_msg_timestamp.raise(self.stamped.1);

@@ -16,7 +16,7 @@ pub mod workload;
 pub use client::TestClient;
 pub use cluster::{
     ADMIN, AUTHENTICATION_KEYS, BROKER_NAME, Builder, CLUSTER_NAME, Cluster, Failover, Fault, INNER, Implementation,
-    Mqadmin, Output, Program, Proxy, Server,
+    Mqadmin, Output, Program, Proxy, Server, mutual_tls_keys,
 };
 pub use half::Half;
 pub use metadata::read_metadata;

@@ -1,9 +1,10 @@
-//! Whether a broker checks its clients and encrypts their traffic.
+//! Whether the servers check their clients and peers, and encrypt their traffic.
 
-use remoting::body::diagnostics::{ACCESS_CONTROL_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY};
+use remoting::body::diagnostics::{ACCESS_CONTROL_ENTRY, PEER_CHECK_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY};
 
 use super::Configured;
-use crate::diagnosis::{Cause, Finding};
+use crate::diagnosis::{Cause, Finding, Severity, Subject};
+use crate::production::BrokerSettings;
 
 pub(super) fn authentication(broker: &Configured<'_>) -> Option<Finding> {
     let Some(is_checked) = broker.entry::<bool>(ACCESS_CONTROL_ENTRY) else {
@@ -31,4 +32,35 @@ pub(super) fn tls(broker: &Configured<'_>) -> Option<Finding> {
     };
     let advice = format!("Follow docs/secure-cluster.md: it sets {keys}, and TLS for all other servers and the tools.");
     Some(broker.warning(Cause::NoTls, summary).advice(advice))
+}
+
+pub(super) fn replication_port(broker: &Configured<'_>) -> Option<Finding> {
+    let subject = Subject::Broker { name: broker.state.name.clone(), address: broker.state.address.clone() };
+    let port = broker.key::<u16>("haListenPort").map(|port| format!(" {port}")).unwrap_or_default();
+    let action = format!("read all messages from its replication port{port}");
+    open_port(subject, broker.entry::<String>(PEER_CHECK_ENTRY).as_deref(), &action, "haAddresses")
+}
+
+pub(super) fn name_servers_and_controllers(settings: &BrokerSettings) -> Vec<Finding> {
+    const KEYS: &str = "haAddresses and adminAddresses";
+    let name_servers = settings.name_servers.iter().filter_map(|(address, check)| {
+        let subject = Subject::NameServer { address: address.clone() };
+        open_port(subject, check.as_deref(), "register as a broker or change its routes", KEYS)
+    });
+    let controllers = settings.controllers.iter().filter_map(|(address, check)| {
+        open_port(Subject::Cluster, check.as_deref(), &format!("change masters at the controller {address}"), KEYS)
+    });
+    name_servers.chain(controllers).collect()
+}
+
+fn open_port(subject: Subject, check: Option<&str>, action: &str, allowlists: &str) -> Option<Finding> {
+    let (cause, severity, summary) = match check {
+        Some("certificate") => return None,
+        Some("none") => (Cause::OpenPort, Severity::Warning, format!("Any host can {action}.")),
+        Some(_) => (Cause::OpenPort, Severity::Info, format!("Any host in {allowlists} can {action}.")),
+        None => (Cause::NotChecked, Severity::Info, format!("It is unknown who can {action}.")),
+    };
+    Some(Finding::new(cause, severity, subject, summary).advice(format!(
+        "Follow docs/secure-cluster.md: it sets peerCertificateRequired=true. Without TLS, list single hosts in {allowlists}."
+    )))
 }

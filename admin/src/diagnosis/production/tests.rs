@@ -8,7 +8,8 @@ const GIB: u64 = 1 << 30;
 
 const KEYS: &str = "flushDiskType=SYNC_FLUSH enableControllerMode=true allAckInSyncStateSet=true minInSyncReplicas=2 \
                     fileReservedTime=72";
-const ENTRIES: &str = "accessControl=true tlsEnforced=true tlsSelfSigned=false maxOpenFiles=65536";
+const ENTRIES: &str =
+    "accessControl=true tlsEnforced=true tlsSelfSigned=false maxOpenFiles=65536 peerCheck=certificate";
 
 fn pairs(text: &str) -> impl Iterator<Item = (String, String)> {
     text.split_whitespace().filter_map(|pair| pair.split_once('=')).map(|(key, value)| (key.into(), value.into()))
@@ -29,7 +30,7 @@ fn missed(replicas: i64, changed_keys: &str, entries: &str) -> Vec<(Cause, Sever
         |id: i64| BrokerState { id, address: id.to_string(), runtime: Some(runtime.clone()), ..<_>::default() };
     let snapshot = Snapshot { timestamp: NOW_MILLIS, brokers: (0..replicas).map(broker).collect(), ..<_>::default() };
     let keys: std::collections::BTreeMap<_, _> = pairs(KEYS).chain(pairs(changed_keys)).collect();
-    let settings = BrokerSettings { by_address: [("0".into(), keys.into_iter().collect())].into(), gaps: Vec::new() };
+    let settings = BrokerSettings { by_address: [("0".into(), keys.into_iter().collect())].into(), ..<_>::default() };
     let findings = missed_items(&snapshot, &settings, &Thresholds::default(), MIN_OPEN_FILES);
     findings.iter().map(|finding| (finding.cause, finding.severity)).collect()
 }
@@ -47,6 +48,7 @@ fn each_setting_is_one_item() {
         (3, "allAckInSyncStateSet=false", "", Some(AsyncReplication)),
         (3, "minInSyncReplicas=1", "", Some(AsyncReplication)),
         (3, "", "accessControl=false", Some(NoAuthentication)),
+        (3, "", "peerCheck=none", Some(OpenPort)),
         (3, "", "tlsEnforced=false", Some(NoTls)),
         (3, "", "tlsSelfSigned=true", Some(NoTls)),
         (3, "", "maxOpenFiles=65535", Some(LowOpenFileLimit)),
@@ -70,5 +72,5 @@ fn an_asynchronous_flush_is_a_warning_only_without_a_second_copy() {
 
 #[test]
 fn what_a_java_broker_does_not_report_is_named() {
-    assert_eq!(missed(3, "", ""), [(NotChecked, Severity::Info); 3]);
+    assert_eq!(missed(3, "", ""), [(NotChecked, Severity::Info); 4]);
 }

@@ -182,6 +182,12 @@ impl Relay {
         changes.filter(|(_, changes)| !changes.is_empty()).collect()
     }
 
+    /// Disconnects the clients if they use the group's address. Without it they would only come back to this broker.
+    pub(crate) fn disconnect_balanced_clients(&self) {
+        let sessions = self.all_sessions().into_iter().filter(|it| self.has_group_address && !it.conn.is_in_process());
+        sessions.for_each(|session| session.conn.close());
+    }
+
     /// A connection has closed.
     pub(crate) fn closed(&self, conn: &ConnHandle) {
         let session = self.sessions.lock().remove(&conn.id());

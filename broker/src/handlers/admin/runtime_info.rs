@@ -8,18 +8,19 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
-    ACCESS_CONTROL_ENTRY, COMMIT_LOG_DISK_ENTRY, CORRUPTION_ENTRY, CorruptionReport, INVALID_ACL_FILE_ENTRY,
-    MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
+    ACCESS_CONTROL_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY,
+    CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY,
+    PEER_CHECK_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
     TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
-use remoting::header::{DEAD_REPLICAS, Empty, REPLICA_GROUP_ADDRESS};
+use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty, REPLICA_GROUP_ADDRESS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::tls::Tls;
 use rustix::process::{Resource, getrlimit};
 use store::record::RecordView;
-use store::{FileKind, Repair, Store, disk};
+use store::{DiskState, FileKind, Repair, Store, disk};
 
 use crate::controller_link::ControllerLink;
 use crate::failover::RoleSwitch;
@@ -28,6 +29,7 @@ use crate::handlers::access::{Access, Action};
 use crate::handlers::answers::json;
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::namesrv_link::NamesrvLink;
+use crate::replication::Ha;
 use crate::schedule::Schedule;
 use crate::stats::{BYTES, DayTotals, MESSAGES, Stats, Traffic, now_millis};
 use crate::timer::Timer;
@@ -63,6 +65,8 @@ pub(super) const ROUTE: Route = Route {
             role_switch: parts.role_switch.clone(),
             users: parts.users.clone(),
             tls: parts.identity.tls.clone(),
+            ha: parts.ha.clone(),
+            peer_check: program::senders::peer_check(parts.identity.tls.as_deref(), &[&parts.protection.ha_addresses]),
         })
     },
 };
@@ -82,6 +86,8 @@ struct RuntimeInfo {
     role_switch: Arc<RoleSwitch>,
     users: Arc<Users>,
     tls: Option<Arc<Tls>>,
+    ha: Arc<Ha>,
+    peer_check: &'static str,
 }
 
 impl Handler for RuntimeInfo {
@@ -94,6 +100,7 @@ impl Handler for RuntimeInfo {
         self.delays(&mut table);
         self.queues(&mut table);
         self.production(&mut table);
+        self.host(&mut table);
         // Other brokers name this port in their routes for gRPC clients.
         table.add("grpcPort", self.link.grpc_port());
         if let Some(address) = self.link.group_address() {
@@ -186,6 +193,23 @@ impl RuntimeInfo {
         }
     }
 
+    /// Adds the entries by which `doctor` finds a faulty clock, disk or network.
+    fn host(&self, table: &mut Table) {
+        table.add(CLOCK_ENTRY, workers::clock::host_millis());
+        match self.store.disk_state() {
+            DiskState::Slow => table.add(DISK_SLOW, true),
+            DiskState::Stalled => table.add(DISK_STALLED, true),
+            _ => {}
+        }
+        let Some((link, controller_mode)) = self.controllers.as_ref().zip(self.ha.controller_mode()) else { return };
+        link.why_fenced().inspect(|reason| table.add(FENCED_ENTRY, reason));
+        link.controller_outage().inspect(|outage| table.add(CONTROLLER_OUTAGE_ENTRY, outage.as_secs()));
+        let slow = controller_mode.slow_replicas();
+        if !slow.is_empty() {
+            table.add(SLOW_REPLICAS_ENTRY, slow.join(","));
+        }
+    }
+
     /// What `doctor --production` cannot tell from the configuration.
     fn production(&self, table: &mut Table) {
         let checks = &self.users.checks;
@@ -195,6 +219,7 @@ impl RuntimeInfo {
         if self.users.directory.as_ref().is_some_and(auth::Directory::has_invalid_plain_acl) {
             table.add(INVALID_ACL_FILE_ENTRY, true);
         }
+        table.add(PEER_CHECK_ENTRY, self.peer_check);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
         table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));

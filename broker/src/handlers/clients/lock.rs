@@ -18,7 +18,6 @@ use crate::identity::Identity;
 use crate::limits::{self, CLIENT_ID, decode_body};
 use crate::message::refusal::{Refusal, no_group};
 use crate::parts::Parts;
-use crate::replication::Ha;
 use crate::state_log::{CommitError, StateLog};
 use crate::tables::groups::Groups;
 use crate::tables::static_topics::StaticTopics;
@@ -33,7 +32,6 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| {
         Arc::new(Lock {
             locks: parts.clients.locks.clone(),
-            ha: parts.ha.clone(),
             quorum: quorum(parts),
             state_log: parts.state_log().cloned(),
             identity: parts.identity.clone(),
@@ -81,7 +79,6 @@ pub(super) fn topics(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 /// replicated first; a renewal does not wait.
 struct Lock {
     locks: Arc<QueueLocks>,
-    ha: Arc<Ha>,
     quorum: Option<Arc<LockQuorum>>,
     state_log: Option<Arc<StateLog>>,
     identity: Arc<Identity>,
@@ -113,10 +110,6 @@ impl Handler for Lock {
         if client.len() > CLIENT_ID {
             let remark = format!("the client id is longer than {CLIENT_ID} bytes");
             return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into();
-        }
-        // Another master may give the queues to another client, so this client's locks must expire.
-        if let Some(reason) = self.ha.why_fenced().filter(|_| !self.identity.role.is_slave()) {
-            return Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, reason).into();
         }
         // A slave may not have the master's newest groups and topics.
         let is_vote = request.only_this_broker

@@ -1,15 +1,13 @@
 //! NOTIFICATION (200054) with `isLiteConsumer`: a client waits until one of its lite topics has messages.
 
-use std::time::Duration;
-
 use remoting::header::{Notification, NotificationResponse};
 use remoting::server::{Cx, Outcome, ReplyTo};
 use remoting::{Reply, ResponseCode};
-use store::clock::now_millis;
 
 use crate::authorization::Principal;
 use crate::handlers::answers::NOT_SET;
 use crate::lite::{Completion, Consumer, LiteTopics, Responder};
+use crate::pop::remoting::poll_timeout;
 
 /// Whether a notification asks for lite topics.
 pub(in crate::handlers) fn is_lite(cx: &Cx<'_>) -> bool {
@@ -26,15 +24,9 @@ pub(in crate::handlers) fn handle(
         return Reply::error(ResponseCode::INVALID_PARAMETER, "a lite consumer must send its clientId").into();
     };
     let consumer = Consumer::new(&request.topic, &request.consumer_group, &client.to_cow());
-    let timeout = timeout(request.born_time, request.poll_time);
+    let timeout = poll_timeout(request.poll_time);
     let completion = lite.receive(consumer, None, timeout, || Some((Box::new(Parked(cx.park()?)), principal)));
     completion.map_or(Outcome::Parked, |completion| reply(completion).into())
-}
-
-/// What is left of `pollTime`, which counts from `bornTime` if the client sends that.
-pub(super) fn timeout(born_time: i64, poll_time: i64) -> Duration {
-    let age = if born_time > 0 { now_millis().saturating_sub(born_time).max(0) } else { 0 };
-    Duration::from_millis(u64::try_from(poll_time.saturating_sub(age)).unwrap_or(0))
 }
 
 fn reply(completion: Completion) -> Reply {

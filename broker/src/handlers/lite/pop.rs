@@ -12,7 +12,7 @@ use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::lite::{Completion, Consumer, LiteTopics, Pop, Responder};
 use crate::message::refusal::Refusal;
 use crate::pop::remoting::renewal::{AutoRenewFields, WithRenewal};
-use crate::pop::remoting::{FOUND, NOT_FOUND, has_timed_out};
+use crate::pop::remoting::{FOUND, NOT_FOUND, poll_timeout};
 use crate::pop::{ORDERED, Popper};
 use crate::users::Users;
 
@@ -59,10 +59,7 @@ impl Handler for PopLite {
 
 impl PopLite {
     fn start(&self, cx: &Cx<'_>, request: &PopLiteMessage<'_>) -> Result<(Terms, Option<Completion>), Refusal> {
-        let (PopLiteMessage { born_time, poll_time, invisible_time, .. }, now) = (request, now_millis());
-        if has_timed_out(*born_time, *poll_time, now) {
-            return Err(Refusal::new(ResponseCode::POLLING_TIMEOUT, "the pop has arrived after its timeout"));
-        }
+        let PopLiteMessage { poll_time, invisible_time, .. } = request;
         let auto_renew = AutoRenewFields::read(&cx.request().fields)?;
         let auto_renew = auto_renew.as_ref().map(AutoRenewFields::get);
         if let Some(owner) = auto_renew {
@@ -76,7 +73,7 @@ impl PopLite {
             attempt_id: request.attempt_id.as_deref().filter(|id| !id.is_empty()).map(Arc::from),
             renewal: auto_renew.map(|it| self.lite.renewal(&consumer.group, it, *invisible_time)).transpose()?,
         };
-        let timeout = super::notification::timeout(*born_time, *poll_time);
+        let timeout = poll_timeout(*poll_time);
         let completion = self.lite.receive(consumer, Some(pop), timeout, || {
             Some((Box::new(Parked(cx.park()?, terms)), self.users.principal(cx.conn(), cx.request())))
         });

@@ -52,7 +52,7 @@ pub(in crate::metrics) fn oldest_message(scrape: &Scrape, series: &mut Series<'_
 }
 
 pub(in crate::metrics) fn takes_messages(scrape: &Scrape, series: &mut Series<'_>) {
-    series.add(&LOCAL_DISK, u8::from(scrape.parts().store.health().why_refused().is_none()));
+    series.add(&LOCAL_DISK, u8::from(crate::metrics::readiness::why_not_writable(scrape.parts()).is_none()));
 }
 
 pub(in crate::metrics) fn corruptions(scrape: &Scrape, series: &mut Series<'_>) {

@@ -29,7 +29,7 @@ use crate::message::refusal::{DOWNLOAD_POLL_INTERVAL, FETCH_TIMEOUT, Refusal};
 /// The longest wait; clients may ask for any time.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long after its deadline a pop may still take messages. Later its client has given up.
-pub(super) const MAX_LATENESS: Duration = Duration::from_millis(500);
+const MAX_LATENESS: Duration = Duration::from_millis(500);
 /// The number of pops that one thread resumes at a time. The others go on in a task.
 const MAX_INLINE_RESUMES: usize = 32;
 /// For a request that has waited before.

@@ -15,7 +15,7 @@ use crate::authorization::Principal;
 use crate::filter::Filter;
 use crate::message::refusal::Refusal;
 use crate::pop::order::Attempt;
-use crate::pop::remoting::{NOT_SET, remaining_timeout};
+use crate::pop::remoting::{NOT_SET, poll_timeout};
 use crate::pop::{ALL_QUEUES, Event, Poll, Popper, Subscription};
 use crate::tables::topics::Topic;
 
@@ -79,7 +79,7 @@ impl Popper {
             attempt_id: request.order.then(|| request.attempt_id.as_deref().unwrap_or_default().into()),
             filter,
         };
-        let timeout = remaining_timeout(request.born_time, request.poll_time, now).min(MAX_TIMEOUT);
+        let timeout = poll_timeout(request.poll_time).min(MAX_TIMEOUT);
         let poll = query.subscription.poll(query.queue_id);
         if timeout <= EARLY {
             // It gets no later notice, so all acknowledged messages are dispatched first.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::pop::clock::Timestamp;
 use crate::pop::renewal::Renewal;
 
 /// The most messages of a batch, one bit each. A pop takes at most 32.
@@ -117,6 +118,19 @@ impl Batch {
             let end = renewal.end(self.pop_time);
             for offset in self.open().collect::<Vec<_>>() {
                 self.visible_at.entry(offset).or_insert(end);
+            }
+        }
+    }
+
+    /// Counts the invisible times from `now` if the pop seems to lie in the future.
+    pub fn limit_invisible_time(&mut self, now: i64) {
+        if !Timestamp(self.pop_time).is_ahead_of(Timestamp(now)) {
+            return;
+        }
+        let default = self.renewal.is_none().then(|| self.pop_time.saturating_add(self.invisible_time));
+        for offset in self.open().collect::<Vec<_>>() {
+            if let Some(end) = self.visible_at.get(&offset).copied().or(default).filter(|end| *end >= self.pop_time) {
+                self.visible_at.insert(offset, now + (end - self.pop_time));
             }
         }
     }

@@ -199,6 +199,11 @@ impl OrderedQueues {
         }
     }
 
+    /// See [`Batch::limit_invisible_time`].
+    pub(super) fn limit_invisible_times(&self) {
+        self.table.lock().limit_invisible_times(now_millis());
+    }
+
     /// Frees a queue whose offset was reset.
     pub fn clear(&self, place: Place<'_>) {
         self.change_table(|table| table.remove(place));

@@ -215,6 +215,15 @@ impl Table {
         changed
     }
 
+    /// See [`Batch::limit_invisible_time`].
+    pub fn limit_invisible_times(&mut self, now: i64) {
+        for (_, topic, group, queue_id) in self.ends.clone() {
+            let place = Place { topic: &topic, group: &group, queue_id };
+            self.find(place).into_iter().for_each(|entry| entry.batch.limit_invisible_time(now));
+            self.schedule(place);
+        }
+    }
+
     /// See [`Batch::suspend`].
     pub fn suspend(&mut self, place: Place<'_>, offset: i64, pop_time: i64) {
         if let Some(entry) = self.find(place) {

@@ -7,15 +7,13 @@ pub(crate) mod renewal;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::BrokerConfig;
 use remoting::header::{PopMessage, PopMessageResponse};
 use remoting::server::{ConnHandle, Cx, Outcome, ReplyTo};
 use remoting::{Reply, ResponseCode};
-use store::clock::now_millis;
 
 use self::encode::Frame;
 use self::renewal::{AutoRenewFields, WithRenewal};
-use super::long_poll::{Completion, MAX_LATENESS, Responder};
+use super::long_poll::{Completion, Responder};
 use super::request::{Fetch, check_broker};
 use super::{InitialPosition, InvisibleTime, PopMode, PopRequest, Popped, Popper};
 use crate::authorization::Principal;
@@ -27,34 +25,19 @@ pub(super) const NOT_SET: &str = "not set any response code";
 pub(crate) const FOUND: &str = "FOUND";
 pub(crate) const NOT_FOUND: &str = "NO_MESSAGE_IN_QUEUE";
 
-/// What is left of `pollTime`, which counts from `bornTime` if the client sends that.
-pub(super) fn remaining_timeout(born_time: i64, poll_time: i64, now: i64) -> Duration {
-    let age = if born_time > 0 && poll_time > 0 { now.saturating_sub(born_time) } else { 0 };
-    Duration::from_millis(u64::try_from(poll_time.saturating_sub(age)).unwrap_or(0))
+/// Converts `pollTime`. It counts from the arrival of the request, because `bornTime` is a time of the client's clock.
+pub(crate) fn poll_timeout(poll_time: i64) -> Duration {
+    Duration::from_millis(u64::try_from(poll_time).unwrap_or(0))
 }
 
-/// Whether a pop arrives so long after its timeout that its client has given up.
-pub(crate) fn has_timed_out(born_time: i64, poll_time: i64, now: i64) -> bool {
-    born_time > 0 && now.saturating_sub(born_time).saturating_sub(poll_time) > MAX_LATENESS.as_millis() as i64
-}
-
-pub(super) fn decode<'a>(
-    config: &BrokerConfig,
-    header: &'a PopMessage<'_>,
-    conn: &ConnHandle,
-    now: i64,
-) -> Result<PopRequest<'a>, Refusal> {
-    if has_timed_out(header.born_time, header.poll_time, now) {
-        let remark = format!("the broker[{}] pop message is timeout too much", config.broker_ip1);
-        return Err(Refusal::new(ResponseCode::POLLING_TIMEOUT, remark));
-    }
-    Ok(PopRequest {
+pub(super) fn decode<'a>(header: &'a PopMessage<'_>, conn: &ConnHandle) -> PopRequest<'a> {
+    PopRequest {
         group: &header.consumer_group,
         topic: &header.topic,
         queue_id: Some(header.queue_id).filter(|id| *id >= 0),
         max_messages: usize::try_from(header.max_msg_nums).unwrap_or(0),
         invisible_time: InvisibleTime(header.invisible_time),
-        timeout: remaining_timeout(header.born_time, header.poll_time, now),
+        timeout: poll_timeout(header.poll_time),
         initial_position: if header.init_mode == 0 { InitialPosition::Earliest } else { InitialPosition::Latest },
         expression_type: header.exp_type.as_deref(),
         expression: header.exp.as_deref(),
@@ -63,7 +46,7 @@ pub(super) fn decode<'a>(
             false => PopMode::Concurrent,
         },
         client: conn.peer(),
-    })
+    }
 }
 
 impl Popper {
@@ -75,8 +58,8 @@ impl Popper {
         principal: impl FnOnce(&Cx<'_>) -> Principal,
     ) -> Outcome {
         let config = self.parts.config.load();
-        let validated = decode(&config, header, cx.conn(), now_millis()).and_then(|request| {
-            let fields = AutoRenewFields::read(&cx.request().fields)?;
+        let request = decode(header, cx.conn());
+        let validated = AutoRenewFields::read(&cx.request().fields).and_then(|fields| {
             let auto_renew = fields.as_ref().map(AutoRenewFields::get);
             if let Some(owner) = auto_renew {
                 self.confirm_listed(request.group, owner.client_id, &cx.request().fields);

@@ -94,7 +94,9 @@ impl OpenCheckPoints {
 
     /// The checkpoints whose time is over at `now`. Acknowledgements for them may still be in the timer.
     pub fn overdue(&self, now: i64) -> impl Iterator<Item = (i64, &CheckPoint<'static>)> {
-        let all = self.points.iter().map(|(at, open)| (*at, &open.point));
+        // After a step back of the clock two checkpoints can have one key, and only the acknowledgements tell them apart.
+        let is_unique = |open: &Open| self.keys.get(&open.key).is_none_or(|same_key| same_key.len() == 1);
+        let all = self.points.iter().filter(move |(_, open)| is_unique(open)).map(|(at, open)| (*at, &open.point));
         all.filter(move |(_, point)| point.visible_at().saturating_add(ACK_GRACE_MILLIS) < now)
     }
 

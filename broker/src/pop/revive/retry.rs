@@ -5,6 +5,7 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live};
 use store::record::RecordView;
 use store::{NewMessage, ReadError, RecordSlice, Store};
+use workers::clock::MAX_SMALL_STEP;
 
 use super::super::origin;
 use super::super::record::CheckPoint;
@@ -13,6 +14,7 @@ use crate::identity::Identity;
 use crate::message::MessageType;
 use crate::message::properties::{Known, Properties};
 use crate::names;
+use crate::pop::clock::Timestamp;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::TopicTable;
@@ -105,8 +107,10 @@ impl Retry {
         }
         match self.parts.escape.read(broker, &point.group, (&point.topic, point.queue_id, offset)) {
             Ok(Some(record)) => match RecordView::parse(&record) {
-                // A later message belongs to a topic that was created again.
-                Ok(view) if view.store_timestamp() <= point.pop_time => self.put_copy(point, &view),
+                // A later message belongs to a topic that was created again. A store time can be ahead of the clock.
+                Ok(view) if Timestamp(view.store_timestamp()) <= Timestamp(point.pop_time) + MAX_SMALL_STEP => {
+                    self.put_copy(point, &view)
+                }
                 _ => Retried::Gone,
             },
             Ok(None) => Retried::Gone,

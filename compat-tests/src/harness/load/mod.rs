@@ -38,6 +38,8 @@ pub struct Settings {
     pub route_interval: Option<Duration>,
     /// The timeout of sends and of route queries.
     pub send_timeout: Option<Duration>,
+    /// The connect timeout of the remoting clients. The harness otherwise raises it to a minute.
+    pub connect_timeout: Option<Duration>,
     /// The clients' user name and password.
     pub user: Option<(&'static str, &'static str)>,
     /// An older version of the remoting clients. They have no pop consumer then.
@@ -66,6 +68,9 @@ impl Load {
             ("timeout", settings.send_timeout),
         ] {
             scenario = value.into_iter().fold(scenario, |scenario, value| scenario.option(key, value.as_millis()));
+        }
+        if let Some(timeout) = settings.connect_timeout {
+            scenario = scenario.jvm(&format!("-Dcom.rocketmq.remoting.client.connect.timeout={}", timeout.as_millis()));
         }
         if let Some((name, password)) = settings.user {
             scenario = scenario.option("user", name).option("password", password);

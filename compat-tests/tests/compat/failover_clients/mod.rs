@@ -14,6 +14,7 @@ use deployment::Deployment;
 const LONG_SEND_TIMEOUT: Settings = Settings {
     send_interval: Duration::from_millis(100),
     route_interval: None,
+    connect_timeout: None,
     send_timeout: Some(Duration::from_secs(30)),
     user: None,
     version: None,

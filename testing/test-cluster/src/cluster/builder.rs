@@ -40,6 +40,19 @@ authenticationMetadataProvider=org.apache.rocketmq.auth.authentication.provider.
 authorizationProvider=org.apache.rocketmq.auth.authorization.provider.DefaultAuthorizationProvider
 authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider";
 
+/// Returns the lines with which a server sends its certificate, and verifies the certificates that it gets.
+pub fn mutual_tls_keys() -> String {
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../../remoting/tests/tls");
+    let files = ["server", "client"].map(|side| {
+        format!(
+            "tls.{side}.certPath={dir}/{side}.pem\ntls.{side}.keyPath={dir}/{side}.key\ntls.{side}.keyPassword=123456\n\
+             tls.{side}.trustCertPath={dir}/ca.pem\n"
+        )
+    });
+    files.concat()
+        + "tls.enable=true\ntls.server.need.client.auth=optional\ntls.server.authClient=true\ntls.client.authServer=true"
+}
+
 /// Describes a cluster. The default is a name server and one broker.
 #[must_use]
 pub struct Builder {

@@ -19,7 +19,7 @@ use remoting::{Command, RequestCode};
 use tempfile::TempDir;
 use test_support::LIMIT;
 
-pub use self::builder::{AUTHENTICATION_KEYS, Builder};
+pub use self::builder::{AUTHENTICATION_KEYS, Builder, mutual_tls_keys};
 pub use self::launcher::{Implementation, Program};
 pub use self::mqadmin::{Mqadmin, Output};
 pub use self::proxy::Proxy;

@@ -2,6 +2,9 @@
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
 
 use super::Cluster;
 
@@ -68,6 +71,20 @@ impl Mqadmin {
         let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
         Output { code: output.status.code().unwrap(), stdout, stderr }
+    }
+
+    /// Waits until `doctor` reports a cause and exits with 3. Returns the finding as JSON text.
+    pub async fn wait_for_finding(&self, cause: &str) -> String {
+        let start = Instant::now();
+        loop {
+            let output = self.run("doctor --quick --json").await;
+            let report: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
+            match report["findings"].as_array().into_iter().flatten().find(|finding| finding["cause"] == cause) {
+                Some(finding) if output.code == 3 => return finding.to_string(),
+                _ => assert!(start.elapsed() < test_support::LIMIT, "doctor does not report {cause}: {output:?}"),
+            }
+            tokio::time::sleep(Duration::from_millis(300)).await;
+        }
     }
 
     /// Runs a command that must exit with `code`.

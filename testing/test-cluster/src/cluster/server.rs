@@ -104,7 +104,7 @@ impl Server {
     }
 
     /// Returns the gRPC address of a proxy, or the replication address of a broker. Java 4.x always uses this port.
-    pub(super) fn second_addr(&self) -> SocketAddr {
+    pub fn second_addr(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port.number() + 1).into()
     }
 
@@ -156,9 +156,18 @@ impl Server {
     /// Sets how far its wall clock is ahead of the machine's. The first call applies from the next startup on, and later
     /// calls at once. The times of files do not change.
     pub fn set_clock_offset(&mut self, millis: i64) {
-        let (new, path) = (self.dir.join("clock.new"), self.dir.join("clock"));
-        std::fs::write(&new, millis.to_string()).and_then(|()| std::fs::rename(&new, &path)).unwrap();
-        self.set_env("FERROMQ_CLOCK_FILE", path.to_str().unwrap());
+        self.inject("FERROMQ_CLOCK_FILE", millis);
+    }
+
+    /// Delays each sync of a broker's store. It applies like [`Server::set_clock_offset`], and to syncs that are waiting.
+    pub fn set_disk_delay(&mut self, delay: Duration) {
+        self.inject("FERROMQ_DISK_DELAY_FILE", delay.as_millis());
+    }
+
+    fn inject(&mut self, variable: &str, value: impl ToString) {
+        let (new, path) = (self.dir.join("injected.new"), self.dir.join(variable));
+        std::fs::write(&new, value.to_string()).and_then(|()| std::fs::rename(&new, &path)).unwrap();
+        self.set_env(variable, path.to_str().unwrap());
     }
 
     /// Keeps a panic in the server's log from failing the test.

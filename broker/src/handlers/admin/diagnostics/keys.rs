@@ -6,8 +6,8 @@ use std::sync::Arc;
 use config::properties::Properties;
 use config::{
     AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, LiveFile, MessageStoreConfig, NamespaceConfig,
-    NettyClientConfig, NettyServerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig,
-    TierConfig, TlsConfig, secret,
+    NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
+    ReplicaGroupConfig, TierConfig, TlsConfig, secret,
 };
 use remoting::body::diagnostics::KeyReport;
 
@@ -80,6 +80,7 @@ fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
         settings::<ConsoleConfig>(live, &file),
         settings::<ReplicaGroupConfig>(live, &file),
         settings::<NamespaceConfig>(live, &file),
+        settings::<PeerConfig>(live, &file),
         settings::<PlainAclConfig>(live, &file),
         settings::<TierConfig>(live, &file),
     ];
