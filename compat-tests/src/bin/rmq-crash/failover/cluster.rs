@@ -1,18 +1,21 @@
 //! The machines in their network, under load.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use compat_tests::harness::until;
+use compat_tests::harness::{HaProxy, until};
+use serde_json::json;
+use structopt::StructOpt;
+use test_cluster::{ADMIN, AUTHENTICATION_KEYS, INNER, mutual_tls_keys};
 
 use super::fault::Fault;
-use super::group;
+use super::java::{self, Access, JavaClients};
 use super::load::Load;
-use super::machine::{Machine, brokers};
+use super::machine::{GROUP_ADDRESS, MACHINES, Machine, brokers};
 use super::network::Network;
 use super::verify::{self, FailoverResults};
+use super::{group, tools};
 
-/// The number of machines.
-pub const MACHINES: usize = 3;
 /// The documented window of batched state, with a margin for a busy machine.
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
 const SETTINGS: [(&str, &str); 8] = [
@@ -31,20 +34,86 @@ const SETTINGS: [(&str, &str); 8] = [
     ("shutdownWaitTimeSeconds", "1"),
 ];
 
+/// The servers and clients of a run.
+#[derive(StructOpt)]
+pub struct Layout {
+    /// Uses SYNC_FLUSH, ACLs, and mutual TLS between the servers
+    #[structopt(long)]
+    production: bool,
+    /// Adds a second replica group, which Java's clients use too
+    #[structopt(long)]
+    second_group: bool,
+    /// Adds Java's clients, and prints their longest pauses: direct, haproxy or mqproxy
+    #[structopt(long)]
+    java: Option<Access>,
+    /// Messages per second, without those of Java's clients
+    #[structopt(long, default_value = "600")]
+    rate: u32,
+}
+
+impl Layout {
+    fn machine(&self, number: usize) -> Machine {
+        let admin = json!({"username": ADMIN.0, "password": ADMIN.1}).to_string();
+        let inner = json!({"accessKey": INNER.0, "secretKey": INNER.1}).to_string();
+        let (mut shared, mut settings) = (String::new(), BTreeMap::from(SETTINGS));
+        if self.production {
+            shared = mutual_tls_keys() + "\npeerCertificateRequired=true\n";
+            settings.extend(AUTHENTICATION_KEYS.lines().filter_map(|line| line.split_once('=')));
+            settings.extend([("initAuthenticationUser", &*admin), ("innerClientAuthenticationCredentials", &*inner)]);
+            settings.insert("flushDiskType", "SYNC_FLUSH");
+        }
+        if self.java == Some(Access::HaProxy) {
+            settings.extend([("replicaGroupAddress", GROUP_ADDRESS), ("metricsExporterType", "PROM")]);
+        }
+        let settings: String = settings.into_iter().flat_map(|(key, value)| [key, "=", value, "\n"]).collect();
+        let machine = Machine::new(number, MACHINES, &shared, &settings);
+        if self.second_group {
+            machine.add_second_broker();
+        }
+        machine
+    }
+}
+
 /// A running group with its clients.
 pub struct Cluster {
     load: Load,
+    java: Option<JavaClients>,
+    _load_balancer: Option<HaProxy>,
+    broker_count: usize,
     machines: Vec<Machine>,
     network: Network,
 }
 
 impl Cluster {
     /// Starts the servers and the clients.
-    pub fn start(network: Network, seed: u64) -> Cluster {
-        let mut machines: Vec<_> = (0..MACHINES).map(|number| Machine::new(number, MACHINES, &SETTINGS)).collect();
+    pub fn start(network: Network, layout: &Layout, seed: u64) -> Cluster {
+        let mut machines: Vec<_> = (0..MACHINES).map(|number| layout.machine(number)).collect();
         machines.iter_mut().for_each(|machine| machine.start(&network));
         let master = wait_until_in_sync(&mut machines);
-        Cluster { load: Load::start(&brokers(MACHINES)[master], seed), machines, network }
+        let broker_count = MACHINES * if layout.second_group { 2 } else { 1 };
+        tools::expect_healthy(broker_count);
+        let _load_balancer = (layout.java == Some(Access::HaProxy)).then(java::load_balancer);
+        let java = layout.java.map(|access| JavaClients::start(access, master));
+        let load = Load::start(&brokers(MACHINES)[master], seed, layout.rate);
+        Cluster { load, java, _load_balancer, broker_count, machines, network }
+    }
+
+    /// Requires that `doctor` reports the fault that began at `since`.
+    pub fn expect_unhealthy(&self, since: Instant) {
+        tools::expect_unhealthy(self.broker_count, since);
+    }
+
+    /// Waits until all of Java's clients have resumed.
+    pub fn wait_for_java_clients(&self) {
+        if let Some(java) = &self.java {
+            java.load.await_sends();
+            java.load.await_delivery();
+        }
+    }
+
+    /// Waits until the master is on another machine.
+    pub fn wait_for_election(&self, old: usize) {
+        until("an election", || group::group(MACHINES).is_some_and(|group| group.master != brokers(MACHINES)[old]));
     }
 
     /// Returns a machine.
@@ -85,15 +154,17 @@ impl Cluster {
         self.load.wait_until_writable();
     }
 
-    /// Waits until the group takes messages and all brokers are in sync. Returns the master's machine.
+    /// Waits until the group takes messages, all brokers are in sync and `doctor` agrees. Returns the master's machine.
     pub fn wait_until_whole(&mut self) -> usize {
         self.wait_until_writable();
+        tools::expect_healthy(self.broker_count);
         wait_until_in_sync(&mut self.machines)
     }
 
     /// Stops everything, and compares what the brokers have with what the clients know.
     pub fn verify(mut self) -> FailoverResults {
         let master = self.wait_until_whole();
+        self.java.take().into_iter().for_each(JavaClients::finish);
         let mut results = crate::block_on(verify::master(&brokers(MACHINES)[master], self.load));
         self.machines.iter_mut().for_each(Machine::stop_broker);
         for pair in self.machines.windows(2) {

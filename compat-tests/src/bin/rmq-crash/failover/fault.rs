@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
-use super::machine::Machine;
-use super::network::{Cut, Network};
+use super::machine::{CLOCK_OFFSET, DISK_DELAY, Machine};
+use super::network::{Cut, Network, Peers};
 
 /// What happens in a round.
 #[derive(Clone, Copy, Debug)]
@@ -58,10 +58,18 @@ pub enum Fault {
     Deaf,
     /// It receives, but sends nothing.
     Mute,
+    /// Only its link to the next machine is cut.
+    CutLink,
+    /// No sync of its store returns.
+    HungDisk,
+    /// Each sync takes two seconds.
+    SlowDisk,
+    /// Its clock is eight hours ahead. This fault hits only replicas, because scheduled messages follow the master's clock.
+    WrongClock,
 }
 
 /// All faults.
-const ALL: [Fault; 8] = [
+const ALL: [Fault; 12] = [
     Fault::KillBroker,
     Fault::StopBroker,
     Fault::FreezeBroker,
@@ -70,6 +78,10 @@ const ALL: [Fault; 8] = [
     Fault::CutFromMachines,
     Fault::Deaf,
     Fault::Mute,
+    Fault::CutLink,
+    Fault::HungDisk,
+    Fault::SlowDisk,
+    Fault::WrongClock,
 ];
 
 impl Fault {
@@ -78,13 +90,24 @@ impl Fault {
         matches!(self, Fault::KillBroker | Fault::StopBroker | Fault::KillMachine)
     }
 
-    fn cut(self) -> Option<Cut> {
-        let cut = |incoming, outgoing, clients| Some(Cut { incoming, outgoing, clients });
+    /// Returns the variable and the milliseconds of a fault that needs a broker with the feature `failpoints`.
+    pub fn injection(self) -> Option<(&'static str, u64)> {
         match self {
-            Fault::CutOff => cut(true, true, true),
-            Fault::CutFromMachines => cut(true, true, false),
-            Fault::Deaf => cut(true, false, true),
-            Fault::Mute => cut(false, true, true),
+            Fault::HungDisk => Some((DISK_DELAY, u64::MAX)),
+            Fault::SlowDisk => Some((DISK_DELAY, 2000)),
+            Fault::WrongClock => Some((CLOCK_OFFSET, 8 * 3_600_000)),
+            _ => None,
+        }
+    }
+
+    fn cut(self) -> Option<Cut> {
+        let cut = |incoming, outgoing, peers| Some(Cut { incoming, outgoing, peers });
+        match self {
+            Fault::CutOff => cut(true, true, Peers::MachinesAndClients),
+            Fault::CutFromMachines => cut(true, true, Peers::Machines),
+            Fault::CutLink => cut(true, true, Peers::NextMachine),
+            Fault::Deaf => cut(true, false, Peers::MachinesAndClients),
+            Fault::Mute => cut(false, true, Peers::MachinesAndClients),
             _ => None,
         }
     }
@@ -96,6 +119,7 @@ impl Fault {
             Fault::StopBroker => machine.stop_broker(),
             Fault::FreezeBroker => machine.signal_broker(Signal::STOP),
             Fault::KillMachine => machine.kill(),
+            _ if let Some((variable, millis)) = self.injection() => machine.inject(variable, millis),
             _ => self.cut().into_iter().for_each(|cut| network.cut(number, cut)),
         }
     }
@@ -105,6 +129,7 @@ impl Fault {
         match self {
             Fault::FreezeBroker => machine.signal_broker(Signal::CONT),
             _ if self.cut().is_some() => network.heal(number),
+            _ if let Some((variable, _)) = self.injection() => machine.inject(variable, 0),
             _ => machine.start(network),
         }
     }

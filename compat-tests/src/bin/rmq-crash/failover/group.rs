@@ -43,18 +43,14 @@ pub fn group(machines: usize) -> Option<Group> {
     Some(Group { master: group["masterAddress"].as_str()?.to_owned(), in_sync: in_sync.collect() })
 }
 
-/// Sends the request of `mqadmin electMaster` for a broker in sync.
+/// Runs `mqadmin electMaster` for a broker in sync.
 ///
 /// # Panics
 /// The controllers reject it.
 pub fn elect(broker: &str, machines: usize) {
     let (leader, group) = leader(machines).zip(group(machines)).expect("the controllers respond");
-    let request = Command::request(RequestCode::CONTROLLER_ELECT_MASTER)
-        .field("clusterName", "DefaultCluster")
-        .field("brokerName", BROKER_NAME)
-        .field("brokerId", group.in_sync[broker])
-        .field("designateElect", true);
-    require(&leader, test_support::LIMIT, request).expect("an election");
+    let id = group.in_sync[broker];
+    super::tools::mqadmin(&format!("electMaster -a {leader} -c DefaultCluster -bn {BROKER_NAME} -b {id}"));
 }
 
 fn ask(server: &str, request: Command) -> Option<Command> {

@@ -4,12 +4,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::until;
+use test_cluster::ADMIN;
 use test_cluster::workload::FlowKind::{Delayed, Normal, Scheduled, Transaction};
 use test_cluster::workload::Producer::Remoting;
 use test_cluster::workload::{Connection, Consumer, Flow, RunningClients, Workload, WorkloadSettings, all};
 
-use super::cluster::MACHINES;
-use super::machine::{BROKER_NAME, namesrvs};
+use super::machine::{BROKER_NAME, MACHINES, namesrvs};
 use super::tables::Admin;
 use crate::block_on;
 
@@ -43,12 +43,13 @@ pub struct Load {
 
 impl Load {
     /// Creates the topics, and starts the clients.
-    pub fn start(master: &str, seed: u64) -> Load {
+    pub fn start(master: &str, seed: u64, rate: u32) -> Load {
         let mut settings = WorkloadSettings::new(None);
         settings.name_servers = namesrvs(MACHINES).iter().map(|server| server.parse().expect("an address")).collect();
         settings.broker_name = BROKER_NAME;
         settings.seed = seed;
-        settings.rate = 600;
+        settings.rate = rate;
+        settings.user = Some(ADMIN);
         settings.max_padding = 0;
         // This is `sendMsgTimeout` of Java's clients.
         settings.request_timeout = Duration::from_secs(3);
@@ -75,5 +76,7 @@ impl Load {
 
 /// Connects to a master that must be running.
 pub async fn connect(master: &str) -> Connection {
-    Connection::open(master.parse().expect("an address"), None, test_support::LIMIT).await.expect("the master listens")
+    Connection::open(master.parse().expect("an address"), Some(ADMIN), test_support::LIMIT)
+        .await
+        .expect("the master listens")
 }

@@ -11,6 +11,13 @@ use rustix::process::Signal;
 
 use super::network::{Network, address};
 
+/// The number of machines.
+pub const MACHINES: usize = 3;
+/// The address of the load balancer, which runs beside the clients.
+pub const GROUP_ADDRESS: &str = "10.77.0.1:10911";
+pub const METRICS: u16 = 5557;
+pub const DISK_DELAY: &str = "FERROMQ_DISK_DELAY_FILE";
+pub const CLOCK_OFFSET: &str = "FERROMQ_CLOCK_FILE";
 /// The group's name.
 pub const BROKER_NAME: &str = "broker-a";
 const NAMESRV: u16 = 9876;
@@ -23,6 +30,8 @@ pub struct Machine {
     number: usize,
     namesrv: Option<Process>,
     broker: Option<Process>,
+    /// The broker of a second replica group suffers only the faults of the whole machine.
+    second_broker: Option<Process>,
     /// After a panic the processes print their logs, so it is dropped last.
     home: Scratch,
 }
@@ -47,12 +56,19 @@ pub fn brokers(machines: usize) -> Vec<String> {
     everywhere(machines, BROKER)
 }
 
+/// Returns whether the broker's program was built with the feature `failpoints`.
+pub fn supports_injection() -> bool {
+    let search =
+        std::process::Command::new("grep").args(["-qF", DISK_DELAY]).arg(binaries::binary("mqbroker")).status();
+    search.expect("grep").success()
+}
+
 impl Machine {
-    /// A machine whose servers do not run yet. `settings` are added to the broker's file.
+    /// A machine whose servers do not run yet. The lines in `shared` go to all servers, and `settings` to the brokers.
     ///
     /// # Panics
     /// The configuration cannot be written.
-    pub fn new(number: usize, machines: usize, settings: &[(&str, &str)]) -> Machine {
+    pub fn new(number: usize, machines: usize, shared: &str, settings: &str) -> Machine {
         let home = Scratch::new();
         let (own, at) = (address(number), home.path().display());
         let peers: Vec<_> =
@@ -60,23 +76,34 @@ impl Machine {
         let namesrv = format!(
             "listenPort={NAMESRV}\nkvConfigPath={at}/kvConfig.json\nconfigStorePath={at}/namesrv.properties\n\
              enableControllerInNamesrv=true\ncontrollerDLegerGroup=group\ncontrollerDLegerPeers={}\n\
-             controllerDLegerSelfId=n{number}\ncontrollerStorePath={at}/controller\n",
+             controllerDLegerSelfId=n{number}\ncontrollerStorePath={at}/controller\n{shared}",
             peers.join(";")
         );
-        let mut broker = format!(
+        let broker = format!(
             "brokerClusterName=DefaultCluster\nbrokerName={BROKER_NAME}\nbrokerIP1={own}\nbrokerIP2={own}\n\
              listenPort={BROKER}\nnamesrvAddr={}\nenableControllerMode=true\ncontrollerAddr={}\n\
              storePathRootDir={at}/store\nstorePathCommitLog={at}/store/commitlog\nmappedFileSizeCommitLog=16777216\n\
-             cleanFileForciblyEnable=false\nfileReservedTime=7200\n",
+             cleanFileForciblyEnable=false\nfileReservedTime=7200\n{shared}{settings}",
             namesrvs(machines).join(";"),
             controllers(machines).join(";"),
         );
-        for (key, value) in settings {
-            broker.push_str(&format!("{key}={value}\n"));
-        }
         std::fs::write(home.join("namesrv.conf"), namesrv).expect("a configuration file");
         std::fs::write(home.join("broker.conf"), broker).expect("a configuration file");
-        Machine { number, namesrv: None, broker: None, home }
+        Machine { number, namesrv: None, broker: None, second_broker: None, home }
+    }
+
+    /// Adds a broker of a second replica group, without a group address and without metrics.
+    pub fn add_second_broker(&self) {
+        let first = std::fs::read_to_string(self.home.join("broker.conf")).expect("a configuration file");
+        let lines = first.lines().filter(|line| !line.starts_with("replicaGroup") && !line.starts_with("metrics"));
+        let second = Vec::from_iter(lines).join("\n").replace(BROKER_NAME, "broker-b").replace("/store", "/second");
+        let second = second.replace(&format!("listenPort={BROKER}"), "listenPort=11911");
+        std::fs::write(self.home.join("second.conf"), second).expect("a configuration file");
+    }
+
+    /// Sets [`DISK_DELAY`] or [`CLOCK_OFFSET`].
+    pub fn inject(&self, variable: &str, millis: u64) {
+        std::fs::write(self.home.join(variable), millis.to_string()).expect("a file");
     }
 
     /// Starts the servers that do not run.
@@ -85,10 +112,14 @@ impl Machine {
             let mut command = network.command(self.number, &binaries::binary(server));
             command.arg("-c").arg(self.home.join(file)).current_dir(self.home.path());
             command.env("ROCKETMQ_HOME", self.home.path());
-            Process::start(server, command, &self.home.join(&format!("{server}.log")))
+            command.envs([DISK_DELAY, CLOCK_OFFSET].map(|variable| (variable, self.home.join(variable))));
+            Process::start(server, command, &self.home.join(file).with_extension("log"))
         };
         self.namesrv.get_or_insert_with(|| start("mqnamesrv", "namesrv.conf"));
         self.broker.get_or_insert_with(|| start("mqbroker", "broker.conf"));
+        if self.home.join("second.conf").exists() {
+            self.second_broker.get_or_insert_with(|| start("mqbroker", "second.conf"));
+        }
     }
 
     /// Kills the broker.
@@ -99,6 +130,7 @@ impl Machine {
     /// Kills all servers.
     pub fn kill(&mut self) {
         self.namesrv.take().iter_mut().for_each(Process::kill);
+        self.second_broker.take().iter_mut().for_each(Process::kill);
         self.kill_broker();
     }
 
@@ -137,7 +169,7 @@ impl Machine {
 
     /// The first server that has ended by itself, with its output.
     pub fn ended(&mut self) -> Option<String> {
-        let servers = [&mut self.namesrv, &mut self.broker].into_iter().flatten();
+        let servers = [&mut self.namesrv, &mut self.broker, &mut self.second_broker].into_iter().flatten();
         servers.filter_map(|server| server.ended().map(|status| format!("{status}\n{}", server.log()))).next()
     }
 

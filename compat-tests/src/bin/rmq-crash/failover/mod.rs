@@ -5,10 +5,12 @@
 mod cluster;
 mod fault;
 mod group;
+mod java;
 mod load;
 mod machine;
 mod network;
 mod tables;
+mod tools;
 mod verify;
 
 use std::collections::BTreeMap;
@@ -18,8 +20,9 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 use structopt::StructOpt;
 
-use cluster::{Cluster, MACHINES};
+use cluster::{Cluster, Layout};
 use fault::{Fault, Scenario};
+use machine::MACHINES;
 use network::Network;
 
 /// The time in which the group should take messages again after a fault that closes connections.
@@ -34,12 +37,17 @@ const LOST_TAIL_BYTES: usize = 64 * 1024;
 /// Options of the run.
 #[derive(StructOpt)]
 pub struct Options {
-    /// Number of rounds; 13 rounds have each fault once
-    #[structopt(long, default_value = "26")]
+    /// Number of rounds; 17 rounds have each fault once
+    #[structopt(long, default_value = "34")]
     rounds: u32,
-    /// Only this fault, such as KillBroker
-    #[structopt(long)]
-    fault: Option<String>,
+    /// Only these faults, such as KillBroker,HungDisk
+    #[structopt(long, use_delimiter = true)]
+    fault: Vec<String>,
+    /// Each fault of one machine hits the master, or a replica
+    #[structopt(long, possible_values = &["master", "replica"])]
+    hit: Option<String>,
+    #[structopt(flatten)]
+    layout: Layout,
     /// Two or three machines fail in each round, and are repaired in any order
     #[structopt(long)]
     overlap: bool,
@@ -55,6 +63,7 @@ struct Choices {
     /// The scenarios that come before any is repeated.
     unused: Vec<Scenario>,
     longest_pause: u64,
+    hits_master: Option<bool>,
 }
 
 /// The result of a round.
@@ -68,10 +77,20 @@ struct Outage {
 
 /// Runs the rounds.
 pub fn run(options: &Options, seed: u64) -> ExitCode {
-    let possible = || Scenario::all().filter(|scenario| !options.overlap || matches!(scenario, Scenario::Single(_)));
-    let is_chosen = |scenario: &Scenario| options.fault.as_ref().is_none_or(|one| *one == scenario.name());
+    let supports_injection = machine::supports_injection();
+    let is_possible = |scenario: &Scenario| match scenario {
+        Scenario::Single(Fault::WrongClock) if options.overlap => false,
+        Scenario::Single(fault) => supports_injection || fault.injection().is_none(),
+        _ => !options.overlap,
+    };
+    let possible = || Scenario::all().filter(is_possible);
+    let is_chosen = |scenario: &Scenario| options.fault.is_empty() || options.fault.contains(&scenario.name());
     let scenarios: Vec<_> = possible().filter(is_chosen).collect();
-    assert!(!scenarios.is_empty(), "--fault takes one of {:?}", possible().map(Scenario::name).collect::<Vec<_>>());
+    assert!(
+        scenarios.len() >= options.fault.len(),
+        "--fault takes one of {:?}",
+        possible().map(Scenario::name).collect::<Vec<_>>()
+    );
     let network = match Network::create(MACHINES) {
         Ok(network) => network,
         Err(error) => {
@@ -80,9 +99,17 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
         }
     };
     println!("seed={seed}");
-    let mut choices =
-        Choices { random: Rng::with_seed(seed), scenarios, unused: Vec::new(), longest_pause: options.longest };
-    let mut cluster = Cluster::start(network, seed);
+    if !supports_injection {
+        println!("Faults of disks and clocks are left out. They need the programs of `cargo xtask test binaries`.");
+    }
+    let mut choices = Choices {
+        random: Rng::with_seed(seed),
+        scenarios,
+        unused: Vec::new(),
+        longest_pause: options.longest,
+        hits_master: options.hit.as_ref().map(|role| role == "master"),
+    };
+    let mut cluster = Cluster::start(network, &options.layout, seed);
     let mut outages = Vec::new();
     for round in 1..=options.rounds {
         let play = if options.overlap { overlapping_faults } else { one_scenario };
@@ -121,8 +148,11 @@ fn single_fault(
     scenario: Scenario,
     fault: Fault,
 ) -> Outage {
-    // Five faults of six hit the master.
-    let hit = if choices.below(4) > 0 { master } else { choices.below(MACHINES) };
+    let hits_master =
+        choices.hits_master.unwrap_or_else(|| choices.below(6) > 0) && !matches!(fault, Fault::WrongClock);
+    let hit = if hits_master { master } else { (master + 1 + choices.below(MACHINES - 1)) % MACHINES };
+    // Nothing depends on the link between two replicas.
+    let hit = if let Fault::CutLink = fault { master } else { hit };
     let since = Instant::now();
     if hit == master && !matches!(fault, Fault::StopBroker) {
         cluster.open_loss_window();
@@ -131,8 +161,13 @@ fn single_fault(
     if fault.closes_connections() {
         cluster.close_loss_window();
     }
+    if hit == master && matches!(fault, Fault::HungDisk | Fault::SlowDisk) {
+        cluster.wait_for_election(master);
+    }
     cluster.wait_until_writable();
     let time = since.elapsed();
+    cluster.expect_unhealthy(since);
+    cluster.wait_for_java_clients();
     choices.pause();
     if let Scenario::WipeBroker = scenario {
         cluster.machine(hit).remove("");
@@ -156,6 +191,7 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
         cluster.fail(machine, fault);
         choices.pause();
     }
+    cluster.expect_unhealthy(Instant::now());
     match scenario {
         Scenario::LoseLogTail => cluster.machine(master).lose_tail(LOST_TAIL_BYTES),
         // With consume queues but no commit log a broker does not start.
@@ -192,6 +228,7 @@ fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
         cluster.fail(hit, fault);
         failed.push((hit, fault));
     }
+    cluster.expect_unhealthy(Instant::now());
     for _ in 0..count {
         let (hit, fault) = choices.take(&mut failed);
         choices.pause();

@@ -20,8 +20,16 @@ pub struct Cut {
     pub incoming: bool,
     /// Those that it sends.
     pub outgoing: bool,
-    /// Those of and to the clients as well, not only the other machines'.
-    pub clients: bool,
+    /// The other ends of these packets.
+    pub peers: Peers,
+}
+
+/// Whom a machine loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Peers {
+    NextMachine,
+    Machines,
+    MachinesAndClients,
 }
 
 /// The network. Dropping it removes the namespaces.
@@ -43,6 +51,7 @@ impl Network {
         isolate()?;
         let id = std::process::id();
         let network = Network { namespaces: (0..machines).map(|machine| format!("fmq{id}-{machine}")).collect() };
+        ip(&["link", "set", "lo", "up"])?;
         ip(&["link", "add", BRIDGE, "type", "bridge"])?;
         ip(&["address", "add", &format!("{CLIENTS}/24"), "dev", BRIDGE])?;
         ip(&["link", "set", BRIDGE, "up"])?;
@@ -70,8 +79,10 @@ impl Network {
     /// # Panics
     /// The rules are refused.
     pub fn cut(&self, machine: usize, cut: Cut) {
-        let others = (0..self.namespaces.len()).filter(|other| *other != machine).map(address);
-        let peers: Vec<String> = others.chain(cut.clients.then(|| CLIENTS.to_owned())).collect();
+        let count = self.namespaces.len();
+        let distances = 1..if cut.peers == Peers::NextMachine { 2 } else { count };
+        let mut peers: Vec<_> = distances.map(|distance| address((machine + distance) % count)).collect();
+        peers.extend((cut.peers == Peers::MachinesAndClients).then(|| CLIENTS.to_owned()));
         let peers = peers.join(", ");
         let mut rules = "add table ip cut; ".to_owned();
         for (wanted, hook, field) in [(cut.incoming, "input", "saddr"), (cut.outgoing, "output", "daddr")] {
