@@ -212,6 +212,11 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
     if let Scenario::LoseLastMaster = scenario {
         cluster.repair(master, fault);
     }
+    if matches!(scenario, Scenario::LoseLog | Scenario::LoseLogTail) {
+        // `doctor` reports the repaired files until the next restart.
+        cluster.fail(master, Fault::StopBroker);
+        cluster.repair(master, Fault::StopBroker);
+    }
     Outage { cause: format!("{}, from the replicas' startup", scenario.name()), aim: AIM_SILENT, time }
 }
 

@@ -4,12 +4,15 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::binaries::binary;
+use serde_json::Value;
 use test_cluster::{ADMIN, mutual_tls_keys};
 
 use super::machine::{MACHINES, namesrvs};
 
 /// `doctor` must report a fault that has lasted for this time.
 const DETECTION_TIME: Duration = Duration::from_secs(30);
+const RECOVERY_TIME: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 fn run(line: &str) -> Output {
     let tls = mutual_tls_keys();
@@ -26,23 +29,33 @@ pub fn mqadmin(line: &str) {
     assert!(status.success(), "mqadmin {line}: {}", String::from_utf8_lossy(&[stdout, stderr].concat()));
 }
 
-fn doctor(brokers: usize) -> String {
-    format!("doctor --quick --max-lag 1h --max-disk 100 --min-brokers {brokers}")
+/// Returns the warnings and the critical findings of `doctor`.
+fn problems(brokers: usize) -> Vec<Value> {
+    let options = "--json --quick --max-lag 1h --max-disk 100 --request-timeout 3s";
+    let output = run(&format!("doctor {options} --min-brokers {brokers}"));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("doctor: {output:?}"));
+    // The load creates its users only in the first replica group.
+    let is_problem = |finding: &&Value| finding["severity"] != "info" && finding["cause"] != "brokers-disagree";
+    report["findings"].as_array().expect("the findings").iter().filter(is_problem).cloned().collect()
 }
 
 /// Requires that `doctor` reports the fault that began at `since`.
 pub fn expect_unhealthy(brokers: usize, since: Instant) {
     loop {
-        let age = since.elapsed();
-        if run(&(doctor(brokers) + " --request-timeout 2s")).status.code() == Some(3) {
-            return;
+        let (age, problems) = (since.elapsed(), problems(brokers));
+        if !problems.is_empty() {
+            return println!("  doctor: {:?}", Vec::from_iter(problems.iter().filter_map(|it| it["cause"].as_str())));
         }
         assert!(age < DETECTION_TIME, "doctor does not report the fault after {age:?}");
-        std::thread::sleep(Duration::from_secs(1));
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-/// Requires that `doctor` says Healthy soon.
+/// Requires that `doctor` soon finds no problem.
 pub fn expect_healthy(brokers: usize) {
-    mqadmin(&(doctor(brokers) + " --wait 2m"));
+    let start = Instant::now();
+    while let Some(problem) = problems(brokers).first() {
+        assert!(start.elapsed() < RECOVERY_TIME, "doctor still reports {problem:#}");
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }
