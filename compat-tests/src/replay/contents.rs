@@ -15,6 +15,8 @@ const DEAD: &str = "%DLQ%";
 const SCHEDULE: &str = "SCHEDULE_TOPIC_XXXX";
 /// The topic of half messages; it has one queue.
 const HALF: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
+/// The properties of a half message that has reached `transactionCheckMax`.
+const CHECKED_HALF: &str = "TRAN_MSG\u{1}true\u{2}PGROUP\u{1}arranger\u{2}TRANSACTION_CHECK_TIMES\u{1}15\u{2}";
 /// The topic of messages with an arbitrary delivery time; it has one queue.
 const TIMER: &str = "rmq_sys_wheel_timer";
 
@@ -117,12 +119,12 @@ impl Known {
 /// Builds a request for a message with arbitrary content, so that a queue gets its message `number`.
 pub fn filler((topic, queue): &Queue, number: u64) -> Command {
     // Clients cannot write to the topics of delayed messages, half messages and timers, and the broker creates
-    // dead letter topics itself. Messages reach all of these through another topic. The half message is so old
-    // that the broker gives it up without a check.
+    // dead letter topics itself. Messages reach all of these through another topic. The half message has had all
+    // its checks, so the broker discards it.
     let (dead, id) = (topic.strip_prefix(DEAD), format!("UNIQ_KEY\u{1}filler-{topic}-{queue}-{number}\u{2}"));
     let command = match dead {
         _ if topic == SCHEDULE => send("BenchmarkTest", 0, &format!("DELAY\u{1}{}\u{2}{id}", queue + 1)),
-        _ if topic == HALF => send("BenchmarkTest", 0, &format!("TRAN_MSG\u{1}true\u{2}PGROUP\u{1}arranger\u{2}{id}")),
+        _ if topic == HALF => send("BenchmarkTest", 0, &format!("{CHECKED_HALF}{id}")),
         _ if topic == TIMER => send("BenchmarkTest", 0, &format!("TIMER_DELAY_SEC\u{1}86400\u{2}{id}")),
         Some(group) => send(&format!("{RETRY}{group}"), 0, &id).field("maxReconsumeTimes", 0),
         None => send(topic, *queue, &id),

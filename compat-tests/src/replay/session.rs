@@ -94,16 +94,14 @@ pub struct Session {
 }
 
 impl Session {
-    /// Removes the responses whose remark contains `text`, and their requests.
-    pub fn remove_exchanges_with_remark(&mut self, text: &str) {
-        let exchange = |line: &Line, text: &str| match &line.event {
-            Event::Frame(frame) if frame.remark.as_deref().unwrap_or_default().contains(text) => {
-                Some((line.conn, frame.opaque))
-            }
+    /// Removes each request and its response if one of them matches.
+    pub fn remove_exchanges(&mut self, matches: impl Fn(&Frame) -> bool) {
+        let exchange = |line: &Line, matches: &dyn Fn(&Frame) -> bool| match &line.event {
+            Event::Frame(frame) if matches(frame) => Some((line.conn, frame.opaque, frame.request.clone())),
             _ => None,
         };
-        let removed: Vec<_> = self.lines.iter().filter_map(|line| exchange(line, text)).collect();
-        self.lines.retain(|line| exchange(line, "").is_none_or(|id| !removed.contains(&id)));
+        let removed: Vec<_> = self.lines.iter().filter_map(|line| exchange(line, &matches)).collect();
+        self.lines.retain(|line| exchange(line, &|_| true).is_none_or(|id| !removed.contains(&id)));
     }
 
     /// Returns the client's requests with their answers, in the order of the answers.

@@ -150,8 +150,10 @@ fn play_clients(
     Preparation::of(&group).apply(&broker);
     let mut replay = Replay { target: target(&servers), ledger, memory: Memory::default(), surroundings: None };
     let mut verdicts = Vec::new();
-    for session in &group {
+    for session in &mut group {
         catch_up(&levels(session, &contents), &contents, &broker, &mut replay.memory);
+        // A client's pop begins at a random queue. The sessions of `play_pops` have results that can be compared.
+        session.remove_exchanges(|frame| frame.request == "POP_MESSAGE");
         let place = format!("{area}/{}", session.name);
         verdicts.extend(replay.play(&place, session).into_iter().map(|verdict| (place.clone(), verdict)));
     }
@@ -210,7 +212,7 @@ fn play_pops(ledger: &Ledger) -> Vec<(String, Verdict)> {
     let mut verdicts = Vec::new();
     for mut session in load_area(&golden("pop-messages")).into_iter().flatten() {
         // FerroMQ does not compare a client's clock with its own, so it would serve these pops.
-        session.remove_exchanges_with_remark("is timeout too much");
+        session.remove_exchanges(|frame| frame.remark.as_ref().is_some_and(|it| it.contains("is timeout too much")));
         let place = format!("pop-messages/{}", session.name);
         verdicts.extend(replay.play(&place, &session).into_iter().map(|verdict| (place.clone(), verdict)));
     }

@@ -46,7 +46,8 @@ fn promtool_accepts_the_files_and_every_alert_fires_on_its_condition() {
         assert!(manual.contains(name), "the manual lacks {name}");
         let link = rule.split_once("See ").and_then(|(_, link)| link.lines().next()).expect(name);
         let (page, anchor) = link.trim_end_matches(['.', '"']).split_once('#').expect(name);
-        let page = fs::read_to_string(workspace().join(page)).expect(name).to_lowercase().replace(' ', "-");
+        let page =
+            fs::read_to_string(workspace().join(page)).expect(name).to_lowercase().replace(' ', "-").replace(':', "");
         assert!(page.contains(&format!("#-{anchor}\n")), "{name}: {link} is not a heading");
     }
 }
