@@ -63,6 +63,8 @@ impl Broker {
             "enablePropertyFilter=true",
             "enableLmq=true",
             "enableMultiDispatch=true",
+            // The test client does not repeat its subscription, as real clients do.
+            "liteSubscriptionCheckTimeoutMills=3600000",
             "popPollingSize=1000000",
             "maxPopPollingSize=1000000",
         ];
