@@ -19,7 +19,7 @@ pub struct BrokerSettings {
     pub(crate) by_address: BTreeMap<String, Entries<String>>,
     /// The address of each name server, and how it checks its peers, if it has reported that.
     pub(crate) name_servers: Vec<(String, Option<String>)>,
-    /// The same for the controllers that the brokers name.
+    /// The address of each controller that the brokers name, and how it checks its peers.
     pub(crate) controllers: Vec<(String, Option<String>)>,
 }
 

@@ -160,6 +160,11 @@ impl BrokerState {
     /// The disk usage at which a broker rejects messages by default (`diskSpaceWarningLevelRatio`).
     pub const FULL_DISK_USAGE: f64 = 0.9;
 
+    /// Returns an entry of the broker's runtime statistics.
+    pub(crate) fn runtime_entry(&self, name: &str) -> Option<&str> {
+        self.runtime.as_ref()?.table.get(name).map(String::as_str)
+    }
+
     /// Whether the name servers list it as a master.
     pub fn is_master(&self) -> bool {
         self.id == crate::MASTER_ID && self.missing_since.is_none()

@@ -43,7 +43,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
 }
 
 fn invalid_acl_file(broker: &BrokerState) -> Option<Finding> {
-    broker.runtime.as_ref()?.table.get(INVALID_ACL_FILE_ENTRY)?;
+    broker.runtime_entry(INVALID_ACL_FILE_ENTRY)?;
     let summary = "It has not applied an edit of its ACL 1.0 files, and would fail to start.";
     Some(
         about(broker, Cause::InvalidAclFile, Severity::Warning, summary)
@@ -52,7 +52,7 @@ fn invalid_acl_file(broker: &BrokerState) -> Option<Finding> {
 }
 
 fn broker_panics(broker: &BrokerState) -> Option<Finding> {
-    let jobs = broker.runtime.as_ref()?.table.get(PANICKED_JOBS_ENTRY)?;
+    let jobs = broker.runtime_entry(PANICKED_JOBS_ENTRY)?;
     Some(panicked_jobs(Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }, jobs))
 }
 
@@ -64,7 +64,7 @@ pub(super) fn panicked_jobs(server: Subject, jobs: &str) -> Finding {
 }
 
 fn dead_replicas(master: &BrokerState) -> Option<Finding> {
-    let dead = master.runtime.as_ref()?.table.get(DEAD_REPLICAS)?.split(',').filter_map(|entry| entry.split_once('@'));
+    let dead = master.runtime_entry(DEAD_REPLICAS)?.split(',').filter_map(|entry| entry.split_once('@'));
     let (ids, dead): (Vec<_>, Vec<_>) =
         dead.map(|(id, address)| (id, format!("Replica {id} at {address} sends no heartbeats."))).unzip();
     let clean = CommandLine::new("cleanBrokerMetadata").option("-a", "CONTROLLER").option("-c", &master.cluster);

@@ -8,7 +8,7 @@ use super::{Cause, Finding, Severity};
 use crate::snapshot::BrokerState;
 
 pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
-    let report: CorruptionReport = serde_json::from_str(broker.runtime.as_ref()?.table.get(CORRUPTION_ENTRY)?).ok()?;
+    let report: CorruptionReport = serde_json::from_str(broker.runtime_entry(CORRUPTION_ENTRY)?).ok()?;
     let (severity, summary, advice) = match report.unrepaired {
         0 => (
             Severity::Warning,

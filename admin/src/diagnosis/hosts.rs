@@ -21,30 +21,28 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     snapshot.brokers.iter().flat_map(of_broker).flatten().chain(no_quorum(snapshot)).collect()
 }
 
-fn entry<'a>(broker: &'a BrokerState, name: &str) -> Option<&'a str> {
-    broker.runtime.as_ref()?.table.get(name).map(String::as_str)
-}
-
 fn clock_offset(broker: &BrokerState) -> Option<i64> {
-    entry(broker, CLOCK_OFFSET_ENTRY)?.parse().ok()
+    broker.runtime_entry(CLOCK_OFFSET_ENTRY)?.parse().ok()
 }
 
 fn slow_disk(broker: &BrokerState) -> Option<Finding> {
     let severity = if broker.is_master() { Severity::Critical } else { Severity::Warning };
-    let stalled = entry(broker, DISK_STALLED).map(|_| (severity, "Its disk is stalled: writes hang or time out."));
-    let slow = entry(broker, DISK_SLOW).map(|_| (Severity::Warning, "Its disk is slow, which delays each flush."));
+    let stalled =
+        broker.runtime_entry(DISK_STALLED).map(|_| (severity, "Its disk is stalled: writes hang or time out."));
+    let slow =
+        broker.runtime_entry(DISK_SLOW).map(|_| (Severity::Warning, "Its disk is slow, which delays each flush."));
     let (severity, summary) = stalled.or(slow)?;
     Some(about(broker, Cause::SlowDisk, severity, summary).advice("Check the disk with `iostat -x 1` and `dmesg`."))
 }
 
 fn fenced(broker: &BrokerState) -> Option<Finding> {
-    let summary = format!("It is fenced, and is listed as a replica: {}.", entry(broker, FENCED_ENTRY)?);
+    let summary = format!("It is fenced, and is listed as a replica: {}.", broker.runtime_entry(FENCED_ENTRY)?);
     let advice = "Check its disk, and that it reaches the controllers and the other brokers. It rejoins by itself.";
     Some(about(broker, Cause::Fenced, Severity::Warning, summary).advice(advice))
 }
 
 fn slow_replicas(master: &BrokerState) -> Option<Finding> {
-    let replicas = entry(master, SLOW_REPLICAS_ENTRY)?.split(',').filter_map(|replica| replica.split_once('@'));
+    let replicas = master.runtime_entry(SLOW_REPLICAS_ENTRY)?.split(',').filter_map(|replica| replica.split_once('@'));
     Some(
         about(
             master,
@@ -70,7 +68,7 @@ fn clock_skew(broker: &BrokerState, median: i64) -> Option<Finding> {
 
 fn no_quorum(snapshot: &Snapshot) -> Option<Finding> {
     let outage = |broker: &BrokerState| {
-        let time = Duration::from_secs(entry(broker, CONTROLLER_OUTAGE_ENTRY)?.parse().ok()?);
+        let time = Duration::from_secs(broker.runtime_entry(CONTROLLER_OUTAGE_ENTRY)?.parse().ok()?);
         Some(format!("{} of {} has had no response for {}.", broker.address, broker.name, duration(time)))
     };
     let outages: Vec<_> = snapshot.brokers.iter().filter_map(outage).collect();

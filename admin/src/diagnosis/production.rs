@@ -79,7 +79,7 @@ impl Configured<'_> {
 
     /// An entry of the runtime information.
     fn entry<T: FromStr>(&self, name: &str) -> Option<T> {
-        self.state.runtime.as_ref()?.table.get(name)?.parse().ok()
+        self.state.runtime_entry(name)?.parse().ok()
     }
 
     fn warning(&self, cause: Cause, summary: impl Into<String>) -> Finding {

@@ -12,13 +12,9 @@ use crate::snapshot::BrokerState;
 /// Twenty times the default wait of a message for its upload.
 const MAX_UPLOAD_LAG: Duration = Duration::from_secs(600);
 
-fn entry<'a>(broker: &'a BrokerState, name: &str) -> Option<&'a String> {
-    broker.runtime.as_ref()?.table.get(name)
-}
-
 pub(super) fn stalled_upload(broker: &BrokerState) -> Option<Finding> {
-    let lag = Duration::from_secs(entry(broker, TIER_LAG_ENTRY)?.parse().ok()?);
-    let (problem, is_late) = (entry(broker, TIER_PROBLEM_ENTRY), lag > MAX_UPLOAD_LAG);
+    let lag = Duration::from_secs(broker.runtime_entry(TIER_LAG_ENTRY)?.parse().ok()?);
+    let (problem, is_late) = (broker.runtime_entry(TIER_PROBLEM_ENTRY), lag > MAX_UPLOAD_LAG);
     let advice = match problem {
         Some(_) => "Restore the access to the bucket, or run the command that the error names.",
         None if is_late => "Check the master's uploads, the bandwidth to the bucket, and tieredStoreMaxUploadRate.",
@@ -29,11 +25,11 @@ pub(super) fn stalled_upload(broker: &BrokerState) -> Option<Finding> {
         counted(lag.as_secs(), "second")
     );
     let severity = if is_late { Severity::Critical } else { Severity::Warning };
-    Some(about(broker, Cause::StalledUpload, severity, summary).evidence(problem.cloned()).advice(advice))
+    Some(about(broker, Cause::StalledUpload, severity, summary).evidence(problem.map(str::to_owned)).advice(advice))
 }
 
 pub(super) fn corrupt_objects(broker: &BrokerState) -> Option<Finding> {
-    let reads = entry(broker, TIER_CORRUPT_READS_ENTRY)?.parse().ok().filter(|reads: &u64| *reads > 0)?;
+    let reads = broker.runtime_entry(TIER_CORRUPT_READS_ENTRY)?.parse().ok().filter(|reads: &u64| *reads > 0)?;
     let summary =
         format!("It has met a corrupt or missing object of tiered storage in {}.", counted(reads, "download"));
     let advice = "`ferromq tier verify` names the objects. Restore them in the bucket, or reset the waiting groups past \
