@@ -9,8 +9,8 @@ use super::events::{Events, now};
 use super::{DELIVERY_TIMEOUT, MIN_SENDS, POLL_INTERVAL};
 use crate::harness::{Scratch, maven};
 
-/// The messages that a consumer has in flight at the shutdowns: ten for the switch, and ten for the rollback.
-const MAX_IN_FLIGHT: usize = 20;
+/// A consumer processes at most so many messages during the shutdowns of a test.
+const MAX_IN_FLIGHT: usize = 10;
 
 /// A producer and a consumer for each flow.
 pub struct MigrationLoad {
