@@ -61,7 +61,7 @@ pub struct LogReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteBlock {
     DiskFull,
-    /// It stays the master, but it replaces no master whose disk is stalled.
+    /// The broker stays the master, but it replaces no master whose disk is stalled.
     DiskSlow,
     DiskStalled {
         all_ack: bool,

@@ -11,8 +11,8 @@ use test_support::eventually;
 use crate::common::lite;
 use crate::locks::lock;
 
-const MINUTE: i64 = 60_000;
-const HOUR: i64 = 60 * MINUTE;
+const MINUTE_MILLIS: i64 = 60_000;
+const HOUR_MILLIS: i64 = 60 * MINUTE_MILLIS;
 const LEVELS: &str = "messageDelayLevel=1s 2h";
 const LITE_TOPICS: &str = "enableLmq=true\nenableMultiDispatch=true\nminLiteTTl=0\nliteTtlCheckInterval=20";
 
@@ -29,7 +29,7 @@ async fn a_step_forward_frees_no_queue_lock() {
     let client = cluster.client(0);
     client.create_topic("T", 2).await;
     assert_eq!(lock(&client, "A", &[0]).await, [0]);
-    cluster.broker(0).set_clock_offset(HOUR);
+    cluster.broker(0).set_clock_offset(HOUR_MILLIS);
     assert_eq!(lock(&client, "B", &[0, 1]).await, [1]);
 }
 
@@ -41,7 +41,7 @@ async fn delay_levels_keep_their_duration_after_a_step_back_and_a_failover() {
     client.send("T", 0, "DELAY=2", "in two hours").await;
     let sent_at = Instant::now();
     client.send("T", 0, "DELAY=1", "before").await;
-    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(-8 * HOUR));
+    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(-8 * HOUR_MILLIS));
     client.send("T", 0, "DELAY=1", "after").await;
     client.wait_for_offset("T", 0, 2).await;
     assert!(sent_at.elapsed() >= Duration::from_secs(1));
@@ -63,17 +63,17 @@ async fn a_replica_expires_lite_topics_by_the_clock_of_its_master() {
     client.ok(lite::create_group("G", &[("lite.sub.wildcard", "true")])).await;
     lite::send_to_each(&client, 0..2, "old").await;
     lite::consume_wildcard(&client, "G", 2).await;
-    cluster.broker(master).set_clock_offset(4 * MINUTE);
+    cluster.broker(master).set_clock_offset(4 * MINUTE_MILLIS);
     eventually(async || lite::count(&client).await == 0).await;
     // The replica still has the expired lite topic 1 when its name is used again.
     lite::send_to_each(&client, 1..3, "new").await;
     cluster.wait_for_equal_logs(&[master, replica]).await;
 
-    cluster.broker(replica).set_clock_offset(10 * HOUR);
+    cluster.broker(replica).set_clock_offset(10 * HOUR_MILLIS);
     cluster.broker(replica).restart().await;
     cluster.wait_until_all_in_sync().await;
     eventually(async || cluster.log(replica).contains("lite topics have expired")).await;
-    cluster.broker(replica).set_clock_offset(4 * MINUTE);
+    cluster.broker(replica).set_clock_offset(4 * MINUTE_MILLIS);
     cluster.elect(replica).await;
     cluster.wait_until_all_in_sync().await;
     let client = cluster.master_client().await;
@@ -96,7 +96,7 @@ async fn invisible_times_end_after_a_step_back() {
     // The client's clock is far behind too.
     let pops = [requests::pop("G", "T", -1), requests::pop("O", "T", 0).field("order", true), lite::pop(("L", "c"))]
         .map(|pop| set(set(pop, "invisibleTime", 2000), "bornTime", 1));
-    for offset in [0, -8 * HOUR] {
+    for offset in [0, -8 * HOUR_MILLIS] {
         cluster.broker(0).set_clock_offset(offset);
         for pop in &pops {
             eventually(async || !client.call(pop.clone()).await.body.is_empty()).await;
@@ -111,7 +111,7 @@ async fn store_times_ascend_across_a_small_step_back_and_a_failover() {
     let (master, client) = (cluster.master().await, cluster.master_client().await);
     client.create_topic("T", 1).await;
     client.send("T", 0, "", "first").await;
-    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(-MINUTE));
+    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(-MINUTE_MILLIS));
     client.send("T", 0, "", "after the step").await;
     cluster.elect(1 - master).await;
     let client = cluster.master_client().await;
@@ -121,7 +121,7 @@ async fn store_times_ascend_across_a_small_step_back_and_a_failover() {
     let search = requests::request(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &[("topic", "T"), ("queueId", "0")]);
     assert_eq!(number(&client.ok(search.field("timestamp", times().await[0] - 1)).await, "offset"), 0);
 
-    cluster.broker(1 - master).set_clock_offset(-8 * HOUR);
+    cluster.broker(1 - master).set_clock_offset(-8 * HOUR_MILLIS);
     client.send("T", 0, "", "a wrong time does not last").await;
     assert!(!times().await.is_sorted());
 }
@@ -138,10 +138,10 @@ async fn a_clock_that_is_ahead_deletes_and_delivers_nothing() {
     }
     client.send("T", 1, "DELAY=2", "in two hours").await;
     // The slave cannot know that it has started with a wrong clock. The master sees the step.
-    cluster.broker(1).set_clock_offset(8 * HOUR);
+    cluster.broker(1).set_clock_offset(8 * HOUR_MILLIS);
     cluster.broker(1).restart().await;
     cluster.wait_until_all_in_sync().await;
-    cluster.broker(0).set_clock_offset(8 * HOUR);
+    cluster.broker(0).set_clock_offset(8 * HOUR_MILLIS);
     eventually(async || cluster.log(0).contains("retention ignores this step")).await;
     client.send("T", 1, "DELAY=1", "in a second").await;
     client.wait_for_offset("T", 1, 1).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use test_cluster::{Builder, Cluster, requests};
 use test_support::{eventually, http_get};
 
-const HANG: Duration = Duration::from_secs(3600);
+const HUNG_DISK_DELAY: Duration = Duration::from_secs(3600);
 
 async fn start(builder: Builder) -> Cluster {
     let keys = "syncFlushTimeout=5000\nflushCommitLogThoroughInterval=500\nmetricsExporterType=PROM";
@@ -48,16 +48,16 @@ async fn assert_master_is_replaced(keys: &str, delay: Duration) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_whose_disk_hangs_is_replaced() {
-    assert_master_is_replaced("flushDiskType=SYNC_FLUSH", HANG).await;
+    assert_master_is_replaced("flushDiskType=SYNC_FLUSH", HUNG_DISK_DELAY).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_stalled_master_is_replaced_under_every_setting() {
     tokio::join!(
-        assert_master_is_replaced("flushDiskType=ASYNC_FLUSH", HANG),
+        assert_master_is_replaced("flushDiskType=ASYNC_FLUSH", HUNG_DISK_DELAY),
         assert_master_is_replaced("flushDiskType=SYNC_FLUSH", Duration::from_secs(2)),
-        assert_master_is_replaced("flushDiskType=SYNC_FLUSH\nallAckInSyncStateSet=false", HANG),
+        assert_master_is_replaced("flushDiskType=SYNC_FLUSH\nallAckInSyncStateSet=false", HUNG_DISK_DELAY),
     );
 }
 
@@ -78,7 +78,7 @@ async fn storage_that_is_slow_for_all_causes_no_election() {
 async fn the_probes_and_doctor_name_the_disk_of_a_single_broker() {
     let mut cluster = start(Cluster::builder()).await;
     let port = cluster.metrics_port(0);
-    cluster.broker(0).set_disk_delay(HANG);
+    cluster.broker(0).set_disk_delay(HUNG_DISK_DELAY);
     send_until(&cluster, 0, eventually(async || http_get(port, "/ready").await.1.contains("disk is stalled"))).await;
     assert!(cluster.mqadmin().wait_for_finding("slow-disk").await.contains("critical"));
     assert_eq!(http_get(port, "/health").await.0, 200, "a restart would not help");

@@ -31,7 +31,7 @@ pub const LOG_COMPLETE: &str = "logComplete";
 pub const DISK_FULL: &str = "diskFull";
 /// A heartbeat and the runtime information have this field while the disk is slow.
 pub const DISK_SLOW: &str = "diskSlow";
-/// They have this field instead while writes hang or time out.
+/// This field replaces [`DISK_SLOW`] while writes hang or time out.
 pub const DISK_STALLED: &str = "diskStalled";
 /// A heartbeat with [`DISK_STALLED`] has the value of `allAckInSyncStateSet` in this field.
 pub const ALL_ACK: &str = "allAck";

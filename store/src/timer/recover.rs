@@ -103,7 +103,7 @@ pub struct Found {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum WheelState {
     Intact,
-    /// Its slots were rebuilt from the log.
+    /// The slots were rebuilt from the log.
     Rebuilt,
     /// A slot and its last record have different times. Either may be corrupt, so only the topic has the right time.
     ContradictsLog,

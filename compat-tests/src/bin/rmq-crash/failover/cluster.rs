@@ -11,7 +11,7 @@ use test_cluster::{ADMIN, AUTHENTICATION_KEYS, INNER, mutual_tls_keys};
 use super::fault::Fault;
 use super::java::{self, Access, JavaClients};
 use super::load::Load;
-use super::machine::{GROUP_ADDRESS, MACHINES, Machine, brokers};
+use super::machine::{GROUP_ADDRESS, MACHINE_COUNT, Machine, brokers};
 use super::network::Network;
 use super::verify::{self, FailoverResults};
 use super::{group, tools};
@@ -66,7 +66,7 @@ impl Layout {
             settings.extend([("replicaGroupAddress", GROUP_ADDRESS), ("metricsExporterType", "PROM")]);
         }
         let settings: String = settings.into_iter().flat_map(|(key, value)| [key, "=", value, "\n"]).collect();
-        let machine = Machine::new(number, MACHINES, &shared, &settings);
+        let machine = Machine::new(number, MACHINE_COUNT, &shared, &settings);
         if self.second_group {
             machine.add_second_broker();
         }
@@ -87,14 +87,14 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the servers and the clients.
     pub fn start(network: Network, layout: &Layout, seed: u64) -> Cluster {
-        let mut machines: Vec<_> = (0..MACHINES).map(|number| layout.machine(number)).collect();
+        let mut machines: Vec<_> = (0..MACHINE_COUNT).map(|number| layout.machine(number)).collect();
         machines.iter_mut().for_each(|machine| machine.start(&network));
         let master = wait_until_in_sync(&mut machines);
-        let broker_count = MACHINES * if layout.second_group { 2 } else { 1 };
+        let broker_count = MACHINE_COUNT * if layout.second_group { 2 } else { 1 };
         tools::expect_healthy(broker_count);
         let _load_balancer = (layout.java == Some(Access::HaProxy)).then(java::load_balancer);
         let java = layout.java.map(|access| JavaClients::start(access, master));
-        let load = Load::start(&brokers(MACHINES)[master], seed, layout.rate);
+        let load = Load::start(&brokers(MACHINE_COUNT)[master], seed, layout.rate);
         Cluster { load, java, _load_balancer, broker_count, machines, network }
     }
 
@@ -113,7 +113,9 @@ impl Cluster {
 
     /// Waits until the master is on another machine.
     pub fn wait_for_election(&self, old: usize) {
-        until("an election", || group::group(MACHINES).is_some_and(|group| group.master != brokers(MACHINES)[old]));
+        until("an election", || {
+            group::group(MACHINE_COUNT).is_some_and(|group| group.master != brokers(MACHINE_COUNT)[old])
+        });
     }
 
     /// Returns a machine.
@@ -124,7 +126,7 @@ impl Cluster {
     /// Elects the broker of a machine.
     pub fn elect(&self, machine: usize) {
         println!("  {} machine {machine}: elected", time_of_day());
-        group::elect(&brokers(MACHINES)[machine], MACHINES);
+        group::elect(&brokers(MACHINE_COUNT)[machine], MACHINE_COUNT);
     }
 
     /// Allows the loss of the batched state that is acknowledged from shortly before now on.
@@ -165,7 +167,7 @@ impl Cluster {
     pub fn verify(mut self) -> FailoverResults {
         let master = self.wait_until_whole();
         self.java.take().into_iter().for_each(JavaClients::finish);
-        let mut results = crate::block_on(verify::master(&brokers(MACHINES)[master], self.load));
+        let mut results = crate::block_on(verify::master(&brokers(MACHINE_COUNT)[master], self.load));
         self.machines.iter_mut().for_each(Machine::stop_broker);
         for pair in self.machines.windows(2) {
             verify::logs(&mut results.messages, &pair[0].store(), &pair[1].store());
@@ -181,8 +183,8 @@ fn wait_until_in_sync(machines: &mut [Machine]) -> usize {
         if let Some(ended) = machines.iter_mut().find_map(Machine::ended) {
             panic!("a server has ended by itself: {ended}");
         }
-        let group = group::group(MACHINES).filter(|group| group.in_sync.len() == MACHINES);
-        master = group.and_then(|group| brokers(MACHINES).iter().position(|broker| *broker == group.master));
+        let group = group::group(MACHINE_COUNT).filter(|group| group.in_sync.len() == MACHINE_COUNT);
+        master = group.and_then(|group| brokers(MACHINE_COUNT).iter().position(|broker| *broker == group.master));
         master.is_some()
     });
     master.expect("until has seen it")

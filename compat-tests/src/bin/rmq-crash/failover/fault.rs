@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use super::machine::{CLOCK_OFFSET, DISK_DELAY, Machine};
+use super::machine::{CLOCK_OFFSET_VARIABLE, DISK_DELAY_VARIABLE, Machine};
 use super::network::{Cut, Network, Peers};
 
 /// What happens in a round.
@@ -58,13 +58,14 @@ pub enum Fault {
     Deaf,
     /// It receives, but sends nothing.
     Mute,
-    /// Only its link to the next machine is cut.
+    /// Only the machine's link to the next machine is cut.
     CutLink,
-    /// No sync of its store returns.
+    /// No sync of the broker's store returns.
     HungDisk,
     /// Each sync takes two seconds.
     SlowDisk,
-    /// Its clock is eight hours ahead. This fault hits only replicas, because scheduled messages follow the master's clock.
+    /// The host's clock is eight hours ahead. This fault hits only replicas, because
+    /// scheduled messages follow the master's clock.
     WrongClock,
 }
 
@@ -93,9 +94,9 @@ impl Fault {
     /// Returns the variable and the milliseconds of a fault that needs a broker with the feature `failpoints`.
     pub fn injection(self) -> Option<(&'static str, u64)> {
         match self {
-            Fault::HungDisk => Some((DISK_DELAY, u64::MAX)),
-            Fault::SlowDisk => Some((DISK_DELAY, 2000)),
-            Fault::WrongClock => Some((CLOCK_OFFSET, 8 * 3_600_000)),
+            Fault::HungDisk => Some((DISK_DELAY_VARIABLE, u64::MAX)),
+            Fault::SlowDisk => Some((DISK_DELAY_VARIABLE, 2000)),
+            Fault::WrongClock => Some((CLOCK_OFFSET_VARIABLE, 8 * 3_600_000)),
             _ => None,
         }
     }

@@ -8,7 +8,7 @@ use compat_tests::harness::{HaProxy, Scratch};
 use serde_json::json;
 use test_cluster::{ADMIN, Program, Server};
 
-use super::machine::{GROUP_ADDRESS, MACHINES, METRICS, brokers, namesrvs};
+use super::machine::{GROUP_ADDRESS, MACHINE_COUNT, METRICS_PORT, brokers, namesrvs};
 use super::tools::mqadmin;
 
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +43,10 @@ pub struct JavaClients {
 
 /// Starts HAProxy on the group's address.
 pub fn load_balancer() -> HaProxy {
-    HaProxy::start(GROUP_ADDRESS, &Vec::from_iter(brokers(MACHINES).into_iter().map(|broker| (broker, METRICS))))
+    HaProxy::start(
+        GROUP_ADDRESS,
+        &Vec::from_iter(brokers(MACHINE_COUNT).into_iter().map(|broker| (broker, METRICS_PORT))),
+    )
 }
 
 impl JavaClients {
@@ -58,12 +61,12 @@ impl JavaClients {
         }
         mqadmin(&format!("setConsumeMode -c DefaultCluster -t {TOPIC} -g pop -m POP"));
         let list = |addresses: Vec<String>| [&addresses[first..], &addresses[..first]].concat().join(";");
-        let (name_servers, scratch) = (list(namesrvs(MACHINES)), Scratch::new());
+        let (name_servers, scratch) = (list(namesrvs(MACHINE_COUNT)), Scratch::new());
         let proxy = (access == Access::Proxy).then(|| start_proxy(&name_servers, &scratch));
         let (routes, endpoint) = match (&proxy, access) {
             (Some(proxy), _) => (proxy.addr().to_string(), proxy.second_addr().to_string()),
             (None, Access::HaProxy) => (name_servers, GROUP_ADDRESS.to_owned()),
-            (None, _) => (name_servers, list(brokers(MACHINES))),
+            (None, _) => (name_servers, list(brokers(MACHINE_COUNT))),
         };
         let settings = Settings {
             send_interval: Duration::from_millis(100),

@@ -9,7 +9,7 @@ use test_cluster::workload::FlowKind::{Delayed, Normal, Scheduled, Transaction};
 use test_cluster::workload::Producer::Remoting;
 use test_cluster::workload::{Connection, Consumer, Flow, RunningClients, Workload, WorkloadSettings, all};
 
-use super::machine::{BROKER_NAME, MACHINES, namesrvs};
+use super::machine::{BROKER_NAME, MACHINE_COUNT, namesrvs};
 use super::tables::Admin;
 use crate::block_on;
 
@@ -45,7 +45,8 @@ impl Load {
     /// Creates the topics, and starts the clients.
     pub fn start(master: &str, seed: u64, rate: u32) -> Load {
         let mut settings = WorkloadSettings::new(None);
-        settings.name_servers = namesrvs(MACHINES).iter().map(|server| server.parse().expect("an address")).collect();
+        settings.name_servers =
+            namesrvs(MACHINE_COUNT).iter().map(|server| server.parse().expect("an address")).collect();
         settings.broker_name = BROKER_NAME;
         settings.seed = seed;
         settings.rate = rate;

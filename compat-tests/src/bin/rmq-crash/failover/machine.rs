@@ -12,12 +12,12 @@ use rustix::process::Signal;
 use super::network::{Network, address};
 
 /// The number of machines.
-pub const MACHINES: usize = 3;
+pub const MACHINE_COUNT: usize = 3;
 /// The address of the load balancer, which runs beside the clients.
 pub const GROUP_ADDRESS: &str = "10.77.0.1:10911";
-pub const METRICS: u16 = 5557;
-pub const DISK_DELAY: &str = "FERROMQ_DISK_DELAY_FILE";
-pub const CLOCK_OFFSET: &str = "FERROMQ_CLOCK_FILE";
+pub const METRICS_PORT: u16 = 5557;
+pub const DISK_DELAY_VARIABLE: &str = "FERROMQ_DISK_DELAY_FILE";
+pub const CLOCK_OFFSET_VARIABLE: &str = "FERROMQ_CLOCK_FILE";
 /// The group's name.
 pub const BROKER_NAME: &str = "broker-a";
 const NAMESRV: u16 = 9876;
@@ -58,8 +58,10 @@ pub fn brokers(machines: usize) -> Vec<String> {
 
 /// Returns whether the broker's program was built with the feature `failpoints`.
 pub fn supports_injection() -> bool {
-    let search =
-        std::process::Command::new("grep").args(["-qF", DISK_DELAY]).arg(binaries::binary("mqbroker")).status();
+    let search = std::process::Command::new("grep")
+        .args(["-qF", DISK_DELAY_VARIABLE])
+        .arg(binaries::binary("mqbroker"))
+        .status();
     search.expect("grep").success()
 }
 
@@ -101,7 +103,7 @@ impl Machine {
         std::fs::write(self.home.join("second.conf"), second).expect("a configuration file");
     }
 
-    /// Sets [`DISK_DELAY`] or [`CLOCK_OFFSET`].
+    /// Sets [`DISK_DELAY_VARIABLE`] or [`CLOCK_OFFSET_VARIABLE`].
     pub fn inject(&self, variable: &str, millis: u64) {
         std::fs::write(self.home.join(variable), millis.to_string()).expect("a file");
     }
@@ -112,7 +114,9 @@ impl Machine {
             let mut command = network.command(self.number, &binaries::binary(server));
             command.arg("-c").arg(self.home.join(file)).current_dir(self.home.path());
             command.env("ROCKETMQ_HOME", self.home.path());
-            command.envs([DISK_DELAY, CLOCK_OFFSET].map(|variable| (variable, self.home.join(variable))));
+            command.envs(
+                [DISK_DELAY_VARIABLE, CLOCK_OFFSET_VARIABLE].map(|variable| (variable, self.home.join(variable))),
+            );
             Process::start(server, command, &self.home.join(file).with_extension("log"))
         };
         self.namesrv.get_or_insert_with(|| start("mqnamesrv", "namesrv.conf"));

@@ -22,7 +22,7 @@ use structopt::StructOpt;
 
 use cluster::{Cluster, Layout};
 use fault::{Fault, Scenario};
-use machine::MACHINES;
+use machine::MACHINE_COUNT;
 use network::Network;
 
 /// The time in which the group should take messages again after a fault that closes connections.
@@ -91,7 +91,7 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
         "--fault takes one of {:?}",
         possible().map(Scenario::name).collect::<Vec<_>>()
     );
-    let network = match Network::create(MACHINES) {
+    let network = match Network::create(MACHINE_COUNT) {
         Ok(network) => network,
         Err(error) => {
             test_support::skip(format_args!("the failover test needs root, network namespaces and nftables: {error}"));
@@ -130,7 +130,7 @@ fn one_scenario(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     match choices.scenario() {
         Scenario::Elect => {
             let since = Instant::now();
-            cluster.elect((master + 1 + choices.below(MACHINES - 1)) % MACHINES);
+            cluster.elect((master + 1 + choices.below(MACHINE_COUNT - 1)) % MACHINE_COUNT);
             cluster.wait_until_writable();
             Outage { cause: Scenario::Elect.name(), aim: AIM_CLOSED, time: since.elapsed() }
         }
@@ -150,7 +150,7 @@ fn single_fault(
 ) -> Outage {
     let hits_master =
         choices.hits_master.unwrap_or_else(|| choices.below(6) > 0) && !matches!(fault, Fault::WrongClock);
-    let hit = if hits_master { master } else { (master + 1 + choices.below(MACHINES - 1)) % MACHINES };
+    let hit = if hits_master { master } else { (master + 1 + choices.below(MACHINE_COUNT - 1)) % MACHINE_COUNT };
     // Nothing depends on the link between two replicas.
     let hit = if let Fault::CutLink = fault { master } else { hit };
     let since = Instant::now();
@@ -185,7 +185,7 @@ fn single_fault(
 /// All brokers fail, the master last. Only the replicas keep all acknowledged messages.
 fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize, scenario: Scenario) -> Outage {
     let fault = if let Scenario::LoseLog = scenario { Fault::StopBroker } else { Fault::KillBroker };
-    let replicas = (1..MACHINES).map(|distance| (master + distance) % MACHINES);
+    let replicas = (1..MACHINE_COUNT).map(|distance| (master + distance) % MACHINE_COUNT);
     cluster.open_loss_window();
     for machine in replicas.clone().chain([master]) {
         cluster.fail(machine, fault);
@@ -224,8 +224,8 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
 fn overlapping_faults(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
     cluster.wait_until_whole();
     cluster.open_loss_window();
-    let (mut healthy, mut failed) = ((0..MACHINES).collect(), Vec::new());
-    let count = 2 + choices.below(MACHINES - 1);
+    let (mut healthy, mut failed) = ((0..MACHINE_COUNT).collect(), Vec::new());
+    let count = 2 + choices.below(MACHINE_COUNT - 1);
     for _ in 0..count {
         let hit = choices.take(&mut healthy);
         let Scenario::Single(fault) = choices.scenario() else { unreachable!("only faults of one machine overlap") };

@@ -7,7 +7,7 @@ use compat_tests::harness::binaries::binary;
 use serde_json::Value;
 use test_cluster::{ADMIN, mutual_tls_keys};
 
-use super::machine::{MACHINES, namesrvs};
+use super::machine::{MACHINE_COUNT, namesrvs};
 
 /// `doctor` must report a fault that has lasted for this time.
 const DETECTION_TIME: Duration = Duration::from_secs(30);
@@ -18,7 +18,7 @@ fn run(line: &str) -> Output {
     let tls = mutual_tls_keys();
     let identity = tls.lines().filter(|key| key.starts_with("tls.client.cert") || key.starts_with("tls.client.key"));
     let mut command = Command::new(binary("mqadmin"));
-    command.args(line.split(' ')).env("NAMESRV_ADDR", namesrvs(MACHINES).join(";"));
+    command.args(line.split(' ')).env("NAMESRV_ADDR", namesrvs(MACHINE_COUNT).join(";"));
     command.env("JAVA_OPT_EXT", identity.fold("-Dtls.enable=true".to_owned(), |all, key| all + " -D" + key));
     command.env("ROCKETMQ_ACCESS_KEY", ADMIN.0).env("ROCKETMQ_SECRET_KEY", ADMIN.1).output().expect("mqadmin")
 }
