@@ -170,7 +170,8 @@ impl Client {
     /// The connection cannot be opened or closes, or there is no answer within `timeout`, which includes
     /// connecting.
     pub async fn call(&self, addr: &str, mut command: Command, timeout: Duration) -> Result<Command, ClientError> {
-        workers::delay::async_point("before-call").await;
+        // The delay must not yield: on an open connection, calls are sent in the order of their first polls.
+        workers::delay::point("before-call");
         self.sign(&mut command);
         let deadline = Instant::now() + timeout;
         let conn = self.connection(addr, timeout).await?;
