@@ -36,6 +36,8 @@ public final class MigrationLoad implements TransactionListener {
 
     private final String flow;
     private final PrintStream events;
+    /** Counts the requested retries of each message that have not arrived yet. */
+    private final Map<Long, Integer> rejections = new ConcurrentHashMap<>();
     private final Set<String> positions = ConcurrentHashMap.newKeySet();
     private final Map<Long, Long> storeTimes = new ConcurrentHashMap<>();
     private long highest = -1;
@@ -130,7 +132,9 @@ public final class MigrationLoad implements TransactionListener {
             consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
                 MessageExt message = messages.get(0);
                 boolean isRetried = flow.equals("retried") && message.getReconsumeTimes() == 0;
-                if (!isRetried) {
+                if (isRetried) {
+                    rejections.merge(number(message), 1, Integer::sum);
+                } else {
                     received(message);
                 }
                 boolean isDead = flow.equals("retried") && !isRetried && number(message) % 10 == 0;
@@ -154,6 +158,12 @@ public final class MigrationLoad implements TransactionListener {
             record("reordered", number);
         }
         Long firstStoreTime = storeTimes.putIfAbsent(number, message.getStoreTimestamp());
+        boolean isRequested = rejections.merge(number, -1, Integer::sum) >= 0;
+        if (firstStoreTime != null && isRequested) {
+            // The consumer has received the original twice, and has asked for a retry each time.
+            record("redelivered", number);
+            return;
+        }
         if (firstStoreTime != null) {
             events.println("first-copy " + number + " " + firstStoreTime);
             events.println("later-copy " + number + " " + message.getStoreTimestamp());

@@ -253,7 +253,11 @@ impl Machine {
 
     fn start_java_broker(&self) -> Process {
         let broker = self.start_java(&format!("broker.BrokerStartup -c broker.conf -n {NAMESRV}"));
-        until("its registration", || self.run("mqadmin clusterList").contains(self.broker_name));
+        // Java's broker fails to report its statistics until it has taken the first sample.
+        until("its registration", || {
+            let list = self.sh("mqadmin clusterList").output().unwrap();
+            list.status.success() && String::from_utf8_lossy(&list.stdout).contains(self.broker_name)
+        });
         broker
     }
 
