@@ -93,7 +93,12 @@ impl CommitLog {
         })
     }
 
+    /// Starts the reads outside the async workers, because the system blocks while the device's queue is full.
     fn read_pages(&self, segment: &Segment, ranges: &[Range<usize>]) {
+        self.block(&mut || self.advise_pages(segment, ranges));
+    }
+
+    fn advise_pages(&self, segment: &Segment, ranges: &[Range<usize>]) {
         let wanted = joined(ranges);
         let Some(span) = wanted.first().zip(wanted.last()).map(|(first, last)| first.start..last.end) else { return };
         if !self.segments.is_random() && is_dense(segment, &wanted) {
