@@ -192,8 +192,10 @@ fn expire_clients() -> impl FnMut(&Parts, Now) {
 
 /// Looks for pops from the future after each step back of the clock, and when this broker has become the master.
 fn limit_invisible_times() -> impl FnMut(&Parts, Now) {
+    workers::clock::record_steps();
     let (mut steps, mut deadlines, mut last_epoch) = (StepDetector::default(), PopDeadlines::default(), None);
     move |parts, now| {
+        workers::clock::record_steps();
         let role = &parts.identity.role;
         let epoch = (!role.is_slave() && parts.master_services.are_running()).then(|| role.epoch());
         let (is_new_role, step) = (std::mem::replace(&mut last_epoch, epoch) != epoch, steps.poll());

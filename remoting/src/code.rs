@@ -233,6 +233,7 @@ codes! {
         CANCEL_LONG_POLL = 900008,
         GET_BACKLOG = 900009,
         SET_DRAINING = 900010,
+        GET_BROKER_TIME = 900011,
     }
 }
 

@@ -117,6 +117,7 @@ fn every_request_code_is_javas() {
     javas.insert("RESTORE_LITE_SUBSCRIPTION".to_owned(), 900_005);
     javas.insert("GET_QUEUE_LAYOUT".to_owned(), 900_006);
     javas.insert("SYNC_GROUP_CREATION_TIME".to_owned(), 900_007);
+    javas.insert("GET_BROKER_TIME".to_owned(), 900_011);
     javas.insert("CANCEL_LONG_POLL".to_owned(), 900_008);
     javas.insert("GET_BACKLOG".to_owned(), 900_009);
     javas.insert("SET_DRAINING".to_owned(), 900_010);

@@ -35,6 +35,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 
@@ -42,6 +43,7 @@ use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Event, Point};
 
 const FILE_LEN: u64 = 4096;
+const TOUCH_INTERVAL: Duration = Duration::from_secs(60);
 const FIELDS: usize = 6;
 const OURS_AT: u64 = FILE_LEN - 40;
 const RECOVERY_AT: u64 = OURS_AT - 32;
@@ -122,6 +124,12 @@ impl Checkpoint {
             checkpoint.file.set_len(FILE_LEN).map_err(error)?;
         }
         Ok(checkpoint)
+    }
+
+    /// Keeps the file's time recent while the store is idle, so that the next start knows the downtime.
+    pub(crate) fn touch(&self) -> io::Result<()> {
+        let is_recent = self.file.metadata()?.modified()?.elapsed().is_ok_and(|age| age < TOUCH_INTERVAL);
+        if is_recent { Ok(()) } else { self.file.set_modified(SystemTime::now()) }
     }
 
     /// Opens the file for reading only; `None` if it does not exist.

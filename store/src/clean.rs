@@ -116,9 +116,10 @@ impl Cleaner {
             let follows_master = round.is_replica && !at_once && !asked;
             let limit = if follows_master { self.master_start.load(Ordering::Relaxed) } else { u64::MAX };
             let dispatched = round.dispatched.min(limit.saturating_add(1));
-            let gone = delete_old(&Round { dispatched, ..*round }, at_once, &pace)?;
+            let clock: fn() -> i64 = if asked { host_millis } else { trusted_millis };
+            let gone = delete_old(&Round { dispatched, ..*round }, at_once, clock, &pace)?;
             let oldest = round.log.segments().first().filter(|it| (dispatched..round.dispatched).contains(&it.end()));
-            awaits_master = oldest.is_some_and(|oldest| has_expired(oldest.path(), config));
+            awaits_master = oldest.is_some_and(|oldest| has_expired(oldest.path(), config, clock()));
             if gone > 0 {
                 let start = round.log.range().start;
                 tracing::info!(files = gone, at_once, asked, ?used, start, "expired commitlog files were deleted");
@@ -227,12 +228,13 @@ fn millis(value: i32) -> Duration {
 /// at least `fileReservedTime` hours ago. Returns the number of deleted files.
 ///
 /// The file with the last dispatched record stays, because a replica cannot join a log without records.
-fn delete_old(round: &Round<'_>, at_once: bool, pace: &Pace<'_>) -> Result<usize, StoreError> {
+fn delete_old(round: &Round<'_>, at_once: bool, clock: fn() -> i64, pace: &Pace<'_>) -> Result<usize, StoreError> {
     let Round { config, log, dispatched, .. } = *round;
     let most = usize::try_from(config.delete_file_batch_max).unwrap_or(0).max(1);
     let mut gone = 0;
     // One at a time: the pause must not keep the appender from a new file.
-    let is_old = |segment: &Segment| segment.end() < dispatched && (at_once || has_expired(segment.path(), config));
+    let is_old =
+        |segment: &Segment| segment.end() < dispatched && (at_once || has_expired(segment.path(), config, clock()));
     while let Some(end) = log.segments().first().filter(|first| is_old(first)).map(|first| first.end()) {
         match (round.checkpoint)(end) {
             // The flush may need the space.
@@ -252,11 +254,15 @@ fn delete_old(round: &Round<'_>, at_once: bool, pace: &Pace<'_>) -> Result<usize
     Ok(gone)
 }
 
-fn has_expired(path: &Path, config: &MessageStoreConfig) -> bool {
+fn trusted_millis() -> i64 {
+    host_millis() - untrusted_step().as_millis() as i64
+}
+
+fn has_expired(path: &Path, config: &MessageStoreConfig, now: i64) -> bool {
     let retention = Duration::from_secs(u64::try_from(config.file_reserved_time).unwrap_or(0) * 3600);
-    let now = UNIX_EPOCH + Duration::from_millis(u64::try_from(host_millis()).unwrap_or(0));
+    let now = UNIX_EPOCH + Duration::from_millis(u64::try_from(now).unwrap_or(0));
     let modified = std::fs::metadata(path).and_then(|meta| meta.modified());
-    modified.is_ok_and(|modified| now.duration_since(modified).is_ok_and(|age| age >= retention + untrusted_step()))
+    modified.is_ok_and(|modified| now.duration_since(modified).is_ok_and(|age| age >= retention))
 }
 
 /// Bytes of all files of the log, the queues and the index.
@@ -303,7 +309,7 @@ mod tests {
             changing_queues: &|change| change(),
         };
         let delete = |dispatched, at_once| {
-            delete_old(&Round { dispatched, ..round }, at_once, &Pace::new(10_000, &sleep)).unwrap()
+            delete_old(&Round { dispatched, ..round }, at_once, host_millis, &Pace::new(10_000, &sleep)).unwrap()
         };
         assert_eq!(delete(dispatched, false), 0);
         let old = std::time::SystemTime::now() - Duration::from_secs(73 * 3600);

@@ -1,10 +1,12 @@
 //! The wall clock of the servers. With the feature `failpoints`, a test can set it.
 
+mod deadlines;
 mod steps;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub use steps::{MAX_SMALL_STEP, Step, StepDetector, expiry_millis, untrusted_step};
+pub use deadlines::{deadline, inherit_deadlines, record_steps, skipped_millis_since};
+pub use steps::{MAX_SMALL_STEP, Step, StepDetector, distrust_gap, expiry_millis, untrusted_step};
 
 /// Milliseconds since the epoch.
 #[inline]

@@ -378,9 +378,12 @@ impl MasterClient {
         figures.table.get("commitLogMinOffset").and_then(|value| value.parse().ok()).ok_or(SyncError::Partial)
     }
 
-    /// Succeeds if a broker responds at all (907).
-    pub(crate) async fn probe(&self, addr: &str) -> Result<(), ClientError> {
-        self.client.call(addr, Command::request(RequestCode::GET_BROKER_HA_STATUS), TIMEOUT).await.map(drop)
+    /// Succeeds if a broker responds at all. Returns its time (ms since the epoch), unless the broker is too old.
+    pub(crate) async fn probe(&self, addr: &str) -> Result<Option<i64>, ClientError> {
+        // The client itself rejects the second request for a Java broker, so that one proves no contact.
+        self.client.call(addr, Command::request(RequestCode::GET_BROKER_HA_STATUS), TIMEOUT).await?;
+        let response = self.client.call(addr, Command::request(RequestCode::GET_BROKER_TIME), TIMEOUT).await?;
+        Ok(response.get(remoting::body::diagnostics::CLOCK_ENTRY).and_then(|time| time.parse().ok()))
     }
 
     /// The end of a broker's log, and the bytes before it that are not dispatched.

@@ -8,6 +8,7 @@ mod deleted_queues;
 mod lock_quorum;
 mod log_repair;
 mod master_client;
+mod master_clock;
 pub mod master_services;
 mod metadata;
 mod prerequisite;

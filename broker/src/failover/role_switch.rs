@@ -15,6 +15,7 @@ use store::lmq::is_lmq;
 use store::{AppendError, Store};
 use thiserror::Error;
 
+use super::master_clock::MasterClock;
 use super::master_services::MasterServices;
 use super::{ActingMaster, Slave};
 use crate::identity::{Identity, Members};
@@ -118,12 +119,13 @@ pub struct RoleSwitch {
     pub(crate) lite: OnceLock<Arc<LiteTopics>>,
     /// The same for `Parts::tier`.
     pub(crate) tier: OnceLock<tier::Tier>,
+    pub(crate) master_clock: MasterClock,
 }
 
 impl RoleSwitch {
     /// Creates it; the broker keeps its role.
     pub fn new(parts: RoleSwitchParts) -> RoleSwitch {
-        RoleSwitch { parts, lite: OnceLock::new(), tier: OnceLock::new() }
+        RoleSwitch { parts, lite: OnceLock::new(), tier: OnceLock::new(), master_clock: MasterClock::default() }
     }
 
     /// The address of the master that this broker copies.
@@ -214,6 +216,7 @@ impl RoleSwitch {
         if parts.ha.is_compared() && parts.slave.sync.polls() {
             let _ = tokio::time::timeout(LAST_TABLES_LIMIT, parts.slave.sync.copy_progress()).await;
         }
+        self.master_clock.take_over();
         parts.identity.role.set(0, epoch);
         workers::delay::point("promotion-begun");
         self.show(0, BrokerRole::SyncMaster);

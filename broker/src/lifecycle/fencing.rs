@@ -30,8 +30,9 @@ async fn probe_master(parts: Arc<Parts>, link: Arc<ControllerLink>) {
     loop {
         sleep(PROBE_INTERVAL).await;
         let sent_at = Instant::now();
+        let record_time = |millis| parts.role_switch.master_clock.record(millis, sent_at);
         link.note_master_probe(match parts.role_switch.master() {
-            Some(master) => client.probe(&master).await.map_err(|_| sent_at),
+            Some(master) => client.probe(&master).await.map(record_time).map_err(|_| sent_at),
             None => Ok(()),
         });
     }

@@ -114,15 +114,16 @@ impl Renewal {
         let Departures { unregistered, removed } = *departures.lock();
         let serving_since = Timestamp(membership.serving_since.load(Ordering::SeqCst));
         let pop_time = Timestamp(pop_time);
-        let limit = pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time };
+        let deadline = |start: Timestamp, end: Timestamp| Timestamp(workers::clock::deadline(start.0, end.0));
+        let limit = deadline(pop_time, pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time });
         // A pop from before a step back of the clock has preceded the owner's departure.
         let pop_time = if !is_member && pop_time.is_ahead_of(Timestamp::now()) { Timestamp(0) } else { pop_time };
         let end = match (unregistered, removed) {
             (Some(at), _) if pop_time < at => at + RELEASE_DELAY,
             _ if is_member => limit,
-            (_, Some((at, grace))) if pop_time < at => at + grace,
+            (_, Some((at, grace))) if pop_time < at => deadline(at, at + grace),
             _ if pop_time < serving_since => (pop_time + self.invisible_time).max(serving_since + STARTUP_GRACE),
-            _ => pop_time + self.invisible_time,
+            _ => deadline(pop_time, pop_time + self.invisible_time),
         };
         end.min(limit).0
     }

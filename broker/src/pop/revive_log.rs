@@ -172,7 +172,8 @@ impl ReviveLog {
         let body = fastjson::to_vec(ack).unwrap_or_default();
         let properties = header(tag, &ack.unique_key());
         if invisible_time != 0 {
-            return self.put(topic, queue_id, properties, visible_at(ack.pop_time, invisible_time), &body);
+            let due = workers::clock::deadline(ack.pop_time, visible_at(ack.pop_time, invisible_time));
+            return self.put(topic, queue_id, properties, due, &body);
         }
         let mut recent_acks = self.recent_acks.lock();
         if let Some(keys) = &mut *recent_acks {

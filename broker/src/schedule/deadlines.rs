@@ -2,7 +2,6 @@
 //!
 //! A queue entry has its delivery time on the wall clock of the master that stored it. That time is too late after the clock
 //! has gone back, or after a failover to a host that is behind. But a message that the queue had one delay ago is due.
-//! After a step forward the delivery times are too early, and the waiting messages follow these deadlines alone.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -15,8 +14,6 @@ pub(super) struct Deadlines {
     /// At each time, the messages before that queue offset are due.
     pending: VecDeque<(Instant, i64)>,
     due_before: i64,
-    /// The messages before this queue offset were stored before a step forward.
-    pub(super) stepped_at: i64,
 }
 
 impl Deadlines {

@@ -14,7 +14,6 @@ use crate::stats::now_millis;
 
 /// The number of messages in one read.
 const BATCH: i32 = 32;
-const DEADLINE_POLL_MILLIS: i64 = 100;
 
 /// The time of the next look at a level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +48,7 @@ impl ReadFilter for Due {
         if self.later.get().is_some() {
             return false;
         }
+        let time = workers::clock::deadline(time.saturating_sub(self.delay), time);
         if time <= self.now {
             return true;
         }
@@ -83,7 +83,6 @@ impl<'p> Delivery<'p> {
             }
             let (now, max_messages) = match due_before - *offset {
                 overdue @ 1.. => (i64::MAX, overdue.min(BATCH.into()) as i32),
-                _ if *offset < deadlines.stepped_at => break Next::At(now_millis() + DEADLINE_POLL_MILLIS),
                 _ => (now_millis(), BATCH),
             };
             let due = Due { now, delay, later: Cell::new(None) };
@@ -107,7 +106,7 @@ impl<'p> Delivery<'p> {
                         Some(_) if *offset > before => continue,
                         // The level has become shorter since the message was stored.
                         Some(time)
-                            if time.saturating_sub(delay) > now
+                            if time.saturating_sub(delay) > now.max(now_millis())
                                 && time.saturating_sub(delay) > store.store_time(queue, before) =>
                         {
                             due_before = before + 1;

@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
-use workers::clock::{Step, StepDetector};
 use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deadlines::Deadlines;
@@ -271,7 +270,6 @@ impl Schedule {
         }
         self.recover();
         runner.run(&mut DelayJob {
-            steps: StepDetector::default(),
             schedule: self,
             delivery: Delivery::new(&self.parts),
             due: vec![Some(0); self.queues.len()],
@@ -337,16 +335,12 @@ struct DelayJob<'a> {
     /// When each level's next message is due (ms since the epoch); `None` while its queue is empty.
     due: Vec<Option<i64>>,
     deadlines: Vec<Deadlines>,
-    steps: StepDetector,
     next_save: Instant,
 }
 
 impl Job for DelayJob<'_> {
     fn step(&mut self, now: Now) -> NextRun {
         let schedule = self.schedule;
-        if self.steps.poll() == Some(Step::Forward) {
-            self.deadlines.iter_mut().zip(&schedule.queues).for_each(|(it, queue)| it.stepped_at = queue.max_offset());
-        }
         for (index, due) in self.due.iter_mut().enumerate() {
             if let Some(time) = *due {
                 let (deadlines, delay) = (&mut self.deadlines[index], schedule.parts.levels.millis(index as i32 + 1));

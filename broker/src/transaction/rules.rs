@@ -40,6 +40,12 @@ impl Rules {
         if half.check_times.is_some() && half.times_checked() >= self.check_max || age > self.kept && is_age_certain {
             return Verdict::GiveUp;
         }
+        // A copy has a new store time, so only the producer's time tells its age.
+        let is_copy = half.check_times.is_some() || half.prepared_offset.is_some();
+        let age = match self.now.saturating_sub(stored) {
+            own_age @ 0.. if !is_copy => own_age,
+            _ => age,
+        };
         match half.own_immunity(self.time_out) {
             Some(immunity) if age < immunity && half.prepared_offset.is_none_or(|of| of.parse() != Ok(-1)) => {
                 Verdict::PutBack
@@ -64,7 +70,7 @@ mod tests {
     fn a_producer_whose_clock_is_behind_gets_its_checks() {
         let rules = Rules { check_max: 1000, ..RULES };
         let judge = |check_times| rules.judge(&Half { check_times, ..Half::default() }, 0, rules.now);
-        assert_eq!([None, Some("14"), Some("15")].map(judge), [Verdict::Ask, Verdict::Ask, Verdict::GiveUp]);
+        assert_eq!([None, Some("14"), Some("15")].map(judge), [Verdict::Wait, Verdict::Ask, Verdict::GiveUp]);
     }
 
     #[test]
@@ -76,7 +82,7 @@ mod tests {
             (6001, Verdict::Ask),
             (100_000, Verdict::Ask),
             (100_001, Verdict::GiveUp),
-            // The producer's clock is ahead.
+            // The clock has stepped back.
             (-1, Verdict::Ask),
         ] {
             assert_eq!(judged(plain, age), expected, "{age}");

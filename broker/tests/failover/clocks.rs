@@ -1,11 +1,12 @@
 //! The wall clock of one broker steps forward or back.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use grpc::proto::Code;
 use remoting::RequestCode;
 use test_cluster::requests::{self, set};
 use test_cluster::responses::number;
-use test_cluster::{Builder, Cluster};
+use test_cluster::{Builder, Cluster, sdk};
 use test_support::eventually;
 
 use crate::common::lite;
@@ -21,6 +22,94 @@ async fn start(builder: Builder) -> Cluster {
     cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(0));
     cluster.start_brokers().await;
     cluster
+}
+
+/// Restarts a broker as if its clock had always been ahead.
+async fn restart_with_trusted_offset(cluster: &mut Cluster, broker: usize, millis: i64) {
+    cluster.broker(broker).stop().await;
+    let checkpoint = std::fs::File::open(cluster.store(broker).join("checkpoint")).unwrap();
+    checkpoint.set_modified(SystemTime::now() + Duration::from_millis(millis.unsigned_abs())).unwrap();
+    cluster.broker(broker).set_clock_offset(millis);
+    cluster.broker(broker).start().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_starts_with_its_clock_ahead_deletes_only_on_request() {
+    let every_hour = Vec::from_iter((0..24).map(|hour| hour.to_string())).join(";");
+    let builder = Cluster::builder().key("deleteWhen", every_hour).keys(LEVELS);
+    let mut cluster = start(builder.keys("fileReservedTime=1\ncleanResourceInterval=1000")).await;
+    cluster.client(0).ok(requests::create_topic("T", 2).field("attributes", "+retention.hours=1")).await;
+    for _ in 0..5 {
+        cluster.client(0).send("T", 0, "", &"m".repeat(300_000)).await;
+    }
+    cluster.broker(0).kill();
+    cluster.broker(0).set_clock_offset(8 * HOUR_MILLIS);
+    cluster.broker(0).start().await;
+    let client = cluster.client(0);
+    client.send("T", 1, "DELAY=1", "after a round of the cleaner").await;
+    client.wait_for_offset("T", 1, 1).await;
+    assert_eq!(client.bodies("T", 0).await.len(), 5);
+    client.ok(requests::request(RequestCode::DELETE_EXPIRED_COMMITLOG, &[])).await;
+    eventually(async || cluster.log_range(0).await.start > 0).await;
+}
+
+/// Starts long and short periods of each kind, lets the master's time jump forward, and expects only the short ones to end.
+async fn check_periods_across(cluster: &mut Cluster, jump: impl AsyncFnOnce(&mut Cluster)) {
+    let client = cluster.master_client().await;
+    client.ok(requests::create_topic("T", 2).field("attributes", "+retention.hours=1")).await;
+    client.send("T", 0, "", "popped").await;
+    client.send("T", 1, "DELAY=2", "in two hours").await;
+    let pops = |name: &str, millis: i64| {
+        [requests::pop(name, "T", 0), requests::pop(&format!("{name}Ordered"), "T", 0).field("order", true)]
+            .map(|pop| set(pop, "invisibleTime", millis))
+    };
+    let (long, short) = (pops("Long", 10 * MINUTE_MILLIS), pops("Short", 2000));
+    for pop in long.iter().chain(&short) {
+        eventually(async || !client.call(pop.clone()).await.body.is_empty()).await;
+    }
+    jump(cluster).await;
+    let client = cluster.master_client().await;
+    for pop in &short {
+        eventually(async || !client.call(pop.clone()).await.body.is_empty()).await;
+    }
+    client.send("T", 1, "DELAY=1", "in a second").await;
+    client.wait_for_offset("T", 1, 1).await;
+    for pop in long {
+        assert!(client.call(pop).await.body.is_empty());
+    }
+    assert_eq!(client.bodies("T", 1).await, ["in a second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn periods_keep_their_duration_after_a_step_forward() {
+    let mut cluster = start(Cluster::builder().keys(LEVELS)).await;
+    check_periods_across(&mut cluster, async |cluster| cluster.broker(0).set_clock_offset(3 * HOUR_MILLIS)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn periods_keep_their_duration_after_a_failover_to_a_host_that_is_ahead() {
+    let mut cluster = start(Cluster::replica_group().replicas(2).keys(LEVELS)).await;
+    let replica = 1 - cluster.master().await;
+    restart_with_trusted_offset(&mut cluster, replica, 3 * HOUR_MILLIS).await;
+    cluster.wait_until_all_in_sync().await;
+    eventually(async || cluster.log(replica).contains("ahead of its master")).await;
+    check_periods_across(&mut cluster, async |cluster| cluster.elect(replica).await).await;
+}
+
+/// The proxy sends GET_BROKER_TIME when a handle seems to have expired.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_judges_receipt_handles_by_the_clock_of_the_broker() {
+    let mut cluster = start(Cluster::builder()).await;
+    cluster.broker(0).set_clock_offset(-HOUR_MILLIS);
+    cluster.create_topic(requests::create_topic("T", 1).field("attributes", "+message.type=NORMAL"), [0]).await;
+    cluster.client(0).create_group("G").await;
+    cluster.client(0).commit_offset("G", "T", 0, 0).await;
+    let proxy = cluster.start_proxy(serde_json::json!({})).await;
+    let client = sdk::connect(proxy.grpc_addr(), "c").await;
+    sdk::send(&client, sdk::message("T", "m")).await;
+    let request = sdk::receive_request("bk1", "G", "T");
+    let message = cluster.wait("the message", async || sdk::receive(&client, &request).await.1.pop()).await;
+    assert_eq!(sdk::ack(&client, "G", &message).await, Code::Ok);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,8 +158,7 @@ async fn a_replica_expires_lite_topics_by_the_clock_of_its_master() {
     lite::send_to_each(&client, 1..3, "new").await;
     cluster.wait_for_equal_logs(&[master, replica]).await;
 
-    cluster.broker(replica).set_clock_offset(10 * HOUR_MILLIS);
-    cluster.broker(replica).restart().await;
+    restart_with_trusted_offset(&mut cluster, replica, 10 * HOUR_MILLIS).await;
     cluster.wait_until_all_in_sync().await;
     eventually(async || cluster.log(replica).contains("lite topics have expired")).await;
     cluster.broker(replica).set_clock_offset(4 * MINUTE_MILLIS);
@@ -138,8 +226,7 @@ async fn a_clock_that_is_ahead_deletes_and_delivers_nothing() {
     }
     client.send("T", 1, "DELAY=2", "in two hours").await;
     // The slave cannot know that it has started with a wrong clock. The master sees the step.
-    cluster.broker(1).set_clock_offset(8 * HOUR_MILLIS);
-    cluster.broker(1).restart().await;
+    restart_with_trusted_offset(&mut cluster, 1, 8 * HOUR_MILLIS).await;
     cluster.wait_until_all_in_sync().await;
     cluster.broker(0).set_clock_offset(8 * HOUR_MILLIS);
     eventually(async || cluster.log(0).contains("retention ignores this step")).await;

@@ -2,6 +2,7 @@
 
 use config::BrokerRole;
 use remoting::{Command, RequestCode};
+use test_cluster::sdk;
 use test_cluster::{Cluster, Fault, TestClient, requests};
 use test_support::{eventually, http_get, until};
 
@@ -119,6 +120,27 @@ async fn in_strict_mode_a_lock_needs_a_majority_of_a_group_without_a_controller(
     assert_eq!(lock(&master, "A", &[0, 4]).await, [0, 4]);
     brokers.pop().unwrap().stop().await;
     names.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_without_peers_disconnects_its_grpc_clients_until_its_master_returns() {
+    let mut cluster = Cluster::replica_group().replicas(2).key("metricsExporterType", "PROM").start().await;
+    let master = cluster.master().await;
+    cluster.create_topic(requests::create_topic("T", 1).field("attributes", "+message.type=NORMAL"), [0]).await;
+    let (addr, port) = (cluster.addr(1 - master), cluster.metrics_port(1 - master));
+    let client = sdk::connect(addr, "c").await;
+    sdk::send(&client, sdk::message("T", "before")).await;
+    cluster.stop_controllers().await;
+    cluster.broker(master).kill();
+    cluster.wait("the fence", async || cluster.log(1 - master).contains("broker is fenced").then_some(())).await;
+    assert_eq!(http_get(port, "/ready").await.0, 503);
+    tokio::time::timeout(crate::common::LIMIT, client.closed()).await.expect("the replica closes the connection");
+
+    cluster.start_controllers().await;
+    cluster.broker(master).start().await;
+    cluster.wait_until_all_in_sync().await;
+    eventually(async || cluster.log(1 - master).contains("no longer fenced")).await;
+    sdk::send(&sdk::connect(addr, "c").await, sdk::message("T", "after")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,8 @@ fn run(arguments: &str) {
         Command::new(env!("CARGO_BIN_EXE_rmq-crash")).args(arguments.split(' ')).output().expect("rmq-crash runs");
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     println!("{text}");
-    let is_complete = text.contains(" lost=0 duplicates=0 ") || text.starts_with("skipped ");
+    let lacks_namespaces = arguments.starts_with("failover") && text.starts_with("skipped ");
+    let is_complete = text.contains(" lost=0 duplicates=0 ") || lacks_namespaces;
     assert!(output.status.success() && is_complete, "rmq-crash {arguments} found faults");
 }
 
@@ -31,6 +32,13 @@ fn a_secured_group_replaces_an_isolated_master_and_one_whose_disk_hangs() {
     run(
         "failover --production --fault CutFromMachines,HungDisk --hit master --rounds 2 --rate 100 --longest 100 --seed 1",
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_secured_groups_survive_the_other_faults_of_a_half_alive_host() {
+    let faults = "--fault FreezeBroker,CutOff,Mute,CutLink,HungDisk,WrongClock --rounds 6 --longest 100 --seed 1";
+    run(&format!("failover --production --second-group --rate 100 {faults}"));
 }
 
 #[test]

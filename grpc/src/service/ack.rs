@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use config::ProxyConfig;
 use futures_util::future::join_all;
+use remoting::body::diagnostics::{CLOCK_ENTRY, CLOCK_SINCE_FIELD};
+use remoting::{Command, RequestCode};
 
+use super::request::BROKER_TIMEOUT;
 use super::{Service, millis, validate};
 use crate::backend::{Broker, Lease, ReceiptHandle, Redelivery};
 use crate::proto::{AckMessageEntry, AckMessageResultEntry, Code, Status};
@@ -89,13 +92,23 @@ impl Service {
     pub(super) async fn broker_of_lease(&self, caller: &Caller, lease: Lease<'_>) -> Result<Arc<dyn Broker>, Error> {
         let handle = lease.handle;
         if !handle.is_auto_renewed {
-            if handle.pop_time.saturating_add(handle.invisible_time) <= store::clock::now_millis() {
+            let end = handle.pop_time.saturating_add(handle.invisible_time);
+            if end <= store::clock::now_millis()
+                && Box::pin(self.broker_time(caller, lease)).await.is_none_or(|now| end <= now)
+            {
                 return Err(Error::new(Code::InvalidReceiptHandle, "receipt handle is expired"));
             }
         } else if let Some(session) = lease.lite_topic.and_then(|_| self.sessions.find(caller)) {
             session.remove_unacknowledged(handle);
         }
         self.backend.broker(&handle.broker, lease.topic).await.map_err(|error| self.lease_error(handle, error))
+    }
+
+    /// Returns the time on the clock that has issued a handle (ms since the epoch). Java's brokers do not report it.
+    async fn broker_time(&self, caller: &Caller, lease: Lease<'_>) -> Option<i64> {
+        let request = Command::request(RequestCode::GET_BROKER_TIME).field(CLOCK_SINCE_FIELD, lease.handle.pop_time);
+        let broker = self.backend.broker(&lease.handle.broker, lease.topic).await.ok()?;
+        broker.call(caller, request, BROKER_TIMEOUT).await.ok()?.get(CLOCK_ENTRY)?.parse().ok()
     }
 
     /// Push consumers repeat a call with a handle until it succeeds or the handle is invalid. It is invalid if its topic

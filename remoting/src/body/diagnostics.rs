@@ -72,6 +72,8 @@ pub const PANICKED_JOBS_ENTRY: &str = "panickedJobs";
 pub const INVALID_ACL_FILE_ENTRY: &str = "invalidAclFile";
 /// The entry with the broker's clock (ms since the epoch).
 pub const CLOCK_ENTRY: &str = "clockMillis";
+/// The optional field of GET_BROKER_TIME: [`CLOCK_ENTRY`] in the response omits the steps forward since this time.
+pub const CLOCK_SINCE_FIELD: &str = "sinceMillis";
 /// The entry that says why the broker is fenced.
 pub const FENCED_ENTRY: &str = "fenced";
 /// The entry with the time for which no leader of the controllers has responded.

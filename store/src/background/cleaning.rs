@@ -16,6 +16,8 @@ pub(super) struct CleanJob<'a>(pub(super) &'a Core);
 impl Job for CleanJob<'_> {
     fn step(&mut self, _: Now) -> NextRun {
         self.0.clean_once();
+        // A failure only postpones the retention after the next start.
+        let _ = self.0.checkpoint.touch();
         let millis = u64::try_from(self.0.options.config.load().clean_resource_interval).unwrap_or(0);
         NextRun::After(Duration::from_millis(millis.max(1000)))
     }

@@ -12,8 +12,10 @@ pub const MAX_SMALL_STEP: Duration = Duration::from_secs(300);
 /// Retention ignores a large step forward for this time, in which NTP or an operator can correct the clock.
 const GRACE_PERIOD: Duration = Duration::from_secs(3600);
 /// A smaller difference may be an error of the measurement.
-const MIN_STEP_MILLIS: i64 = 1000;
+pub(super) const MIN_STEP_MILLIS: i64 = 1000;
 const MAX_READ_TIME: Duration = Duration::from_millis(100);
+
+static TRUSTED: Mutex<Option<TrustedOffset>> = Mutex::new(None);
 
 /// The direction in which the wall clock was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,9 +42,13 @@ impl Default for StepDetector {
 impl StepDetector {
     /// Returns the step since the previous call, if there was one.
     pub fn poll(&mut self) -> Option<Step> {
-        let previous = std::mem::take(self);
-        let step = self.offset_millis - previous.offset_millis;
+        let step = self.poll_millis();
         (step.abs() >= MIN_STEP_MILLIS).then_some(if step > 0 { Step::Forward } else { Step::Back })
+    }
+
+    pub(super) fn poll_millis(&mut self) -> i64 {
+        let previous = std::mem::take(self);
+        self.offset_millis - previous.offset_millis
     }
 }
 
@@ -54,9 +60,18 @@ pub fn expiry_millis() -> i64 {
 
 /// Returns the size of a recent large step forward, by which data seems older than it is. Read the clock before this call.
 pub fn untrusted_step() -> Duration {
-    static TRUSTED: Mutex<Option<TrustedOffset>> = Mutex::new(None);
     let (mut trusted, millis) = (TRUSTED.lock(), offset_millis());
     trusted.get_or_insert(TrustedOffset { millis, stepped_at: None }).excess(millis, Instant::now())
+}
+
+/// Makes retention treat a gap in the store's time like a step forward. The gap is a downtime or a wrong clock.
+pub fn distrust_gap(gap: Duration) {
+    if gap > MAX_SMALL_STEP {
+        tracing::info!(?gap, "the clock is ahead of the store's last time: retention ignores this gap for one hour");
+        let (mut trusted, millis) = (TRUSTED.lock(), offset_millis() - gap.as_millis() as i64);
+        let millis = trusted.as_ref().map_or(millis, |known| known.millis.min(millis));
+        *trusted = Some(TrustedOffset { millis, stepped_at: Some(Instant::now()) });
+    }
 }
 
 /// Returns the wall clock minus the monotonic clock.

@@ -2,6 +2,7 @@
 
 mod ack_message;
 mod batch_ack_message;
+mod broker_time;
 mod cancel_long_poll;
 mod change_invisible_time;
 mod consumer_send_back;
@@ -58,5 +59,6 @@ pub(super) const ROUTES: &[Route] = &[
     change_invisible_time::ROUTE,
     queue_layout::ROUTE,
     group_creation_time::ROUTE,
+    broker_time::ROUTE,
     cancel_long_poll::ROUTE,
 ];

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use workers::clock::{deadline, skipped_millis_since};
 
 use crate::pop::clock::Timestamp;
 use crate::pop::renewal::Renewal;
@@ -115,7 +116,7 @@ impl Batch {
     /// Replaces the renewal by the time at which it ends now.
     pub fn end_renewal(&mut self) {
         if let Some(renewal) = self.renewal.take() {
-            let end = renewal.end(self.pop_time);
+            let end = self.on_clock_of_pop(renewal.end(self.pop_time));
             for offset in self.open().collect::<Vec<_>>() {
                 self.visible_at.entry(offset).or_insert(end);
             }
@@ -164,6 +165,11 @@ impl Batch {
             && distances().zip(distances().skip(1)).all(|(one, next)| one < next)
     }
 
+    /// Removes the steps forward since the pop from a time, because [`Batch::free_at`] adds them.
+    fn on_clock_of_pop(&self, time: i64) -> i64 {
+        time.saturating_sub(skipped_millis_since(self.pop_time))
+    }
+
     fn is_attempt(&self, id: &str) -> bool {
         !id.is_empty() && self.attempt.as_deref() == Some(id)
     }
@@ -205,8 +211,12 @@ impl Batch {
     /// The time at which the last open message is visible again. `None`: all are acknowledged. With an owner it
     /// can change, see [`Renewal::end`].
     pub fn free_at(&self) -> Option<i64> {
-        let end = self.renewal().map_or(self.pop_time.saturating_add(self.invisible_time), |it| it.end(self.pop_time));
-        self.open().map(|offset| self.visible_at.get(&offset).copied().unwrap_or(end)).max()
+        self.open().next()?;
+        let end = match self.renewal() {
+            Some(renewal) => renewal.end(self.pop_time),
+            None => deadline(self.pop_time, self.pop_time.saturating_add(self.invisible_time)),
+        };
+        self.open().map(|offset| self.visible_at.get(&offset).map_or(end, |end| deadline(self.pop_time, *end))).max()
     }
 
     /// Notes an acknowledgement.
@@ -247,7 +257,7 @@ impl Batch {
     pub fn change(&mut self, offset: i64, pop_time: i64, visible_at: i64) -> bool {
         let is_ours = pop_time == self.pop_time && self.index(offset).is_some();
         if is_ours {
-            self.visible_at.insert(offset, visible_at);
+            self.visible_at.insert(offset, self.on_clock_of_pop(visible_at));
         }
         is_ours
     }

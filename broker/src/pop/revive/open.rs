@@ -39,6 +39,11 @@ pub struct Expired {
     pub offsets: Vec<i64>,
 }
 
+/// Returns until when acknowledgements count (ms since the epoch).
+fn last_ack_time(point: &CheckPoint<'_>) -> i64 {
+    workers::clock::deadline(point.pop_time, point.visible_at()).saturating_add(ACK_GRACE_MILLIS)
+}
+
 impl OpenCheckPoints {
     /// Adds a checkpoint from the offset `at` of the revive queue. `own` is the name of this broker.
     pub fn add(&mut self, at: i64, point: CheckPoint<'static>, log_end: Option<u64>, own: &str) {
@@ -86,8 +91,7 @@ impl OpenCheckPoints {
     pub fn expired(&self, settled: i64) -> Vec<i64> {
         let is_over = |Open { point, .. }: &Open| {
             // Nobody acknowledges a message that was given back.
-            point.visible_at().saturating_add(ACK_GRACE_MILLIS) < settled
-                || point.suspended && point.invisible_time == 0
+            last_ack_time(point) < settled || point.suspended && point.invisible_time == 0
         };
         self.points.iter().filter(|(_, open)| is_over(open)).map(|(at, _)| *at).collect()
     }
@@ -97,7 +101,7 @@ impl OpenCheckPoints {
         // After a step back of the clock two checkpoints can have one key, and only the acknowledgements tell them apart.
         let is_unique = |open: &Open| self.keys.get(&open.key).is_none_or(|same_key| same_key.len() == 1);
         let all = self.points.iter().filter(move |(_, open)| is_unique(open)).map(|(at, open)| (*at, &open.point));
-        all.filter(move |(_, point)| point.visible_at().saturating_add(ACK_GRACE_MILLIS) < now)
+        all.filter(move |(_, point)| last_ack_time(point) < now)
     }
 
     /// A checkpoint with the messages that are not done.
