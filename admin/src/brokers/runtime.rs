@@ -21,7 +21,9 @@ impl Admin {
 impl RuntimeStats {
     /// Returns the release of RocketMQ that the broker is, or whose behaviour it has.
     pub(crate) fn java_version(&self) -> Option<JavaVersion> {
-        JavaVersion::from_wire(self.table.get("brokerVersion")?.parse().ok()?)
+        // Recent releases report only the name of their version, such as `V5_5_0`.
+        let mut numbers = self.version.as_ref()?.strip_prefix('V')?.split('_').map(|it| it.parse().ok());
+        Some(JavaVersion::new(numbers.next()??, numbers.next()??, numbers.next()??))
     }
 }
 
@@ -214,6 +216,13 @@ mod tests {
     fn stats(entries: &[(&str, &str)]) -> RuntimeStats {
         let table: BTreeMap<_, _> = entries.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         RuntimeStats { table: BTreeMap::new(), ..RuntimeStats::from(table) }
+    }
+
+    #[test]
+    fn the_version_needs_only_its_name() {
+        let version =
+            |name| stats(&[("brokerVersionDesc", name)]).java_version().map(|it| it.to_string()).unwrap_or_default();
+        assert_eq!(["V5_5_0", "V4_9_7_SNAPSHOT", "HIGHER_VERSION"].map(version), ["5.5.0", "4.9.7", ""]);
     }
 
     #[test]
