@@ -44,6 +44,7 @@ impl StressOptions {
                 "--copies" => options.copies = number()? as usize,
                 "--seed" => options.seed = Some(number()?),
                 "--full" => options.level = Level::Full,
+                "--help" | "-h" => return Err("`cargo xtask` lists the options of stress".to_owned()),
                 _ => options.filter.push(argument.clone()),
             }
         }
