@@ -187,6 +187,8 @@ impl Connection<'_> {
         for (name, value) in PROTOCOL_HEADERS {
             request.headers_mut().insert(name, HeaderValue::from_static(value));
         }
+        // The collector may have closed the connection after the previous request. This one is then certainly unsent.
+        collector.in_time(async { Ok(self.requests.ready().await?) }).await.map_err(Failure::Connect)?;
         let call = async {
             let (head, body) = self.requests.send_request(request).await?.into_parts();
             Ok((head, Limited::new(body, MAX_RESPONSE_BYTES).collect().await?))
