@@ -1,11 +1,15 @@
 //! The cancellation of a long poll at its broker. Java's brokers let it run.
 
+use std::time::Duration;
+
 use remoting::server::POLL_ID;
 use remoting::{Command, RequestCode};
 
-use super::REQUEST_TIMEOUT;
 use crate::Caller;
 use crate::backend::Connection;
+
+/// This exceeds the timeout of the poll, because a timeout closes a silent connection and would lose the poll's response.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Identifies a long poll.
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +28,6 @@ impl PollId {
     pub(super) async fn cancel(self, connection: &dyn Connection, caller: &Caller, group: &str) {
         let request = self.add_to(Command::request(RequestCode::CANCEL_LONG_POLL)).field("consumerGroup", group);
         // After a failure the poll ends at its timeout.
-        let _ = connection.call(caller, request, REQUEST_TIMEOUT).await;
+        let _ = connection.call(caller, request, CANCEL_TIMEOUT).await;
     }
 }

@@ -77,7 +77,7 @@ impl Service {
     /// Removes the sessions of clients that have gone, until `stop` is cancelled. Then it closes all sessions.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let timeout = millis(self.config.channel_expired_timeout);
-        let interval = (timeout / 4).clamp(Duration::from_millis(10), Duration::from_secs(5));
+        let interval = (timeout / 4).clamp(Duration::from_millis(10), Duration::from_secs(1));
         while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
             self.expire_sessions(timeout);
         }

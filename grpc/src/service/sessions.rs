@@ -1,8 +1,8 @@
 //! The sessions of clients, by client id.
 //!
 //! Any call can open a session, so clients need not repeat their settings after a restart of the server. A session
-//! belongs to the user who opened it. It ends when heartbeats stop or the client terminates, not with a connection or
-//! a telemetry stream. Its memory counts against the budget of the process.
+//! belongs to the user who opened it. It ends when heartbeats stop or the client terminates, or some time after its
+//! telemetry stream and its last call. Its memory counts against the budget of the process.
 //!
 //! No lock is held across an `await`. The table is locked before a session.
 
@@ -42,7 +42,7 @@ impl Sessions {
     /// The caller's session, if it has one.
     pub(super) fn find(&self, caller: &Caller) -> Option<Arc<Session>> {
         let session = self.table.read().get(caller.client_id().ok()?).cloned();
-        session.filter(|session| session.is_owned_by(caller))
+        session.filter(|session| session.is_owned_by(caller)).inspect(|session| session.mark_used())
     }
 
     /// Finds or opens the session of an authenticated caller.
@@ -127,6 +127,18 @@ mod tests {
         assert_eq!(sessions.open(&bob).err().unwrap().code, Code::Unauthorized);
         sessions.take_expired(Instant::now() + TIMEOUT, TIMEOUT);
         assert!(sessions.open(&bob).is_ok());
+    }
+
+    #[test]
+    fn a_session_ends_30_seconds_after_its_stream_and_its_last_call() {
+        let (sessions, client, start) = (sessions(1 << 20), caller("c", ""), Instant::now());
+        let expired_at = |seconds| sessions.take_expired(start + Duration::from_secs(seconds), TIMEOUT).len();
+        let stream = sessions.open(&client).unwrap().attach();
+        assert_eq!(expired_at(40), 0);
+        drop(stream);
+        assert_eq!(expired_at(69), 0);
+        sessions.find(&client).unwrap();
+        assert_eq!([70, 99, 100].map(expired_at), [0, 0, 1]);
     }
 
     #[test]

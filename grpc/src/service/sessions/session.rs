@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -30,6 +31,9 @@ const MAX_STARTED: usize = 1 << 16;
 /// For this time after its termination, calls that were already under way do not register a client again.
 const TERMINATION_DELAY: Duration = Duration::from_secs(10);
 
+/// A client has gone if it has closed its telemetry stream, and makes no call for this time.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The limit for requests of administrators that wait for one client.
 const MAX_AWAITED_RESPONSES: usize = 64;
 
@@ -40,6 +44,8 @@ pub(in crate::service) struct Session {
     owner: Owner,
     budget: Arc<Budget>,
     state: Mutex<State>,
+    /// A call has used the session since the last check of its expiry.
+    was_used: AtomicBool,
 }
 
 /// The parts of a [`Caller`] that identify a user. A clone would keep the buffers of its connection alive.
@@ -63,6 +69,8 @@ impl Owner {
 
 struct State {
     phase: Phase,
+    /// When the client last had an open telemetry stream, or made a call.
+    last_contact: Instant,
     profile: Arc<Profile>,
     links: Vec<Link>,
     /// One for each telemetry stream, the newest last.
@@ -102,6 +110,7 @@ impl Session {
         let size = SESSION_SIZE + id.len() + owner.size();
         let state = State {
             phase: Phase::Active { last_heartbeat: Instant::now() },
+            last_contact: Instant::now(),
             profile: Arc::default(),
             links: Vec::new(),
             outboxes: Vec::new(),
@@ -118,6 +127,7 @@ impl Session {
             owner,
             budget: budget.clone(),
             state: Mutex::new(state),
+            was_used: AtomicBool::new(false),
         })
     }
 
@@ -166,9 +176,20 @@ impl Session {
         (std::mem::take(&mut state.profile), std::mem::take(&mut state.links))
     }
 
+    pub(super) fn mark_used(&self) {
+        self.was_used.store(true, Ordering::Relaxed);
+    }
+
     pub(super) fn is_expired(&self, now: Instant, timeout: Duration) -> bool {
-        match self.state.lock().phase {
-            Phase::Active { last_heartbeat } => now - last_heartbeat >= timeout,
+        let mut state = self.state.lock();
+        let has_lost_stream = !state.outboxes.is_empty() && !state.outboxes.iter().any(Outbox::is_open);
+        if self.was_used.swap(false, Ordering::Relaxed) || !has_lost_stream {
+            state.last_contact = now;
+        }
+        match state.phase {
+            Phase::Active { last_heartbeat } => {
+                now - last_heartbeat >= timeout || now - state.last_contact >= DISCONNECT_TIMEOUT
+            }
             Phase::Terminated { at } => now - at >= TERMINATION_DELAY.min(timeout),
             Phase::Closed => true,
         }
