@@ -139,6 +139,12 @@ impl Principal {
         users.log_in(*level, &user, address, self.code, |current| current.enabled_account(&user))
     }
 
+    /// Without authentication, returns the client that a request names. The caller must trust the sender's address.
+    pub(crate) fn unchecked_origin(&self, request: &Request<'_>) -> Option<Principal> {
+        let origin = Origin::of(request).filter(|_| self.is_unchecked())?;
+        Some(Principal { address: origin.address, code: self.code, login: Login::Unchecked })
+    }
+
     /// Checks that the sender may still consume a topic in a group. A rejection goes to the audit log.
     ///
     /// # Errors

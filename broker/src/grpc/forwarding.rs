@@ -49,7 +49,11 @@ impl OtherBrokers {
         OtherBrokers {
             guard,
             signed: Remote::on_behalf_of_clients(config.clone(), options(client()), |_| true),
-            unsigned: Remote::new(config.clone(), options(ClientOptions { sign: None, ..client() })),
+            unsigned: Remote::on_behalf_of_clients(
+                config.clone(),
+                options(ClientOptions { sign: None, ..client() }),
+                |_| false,
+            ),
         }
     }
 

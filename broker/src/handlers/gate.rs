@@ -119,8 +119,11 @@ impl Gate {
             if self.quotas.are_on() {
                 name = None;
                 operation.traffic = self.traffic(request, &mut name);
-                operation.is_forwarded =
-                    !self.brokers.are_all() && self.brokers.allow(conn.peer().ip()) && is_passed_on(request);
+                let is_from_broker = !self.brokers.are_all() && self.brokers.allow(conn.peer().ip());
+                operation.is_forwarded = is_from_broker && is_passed_on(request);
+                if is_from_broker && let Some(client) = principal.unchecked_origin(request) {
+                    return self.authorizer.check(&client, &operation);
+                }
             }
         }
         self.authorizer.check(&principal, &operation)
