@@ -1,6 +1,6 @@
 //! Connected consumer groups: members, subscriptions, and notices of changes.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
@@ -9,6 +9,7 @@ use remoting::body::diagnostics::SubscriptionSummary;
 use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData};
 use remoting::server::{ConnHandle, Protocol};
 
+use super::subscriptions::{GroupSubscriptions, TopicChange};
 use super::{BroadcastMember, Client, Member};
 use crate::filter::ConsumerFilters;
 use crate::limits::{self, LimitExceeded, MEMBERS, Priority, Reservation};
@@ -58,16 +59,10 @@ struct Group {
     broadcasters: BTreeMap<u64, Arc<BroadcastMember>>,
     /// The number of members by client id.
     client_ids: HashMap<Arc<str>, usize>,
-    subscriptions: HashMap<String, Arc<SubscriptionData>>,
-    /// When each topic of `subscriptions` was added, in ms since the epoch.
-    subscribed_at: HashMap<String, i64>,
-    /// What each member has subscribed to, by connection. `subscriptions` has only the latest of any member.
-    subscribed: BTreeMap<u64, Arc<(SubscriptionSummary, Reservation)>>,
+    subscriptions: GroupSubscriptions,
     consume_type: Option<ConsumeType>,
     message_model: Option<MessageModel>,
     from_where: Option<ConsumeFromWhere>,
-    /// The memory of the subscriptions.
-    memory: Option<Reservation>,
 }
 
 /// The subscriptions in a heartbeat.
@@ -150,7 +145,6 @@ impl Consumers {
         };
         // Members pull at once after a notice, so the expressions must be stored before it.
         let mut filters = register_filters();
-        let summary = SubscriptionSummary::new(&data.subscription_data_set);
         let members = {
             let mut table = self.table.write();
             let Table { groups, by_conn, .. } = &mut *table;
@@ -171,11 +165,8 @@ impl Consumers {
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
             }
-            if subscriptions == Subscriptions::Given {
-                group.set_subscribed(id, summary);
-            }
-            let topics_changed =
-                subscriptions == Subscriptions::Given && group.subscribe(&data.subscription_data_set, now);
+            let topics_changed = subscriptions == Subscriptions::Given
+                && group.subscriptions.subscribe(id, &data.subscription_data_set, now) == TopicChange::Changed;
             if !joined && !topics_changed {
                 return filters.map(|()| false);
             }
@@ -243,7 +234,7 @@ impl Consumers {
 
     /// Whether there is room for the subscriptions of a group.
     pub fn has_room(&self, data: &ConsumerData) -> bool {
-        let bytes = self.table.read().subscription_growth(data);
+        let bytes = self.table.read().subscription_growth(None, data);
         bytes == 0 || MEMBERS.check(bytes, Priority::of_size(bytes)).is_ok()
     }
 
@@ -264,7 +255,7 @@ impl Consumers {
         self.find_for_pull(group, topic, None).map(|(found, _)| found)
     }
 
-    /// As [`Consumers::find`], with the member on `conn` if it is a broadcasting push consumer.
+    /// As [`Consumers::find`], with the subscription of the member on `conn`, and that member if it broadcasts.
     pub(crate) fn find_for_pull(
         &self,
         group: &str,
@@ -276,19 +267,19 @@ impl Consumers {
         let found = Found {
             consume_type: group.consume_type,
             message_model: group.message_model,
-            subscription: group.subscriptions.get(topic).cloned(),
+            subscription: group.subscriptions.get(topic, conn).cloned(),
         };
         Some((found, conn.filter(|_| group.is_broadcasting()).and_then(|conn| group.broadcasters.get(&conn).cloned())))
     }
 
     /// The subscription of a connected group to a topic.
     pub fn subscription(&self, group: &str, topic: &str) -> Option<Arc<SubscriptionData>> {
-        self.table.read().groups.get(group)?.subscriptions.get(topic).cloned()
+        self.table.read().groups.get(group)?.subscriptions.get(topic, None).cloned()
     }
 
     /// The number of topics to which a connected group subscribes.
     pub fn subscription_count(&self, group: &str) -> usize {
-        self.table.read().groups.get(group).map_or(0, |group| group.subscriptions.len())
+        self.table.read().groups.get(group).map_or(0, |group| group.subscriptions.iter().len())
     }
 
     /// All data of a connected group.
@@ -297,7 +288,7 @@ impl Consumers {
         let group = table.groups.get(group)?;
         Some(Membership {
             members: group.members.values().cloned().collect(),
-            subscriptions: group.subscriptions.iter().map(|(topic, data)| (topic.clone(), data.clone())).collect(),
+            subscriptions: group.subscriptions.iter().map(|(data, _)| (data.topic.clone(), data.clone())).collect(),
             consume_type: group.consume_type,
             message_model: group.message_model,
             from_where: group.from_where,
@@ -308,8 +299,7 @@ impl Consumers {
     pub(crate) fn subscribers(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>)> {
         let table = self.table.read();
         let Some(group) = table.groups.get(group) else { return Vec::new() };
-        let summary = |conn| group.subscribed.get(conn).map(|shared| shared.0.clone());
-        group.members.iter().map(|(conn, member)| (member.clone(), summary(conn))).collect()
+        group.members.iter().map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn))).collect()
     }
 
     /// The client ids of the members; `None` if no member is connected.
@@ -329,7 +319,14 @@ impl Consumers {
 
     /// The topics of a group's members, each with the time since which it has been subscribed to (ms since the epoch).
     pub(crate) fn subscription_times(&self, group: &str) -> HashMap<String, i64> {
-        self.table.read().groups.get(group).map(|group| group.subscribed_at.clone()).unwrap_or_default()
+        let table = self.table.read();
+        let subscriptions = table.groups.get(group).into_iter().flat_map(|group| group.subscriptions.iter());
+        subscriptions.map(|(data, since)| (data.topic.clone(), since)).collect()
+    }
+
+    /// Whether the members of a group subscribe to different topics, or with different filters.
+    pub(crate) fn members_differ(&self, group: &str) -> bool {
+        self.table.read().groups.get(group).is_some_and(|group| group.subscriptions.members_differ())
     }
 
     /// Whether a client is a member of a group. It takes constant time.
@@ -347,7 +344,7 @@ impl Consumers {
     /// The connected groups that subscribe to a topic, sorted.
     pub fn groups_of(&self, topic: &str) -> Vec<String> {
         let table = self.table.read();
-        let subscribed = table.groups.iter().filter(|(_, group)| group.subscriptions.contains_key(topic));
+        let subscribed = table.groups.iter().filter(|(_, group)| group.subscriptions.get(topic, None).is_some());
         let mut groups: Vec<_> = subscribed.map(|(name, _)| name.clone()).collect();
         groups.sort();
         groups
@@ -387,18 +384,6 @@ impl Consumers {
     }
 }
 
-/// The approximate bytes of a subscription in memory.
-fn subscription_size(data: &SubscriptionData) -> usize {
-    const FIXED: usize = 460;
-    /// The first nodes of the sets of tags and codes.
-    const SETS: usize = 350;
-    const TAG: usize = 80;
-    const CODE: usize = 16;
-    let texts: usize = [&data.sub_string, &data.expression_type].into_iter().flatten().map(String::len).sum();
-    let tags = data.tags_set.iter().map(|tag| tag.len() + TAG).sum::<usize>() + CODE * data.code_set.len();
-    FIXED + 3 * data.topic.len() + texts + if tags == 0 { 0 } else { SETS + tags }
-}
-
 impl Table {
     /// Reserves the memory that a heartbeat adds, if any.
     fn admit(&self, client: &Client, data: &ConsumerData) -> Result<Option<Reservation>, LimitExceeded> {
@@ -407,20 +392,15 @@ impl Table {
             Some(known) => client.id.len().saturating_sub(known.client.id.len()),
             None => limits::member_size(name, &client.id),
         };
-        let bytes = member + self.subscription_growth(data);
+        let bytes = member + self.subscription_growth(Some(conn), data);
         let joined = self.by_conn.get(&conn).map_or(0, HashMap::len);
         (bytes > 0).then(|| MEMBERS.try_reserve(bytes, limits::member_priority(joined, bytes))).transpose()
     }
 
     /// The bytes that new and replaced subscriptions add to their group.
-    fn subscription_growth(&self, data: &ConsumerData) -> usize {
-        let group = self.groups.get(&data.group_name);
-        let growth = |new: &SubscriptionData| match group.and_then(|group| group.subscriptions.get(&new.topic)) {
-            Some(old) if new.sub_version <= old.sub_version => 0,
-            Some(old) => subscription_size(new).saturating_sub(subscription_size(old)),
-            None => subscription_size(new),
-        };
-        data.subscription_data_set.iter().map(growth).sum()
+    fn subscription_growth(&self, conn: Option<u64>, data: &ConsumerData) -> usize {
+        let known = self.groups.get(&data.group_name).map(|group| &group.subscriptions);
+        known.unwrap_or(&GroupSubscriptions::default()).growth(conn, &data.subscription_data_set)
     }
 
     /// Removes a member. Returns the remaining connections for a notice. `None`: it was no member, or the group
@@ -448,11 +428,11 @@ impl Table {
 }
 
 impl Group {
-    /// Returns the member that had the same connection.
     fn is_broadcasting(&self) -> bool {
         self.message_model == Some(MessageModel::Broadcasting) && self.consume_type == Some(ConsumeType::Passively)
     }
 
+    /// Returns the member that had the same connection.
     fn insert(&mut self, member: Member) -> Option<Member> {
         let (conn, id) = (member.client.conn.id(), &member.client.id);
         if self.is_broadcasting() && self.broadcasters.get(&conn).is_none_or(|known| known.id != *id) {
@@ -465,16 +445,8 @@ impl Group {
 
     fn remove(&mut self, conn: u64) -> Option<Member> {
         self.broadcasters.remove(&conn);
-        self.subscribed.remove(&conn);
+        self.subscriptions.remove(conn);
         self.members.remove(&conn).inspect(|removed| self.release_client_id(&removed.client.id))
-    }
-
-    /// Members normally agree, and then share one summary.
-    fn set_subscribed(&mut self, conn: u64, summary: Option<SubscriptionSummary>) {
-        let Some(summary) = summary else { return drop(self.subscribed.remove(&conn)) };
-        let shared = self.subscribed.values().next().filter(|first| first.0 == summary).cloned();
-        let bytes = size_of::<(SubscriptionSummary, Reservation)>() + summary.text.len();
-        self.subscribed.insert(conn, shared.unwrap_or_else(|| Arc::new((summary, MEMBERS.reserve(bytes)))));
     }
 
     fn release_client_id(&mut self, id: &str) {
@@ -496,31 +468,6 @@ impl Group {
         let connections = self.members.values().map(|member| &member.client.conn);
         connections.filter(|conn| conn.protocol() == Protocol::Remoting).cloned().collect()
     }
-
-    /// Applies the subscriptions of a heartbeat. Returns whether topics were added or removed. A newer version
-    /// of a subscription is stored, but does not count as a change.
-    fn subscribe(&mut self, given: &[SubscriptionData], now: i64) -> bool {
-        let mut changed = false;
-        for data in given {
-            let old = self.subscriptions.get(&data.topic);
-            if old.is_none() {
-                changed = true;
-                self.subscribed_at.insert(data.topic.clone(), now);
-            }
-            if old.is_none_or(|old| data.sub_version > old.sub_version) {
-                self.subscriptions.insert(data.topic.clone(), Arc::new(data.clone()));
-            }
-        }
-        let before = self.subscriptions.len();
-        let topics: HashSet<&str> = given.iter().map(|data| data.topic.as_str()).collect();
-        self.subscriptions.retain(|topic, _| topics.contains(topic.as_str()));
-        self.subscribed_at.retain(|topic, _| topics.contains(topic.as_str()));
-        limits::shrink_if_sparse(&mut self.subscriptions);
-        limits::shrink_if_sparse(&mut self.subscribed_at);
-        let bytes = self.subscriptions.values().map(|data| subscription_size(data)).sum();
-        self.memory.get_or_insert_with(|| MEMBERS.reserve(0)).resize(bytes);
-        changed || self.subscriptions.len() != before
-    }
 }
 
 #[cfg(test)]
@@ -540,14 +487,17 @@ mod tests {
     #[test]
     fn only_what_a_heartbeat_adds_needs_memory() {
         let (mut table, known) = (Table::default(), group("A", 1, 5000));
-        table.groups.entry("A".to_owned()).or_default().subscribe(&known.subscription_data_set, 0);
+        table.groups.entry("A".to_owned()).or_default().subscriptions.subscribe(1, &known.subscription_data_set, 0);
         let newer = |text| {
             let mut data = group("A", 1, text);
             data.subscription_data_set[0].sub_version = 1;
             data
         };
-        assert_eq!([known, newer(10), newer(5007)].map(|data| table.subscription_growth(&data)), [0, 0, 7]);
+        assert_eq!([known, newer(10), newer(5007)].map(|data| table.subscription_growth(Some(1), &data)), [0, 0, 7]);
         // The long subscription is not replaced by the same version, so it does not make room for a second one.
-        assert_eq!(table.subscription_growth(&group("A", 2, 10)), table.subscription_growth(&group("B", 1, 10)));
+        assert_eq!(
+            table.subscription_growth(Some(1), &group("A", 2, 10)),
+            table.subscription_growth(Some(1), &group("B", 1, 10))
+        );
     }
 }

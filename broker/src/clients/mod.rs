@@ -7,6 +7,7 @@ mod housekeeping;
 mod locks;
 mod producers;
 mod revocation;
+mod subscriptions;
 
 use std::sync::Arc;
 

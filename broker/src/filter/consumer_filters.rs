@@ -405,7 +405,7 @@ impl ConsumerFilter {
         }
     }
 
-    fn has_source(&self, kind: Option<&str>, text: &str) -> bool {
+    pub(crate) fn has_source(&self, kind: Option<&str>, text: &str) -> bool {
         self.expression.as_deref() == Some(text) && self.expression_type.as_deref() == kind
     }
 

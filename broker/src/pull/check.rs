@@ -156,14 +156,24 @@ impl Puller {
         if subscription.is_tag_type() {
             return self.filter_by_tags(TagFilter::of(&subscription));
         }
-        let Some(filter) = self.parts.filters.get(request.topic, request.group) else {
-            let remark = "The broker's consumer filter data is not exist!Your expression may be wrong!";
-            return reject(ResponseCode::FILTER_DATA_NOT_EXIST, remark);
+        const NO_FILTER: &str = "The broker's consumer filter data is not exist!Your expression may be wrong!";
+        let Some(mut filter) = self.parts.filters.get(request.topic, request.group) else {
+            return reject(ResponseCode::FILTER_DATA_NOT_EXIST, NO_FILTER);
         };
         if filter.client_version < version {
             return reject(ResponseCode::FILTER_DATA_NOT_LATEST, "the consumer's consumer filter data not latest");
         }
-        self.filter_by(config, request, subscription.expression_type.as_deref().unwrap_or_default(), filter)
+        let (kind, text) =
+            (subscription.expression_type.as_deref(), subscription.sub_string.as_deref().unwrap_or_default());
+        if !filter.has_source(kind, text) {
+            // The registered expression is that of another member.
+            let own = self.parts.filters.unregistered(request.topic, request.group, kind, text);
+            filter = own.or_else(|error| self.reject_filter(error))?;
+            if filter.compiled.is_none() {
+                return reject(ResponseCode::FILTER_DATA_NOT_EXIST, NO_FILTER);
+            }
+        }
+        self.filter_by(config, request, kind.unwrap_or_default(), filter)
     }
 
     fn filter_of_expression(

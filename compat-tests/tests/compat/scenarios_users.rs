@@ -58,7 +58,7 @@ fn signing_clients_work_and_others_do_not() {
 #[test]
 fn clients_need_only_pub_and_sub() {
     const SCENARIOS: &str = "pop-retry,retry-later,offset-last,push-broadcast,order-consume,lite-assign,\
-                             transaction-commit,send-batch,query-key,query-time";
+                             transaction-commit,send-batch,query-key,query-time,push-own-tags";
     // Version 4 has no prefixes, so the scenarios' unique names need the defaults.
     const ACCOUNTS: &str = "accounts:\n- accessKey: old\n  secretKey: secret\n  defaultTopicPerm: PUB|SUB\n  \
                             defaultGroupPerm: SUB\n  groupPerms: [old=SUB, old_old=DENY]\n";

@@ -25,6 +25,7 @@ final class PushScenarios {
         Scenario.core("push-cluster", 120, PushScenarios::cluster);
         Scenario.core("push-two-groups", 120, PushScenarios::twoGroups);
         Scenario.core("push-broadcast", 120, PushScenarios::broadcast);
+        Scenario.part("push-own-tags", 120, PushScenarios::ownTags);
         Scenario.core("push-large-pulls", 120, PushScenarios::largePulls);
         Scenario.core("push-tags", 120, PushScenarios::tags);
         Scenario.core("push-latency", 120, PushScenarios::latency);
@@ -107,6 +108,42 @@ final class PushScenarios {
             Check.equal("bodies", bodies, received.bodies());
         }
         return "31 messages for each of 2 consumers";
+    }
+
+    /** Checks that each broadcasting member gets its own tag, also after the other member has left. */
+    private static String ownTags(Context context) throws Exception {
+        String topic = context.topic("own-tags");
+        String group = context.group("own-tags");
+        DefaultMQProducer producer = context.producer();
+        String[] tags = {"paid", "sent"};
+        List<Received> all = new ArrayList<>();
+        DefaultMQPushConsumer consumer = null;
+        for (String tag : tags) {
+            sendTagged(producer, topic, tag, 0, 1);
+            consumer = context.pushConsumer(group);
+            broadcasting(consumer);
+            consumer.subscribe(topic, tag);
+            Received received = Received.by(consumer);
+            all.add(received);
+            context.start(consumer);
+            received.await(context, 1, 45);
+        }
+        for (int i = 0; i < tags.length; i++) {
+            sendTagged(producer, topic, tags[i], 1, 21);
+            all.get(i).await(context, 21, 45);
+        }
+        consumer.shutdown();
+        sendTagged(producer, topic, tags[0], 21, 41);
+        all.get(0).await(context, 41, 45);
+        return "each member got all messages with its tag";
+    }
+
+    private static void sendTagged(DefaultMQProducer producer, String topic, String tag, int from, int to) throws Exception {
+        for (int i = from; i < to; i++) {
+            Message message = Texts.message(topic, tag + "-" + i);
+            message.setTags(tag);
+            Texts.sent(producer.send(message));
+        }
     }
 
     /** Sets the broadcasting model by reflection, because its enum has another package in 4.9 than in 5.x. */
