@@ -391,6 +391,17 @@ impl MetadataSync {
         };
         let recreated = self.to_compare.lock().take_offsets();
         self.parts.offsets.set_copied_at(taken.end);
+        for (group, topic) in self.parts.offsets.pairs() {
+            let needs_no_entry =
+                crate::names::is_system_group(&group) || [&group, &topic].iter().any(|it| store::lmq::is_lmq(it));
+            // The master has deleted the group with its offsets.
+            if !needs_no_entry
+                && !self.parts.groups.contains(&group)
+                && !of_master.offset_table.contains_key(&format!("{topic}@{group}"))
+            {
+                self.parts.offsets.remove_entry(&group, &topic);
+            }
+        }
         let saved = program::off_worker(|| self.parts.offsets.take_over_with_lite(of_master, &lite, &recreated));
         self.parts.offsets.set_lite_horizon(taken.start);
         Ok(saved?)

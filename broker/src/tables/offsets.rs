@@ -496,7 +496,7 @@ impl Offsets {
         self.file.changed();
     }
 
-    fn remove_entry(&self, group: &str, topic: &str) {
+    pub(crate) fn remove_entry(&self, group: &str, topic: &str) {
         if self.track_removed(self.committed.remove(group, topic)) {
             self.file.changed();
         }

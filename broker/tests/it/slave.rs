@@ -134,6 +134,11 @@ async fn h_05_a_slave_refuses_messages_and_copies_the_tables() {
         let path = group.dir.path().join("store-1/config").join(file);
         assert!(read_metadata(&path).contains(text), "{file}");
     }
+    master.ok(requests::delete_group("G-old")).await;
+    for _ in 0..2 {
+        group.copy().await;
+    }
+    assert_eq!(parts.offsets.query("G-old", "Old", 0), None);
     group.stop().await;
 }
 
