@@ -85,7 +85,9 @@ fn bind(options: ServerOptions, router: Router) -> Result<Server, StartError> {
     Server::bind(options, Arc::new(router)).map_err(|source| StartError::Listen { addr, source })
 }
 
-/// The settings of the gRPC service without `rmq-proxy.json`: the defaults, with the broker's own size limit.
+/// The settings of the gRPC service without `rmq-proxy.json`: the defaults, with the broker's own limits.
 fn service_config(setup: &BrokerSetup) -> ProxyConfig {
-    ProxyConfig { max_message_size: setup.store.max_message_size, ..ProxyConfig::default() }
+    let defaults = ProxyConfig::default();
+    let max_delay_time_mills = defaults.max_delay_time_mills.max(i64::from(setup.store.timer_max_delay_sec) * 1000);
+    ProxyConfig { max_message_size: setup.store.max_message_size, max_delay_time_mills, ..defaults }
 }

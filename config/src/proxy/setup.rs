@@ -223,6 +223,10 @@ fn unknown(
     rows: impl Iterator<Item = &'static Key> + Clone,
     values: &BTreeMap<String, String>,
 ) -> Result<Reason, LineError> {
+    // RocketMQ 5.5.1 limits the pings of clients with these keys. FerroMQ accepts every ping.
+    if matches!(key, "grpcServerPermitKeepAliveTimeMillis" | "grpcServerPermitKeepAliveWithoutCalls") {
+        return Ok(Reason::NoEffect { value: value.to_owned() });
+    }
     let is_critical = |name: &str| SECURITY.contains(&name) || load::protects(name).is_some();
     let is_authenticating = values.get("authenticationEnabled").is_some_and(|value| value == "true");
     if let Some((name, remedy)) = FOREIGN_SWITCHES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))
@@ -295,6 +299,14 @@ mod tests {
         assert_eq!(setup.auth.inner_client_authentication_credentials.unwrap(), r#"{"accessKey": "}"}"#);
         assert_eq!(setup.auth.init_authentication_user.unwrap(), r#"{"username":"中"}"#);
         assert_eq!([setup.tls.server_cert_path.unwrap(), setup.tls.server_key_path.unwrap()], ["a.crt", "a.key"]);
+    }
+
+    #[test]
+    fn the_keepalive_keys_of_5_5_1_are_known() {
+        for key in ["grpcServerPermitKeepAliveTimeMillis", "grpcServerPermitKeepAliveWithoutCalls"] {
+            let warnings = format!("{:?}", parse(&format!("{{\"{key}\": 1}}")).unwrap().1);
+            assert!(warnings.contains("has no effect"), "{warnings}");
+        }
     }
 
     #[test]

@@ -60,7 +60,8 @@ impl TopicTable {
                 tracing::warn!(topic = name, default_topic, %remote, "the topic was not created: its default topic does not exist");
                 return Err(CreateError::NoDefault(default_topic.to_owned()));
             };
-            let off = default_topic == names::AUTO_CREATE_TOPIC && !self.config.load().auto_create_topic_enable;
+            let is_built_in = default_topic == names::AUTO_CREATE_TOPIC || self.system.contains(default_topic);
+            let off = is_built_in && !self.config.load().auto_create_topic_enable;
             if off || default.perm & PERM_INHERIT == 0 {
                 let perm = if off { PERM_READ | PERM_WRITE } else { default.perm };
                 tracing::warn!(topic = name, default_topic, perm, %remote, "the topic was not created: the permission of its default topic does not allow it; create the topic with mqadmin");

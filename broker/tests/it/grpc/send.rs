@@ -51,7 +51,7 @@ async fn invalid_messages_are_rejected_and_nothing_is_stored() {
     };
     let names: Vec<_> = (0..129).map(|index| format!("p{index}")).collect();
     let many: Vec<_> = names.iter().map(|name| (name.as_str(), "v")).collect();
-    let in_two_days = SystemTime::now() + Duration::from_secs(48 * 3600);
+    let in_four_days = SystemTime::now() + Duration::from_secs(96 * 3600);
     let late_recovery = with(|it| {
         it.set_message_type(MessageType::Transaction);
         it.orphaned_transaction_recovery_duration = Duration::from_secs(3601).try_into().ok();
@@ -84,7 +84,7 @@ async fn invalid_messages_are_rejected_and_nothing_is_stored() {
         (with(|it| it.priority = Some(-1)), 40000, "The priority must be greater than or equal to 0"),
         (with(|it| it.lite_topic = Some("l".repeat(65))), 40020, "lite topic exceed the max size 64"),
         (late_recovery, 40000, "the max transaction recovery time of message is too large, max is 3600"),
-        (vec![scheduled("T", "x", in_two_days)], 40012, "the max delay time of message is too large, max is 86400000"),
+        (vec![scheduled("T", "x", in_four_days)], 40012, "the max delay time of message is too large, max is 259200000"),
         (vec![ordered("T", &"g".repeat(64), "x")], 40006, "message group exceed the max size 64"),
         (vec![ordered("T", " ", "x")], 40006, "message group cannot be the char sequence of whitespace"),
         (
