@@ -19,10 +19,14 @@ use crate::disk::{self, Demand, Gauge, Use};
 use crate::error::StoreError;
 use crate::index::Index;
 use crate::queue::{Queue, QueueTable};
+use crate::retention_gate::{ReleaseRequest, RetentionGate};
 use crate::segment::Segment;
 
 /// The number of rounds for which a request to delete expired files is valid, as in Java.
 const ASKED_ROUNDS: u32 = 20;
+/// A round waits so long for the broker to release a file.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The state of the cleaner between rounds.
 pub(crate) struct Cleaner {
@@ -38,6 +42,7 @@ pub(crate) struct Cleaner {
     pub(crate) master_start: AtomicU64,
     /// The last round has kept an expired file because of `master_start`.
     pub(crate) awaits_master: AtomicBool,
+    pub(crate) gate: RetentionGate,
 }
 
 /// The parts of the store that a round works on.
@@ -50,6 +55,8 @@ pub(crate) struct Round<'a> {
     /// The dispatched end of the log.
     pub(crate) dispatched: u64,
     pub(crate) is_replica: bool,
+    /// The messages of deleted files stay readable in tiered storage.
+    pub(crate) has_tier: bool,
     /// Sleeps; false when the store closes.
     pub(crate) sleep: &'a dyn Fn(Duration) -> bool,
     /// Flushes what was derived from the log before an offset: a compacted log has the only copy afterwards.
@@ -69,6 +76,7 @@ impl Default for Cleaner {
             no_space: AtomicBool::new(false),
             master_start: AtomicU64::new(0),
             awaits_master: AtomicBool::new(false),
+            gate: RetentionGate::default(),
         }
     }
 }
@@ -117,9 +125,14 @@ impl Cleaner {
             let limit = if follows_master { self.master_start.load(Ordering::Relaxed) } else { u64::MAX };
             let dispatched = round.dispatched.min(limit.saturating_add(1));
             let clock: fn() -> i64 = if asked { host_millis } else { trusted_millis };
-            let gone = delete_old(&Round { dispatched, ..*round }, at_once, clock, &pace)?;
+            let is_released = |end| {
+                let is_released = self.is_released(round, end, at_once);
+                awaits_master = round.is_replica && !is_released;
+                is_released
+            };
+            let gone = delete_old(&Round { dispatched, ..*round }, at_once, clock, &pace, is_released)?;
             let oldest = round.log.segments().first().filter(|it| (dispatched..round.dispatched).contains(&it.end()));
-            awaits_master = oldest.is_some_and(|oldest| has_expired(oldest.path(), config, clock()));
+            awaits_master |= oldest.is_some_and(|oldest| has_expired(oldest.path(), config, clock()));
             if gone > 0 {
                 let start = round.log.range().start;
                 tracing::info!(files = gone, at_once, asked, ?used, start, "expired commitlog files were deleted");
@@ -133,6 +146,22 @@ impl Cleaner {
         }
         workers::delay::point("log-files-deleted");
         (round.changing_queues)(&|| self.follow(round, &pace))
+    }
+
+    /// Asks the broker whether the log before `end` may be deleted, and waits briefly for its decision.
+    fn is_released(&self, round: &Round<'_>, end: u64, at_once: bool) -> bool {
+        let used = self.look(round);
+        let used = used.log.max(used.queues);
+        let is_gone_on_master = round.is_replica && end <= self.master_start.load(Ordering::Relaxed);
+        // A broker may be unable to start on a disk without any space.
+        if round.has_tier || is_gone_on_master || at_once && used >= 1.0 {
+            return true;
+        }
+        let is_urgent = at_once && (used >= round.config.disk_warning_level() || round.log.disk_full());
+        self.gate.submit(ReleaseRequest { end, is_urgent });
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
+        while self.gate.released() < end && Instant::now() < deadline && (round.sleep)(RELEASE_POLL_INTERVAL) {}
+        self.gate.released() >= end
     }
 
     /// Measures the disk usage. Of several log directories the emptiest counts; those that are nearly full get no
@@ -228,14 +257,22 @@ fn millis(value: i32) -> Duration {
 /// at least `fileReservedTime` hours ago. Returns the number of deleted files.
 ///
 /// The file with the last dispatched record stays, because a replica cannot join a log without records.
-fn delete_old(round: &Round<'_>, at_once: bool, clock: fn() -> i64, pace: &Pace<'_>) -> Result<usize, StoreError> {
+fn delete_old(
+    round: &Round<'_>,
+    at_once: bool,
+    clock: fn() -> i64,
+    pace: &Pace<'_>,
+    mut is_released: impl FnMut(u64) -> bool,
+) -> Result<usize, StoreError> {
     let Round { config, log, dispatched, .. } = *round;
     let most = usize::try_from(config.delete_file_batch_max).unwrap_or(0).max(1);
     let mut gone = 0;
     // One at a time: the pause must not keep the appender from a new file.
     let is_old =
         |segment: &Segment| segment.end() < dispatched && (at_once || has_expired(segment.path(), config, clock()));
-    while let Some(end) = log.segments().first().filter(|first| is_old(first)).map(|first| first.end()) {
+    while let Some(end) = log.segments().first().filter(|first| is_old(first)).map(|first| first.end())
+        && is_released(end)
+    {
         match (round.checkpoint)(end) {
             // The flush may need the space.
             Err(error) if at_once || error.is_no_space() => {
@@ -304,12 +341,14 @@ mod tests {
             index: None,
             dispatched,
             is_replica: false,
+            has_tier: false,
             sleep: &sleep,
             checkpoint,
             changing_queues: &|change| change(),
         };
         let delete = |dispatched, at_once| {
-            delete_old(&Round { dispatched, ..round }, at_once, host_millis, &Pace::new(10_000, &sleep)).unwrap()
+            delete_old(&Round { dispatched, ..round }, at_once, host_millis, &Pace::new(10_000, &sleep), |_| true)
+                .unwrap()
         };
         assert_eq!(delete(dispatched, false), 0);
         let old = std::time::SystemTime::now() - Duration::from_secs(73 * 3600);

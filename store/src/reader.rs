@@ -216,6 +216,20 @@ impl Store {
         retained_start(self.log(), self.core().remote(), Some(topic))
     }
 
+    /// Removes the corrupt records that [`Store::read_queue`] has trusted because they are recent. A caller needs this if the
+    /// messages may get a new checksum.
+    ///
+    /// # Errors
+    /// The first record awaits its repair.
+    pub fn verify_recent(
+        &self,
+        queue: &Queue,
+        request: &ReadRequest,
+        result: &mut ReadResult,
+    ) -> Result<(), ReadError> {
+        Ok(self.core().source().verify_recent(queue, request.offset, result)?)
+    }
+
     /// [`Store::read_queue`] for a caller that cannot wait for a repair. It finds no message at an unavailable one.
     pub fn read(&self, queue: &Queue, request: &ReadRequest, filter: &dyn ReadFilter, result: &mut ReadResult) {
         while let Err(ReadError::Unavailable(Missing(Awaited::Repair(changes)))) =

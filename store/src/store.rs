@@ -62,7 +62,32 @@ impl Store {
         is_replica: bool,
         remote: Arc<dyn RemoteLog>,
     ) -> Result<Arc<Store>, StoreError> {
-        let mut core = Core::open(options, is_replica)?;
+        Store::start_tiered(Core::open(options, is_replica)?, remote)
+    }
+
+    /// As [`Store::open_tiered`], but retention deletes only what the caller releases at [`Store::retention_gate`].
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn open_gated(
+        options: StoreOptions,
+        is_replica: bool,
+        remote: Option<Arc<dyn RemoteLog>>,
+    ) -> Result<Arc<Store>, StoreError> {
+        let core = Core::open(options, is_replica)?;
+        core.cleaner.gate.release(0);
+        match remote {
+            Some(remote) => Store::start_tiered(core, remote),
+            None => Store::start(core),
+        }
+    }
+
+    /// Returns the gate at which retention waits for the broker.
+    pub fn retention_gate(&self) -> &crate::RetentionGate {
+        &self.core.cleaner.gate
+    }
+
+    fn start_tiered(mut core: Core, remote: Arc<dyn RemoteLog>) -> Result<Arc<Store>, StoreError> {
         core.remote = Some(remote.clone());
         core.deletions.remote.get_or_init(|| remote.clone());
         core.retention_holds.lock().insert("tiered storage", Arc::new(move || Some(remote.uploaded_end())));

@@ -29,6 +29,19 @@ impl Source<'_> {
         }
     }
 
+    /// Verifies the bodies of the recent records, which [`Source::verify`] trusts.
+    pub(crate) fn verify_recent(self, queue: &Queue, from: i64, result: &mut ReadResult) -> Result<(), Missing> {
+        let recent_from = self.log.recent_from();
+        let is_corrupt = |record: &RecordSlice| {
+            record.offset() >= recent_from && !RecordView::parse(record).is_ok_and(|view| view.body_crc_fits())
+        };
+        result
+            .records
+            .iter()
+            .position(is_corrupt)
+            .map_or(Ok(()), |first| self.remove_unreadable(queue, from, first, result))
+    }
+
     #[cold]
     fn remove_unreadable(self, queue: &Queue, from: i64, first: usize, result: &mut ReadResult) -> Result<(), Missing> {
         let rest: Vec<_> = result.offsets.drain(first..).zip(result.records.drain(first..)).collect();

@@ -24,6 +24,8 @@ pub const NORMAL: i32 = 1;
 pub const ROLL: i32 = 2;
 /// The record cancels another message of the slot.
 pub const DELETE: i32 = 4;
+/// The message replaces an earlier one of the same slot. Java accepts and ignores this bit.
+pub(super) const RELOCATED: i32 = 8;
 
 /// A decoded record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +70,11 @@ impl TimerRecord {
     /// Whether it recalls another message.
     pub fn deletes(&self) -> bool {
         self.magic & DELETE != 0
+    }
+
+    /// Whether the message is a copy that replaces an earlier one of its slot.
+    pub fn is_relocated(&self) -> bool {
+        self.magic & RELOCATED != 0
     }
 
     /// The bytes.

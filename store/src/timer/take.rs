@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::record::{DELETE, NORMAL, ROLL, TimerRecord};
+use super::record::{DELETE, NORMAL, RELOCATED, ROLL, TimerRecord};
 use super::recover::TimerFiles;
 use super::wheel::{SLOTS, Slot};
 use crate::error::StoreError;
@@ -51,6 +51,18 @@ impl TimerFiles {
     /// # Errors
     /// The disk is full; nothing was taken.
     pub fn take(&self, message: &Taken, window: i32) -> Result<(), StoreError> {
+        self.take_with_magic(message, window, NORMAL)
+    }
+
+    /// As [`TimerFiles::take`], for a message that [`TimerRecord::is_relocated`].
+    ///
+    /// # Errors
+    /// The disk is full.
+    pub fn take_relocated(&self, message: &Taken, window: i32) -> Result<(), StoreError> {
+        self.take_with_magic(message, window, NORMAL | RELOCATED)
+    }
+
+    fn take_with_magic(&self, message: &Taken, window: i32, magic: i32) -> Result<(), StoreError> {
         let (time, rolls) = slot_of(message.due, message.write_time, window, self.wheel.precision());
         let slot_time = self.wheel.prepare(time)?;
         // Within a tick the exact time is kept, as in Java.
@@ -58,7 +70,7 @@ impl TimerFiles {
         let flag = |set: bool, bit: i32| if set { bit } else { 0 };
         let record = TimerRecord {
             prev: self.wheel.slot(slot_time).map_or(-1, |slot| slot.last),
-            magic: NORMAL | flag(rolls, ROLL) | flag(message.deletes, DELETE),
+            magic: magic | flag(rolls, ROLL) | flag(message.deletes, DELETE),
             write_time: message.write_time,
             delay: i32::try_from(time - message.write_time).unwrap_or(i32::MAX),
             phys: message.phys,

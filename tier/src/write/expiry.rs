@@ -5,8 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use store::Store;
 use store::lmq::is_lmq;
+use store::{RetentionGate, Store};
 
 use crate::error::Result;
 use crate::format::{Horizons, Manifest, Node};
@@ -62,15 +62,27 @@ pub(crate) fn cutoff(now: i64, retention: Duration) -> i64 {
 }
 
 /// Moves the horizons of the commit `next` past the spans that have expired at `now` (ms).
-pub(crate) async fn advance(catalog: &Catalog, next: &mut Manifest, retention: Retention, now: i64) -> Result<()> {
+pub(crate) async fn advance(
+    catalog: &Catalog,
+    next: &mut Manifest,
+    retention: Retention,
+    now: i64,
+    gate: &RetentionGate,
+) -> Result<()> {
     let mut first_retained = HashMap::new();
     for time in retention.topics.iter().map(|(_, time)| *time).chain([retention.default]) {
         if let std::collections::hash_map::Entry::Vacant(slot) = first_retained.entry(time) {
-            slot.insert(first_since(catalog, cutoff(now, time)).await?);
+            slot.insert(first_since(catalog, cutoff(now, time), u64::MAX).await?);
         }
     }
     let old = &catalog.manifest.horizons;
-    let default = old.default.max(first_retained[&retention.default]);
+    let mut default = first_retained[&retention.default];
+    if default > old.default.max(gate.released()) {
+        // Messages that are not due yet have the default retention time.
+        gate.request(default);
+        default = first_since(catalog, cutoff(now, retention.default), gate.released()).await?;
+    }
+    let default = default.max(old.default);
     // A topic that has lost its own retention time keeps its horizon until the default one has caught up.
     let mut topics: BTreeMap<_, _> = old.topics.clone().into_iter().filter(|(_, offset)| *offset > default).collect();
     for (topic, time) in retention.topics {
@@ -84,11 +96,12 @@ pub(crate) async fn advance(catalog: &Catalog, next: &mut Manifest, retention: R
     Ok(())
 }
 
-/// The start of the first span with a record that was stored at or after a time. Opens only summaries.
-async fn first_since(catalog: &Catalog, time: i64) -> Result<u64> {
+/// The start of the first span with a record that was stored at or after a time, or that lies after `released`. Opens only summaries.
+async fn first_since(catalog: &Catalog, time: i64, released: u64) -> Result<u64> {
     let (mut nodes, mut end) = (catalog.manifest.nodes.clone(), catalog.manifest.end);
     loop {
-        let is_retained = |node: &&Node| node.max_time >= time && node.end > catalog.manifest.start();
+        let is_retained =
+            |node: &&Node| (node.max_time >= time || node.end > released) && node.end > catalog.manifest.start();
         let Some(&node) = nodes.iter().find(is_retained) else { return Ok(end) };
         if node.level == 0 {
             return Ok(node.start);
