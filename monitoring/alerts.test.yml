@@ -215,6 +215,36 @@ tests:
               summary: G lags on T
               description: Its oldest unconsumed message is more than five minutes old. See docs/consumers.md#consumer-lag.
 
+  - name: MessagesExpired
+    interval: 1m
+    input_series:
+      - series: ferromq_expired_messages_total{cluster="C", consumer_group="G", topic="T"}
+        values: _x60 5x60
+    alert_rule_test:
+      - {alertname: MessagesExpired, eval_time: 80m, exp_alerts: []}
+      - alertname: MessagesExpired
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {cluster: C, consumer_group: G, topic: T, severity: critical}
+            exp_annotations:
+              summary: Retention has deleted 5 unread messages of T
+              description: Without a group, they were not due yet. See docs/operations.md#retention-and-disk-usage.
+
+  - name: TransactionsAbandoned
+    interval: 1m
+    input_series:
+      - series: ferromq_abandoned_transactions_total{cluster="C", node_id="a"}
+        values: 0x60 1x60
+    alert_rule_test:
+      - {alertname: TransactionsAbandoned, eval_time: 80m, exp_alerts: []}
+      - alertname: TransactionsAbandoned
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {cluster: C, node_id: a, severity: warning}
+            exp_annotations:
+              summary: a has abandoned transactions
+              description: Their producers did not respond to the checks. See docs/mqadmin.md#pending-messages.
+
   - name: DeadLetters
     interval: 1m
     input_series:

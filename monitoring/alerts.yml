@@ -110,6 +110,25 @@ groups:
           summary: "{{ $labels.consumer_group }} lags on {{ $labels.topic }}"
           description: Its oldest unconsumed message is more than five minutes old. See docs/consumers.md#consumer-lag.
 
+      # A series appears with its first loss, which `increase` would ignore.
+      - alert: MessagesExpired
+        expr: |
+          sum by (cluster, consumer_group, topic) (
+            ferromq_expired_messages_total
+              - (ferromq_expired_messages_total offset 10m or 0 * ferromq_expired_messages_total) > 0
+          )
+        labels: {severity: critical}
+        annotations:
+          summary: "Retention has deleted {{ $value }} unread messages of {{ $labels.topic }}"
+          description: Without a group, they were not due yet. See docs/operations.md#retention-and-disk-usage.
+
+      - alert: TransactionsAbandoned
+        expr: max by (cluster, node_id) (increase(ferromq_abandoned_transactions_total[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node_id }} has abandoned transactions"
+          description: Their producers did not respond to the checks. See docs/mqadmin.md#pending-messages.
+
       - alert: DeadLetters
         expr: sum by (cluster, consumer_group, topic) (increase(rocketmq_send_to_dlq_messages_total[10m])) > 0
         labels: {severity: warning}

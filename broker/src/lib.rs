@@ -39,6 +39,7 @@ mod queue_search;
 pub mod quotas;
 mod recent;
 pub mod replication;
+mod retry_transfer;
 pub mod role;
 pub mod schedule;
 pub mod send;

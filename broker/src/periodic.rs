@@ -10,12 +10,14 @@ use tokio_util::sync::CancellationToken;
 use workers::clock::{Step, StepDetector};
 use workers::{Now, Periodic, Tasks};
 
+use crate::backlog::RetentionGuard;
 use crate::clients::ScanClock;
 use crate::failover::{CopiedCounter, LogRepair};
 use crate::handlers::restore_subscriptions;
 use crate::parts::Parts;
 use crate::pop::deadlines::PopDeadlines;
 use crate::pull::cold_limits;
+use crate::retry_transfer::RetryTransfer;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// How often retry topics are checked for missing owners without a change, and a failed deletion is retried.
@@ -112,6 +114,11 @@ impl TaskSpawner<'_> {
         self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());
         self.every("topics-save", |_| SECOND, retry_topic_saves);
         self.every("retry-topic-owners", |_| SECOND, reconcile_retry_topics(self.parts));
+        let retries = RetryTransfer::new(self.parts);
+        self.every("retry-transfer", |_| SECOND, move |_, _| retries.run());
+        let mut guard = RetentionGuard::new(self.parts);
+        self.every("retention-guard", |_| SECOND / 5, move |_, _| guard.poll());
+        self.every("retention-losses-cleanup", |_| 60 * SECOND, remove_deleted_losses);
         self.every("timer-counts-cleanup", |_| 180 * SECOND, remove_deleted_timer_counts);
         self.every("transaction-ops", |parts| millis(parts.config.load().transaction_op_batch_interval), flush_ops);
         let interval = |parts: &Parts| millis(parts.config.load().transaction_metric_flush_interval);
@@ -251,6 +258,13 @@ fn reconcile_retry_topics(parts: &Parts) -> impl FnMut(&Parts, Now) + use<> {
 
 fn remove_deleted_timer_counts(parts: &Parts, _: Now) {
     parts.timer.iter().for_each(|timer| timer.counts().retain(|topic| parts.topics.contains(topic)));
+}
+
+fn remove_deleted_losses(parts: &Parts, _: Now) {
+    parts
+        .stats
+        .expired
+        .retain(|topic, group| parts.topics.contains(topic) && group.is_none_or(|it| parts.groups.contains(it)));
 }
 
 fn flush_ops(parts: &Parts, _: Now) {

@@ -117,10 +117,13 @@ fn every_request_code_is_javas() {
     javas.insert("RESTORE_LITE_SUBSCRIPTION".to_owned(), 900_005);
     javas.insert("GET_QUEUE_LAYOUT".to_owned(), 900_006);
     javas.insert("SYNC_GROUP_CREATION_TIME".to_owned(), 900_007);
-    javas.insert("GET_BROKER_TIME".to_owned(), 900_011);
     javas.insert("CANCEL_LONG_POLL".to_owned(), 900_008);
     javas.insert("GET_BACKLOG".to_owned(), 900_009);
     javas.insert("SET_DRAINING".to_owned(), 900_010);
+    javas.insert("GET_BROKER_TIME".to_owned(), 900_011);
+    javas.insert("LOCATE_MESSAGE".to_owned(), 900_012);
+    javas.insert("LIST_PENDING_MESSAGES".to_owned(), 900_013);
+    javas.insert("CANCEL_SCHEDULED_MESSAGE".to_owned(), 900_014);
     assert_eq!(ours, javas);
 }
 

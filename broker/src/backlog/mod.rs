@@ -1,20 +1,26 @@
-//! The messages that this broker has yet to deliver, for `mqadmin drain` and `doctor`.
+//! The messages that this broker has yet to deliver, for retention and for the admin tools.
 
+mod list;
+mod locate;
 mod pending;
+mod retention;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
-use remoting::body::backlog::{Blocked, Obstacle, Overdue, Subscription};
+use remoting::body::backlog::{Blocked, Obstacle, Overdue, Subscription, Undelivered};
 use store::clock::now_millis;
 use store::{Queue, Store};
 
+pub(crate) use self::list::ListCursor;
+pub(crate) use self::retention::RetentionGuard;
 use crate::clients::Consumers;
 use crate::identity::Identity;
 use crate::lag::ConsumerLag;
 use crate::parts::Parts;
 use crate::schedule::Schedule;
+use crate::stats::Stats;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::TopicTable;
@@ -35,6 +41,7 @@ pub(crate) struct BacklogCounter {
     timer: Option<Arc<Timer>>,
     schedule: Arc<Schedule>,
     transactions: Arc<CheckService>,
+    stats: Arc<Stats>,
     lag: ConsumerLag,
 }
 
@@ -55,6 +62,7 @@ impl BacklogCounter {
             timer: parts.timer.clone(),
             schedule: parts.schedule.clone(),
             transactions: parts.checks.clone(),
+            stats: parts.stats.clone(),
             lag: ConsumerLag::new(parts),
         }
     }
@@ -113,6 +121,16 @@ impl BacklogCounter {
         }
         overdue.is_timer_stopped = self.store_config.load().timer_stop_enqueue;
         (overdue.messages > 0).then_some(overdue)
+    }
+
+    /// Returns the losses to retention that no consumer offset shows.
+    pub(crate) fn expired(&self) -> Vec<Undelivered> {
+        let mut all = Vec::new();
+        self.stats.expired.for_each(|topic, group, loss| {
+            let age = loss.skipped_at.map(|at| at.elapsed().as_millis() as u64);
+            all.extend(age.map(|age| Undelivered::new(topic, group, loss.messages, age)));
+        });
+        all
     }
 
     /// False for the broker's own groups, and for those that consume lite topics.

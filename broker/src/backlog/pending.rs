@@ -176,7 +176,7 @@ impl BacklogCounter {
     }
 
     /// Each with its parent topic.
-    fn lite_groups(&self) -> impl Iterator<Item = (String, String)> {
+    pub(super) fn lite_groups(&self) -> impl Iterator<Item = (String, String)> {
         let parent = |group: &str| Some(lite::bound_topic(&*self.groups.get(group)?)?.to_owned());
         self.groups.names().into_iter().filter_map(move |group| parent(&group).map(|parent| (group, parent)))
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use workers::clock::{MAX_SMALL_STEP, distrust_gap, inherit_deadlines, now_millis};
+use workers::clock::{MAX_SMALL_STEP, distrust_gap, host_millis, inherit_deadlines};
 
 /// Holds the master's last reported time.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl MasterClock {
 impl TimeReport {
     /// Returns how far this host is ahead. Latency only lowers the result.
     fn skew(self) -> Duration {
-        let difference = Duration::from_millis(now_millis().saturating_sub(self.millis).try_into().unwrap_or(0));
+        let difference = Duration::from_millis(host_millis().saturating_sub(self.millis).try_into().unwrap_or(0));
         difference.saturating_sub(self.requested_at.elapsed())
     }
 }

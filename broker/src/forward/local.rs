@@ -120,6 +120,12 @@ impl Forwarder {
         to: Destination<'_>,
         properties: &mut Properties,
     ) -> Forwarded {
+        // A read trusts recent records, but the copy gets a new checksum. The lookup reports the corruption.
+        if !record.body_crc_fits()
+            && let Err(error) = self.parts.store.record(record.phys_offset().cast_unsigned())
+        {
+            return self.unreadable(Some(record.topic()), record.queue_offset(), error);
+        }
         // A copy has a new log offset, so no deletion may come between the check and the append.
         let no_deletion = self.parts.topics.deletion_lock.shared(final_destination(record));
         if destination_was_deleted(&self.parts.store, record) {
@@ -219,7 +225,7 @@ pub(crate) fn destination_was_deleted(store: &Store, record: &RecordView<'_>) ->
 }
 
 /// The topic for which a scheduled or half message waits; `None` for other records.
-fn final_destination<'a>(record: &RecordView<'a>) -> Option<&'a str> {
+pub(crate) fn final_destination<'a>(record: &RecordView<'a>) -> Option<&'a str> {
     match record.topic() {
         names::SCHEDULE_TOPIC | names::TIMER_TOPIC | names::HALF_TOPIC | names::TRANS_CHECK_MAX_TIME_TOPIC => {
             record.properties().get(Known::RealTopic.name())

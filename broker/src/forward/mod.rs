@@ -10,8 +10,8 @@ mod recovery;
 mod remote;
 mod retry_topics;
 
-pub(crate) use local::destination_was_deleted;
 pub use local::{Destination, Forwarded, Forwarder, ForwarderParts, NoDestination, append, copy_of, existing_queue};
+pub(crate) use local::{destination_was_deleted, final_destination};
 pub(crate) use recovery::{MAX_SCAN_BYTES, is_copy_of, wait_until_durable};
 pub use remote::{EscapeBridge, EscapeError};
 pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, marks_pop_retry};

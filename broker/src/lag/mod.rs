@@ -4,6 +4,7 @@
 //! not consumed. Only readable queues count, and no expired message.
 
 mod estimate;
+mod message;
 mod report;
 mod unread;
 
@@ -18,11 +19,13 @@ use store::{Queue, Store};
 
 pub(crate) use self::estimate::TopicLag;
 use crate::clients::Consumers;
-use crate::filter::{ConsumerFilters, Filter, SqlFilter, TagFilter};
+use crate::filter::{ConsumerFilters, Filter, TagFilter};
+use crate::identity::Identity;
 use crate::lite::LiteTopics;
 use crate::names;
 use crate::parts::Parts;
 use crate::pop::Popper;
+use crate::stats::Stats;
 use crate::tables::offsets::{Offsets, RequestSubscription};
 use crate::tables::topics::{Topic, TopicTable};
 
@@ -37,6 +40,8 @@ pub(crate) struct ConsumerLag {
     popper: Arc<Popper>,
     lite: Arc<LiteTopics>,
     store: Arc<Store>,
+    stats: Arc<Stats>,
+    identity: Arc<Identity>,
 }
 
 /// Where a group is in a queue.
@@ -62,6 +67,8 @@ impl ConsumerLag {
             popper: parts.popper.clone(),
             lite: parts.lite().clone(),
             store: parts.store.clone(),
+            stats: parts.stats.clone(),
+            identity: parts.identity.clone(),
         }
     }
 
@@ -80,16 +87,31 @@ impl ConsumerLag {
         let config = self.config.load();
         let retries: Vec<_> = names.iter().flat_map(|name| self.popper.retry_topics(&config, name, group)).collect();
         names.extend(retries.iter().map(|retry| retry.topic_name.clone()));
+        names.extend(Some(names::retry_topic(group)).filter(|own| self.has_unread_retries(group, own)));
         names.iter().filter(|name| self.consumes(group, name)).filter_map(|name| self.topics.get(name)).collect()
     }
 
-    /// False if the group has members, and neither their heartbeats nor recent requests name the topic.
+    /// False if the group has members, and neither their heartbeats nor recent requests name the topic. Unread retries always count.
     pub(crate) fn consumes(&self, group: &str, topic: &str) -> bool {
+        if self.has_unread_retries(group, topic) {
+            return true;
+        }
         let owner = self.topics.retry_owner(topic).filter(|owner| *owner.group == *group);
         let topic = owner.as_ref().map_or(topic, |owner| &owner.topic);
         self.consumers.subscription_count(group) == 0
             || self.consumers.subscription(group, topic).is_some()
             || self.with_recent_request(group, topic, |_| ()).is_some()
+    }
+
+    fn is_retry_topic_of(&self, group: &str, topic: &str) -> bool {
+        let Some(name) = topic.strip_prefix(names::RETRY_PREFIX) else { return false };
+        self.topics.retry_owner(topic).map_or(name == group, |owner| *owner.group == *group)
+    }
+
+    fn has_unread_retries(&self, group: &str, topic: &str) -> bool {
+        let next = |queue: &Queue| self.offsets.query(group, topic, queue.id()).unwrap_or(0).max(queue.min_offset());
+        self.is_retry_topic_of(group, topic)
+            && self.store.queues_of(topic).iter().any(|queue| next(queue) < queue.max_offset())
     }
 
     /// Reads the subscription of the latest pop or pull, unless it is older than `subscriptionExpiredTimeout`.
@@ -110,15 +132,23 @@ impl ConsumerLag {
         if !self.config.load().estimate_accumulation || topic.starts_with(names::RETRY_PREFIX) {
             return None;
         }
-        let filter = match self.consumers.subscription(group, topic) {
-            Some(subscription) if subscription.is_tag_type() => Filter::Tags(TagFilter::of(&subscription)),
-            Some(_) => Filter::Sql(Arc::new(SqlFilter::new(Some(self.filters.get(topic, group)?), None))),
-            None => {
-                let expression = self.with_recent_request(group, topic, RequestSubscription::expression)??;
-                self.filters.for_request(topic, group, Some(&expression.kind), Some(&expression.text)).ok()?
+        self.known_filter(group, topic)
+            .filter(|filter| !matches!(filter, Filter::Tags(tags) if *tags == TagFilter::all()))
+    }
+
+    /// Returns the filter of the group's members, or else that of a recent request.
+    fn known_filter(&self, group: &str, topic: &str) -> Option<Filter> {
+        match self.consumers.subscription(group, topic) {
+            Some(subscription) if subscription.is_tag_type() => Some(Filter::Tags(TagFilter::of(&subscription))),
+            Some(it) => {
+                self.filters.get(topic, group)?;
+                self.filters.for_request(topic, group, it.expression_type.as_deref(), it.sub_string.as_deref()).ok()
             }
-        };
-        Some(filter).filter(|filter| !matches!(filter, Filter::Tags(tags) if *tags == TagFilter::all()))
+            None => match self.with_recent_request(group, topic, RequestSubscription::expression)? {
+                Some(it) => self.filters.for_request(topic, group, Some(&it.kind), Some(&it.text)).ok(),
+                None => Some(Filter::Tags(TagFilter::all())),
+            },
+        }
     }
 
     /// `None`: the group has not begun to consume the topic, so it is unknown where it will start.
@@ -133,7 +163,7 @@ impl ConsumerLag {
         let committed = self.offsets.query(group, topic, queue.id());
         let has_begun = || {
             self.offsets.positions(group, topic).is_some_and(|positions| !positions.is_empty())
-                || self.topics.retry_owner(topic).is_some_and(|owner| *owner.group == *group)
+                || self.is_retry_topic_of(group, topic)
         };
         let consumed = match members.as_ref().map(|members| members.message_model) {
             // Its members keep their offsets themselves.
@@ -142,6 +172,9 @@ impl ConsumerLag {
             Some(_) => pulled?,
             None => return None,
         };
+        if consumed < min && !self.identity.role.is_slave() {
+            self.stats.expired.observe(group, queue, consumed);
+        }
         let consumed = consumed.max(min);
         Some(Progress { consumed, fetched: pulled.unwrap_or(consumed).max(consumed), oldest_popped: None })
     }

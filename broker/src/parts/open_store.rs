@@ -42,11 +42,7 @@ pub(super) fn open(
         filter_bits: Some(Arc::new(move |record| filters.bits(record))),
     };
     downtime(&config.load()).into_iter().for_each(workers::clock::distrust_gap);
-    let store = match tier {
-        Some(tier) => Store::open_tiered(options, hides_rest, tier.remote_log())?,
-        None if hides_rest => Store::open_replica(options)?,
-        None => Store::open(options)?,
-    };
+    let store = Store::open_gated(options, hides_rest, tier.map(Tier::remote_log))?;
     store.block_with(|wait| off_worker(wait));
     store.set_repair_timeout(REPAIR_TIMEOUT);
     let unknown_topic = Arc::new(AtomicBool::new(false));

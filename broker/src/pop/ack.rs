@@ -219,7 +219,7 @@ impl Popper {
         };
         drop(state);
         if is_free {
-            self.wake(&subscription, Event::Queue(place.queue_id));
+            self.wake(&subscription, Event::of(TopicKind::of(place.topic), place.queue_id));
         }
         let durable = written?.or(journaled?);
         foreign.map_or(Ok(durable), |offset| Err(AckError::NotInBatch(offset)))

@@ -58,9 +58,22 @@ impl Popper {
         let priority_factor = self.priority_factor(&topic, subscription.group());
         let order = ScanOrder::new(config, ScanOptions { random, ordered, priority_factor });
         let mut scan = Scan { popper: self, config, fetch, now, read: ReadResult::default(), popped, failure: None };
+        let retry_topics = || self.retry_topics(config, subscription.topic(), subscription.group());
+        if ordered {
+            // These messages are redriven, or stem from concurrent consumption. They get a response of their own.
+            retry_topics().iter().for_each(|retry| scan.topic(retry, 0..retry.read_queue_nums));
+            if !scan.popped.is_empty() {
+                scan.popped.left.push(Event::Queue(fetch.queue_id));
+                return Ok(scan.popped);
+            }
+        }
+        if order.interleaves_retries && fetch.queue_id == ALL_QUEUES {
+            scan.by_priority(&topic, &retry_topics(), order);
+            return scan.finish();
+        }
         for kind in order.topics() {
             if kind.is_retry() {
-                let mut retries = self.retry_topics(config, subscription.topic(), subscription.group());
+                let mut retries = retry_topics();
                 retries.sort_by_key(|retry| TopicKind::of(&retry.topic_name) != kind);
                 retries.iter().for_each(|retry| scan.topic(retry, order.queues(retry.read_queue_nums)));
             } else if fetch.queue_id == ALL_QUEUES && priority_factor.is_none() && is_wide(&topic) {
@@ -71,10 +84,7 @@ impl Popper {
                 scan.topic(&topic, [fetch.queue_id]);
             }
         }
-        match scan.failure {
-            Some(failure) if scan.popped.is_empty() => Err(failure),
-            _ => Ok(scan.popped),
-        }
+        scan.finish()
     }
 
     /// Whether a group has so many messages of a queue in flight that it gets no more (`popInflightMessageThreshold`).
@@ -95,6 +105,24 @@ fn is_wide(topic: &Topic) -> bool {
 }
 
 impl<'a> Scan<'a> {
+    #[inline]
+    fn finish(self) -> Result<Popped, Refusal> {
+        match self.failure {
+            Some(failure) if self.popped.is_empty() => Err(failure),
+            _ => Ok(self.popped),
+        }
+    }
+
+    /// Reads the messages and the retries of each priority before those of the next one.
+    fn by_priority(&mut self, topic: &Arc<Topic>, retries: &[Arc<Topic>], order: ScanOrder) {
+        let count = retries.iter().map(|retry| retry.read_queue_nums).fold(topic.read_queue_nums, i32::max);
+        for id in order.queues(count) {
+            let topics =
+                order.topics().flat_map(|kind| if kind.is_retry() { retries } else { std::slice::from_ref(topic) });
+            topics.filter(|topic| id < topic.read_queue_nums).for_each(|topic| self.topic(topic, [id]));
+        }
+    }
+
     fn topic(&mut self, topic: &Topic, queue_ids: impl IntoIterator<Item = i32>) {
         let Some(positions) = self.positions(topic) else { return };
         let kind = TopicKind::of(&topic.topic_name);
@@ -240,6 +268,7 @@ impl<'a> Scan<'a> {
         if is_outside && self.read.next_offset != request.offset {
             let (group, topic, from, to) = (&source.queue.group, queue.topic(), request.offset, self.read.next_offset);
             tracing::warn!(%group, topic, queue = queue.id(), from, to, "a pop began outside the queue");
+            parts.stats.expired.skip(group, queue, from);
             self.popper.flush(source.queue, state, FlushScope::All)?;
             let corrected = Position::at(to);
             source.positions.update(queue.id(), position.epoch, |position| *position = corrected);

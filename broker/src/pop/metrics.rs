@@ -55,6 +55,13 @@ impl Popper {
 
     /// As [`Popper::taken`], with the offset of the oldest message that is not acknowledged.
     pub(crate) fn progress(&self, group: &str, queue: &Queue) -> Option<(Taken, i64)> {
+        let (committed, next, offsets) = self.in_flight(group, queue)?;
+        let oldest = offsets.first().copied().or((next != committed).then_some(next))?;
+        Some((Taken { next, in_flight: offsets.len() as i64 }, oldest))
+    }
+
+    /// Returns a group's committed offset, the offset of its next pop, and the sorted offsets that are in flight.
+    pub(crate) fn in_flight(&self, group: &str, queue: &Queue) -> Option<(i64, i64, Vec<i64>)> {
         let place = Place { topic: queue.topic(), group, queue_id: queue.id() };
         let popped = self.topics.find_queue(place.topic, group, place.queue_id);
         let mut state = popped.as_ref().map(|(_, queue)| queue.lock());
@@ -70,8 +77,7 @@ impl Popper {
         offsets.retain(|offset| (queue.reported_min_offset()..next).contains(offset));
         offsets.sort_unstable();
         offsets.dedup();
-        let oldest = offsets.first().copied().or((next != position.committed).then_some(next))?;
-        Some((Taken { next, in_flight: offsets.len() as i64 }, oldest))
+        Some((position.committed, next, offsets))
     }
 
     /// How long it took to write what the latest pops need.

@@ -171,7 +171,7 @@ impl Popper {
     }
 
     /// The revive topic, and those of former cluster names.
-    pub(super) fn revive_topics(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn revive_topics(&self) -> impl Iterator<Item = &str> {
         self.former_names.revive_topics().iter().map(String::as_str).chain([self.log.topic()])
     }
 
@@ -229,7 +229,9 @@ impl Popper {
         match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, queue.topic(), filter) {
             Some(filter) if is_direct => self.parts.store.read_queue(queue, request, &filter, result),
             _ => self.parts.store.read_queue(queue, request, filter, result),
-        }
+        }?;
+        // The gRPC service gives each message a new digest.
+        self.parts.store.verify_recent(queue, request, result)
     }
 
     /// The offset of the next message that a group can pop from a queue.

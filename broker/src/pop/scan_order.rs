@@ -9,7 +9,7 @@ use super::TopicKind;
 pub struct ScanOptions {
     /// A random number, not negative. It selects the first queue; its last two digits decide percentages.
     pub random: i32,
-    /// The pop is ordered: it reads no retry topic.
+    /// The pop is ordered, so its responses do not mix a topic with its retries.
     pub ordered: bool,
     /// The topic has priorities, and the group reads by them in so many percent of its pops.
     pub priority_factor: Option<i64>,
@@ -29,6 +29,8 @@ pub struct ScanOrder {
     retry_first: bool,
     start: i32,
     descending: bool,
+    /// Each priority has its own retry queue, which is read before the next lower priority.
+    pub(super) interleaves_retries: bool,
 }
 
 impl ScanOrder {
@@ -51,6 +53,7 @@ impl ScanOrder {
             retry_first: percent < first,
             start: if by_priority { 0 } else { options.random },
             descending: config.priority_order_asc,
+            interleaves_retries: by_priority && config.use_separate_retry_queue,
         }
     }
 

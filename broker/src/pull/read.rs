@@ -183,6 +183,12 @@ impl Puller {
 
     fn count(&self, page: &Page, checked: &Checked, request: &Request<'_>, read: &ReadResult, took: Duration) {
         if page.code != ResponseCode::SUCCESS {
+            if page.status == Status::OffsetTooSmall
+                && let Some(queue) = checked.queue.as_ref().filter(|_| !self.parts.identity.role.is_slave())
+                && let Some(committed) = self.parts.offsets.query(request.group, queue.topic(), queue.id())
+            {
+                self.parts.stats.expired.skip(request.group, queue, committed.max(request.offset));
+            }
             return self.parts.stats.missed();
         }
         // Light queues are short-lived, so they share one counter unless detailed statistics are configured.

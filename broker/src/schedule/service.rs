@@ -29,6 +29,9 @@ use crate::tables::saved_table::{SavedTable, encode};
 /// The pause after a failed delivery.
 const RETRY_AFTER: i64 = 100;
 
+/// A higher queue id is no former level, and must not make the broker create all queues before it.
+const MAX_REMOVED_LEVEL: i32 = 1024;
+
 /// How long a save waits for the replicas to confirm the deliveries.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -85,14 +88,16 @@ impl Schedule {
     /// The file and its backup are damaged.
     pub fn load(dir: &Path, parts: ScheduleParts) -> Result<Schedule, StoreError> {
         let (file, shape) = Schedule::read_offsets(dir)?;
-        let queues: Vec<_> =
-            (0..parts.levels.max()).map(|id| parts.store.queue_or_create(names::SCHEDULE_TOPIC, id)).collect();
+        // A level that is no longer configured may still have messages.
+        let stored = parts.store.queues_of(names::SCHEDULE_TOPIC).into_iter().map(|queue| queue.id());
+        let levels = stored.filter(|id| *id < MAX_REMOVED_LEVEL).map(|id| id + 1).fold(parts.levels.max(), i32::max);
+        let queues: Vec<_> = (0..levels).map(|id| parts.store.queue_or_create(names::SCHEDULE_TOPIC, id)).collect();
         // The log may have been truncated.
         let log_offset = shape.log_offset.map(|offset| offset.min(parts.store.wrote().get()));
         let mut state = State { version: shape.data_version, saved_log_offset: log_offset, ..State::default() };
         // Before the first save, only the log tells what was delivered.
         let log_offset = log_offset.or(shape.offset_table.is_empty().then_some(0));
-        state.replace(DelayProgress { offsets: shape.offset_table, log_offset }, parts.levels.max());
+        state.replace(DelayProgress { offsets: shape.offset_table, log_offset }, levels);
         state.delivered_until = 0;
         Ok(Schedule {
             is_idle: queues.iter().map(|_| AtomicBool::new(false)).collect(),
@@ -211,7 +216,7 @@ impl Schedule {
     /// Replaces the progress by that of the master, in memory. Returns false if this broker delivers.
     pub(crate) fn restore(&self, progress: DelayProgress) -> bool {
         let restore = || {
-            if self.state.lock().replace(progress, self.parts.levels.max()) {
+            if self.state.lock().replace(progress, self.queues.len() as i32) {
                 self.file.changed();
             }
         };
@@ -301,7 +306,7 @@ impl Schedule {
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
     fn deliver(&self, index: usize, deadlines: &Deadlines, delivery: &mut Delivery<'_>) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
-        let delay = self.parts.levels.millis(level)?;
+        let delay = self.delay_millis(queue);
         let mut offset = {
             let mut state = self.state.lock();
             state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
@@ -320,6 +325,17 @@ impl Schedule {
             Next::At(time) => Some(time),
             Next::Failed => Some(now_millis() + RETRY_AFTER),
         }
+    }
+
+    /// Returns the delay of a level. A level that is no longer configured has the delay of its last message.
+    pub(crate) fn delay_millis(&self, queue: &Queue) -> i64 {
+        let ScheduleParts { levels, store, .. } = &self.parts;
+        let of_last_message = || {
+            let last = queue.max_offset() - 1;
+            let (due, stored) = (queue.entry(last)?.unit.tags_code, store.store_time(queue, last));
+            (1..due).contains(&stored).then(|| due - stored)
+        };
+        levels.millis(queue.id() + 1).or_else(of_last_message).or(levels.millis(levels.max())).unwrap_or(0)
     }
 
     fn save_interval(&self) -> Duration {
@@ -343,8 +359,8 @@ impl Job for DelayJob<'_> {
         let schedule = self.schedule;
         for (index, due) in self.due.iter_mut().enumerate() {
             if let Some(time) = *due {
-                let (deadlines, delay) = (&mut self.deadlines[index], schedule.parts.levels.millis(index as i32 + 1));
-                let (known, delay) = (deadlines.due_before(), Duration::from_millis(delay.unwrap_or(0).unsigned_abs()));
+                let (deadlines, delay) = (&mut self.deadlines[index], schedule.delay_millis(&schedule.queues[index]));
+                let (known, delay) = (deadlines.due_before(), Duration::from_millis(delay.unsigned_abs()));
                 deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
                 if (time <= now.wall_millis || deadlines.due_before() > known) && !schedule.worker.is_stopping() {
                     *due = schedule.deliver(index, deadlines, &mut self.delivery);

@@ -5,6 +5,7 @@
 
 mod counter;
 mod days;
+mod expired;
 mod figures;
 mod put_times;
 mod queues;
@@ -86,6 +87,7 @@ struct ReadEntry {
 pub struct Stats {
     /// When the broker started (ms since the epoch).
     pub boot_millis: i64,
+    pub(crate) expired: expired::ExpiredMessages,
     /// All messages put into the store, and their bytes.
     pub puts: Counter<2>,
     /// Puts that failed.
@@ -139,6 +141,7 @@ impl Stats {
     pub fn new(cluster: &str, detailed: bool) -> Stats {
         Stats {
             boot_millis: now_millis(),
+            expired: expired::ExpiredMessages::default(),
             puts: Counter::default(),
             put_failures: Counter::default(),
             user_puts: Counter::default(),

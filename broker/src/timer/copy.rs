@@ -1,10 +1,12 @@
 //! Appends a timed message to its real topic, or to the timer's topic again.
 
 use itoa::Buffer;
+use store::NewMessage;
 use store::record::RecordView;
 
+use super::relocate::relocated_from;
 use super::service::TimerParts;
-use crate::forward::{Destination, Forwarded};
+use crate::forward::{Destination, Forwarded, copy_of};
 use crate::message::MessageType;
 use crate::message::properties::{Known, Properties};
 use crate::names;
@@ -41,6 +43,15 @@ impl Copier {
             forwarder.count(to.topic, MessageType::Delay, &appended);
         }
         forwarded
+    }
+
+    /// Appends a [relocated](super::relocate) copy. `tick` is the time from which the message's slot was calculated.
+    pub(super) fn relocate(&mut self, parts: &TimerParts, view: &RecordView<'_>, tick: i64) -> Forwarded {
+        self.fill(view, Way { taken_at: tick, roll: true, now: tick });
+        let original = relocated_from(view).unwrap_or(view.phys_offset());
+        let copy = NewMessage { prepared_transaction_offset: original + 1, ..copy_of(view) };
+        let to = Destination { topic: names::TIMER_TOPIC, queue_id: view.queue_id() };
+        parts.forwarder.put_changed(view, &copy, to, &mut self.properties)
     }
 
     fn fill(&mut self, view: &RecordView<'_>, way: Way) {

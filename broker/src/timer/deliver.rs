@@ -1,14 +1,17 @@
 //! Delivers the messages of a slot when its tick is over by the system clock.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 
+use store::index::KeyKind;
 use store::record::RecordView;
 use store::timer::{RECORD_LEN, Slot, TimerRecord};
 use store::{ReadError, RecordSlice};
 
 use super::copy::Way;
 use super::property;
+use super::redelivery::rolls;
+use super::relocate::relocated_from;
 use super::service::Timer;
 use super::worker::{BATCH, TimerJob};
 use crate::forward::{Forwarded, destination_was_deleted};
@@ -22,6 +25,25 @@ pub(super) struct Run {
     next: usize,
     /// The topics and unique keys of recalled messages; see [`recall_key`].
     recalled: HashSet<Vec<u8>>,
+    copies: NewestCopies,
+}
+
+/// Maps the log offset of each relocated message of a slot to the rolls and the log offset of its newest copy.
+#[derive(Default)]
+struct NewestCopies(HashMap<i64, (i32, i64)>);
+
+impl NewestCopies {
+    fn add(&mut self, copy: &RecordView<'_>) {
+        if let Some(original) = relocated_from(copy) {
+            let newest = self.0.entry(original).or_default();
+            *newest = (rolls(copy), copy.phys_offset()).max(*newest);
+        }
+    }
+
+    fn replaces(&self, view: &RecordView<'_>) -> bool {
+        let original = relocated_from(view).unwrap_or(view.phys_offset());
+        self.0.get(&original).is_some_and(|(_, newest)| *newest != view.phys_offset())
+    }
 }
 
 /// Why a slot cannot be delivered now.
@@ -82,26 +104,41 @@ impl TimerJob<'_> {
             (self.progress.read_time, self.progress.delivered) = (slot.time, 0);
         }
         let (mut positions, mut recalls, mut log) = (Vec::new(), Vec::new(), timer.files.log.reader());
-        for position in timer.files.verified_chain(slot).ok_or(Obstacle::CorruptFiles)? {
+        let chain = timer.files.verified_chain(slot).ok_or(Obstacle::CorruptFiles)?;
+        let mut copies = NewestCopies::default();
+        for &position in chain.iter().rev() {
+            if let Some(record) = log.record(position).filter(TimerRecord::is_relocated)
+                && let Some(message) = self.message(position, &record, &copies)?
+                && let Ok(view) = RecordView::parse(&message)
+            {
+                copies.add(&view);
+            }
+        }
+        for position in chain {
             match log.record(position).filter(|record| record.deletes() && !record.rolls()) {
-                Some(recall) => recalls.extend(self.message(position, &recall)?),
+                Some(recall) => recalls.extend(self.message(position, &recall, &copies)?),
                 None => positions.push(position),
             }
         }
         let mut recalled = HashSet::new();
         for view in recalls.iter().filter_map(|message| RecordView::parse(message).ok()) {
-            if let Some(key) = view.properties().get_bytes(property::DELETE_KEY) {
+            if let Some(key) = view.properties().get_bytes(property::DELETE_KEY).filter(|_| !copies.replaces(&view)) {
                 recalled.insert(recall_key(real_topic(&view), key));
                 timer.count_waiting(real_topic(&view), &view, 1);
             }
         }
         let next = usize::try_from(self.progress.delivered).unwrap_or(usize::MAX).min(positions.len());
-        self.run = Some(Run { time: slot.time, positions, next, recalled });
+        self.run = Some(Run { time: slot.time, positions, next, recalled, copies });
         Ok(())
     }
 
     /// The message of the record at a position, unless it has expired or is corrupt, or its topic was deleted since.
-    fn message(&self, position: i64, record: &TimerRecord) -> Result<Option<RecordSlice>, Obstacle> {
+    fn message(
+        &self,
+        position: i64,
+        record: &TimerRecord,
+        copies: &NewestCopies,
+    ) -> Result<Option<RecordSlice>, Obstacle> {
         let (parts, files) = (&self.timer.parts, &self.timer.files);
         // The records are in the order of the commit log.
         let is_in_order = || files.log.record(position - RECORD_LEN as i64).is_none_or(|it| it.phys < record.phys);
@@ -109,6 +146,7 @@ impl TimerJob<'_> {
             Ok(message) => message,
             Err(ReadError::NoRecord) => return Err(Obstacle::CorruptFiles),
             Err(ReadError::Expired) if !is_in_order() => return Err(Obstacle::CorruptFiles),
+            Err(ReadError::Expired) if !copies.0.is_empty() => return Ok(None),
             Err(error) => {
                 let is_temporary = parts.forwarder.unreadable(None, record.phys, error) == Forwarded::Later;
                 return if is_temporary { Err(Obstacle::Temporary) } else { Ok(None) };
@@ -128,8 +166,11 @@ impl TimerJob<'_> {
     /// Processes one message of a slot: delivers, rolls or drops it.
     fn leave(&mut self, run: &Run, position: i64, now: i64) -> Result<(), Obstacle> {
         let Some(record) = self.timer.files.log.record(position) else { return Ok(()) };
-        let message = self.message(position, &record)?;
+        let message = self.message(position, &record, &run.copies)?;
         let Some(view) = message.as_ref().and_then(|message| RecordView::parse(message).ok()) else { return Ok(()) };
+        if run.copies.replaces(&view) {
+            return Ok(());
+        }
         let topic = real_topic(&view);
         if !run.recalled.is_empty() && is_recalled(self.timer, &run.recalled, &view) {
             self.timer.count_waiting(topic, &view, -1);
@@ -146,7 +187,7 @@ impl TimerJob<'_> {
 
     /// Appends a copy, unless that happened before a crash.
     pub(super) fn put(&mut self, view: &RecordView<'_>, way: Way) -> Forwarded {
-        if self.delivered_before.take(view, way.roll) {
+        if self.delivered_before.take(view, way.roll) || !way.roll && has_late_recall(self.timer, view, way.now) {
             return Forwarded::Done(None);
         }
         let copied = self.copier.put(&self.timer.parts, view, way);
@@ -156,6 +197,23 @@ impl TimerJob<'_> {
         }
         copied
     }
+}
+
+/// After a downtime, a message and its recall may both roll too late to meet in their slot. The index still has the recall.
+fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
+    let due = |view: &RecordView<'_>| view.properties().get(property::OUT_MS)?.parse::<i64>().ok();
+    let is_late = || due(view).is_some_and(|due| now.saturating_sub(due) > 2 * timer.files.wheel.precision());
+    let Some(key) = (rolls(view) > 0 && is_late()).then(|| view.uniq_key()).flatten() else { return false };
+    let found = timer
+        .parts
+        .store
+        .search_key(names::TIMER_TOPIC, key, KeyKind::Key, usize::MAX, 0..i64::MAX)
+        .unwrap_or_default();
+    let copies =
+        found.records.iter().filter_map(|record| RecordView::parse(record).ok()).filter(|it| due(it) == due(view));
+    let recalled =
+        copies.filter_map(|it| Some(recall_key(real_topic(&it), it.properties().get_bytes(property::DELETE_KEY)?)));
+    is_recalled(timer, &recalled.collect(), view)
 }
 
 /// `recalled` has the [`recall_key`] of each recall in the message's slot.

@@ -65,7 +65,7 @@ impl TimerJob<'_> {
             deletes: properties.get_bytes(property::DELETE_KEY).is_some(),
             topic_hash: topic_hash(topic),
         };
-        let taken = timer.files.take(&message, timer.window);
+        let taken = timer.add_to_slot(&view, &message);
         if let Err(error) = &taken {
             tracing::error!(%error, "the timer's files cannot be written, trying again");
         }

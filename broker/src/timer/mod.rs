@@ -19,6 +19,7 @@ mod handle;
 mod import;
 mod rebuild;
 mod redelivery;
+mod relocate;
 mod replicate;
 mod resume;
 mod service;
@@ -30,8 +31,10 @@ mod worker;
 mod tests;
 
 pub use handle::RecallHandle;
+pub(crate) use relocate::Relocator;
 pub(crate) use replicate::TimerCheckpoint;
 pub(crate) use resume::TimerProgress;
+pub(crate) use service::topic_hash;
 pub use service::{Timer, TimerParts};
 
 /// The names of the timer's properties.

@@ -132,8 +132,10 @@ impl Timer {
         let names = topics.iter().map(|topic| topic.topic_name.as_str()).chain(known.keys().map(String::as_str));
         let deletion = |topic| Some((topic_hash(topic), self.parts.topics.deletion(topic)?));
         let deletions: HashMap<_, _> = names.clone().filter_map(deletion).collect();
+        let retained = self.parts.store.retained_start();
         let mut left = self.files.count_matching(found.marks.read_time, found.delivered, |record| {
-            deletions.get(&record.topic_hash).is_none_or(|deletion| record.phys as u64 >= deletion.log_offset)
+            record.phys as u64
+                >= deletions.get(&record.topic_hash).map_or(0, |deletion| deletion.log_offset).max(retained)
         });
         let by_topic = names.filter_map(|topic| Some((topic.to_owned(), left.remove(&topic_hash(topic))?))).collect();
         self.counts.correct(&by_topic);
@@ -357,7 +359,7 @@ impl Timer {
 }
 
 /// Java's hash of a topic name.
-pub(super) fn topic_hash(topic: &str) -> i32 {
+pub(crate) fn topic_hash(topic: &str) -> i32 {
     store::index::KeyHash::new().push(topic.as_bytes()).value()
 }
 

@@ -9,6 +9,7 @@ use super::checkpoint::Progress;
 use super::copy::Way;
 use super::property;
 use super::redelivery::{Identity, rolls};
+use super::relocate::relocated_from;
 use super::service::topic_hash;
 use super::worker::{BATCH, TimerJob};
 use crate::forward::{Destination, Forwarded, destination_was_deleted};
@@ -102,11 +103,14 @@ impl TimerJob<'_> {
             deletes,
             topic_hash: topic_hash(topic),
         };
-        if let Err(error) = timer.files.take(&message, timer.window) {
+        if let Err(error) = timer.add_to_slot(&view, &message) {
             tracing::error!(%error, "the timer's files cannot be written, trying again");
             return false;
         }
-        timer.count_waiting(topic, &view, if deletes { -1 } else { 1 });
+        // The original of a relocated copy is counted, unless the files are being rebuilt.
+        if relocated_from(&view).is_none() || queue_offset < handled {
+            timer.count_waiting(topic, &view, if deletes { -1 } else { 1 });
+        }
         true
     }
 

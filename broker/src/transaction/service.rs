@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use store::Queue;
+use store::record::RecordView;
 use workers::{Periodic, Runner, Worker};
 
 use super::check::{Checker, CheckerParts};
+use super::half::original_offset;
 use super::half_states::State;
 use super::recovery;
 
@@ -52,6 +54,15 @@ impl CheckService {
         let queue = states.queue();
         let unchecked = Checker::position(&self.parts.offsets, &queue)..queue.max_offset();
         (queue, unchecked.filter(|offset| matches!(states.newest_state(*offset), State::Open | State::Committing)))
+    }
+
+    /// Whether a record of the half topic waits for its outcome or its next check.
+    pub(crate) fn is_open(&self, half: &RecordView<'_>) -> bool {
+        let states = &self.parts.half_states;
+        let is_open = |offset| matches!(states.newest_state(offset), State::Open | State::Committing);
+        half.queue_offset() >= Checker::position(&self.parts.offsets, &states.queue())
+            && is_open(half.queue_offset())
+            && is_open(original_offset(half))
     }
 
     /// Writes the buffered ends. The caller dispatches afterwards.

@@ -16,6 +16,8 @@ pub enum Invariant {
     Position,
     /// The reported consumer lag equals the model's.
     Lag,
+    /// `locate` reports a state that the model allows.
+    Location,
     /// A valid request succeeds.
     Response,
     /// Topics, groups and request modes are as their last acknowledged change left them.

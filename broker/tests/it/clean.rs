@@ -164,7 +164,7 @@ async fn queues_without_messages_and_topics_without_settings_are_cleaned() {
         peer.send(topic, 0, "", "old").await;
     }
     // This is a delayed message: the queue of the schedule topic is a system queue.
-    peer.send("LIVE", 0, "DELAY=18", "later").await;
+    peer.send("LIVE", 0, "DELAY=1", "later").await;
     while names(&root.join("commitlog")).len() < 3 {
         peer.send("LIVE", 0, "", &"x".repeat(20_000)).await;
     }

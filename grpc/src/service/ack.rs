@@ -106,7 +106,9 @@ impl Service {
 
     /// Returns the time on the clock that has issued a handle (ms since the epoch). Java's brokers do not report it.
     async fn broker_time(&self, caller: &Caller, lease: Lease<'_>) -> Option<i64> {
-        let request = Command::request(RequestCode::GET_BROKER_TIME).field(CLOCK_SINCE_FIELD, lease.handle.pop_time);
+        let request = Command::request(RequestCode::GET_BROKER_TIME)
+            .field("topic", lease.topic)
+            .field(CLOCK_SINCE_FIELD, lease.handle.pop_time);
         let broker = self.backend.broker(&lease.handle.broker, lease.topic).await.ok()?;
         broker.call(caller, request, BROKER_TIMEOUT).await.ok()?.get(CLOCK_ENTRY)?.parse().ok()
     }

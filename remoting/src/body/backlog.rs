@@ -61,6 +61,34 @@ pub struct Backlog {
     pub unconsumed_topics: Vec<String>,
     /// The topics in whose queue layout this broker has a place.
     pub sharded_topics: Vec<String>,
+    /// What retention has deleted too early since the broker's startup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<Undelivered>,
+    /// The most recent abandoned transactions.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub abandoned: Vec<Undelivered>,
+}
+
+/// Messages of a topic that the broker does not deliver.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct Undelivered {
+    /// The topic.
+    pub topic: String,
+    /// The group that misses the messages; `None` if they never reached the topic.
+    pub group: Option<String>,
+    /// The number of messages.
+    pub messages: u64,
+    /// The time since the last such message, in ms.
+    pub age: u64,
+}
+
+impl Undelivered {
+    /// See the fields.
+    pub fn new(topic: &str, group: Option<&str>, messages: u64, age: u64) -> Undelivered {
+        Undelivered { topic: topic.to_owned(), group: group.map(str::to_owned), messages, age }
+    }
 }
 
 /// A group consumes a topic.

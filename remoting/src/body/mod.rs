@@ -20,6 +20,7 @@ pub mod ha;
 pub mod heartbeat;
 pub mod kv;
 pub mod lite;
+pub mod location;
 pub mod lock;
 pub mod message_queue;
 mod number;

@@ -97,6 +97,13 @@ impl GetBacklog {
             Part::Pending => self.counter.count_pending(own, others, &mut backlog),
             Part::Blocked => {
                 backlog.blocked = self.counter.blocked(own, others);
+                (backlog.expired, backlog.abandoned) = (self.counter.expired(), self.counter.abandoned());
+                for list in [&mut backlog.expired, &mut backlog.abandoned] {
+                    list.retain(|it| match &it.group {
+                        Some(group) => groups.contains(group),
+                        None => request.consumer_group.is_none() && may_get(ResourceKind::Topic, &it.topic),
+                    });
+                }
                 backlog.overdue =
                     self.counter.overdue().filter(|_| may_get(ResourceKind::Cluster, &self.identity.cluster));
             }

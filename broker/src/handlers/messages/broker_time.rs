@@ -1,13 +1,14 @@
 //! GET_BROKER_TIME (900011): a replica or a proxy asks for the clock that the broker's deadlines refer to.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
-use remoting::body::diagnostics::{CLOCK_ENTRY, CLOCK_SINCE_FIELD};
-use remoting::header::Empty;
+use remoting::body::diagnostics::CLOCK_ENTRY;
 use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{Reply, RequestCode};
-use workers::clock::{now_millis, skipped_millis_since};
+use remoting::{Reply, RequestCode, header};
+use workers::clock::{host_millis, now_millis, skipped_millis_since};
 
+use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
@@ -15,17 +16,27 @@ pub(super) const ROUTE: Route = Route {
     lane: Lane::Inline,
     replica: OnReplica::Serve,
     commit: Commit::NoWait,
-    access: &[],
+    access: &[Access::Topic(Names::Optional("topic"), &[Action::Sub])],
     create: |_| Arc::new(BrokerTime),
 };
+
+header! {
+    /// A proxy names the topic and the pop time of a receipt handle. Without a topic, every user may ask.
+    pub struct BrokerTimeRequest<'a> {
+        "topic" topic: Option<Cow<'a, str>>,
+        "sinceMillis" since_millis: Option<i64>,
+    }
+}
 
 struct BrokerTime;
 
 impl Handler for BrokerTime {
-    type Request<'a> = Empty;
+    type Request<'a> = BrokerTimeRequest<'a>;
 
-    fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        let since = cx.request().fields.get(CLOCK_SINCE_FIELD).and_then(|time| time.to_cow().parse().ok());
-        Reply::ok().field(CLOCK_ENTRY, now_millis() - since.map_or(0, skipped_millis_since)).into()
+    fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        let since = request.since_millis;
+        Reply::ok()
+            .field(CLOCK_ENTRY, since.map_or_else(host_millis, |since| now_millis() - skipped_millis_since(since)))
+            .into()
     }
 }

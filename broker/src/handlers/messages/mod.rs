@@ -9,6 +9,7 @@ mod consumer_send_back;
 mod earliest_store_time;
 mod end_transaction;
 mod group_creation_time;
+mod locate_message;
 mod max_offset;
 mod min_offset;
 mod notification;
@@ -60,5 +61,8 @@ pub(super) const ROUTES: &[Route] = &[
     queue_layout::ROUTE,
     group_creation_time::ROUTE,
     broker_time::ROUTE,
+    locate_message::LOCATE,
+    locate_message::LIST,
+    recall_message::CANCEL,
     cancel_long_poll::ROUTE,
 ];

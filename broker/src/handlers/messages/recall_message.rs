@@ -1,4 +1,4 @@
-//! RECALL_MESSAGE (370): a producer cancels a timed message.
+//! RECALL_MESSAGE (370): a producer cancels a timed message. CANCEL_SCHEDULED_MESSAGE (900014) does so for an operator.
 //!
 //! The recall is a timed message itself, in the same slot of the timer wheel as the message to cancel. The slot
 //! applies it when it is due. So a success means that the recall was stored, not that the message existed.
@@ -38,6 +38,13 @@ pub(super) const ROUTE: Route = Route {
     },
 };
 
+/// An operator needs the permission to change the topic instead of `recallMessageEnable`.
+pub(super) const CANCEL: Route = Route {
+    code: RequestCode::CANCEL_SCHEDULED_MESSAGE,
+    access: &[Access::Topic(Names::Field("topic"), &[Action::Update])],
+    ..ROUTE
+};
+
 /// The tag of recall messages.
 const TAG: &[u8] = b"_RECALL_TAG_";
 /// The body of recall messages.
@@ -73,7 +80,7 @@ impl Recall {
         let not_available =
             || Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, "recall failed, broker service not available");
         let illegal = |remark| Refusal::new(ResponseCode::ILLEGAL_OPERATION, remark);
-        if !config.recall_message_enable {
+        if !config.recall_message_enable && cx.request().code == RequestCode::RECALL_MESSAGE.0 {
             return Err(Refusal::new(ResponseCode::NO_PERMISSION, "recall failed, operation is forbidden"));
         }
         if self.identity.role.is_slave() {

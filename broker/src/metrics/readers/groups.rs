@@ -31,6 +31,11 @@ pub(in crate::metrics) fn dead_letters(scrape: &Scrape, series: &mut Series<'_>)
     add_counts(scrape, series, true, ReadStats::dead_letters);
 }
 
+pub(in crate::metrics) fn expired(scrape: &Scrape, series: &mut Series<'_>) {
+    let expired = &scrape.parts().stats.expired;
+    expired.for_each(|topic, group, loss| series.add(&[topic, group.unwrap_or_default()], loss.messages));
+}
+
 pub(in crate::metrics) fn sent_back(scrape: &Scrape, series: &mut Series<'_>) {
     add_counts(scrape, series, true, |stats| stats.sent_back.sum(0));
 }

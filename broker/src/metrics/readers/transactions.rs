@@ -18,6 +18,11 @@ pub(in crate::metrics) fn rolled_back(scrape: &Scrape, series: &mut Series<'_>) 
     add(scrape, series, Count::rolled_back);
 }
 
+pub(in crate::metrics) fn abandoned(scrape: &Scrape, series: &mut Series<'_>) {
+    let queue = scrape.parts().store.queue(crate::names::TRANS_CHECK_MAX_TIME_TOPIC, 0);
+    series.add(&[], queue.map_or(0, |queue| queue.max_offset()));
+}
+
 /// Adds a count for each topic that exists. Those of a deleted topic stay in their table for a while.
 fn add<V: TryInto<u64>>(scrape: &Scrape, series: &mut Series<'_>, read: fn(&Count) -> V) {
     for (topic, count) in scrape.parts().transactions.snapshot() {

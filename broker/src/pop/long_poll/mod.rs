@@ -325,9 +325,9 @@ impl Popper {
     pub async fn free_ordered_queues(self: &Arc<Self>, stop: CancellationToken) {
         let freed = |place: Place<'_>| {
             if self.parts.config.load().enable_notify_after_pop_order_lock_release
-                && let Some(subscription) = self.topics.find(place.topic, place.group)
+                && let Some(subscription) = self.topics.find(super::origin(place.topic, place.group), place.group)
             {
-                self.wake(&subscription, Event::Queue(place.queue_id));
+                self.wake(&subscription, Event::of(super::TopicKind::of(place.topic), place.queue_id));
             }
         };
         self.parts.order.run(stop, freed).await;

@@ -15,7 +15,7 @@ use crate::names;
 use crate::pop::clock::{CheckpointId, Timestamp};
 use crate::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CONFIRMATION, CheckPoint, DONE};
 use crate::pop::revive_log::{Copier, LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
-use crate::pop::{Popper, origin};
+use crate::pop::{GroupQueue, Popper, origin};
 use crate::tables::offsets::Offsets;
 
 /// The most records of one read.
@@ -32,6 +32,8 @@ pub struct ReviveQueue {
     next: i64,
     /// The committed offset: that of the last record that is done, unlike the offsets of other groups.
     done: i64,
+    /// The messages that this turn has copied, and that still count as in flight.
+    redelivered: Vec<(Arc<GroupQueue>, CheckpointId, Vec<i64>)>,
 }
 
 /// What the queues of a broker share.
@@ -65,6 +67,7 @@ impl ReviveQueue {
             owned: OwnedCheckpoints::default(),
             next: done + 1,
             done,
+            redelivered: Vec::new(),
         }
     }
 
@@ -86,6 +89,13 @@ impl ReviveQueue {
             self.release(at, &expired, tools);
         }
         self.commit(tools);
+    }
+
+    /// Stops counting the redelivered messages as in flight. Their copies must be readable.
+    pub(super) fn end_flights(&mut self) {
+        for (queue, id, offsets) in std::mem::take(&mut self.redelivered) {
+            queue.lock().in_flight.ack(id, &offsets);
+        }
     }
 
     /// Moves the committed offset to the first open checkpoint.
@@ -194,6 +204,10 @@ impl ReviveQueue {
         let postpone = |offset, tools: &Tools<'_>| self.put_again(&expired.point, offset, tools);
         let Some(done) = redeliver(&expired, tools, postpone) else { return self.open.remove(at) };
         self.open.finish(at, &done);
+        let point = &expired.point;
+        let queue = tools.popper.topics.find_queue(&point.topic, &point.group, point.queue_id);
+        let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
+        self.redelivered.extend(queue.filter(|_| tools.popper.owns(point)).map(|(_, queue)| (queue, id, done)));
         if self.open.get(at).is_none() {
             // The committed offset reaches the disk seconds later. After a crash in between the mark prevents that
             // messages which were acknowledged meanwhile come again.

@@ -131,6 +131,7 @@ impl ReviveService {
         if !self.catches_up() {
             return;
         }
+        queues.values_mut().for_each(ReviveQueue::end_flights);
         let open = queues.values().filter_map(ReviveQueue::first_timeout);
         self.parts.popper.set_revived(open.fold(settled.saturating_sub(ACK_GRACE_MILLIS), i64::min));
         for (topic, group) in tools.revived.drain() {

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::cursor::Cursor;
 pub use self::deferred::Deferred;
-pub use self::lease::{Lease, LeaseId};
+pub use self::lease::{Lease, LeaseId, State};
 pub use self::queue::{Message, QueueId};
 pub use self::renewal::{ClientId, Event, Renewal};
 pub use self::subscription::Subscription;

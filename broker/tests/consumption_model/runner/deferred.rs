@@ -18,7 +18,7 @@ pub(super) struct Transactions {
     /// The ids of messages whose rollback is batched state.
     recent_rollbacks: BTreeSet<u64>,
     /// The ids of messages for which a check may come although they must never be delivered.
-    in_doubt: BTreeSet<u64>,
+    pub(super) in_doubt: BTreeSet<u64>,
 }
 
 impl Transactions {
@@ -50,7 +50,7 @@ impl Runner {
         self.trace.push(format!("    recall of #{}", message.id));
         self.client.recall(topic, &self.recall_handles[&message.id]).await?;
         self.server.await_dispatch().await;
-        // Retention must not overtake the timer.
+        // Retention waits for the slot.
         self.side_flows.has_delayed = true;
         Ok(())
     }
@@ -128,6 +128,7 @@ impl Runner {
     pub(super) fn discard_deferred(&mut self, topic: Topic) {
         for deferred in self.model.deferred.extract_if(.., |deferred| deferred.topic == topic) {
             self.transactions.open.retain(|(message, _)| *message != deferred.message);
+            self.side_flows.has_delayed = true;
         }
     }
 

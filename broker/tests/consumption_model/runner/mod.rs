@@ -3,6 +3,7 @@
 mod acks;
 mod deferred;
 mod failover;
+mod locations;
 mod offsets;
 mod owners;
 mod pops;
@@ -100,6 +101,9 @@ impl Runner {
             }
             self.apply(*op).await?;
             self.check_lag().await?;
+            if self.executed.is_multiple_of(5) && !op.tolerates_outage() {
+                self.check_locations().await?;
+            }
         }
         self.server.end_outage().await;
         self.trace.push("Finally everything times out, and is consumed".into());
@@ -270,6 +274,10 @@ impl Runner {
         // Retention takes hours, so no replica is stopped or behind, no message waits, and the periodic work has run.
         self.server.start_replica(Disk::Kept).await?;
         self.end_all_transactions(Outcome::Commit).await?;
+        if !self.transactions.in_doubt.is_empty() {
+            // A transaction whose rollback was lost keeps its file until the next check.
+            self.check_transactions(None).await?;
+        }
         let has_waiting = !self.model.deferred.is_empty() || self.side_flows.has_delayed;
         self.advance(if has_waiting { ALL_TIMEOUTS } else { 0 }).await?;
         self.check_send_backs().await?;

@@ -70,8 +70,7 @@ impl RemotingClient {
 
     pub async fn prepare(&mut self, topic: Topic, queue: i32, message: Message, now: Millis) -> Checked<Half> {
         let request = send_request(topic, queue, message, &format!("TRAN_MSG=true;PGROUP={PRODUCER_GROUP};"));
-        // It is old enough for a check at once.
-        let response = self.write(set(set(request, "bornTimestamp", now - 1), "sysFlag", TRANSACTION_PREPARED)).await?;
+        let response = self.write(set(set(request, "bornTimestamp", now), "sysFlag", TRANSACTION_PREPARED)).await?;
         let log_offset = MessageId::parse(response.get("msgId").unwrap()).unwrap().phys_offset as i64;
         Ok(Half { queue_offset: number(&response, "queueOffset"), log_offset, is_from_check: false })
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use remoting::body::consume_stats::ConsumeStats;
 use remoting::body::fastjson;
+use remoting::body::location::Locations;
 use remoting::{Command, RequestCode};
 use serde_json::json;
 
@@ -226,6 +227,11 @@ impl RemotingClient {
     }
 
     /// The lag that `mqadmin consumerProgress` shows.
+    pub async fn locate_message(&mut self, topic: Topic, message: Message) -> Checked<Locations> {
+        let request = Command::request(RequestCode::LOCATE_MESSAGE).field("topic", format!("{topic:?}"));
+        Ok(serde_json::from_slice(&self.read(request.field("key", format!("id{}", message.id))).await?.body).unwrap())
+    }
+
     pub async fn lag(&mut self, by: Consumer) -> Checked<BTreeMap<QueueId, i64>> {
         let request = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", format!("{:?}", by.0));
         let retry_topic = locate(self.settings, by, QueueId::Retry).0;
@@ -244,7 +250,7 @@ impl RemotingClient {
 }
 
 fn send_request(topic: Topic, queue: i32, Message { id, color }: Message, properties: &str) -> Command {
-    let properties = format!("TAGS={color:?};color={color:?};{properties}");
+    let properties = format!("TAGS={color:?};color={color:?};KEYS=id{id};{properties}");
     common::message(&format!("{topic:?}"), queue, &properties, &id.to_string())
 }
 

@@ -95,7 +95,8 @@ impl Server {
             broker.metrics_exporter_type = MetricsExporterType::Prometheus;
             broker.metrics_prom_exporter_host = "127.0.0.1".into();
             broker.metrics_prom_exporter_port = node.metrics_port().into();
-            broker.transaction_time_out = 0;
+            // The clock stands still, so a half message must be old enough for a check at once.
+            broker.transaction_time_out = -1;
             broker.transaction_check_max = i32::MAX;
             store.flush_disk_type = if self.settings.sync_flush { FlushDiskType::Sync } else { FlushDiskType::Async };
             store.timer_precision_ms = TIMER_PRECISION as i32;
@@ -241,7 +242,10 @@ impl Server {
         }
         let start = self.last_log_file();
         self.await_replication().await;
-        for node in self.nodes.iter().filter(|node| node.addr().is_some()) {
+        // A replica may keep a file until its master has deleted it.
+        for node in
+            self.nodes.iter().cycle().skip(self.master).take(self.nodes.len()).filter(|node| node.addr().is_some())
+        {
             expire_log(node, start).await;
         }
     }
