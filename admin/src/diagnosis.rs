@@ -314,6 +314,10 @@ causes! {
     DuplicateBroker = "duplicate-broker", "Duplicate broker";
     /// A server does not authenticate other servers.
     OpenPort = "open-port", "Open port";
+    /// Retention has deleted messages before a group read them, or before they were due.
+    ExpiredMessages = "expired-messages", "Expired messages";
+    /// Transactions have used up their checks.
+    AbandonedTransactions = "abandoned-transactions", "Abandoned transactions";
 }
 
 impl Serialize for Cause {

@@ -3,6 +3,7 @@
 mod consumption;
 mod filter;
 mod follow;
+mod location;
 mod lookup;
 mod message;
 pub mod property;
@@ -14,11 +15,13 @@ mod search;
 pub use consumption::{Consumption, ConsumptionState, DirectResult};
 pub use filter::Filter;
 pub use follow::Follower;
+pub use location::{LocationPage, group_details, message_details};
 pub use lookup::{Found, Index, KeyQuery};
 pub use message::{MAX_BODY_SIZE, Message};
 pub use pull::{PullRequest, PullStatus, Pulled};
 pub use queues::QueueRoute;
 pub(crate) use queues::write_queues;
+pub use remoting::body::location::{GroupLocation, GroupState, MessageLocation, MessageState, PendingKind};
 pub use search::{Cursor, Order, Search, SearchPage};
 
 /// The system group in whose name tools read. It exists on every broker.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use remoting::body::backlog::{Backlog, Blocked, Obstacle};
+use remoting::body::backlog::{Backlog, Blocked, Obstacle, Undelivered};
 
 use super::cluster::panicked_jobs;
 use super::units::{counted, duration};
@@ -13,6 +13,9 @@ use crate::drain::DrainStatus;
 use crate::metadata::{Kind, Record};
 use crate::snapshot::Snapshot;
 use crate::{Broker, CommandLine};
+
+/// Undelivered messages are a warning for this time, and are only listed afterwards.
+const WARNING_PERIOD: Duration = Duration::from_secs(3600);
 
 pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = Vec::from_iter(unwritable_topics(audit, snapshot));
@@ -25,6 +28,8 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     for (broker, backlog) in &audit.backlogs {
         findings.extend(backlog.blocked.iter().filter_map(|it| blocked(broker, it, thresholds)));
         findings.extend(overdue(broker, backlog, thresholds));
+        findings.extend(backlog.expired.iter().map(|it| expired(broker, it)));
+        findings.extend(backlog.abandoned.iter().map(|it| abandoned(broker, it)));
     }
     let mut by_record = BTreeMap::<_, Vec<_>>::new();
     audit.disagreements.iter().for_each(|it| by_record.entry(&it.record).or_default().push(it));
@@ -170,6 +175,34 @@ fn overdue(broker: &Broker, backlog: &Backlog, thresholds: &Thresholds) -> Optio
             .commands([resume.option("-b", &broker.address)]),
         false => finding(Severity::Warning).advice("Check the broker's disk and replicas, and read its log."),
     })
+}
+
+fn undelivered(cause: Cause, broker: &Broker, messages: &Undelivered, summary: String) -> Finding {
+    let age = Duration::from_millis(messages.age);
+    let severity = if age < WARNING_PERIOD { Severity::Warning } else { Severity::Info };
+    let subject = messages.group.clone().map_or_else(|| about(broker), |name| Subject::Group { name });
+    Finding::new(cause, severity, subject, summary).evidence([format!(
+        "{} noticed the last one {} ago",
+        broker.name,
+        duration(age)
+    )])
+}
+
+fn expired(broker: &Broker, lost: &Undelivered) -> Finding {
+    let (which, advice) = match lost.group {
+        Some(_) => ("unread message", "Raise the retention time, add disk space, or make the group faster."),
+        None => ("scheduled or transactional message", "The disk was nearly full. Add disk space."),
+    };
+    let summary = format!("Retention has deleted {} of {}.", counted(lost.messages, which), lost.topic);
+    undelivered(Cause::ExpiredMessages, broker, lost, summary).advice(advice)
+}
+
+fn abandoned(broker: &Broker, transactions: &Undelivered) -> Finding {
+    let (count, topic) = (counted(transactions.messages, "transaction"), &transactions.topic);
+    let summary = format!("The producers did not commit or roll back at least {count} of {topic}.");
+    undelivered(Cause::AbandonedTransactions, broker, transactions, summary)
+        .advice("Repair the producers' transaction check, and then run recheckTransaction for each message.")
+        .commands([CommandLine::new("pending").option("-t", topic).option("--kind", "abandoned")])
 }
 
 fn disagreement(record: &Record, settings: &[&Disagreement]) -> Finding {

@@ -7,11 +7,12 @@ use sql_filter::{Program, SqlError};
 use super::Message;
 use crate::Error;
 
-/// Selects messages by tag and by properties. The default matches all.
+/// Selects messages by tag, by properties and by body. The default matches all.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     tags: Vec<String>,
     sql: Option<Arc<Program>>,
+    body_text: Option<String>,
 }
 
 impl Filter {
@@ -39,9 +40,28 @@ impl Filter {
         Ok(Filter { sql: Some(Arc::new(program)), ..self })
     }
 
+    /// Requires the uncompressed body to contain a string.
+    #[must_use]
+    pub fn with_body_text(self, text: &str) -> Filter {
+        Filter { body_text: (!text.is_empty()).then(|| text.to_owned()), ..self }
+    }
+
     /// Whether a message passes.
     pub fn matches(&self, message: &Message) -> bool {
+        self.check(message, &mut 0)
+    }
+
+    /// As [`Filter::matches`]. It adds the bytes that it has decompressed to `decompressed`.
+    pub(super) fn check(&self, message: &Message, decompressed: &mut usize) -> bool {
+        let has_text = |text: &String| {
+            let body = message.body();
+            if message.is_compressed() {
+                *decompressed += body.as_ref().map_or(super::MAX_BODY_SIZE, |body| body.len());
+            }
+            body.is_ok_and(|body| body.utf8_chunks().any(|chunk| chunk.valid().contains(text)))
+        };
         (self.tags.is_empty() || message.tag().is_some_and(|tag| self.tags.iter().any(|wanted| *wanted == tag)))
             && self.sql.as_ref().is_none_or(|program| program.matches(&message.properties))
+            && self.body_text.as_ref().is_none_or(has_text)
     }
 }

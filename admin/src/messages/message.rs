@@ -80,6 +80,14 @@ impl Message {
         self.property(property::KEYS)
     }
 
+    /// Returns the topic to which the producer has sent this dead letter.
+    pub fn original_topic(&self) -> Option<String> {
+        let consumed_from = self.property(property::RETRY_TOPIC)?;
+        let retry_topic = crate::topics::retry_topic(self.topic.strip_prefix(crate::topics::DEAD_LETTER_PREFIX)?);
+        let popped_from = consumed_from.strip_prefix(&retry_topic).and_then(|rest| rest.strip_prefix(['_', '+']));
+        Some(popped_from.unwrap_or(&consumed_from).to_owned())
+    }
+
     /// The value of a property.
     pub fn property(&self, name: &str) -> Option<Cow<'_, str>> {
         Properties::new(&self.properties).get_bytes(name).map(String::from_utf8_lossy)

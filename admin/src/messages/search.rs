@@ -184,7 +184,7 @@ impl Admin {
             page.scanned_to = Some(message.store_timestamp);
             page.cursor.note_time(message.store_timestamp);
             scanned_bytes += message.memory_size();
-            if search.filter.matches(&message) {
+            if search.filter.check(&message, &mut scanned_bytes) {
                 result_bytes += message.memory_size();
                 page.messages.push(message);
             }

@@ -63,22 +63,46 @@ impl<'a> Destinations<'a> {
             None if letter.reconsume_times > 1 && !self.config.consume_message_orderly => RetryMode::Pull,
             None => RetryMode::Pop,
         };
-        if mode == RetryMode::Pull {
-            return Ok(match self.config.retry_queue_nums {
-                ..=0 => Err("the group has no retry queue (retryQueueNums)"),
-                _ => Ok(Destination { queue: self.queue(own), mode }),
-            });
-        }
-        if self.config.consume_message_orderly {
-            return Ok(Err("FIFO consumers that pop read no retry topic: resend the message to its topic"));
-        }
-        let topic = popped_from.unwrap_or(&origin);
-        for candidate in [format!("{own}+{topic}"), format!("{own}_{topic}")] {
-            if self.is_read(&candidate).await? {
-                return Ok(Ok(Destination { queue: self.queue(candidate), mode }));
+        if mode == RetryMode::Pop {
+            let topic = popped_from.unwrap_or(&origin);
+            let (is_ordered, mut read_topic) = (self.config.consume_message_orderly, None);
+            for candidate in [format!("{own}+{topic}"), format!("{own}_{topic}")] {
+                if !is_ordered && read_topic.is_none() && self.is_read(&candidate).await? {
+                    read_topic = Some(candidate);
+                }
+            }
+            // A copy of an earlier run may be on its way there.
+            let indirect = Destination { queue: self.queue(own.clone()), mode: RetryMode::Pull };
+            match read_topic {
+                Some(_) if popped_from.is_none() && indirect.has_copy(self.admin, letter).await == Ok(true) => {}
+                Some(topic) => return Ok(Ok(Destination { queue: self.queue(topic), mode })),
+                None if self.transfers_retries().await? => {}
+                None if is_ordered => {
+                    return Ok(Err("FIFO consumers that pop read no retry topic: resend the message to its topic"));
+                }
+                None => {
+                    return Ok(Err(
+                        "the group has not read a retry topic yet: if its consumers pull, choose the mode pull",
+                    ));
+                }
             }
         }
-        Ok(Err("the group has not read a retry topic yet: if its consumers pull, choose the mode pull"))
+        Ok(match self.config.retry_queue_nums {
+            ..=0 => Err("the group has no retry queue (retryQueueNums)"),
+            _ => Ok(Destination { queue: self.queue(own), mode: RetryMode::Pull }),
+        })
+    }
+
+    /// Whether the broker moves messages from `%RETRY%group` to the topic that the group pops from.
+    async fn transfers_retries(&self) -> Result<bool, Error> {
+        if self.config.attributes.as_ref().is_some_and(|attributes| attributes.contains_key("lite.bind.topic")) {
+            return Ok(false);
+        }
+        // The releases that do so have this request, which needs no permission.
+        match self.admin.call(&self.dead_letters.address, Command::request(RequestCode::GET_BROKER_TIME)).await {
+            Err(error) if error.code().is_some() => Ok(false),
+            response => response.map(|_| true),
+        }
     }
 
     async fn is_read(&mut self, topic: &str) -> Result<bool, Error> {

@@ -25,7 +25,7 @@ async fn start(builder: Builder) -> Cluster {
 }
 
 /// Restarts a broker as if its clock had always been ahead.
-async fn restart_with_trusted_offset(cluster: &mut Cluster, broker: usize, millis: i64) {
+pub async fn restart_with_trusted_offset(cluster: &mut Cluster, broker: usize, millis: i64) {
     cluster.broker(broker).stop().await;
     let checkpoint = std::fs::File::open(cluster.store(broker).join("checkpoint")).unwrap();
     checkpoint.set_modified(SystemTime::now() + Duration::from_millis(millis.unsigned_abs())).unwrap();

@@ -4,6 +4,7 @@ mod body;
 mod detail;
 pub(super) mod list;
 mod lookup;
+pub(super) mod pending;
 
 use admin::messages::{Filter, Message, Order, Search, SearchPage};
 use admin::snapshot::TopicKind;
@@ -20,6 +21,13 @@ pub(crate) const ROUTES: &[Route] = &[
     Route::page("/messages", |request| Box::pin(page(request))),
     Route::page("/message", |request| Box::pin(detail::page(request))),
     Route::page("/message/body", |request| Box::pin(detail::download(request))),
+    Route::page("/messages/pending", |request| Box::pin(pending::page(request))),
+    Route::action("/message/recheck", |request| Box::pin(pending::recheck(request))),
+    Route::destructive(
+        "/message/cancel",
+        |request| Box::pin(pending::preview_cancel(request)),
+        |request| Box::pin(pending::cancel(request)),
+    ),
     Route::destructive(
         "/message/resend",
         |request| Box::pin(detail::preview_resend(request)),
@@ -57,7 +65,10 @@ async fn page(request: &Request) -> Result<Response, Failure> {
         div.card { div.card-body { (search_form(request, sample.as_deref())) } }
         (results)
     };
-    Ok(Page::new("Messages", body).subtitle("Browsing never moves a consumer offset.").into())
+    let actions = html! {
+        @if let Some(topic) = request.get("topic") { a.button href=(pending::url(topic)) { "Pending messages" } }
+    };
+    Ok(Page::new("Messages", body).subtitle("Browsing never moves a consumer offset.").actions(actions).into())
 }
 
 fn search_form(request: &Request, sample: Option<&Sample>) -> Markup {
@@ -78,7 +89,8 @@ fn search_form(request: &Request, sample: Option<&Sample>) -> Markup {
             (form::field("Topic", "", topic))
             div.wide { (form::field("ID, key or offset", "", find)) }
             (form::field("Order", "", form::select("order", request.text("order"), orders)))
-            div.wide { (form::field("SQL92 filter", "", input("filter", "TAGS = 'paid' AND amount > 100"))) }
+            (form::field("SQL92 filter", "", input("filter", "amount > 100")))
+            (form::field("Body contains", "", input("body", "")))
             (form::field("From", "", input("from", "now-15m")))
             (form::field("Until", "", input("until", "YYYY-MM-DD hh:mm")))
             div.buttons { (form::submit(html! { (Icon::SEARCH) "Search" })) }
@@ -94,6 +106,7 @@ async fn results(request: &Request) -> Result<Markup, Failure> {
     if let Some(expression) = request.get("filter") {
         search.filter = Filter::default().with_sql(expression)?;
     }
+    search.filter = search.filter.with_body_text(request.text("body"));
     let _permit = request.scan_permit()?;
     if let Some(term) = request.get("find") {
         return lookup::results(request, &search, term).await;

@@ -5,6 +5,7 @@ mod body_file;
 mod consume;
 pub(super) mod format;
 mod latency;
+mod locate;
 mod print;
 mod produce;
 mod query;
@@ -22,6 +23,10 @@ use crate::{Command, Context, Failure, Opt};
 pub(super) const COMMANDS: &[Command] = &[
     produce::PRODUCE,
     tail::TAIL,
+    locate::LOCATE,
+    locate::PENDING,
+    locate::CANCEL_SCHEDULED,
+    locate::RECHECK_TRANSACTION,
     redrive::REDRIVE,
     bench::BENCH,
     send::SEND_MESSAGE,

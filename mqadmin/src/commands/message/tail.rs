@@ -3,6 +3,7 @@
 use admin::messages::{Cursor, Filter, Message, Order, Search};
 use admin::text::one_line;
 use admin::{Error, time};
+use indicatif::{ProgressBar, ProgressFinish};
 
 use super::{TOPIC, counted, format, unless_failed};
 use crate::{Command, Context, Failure, Opt, Out};
@@ -19,6 +20,7 @@ pub(super) const TAIL: Command = Command::new(
     Opt::added("from", "begins at a store time instead, such as now-15m, or 0 for all messages"),
     Opt::added("tag", "only these tags, such as 'a || b'"),
     Opt::added("sql", "only messages whose properties match this SQL92 expression"),
+    Opt::added("grep", "only messages whose body contains this string"),
     Opt::added("broker", "only the queues of this broker name"),
     Opt::added("queue", "only the queues with this id"),
     Opt::added("max-scan", "the maximum number of messages to scan for the last matches; default: 100000"),
@@ -33,7 +35,9 @@ pub(super) const TAIL: Command = Command::new(
 
 async fn tail(context: &Context) -> Result<(), Failure> {
     let mut search = Search::new(context.required("t")?, Order::OldestFirst);
-    search.filter = Filter::default().with_tags(context.get("tag").unwrap_or("*"));
+    search.filter = Filter::default()
+        .with_tags(context.get("tag").unwrap_or("*"))
+        .with_body_text(context.raw("grep").unwrap_or_default());
     if let Some(sql) = context.get("sql") {
         search.filter = search.filter.with_sql(sql).map_err(Failure::usage)?;
     }
@@ -51,6 +55,15 @@ async fn tail(context: &Context) -> Result<(), Failure> {
     if follows { follow(context, &search, cursor).await } else { print(context, search, cursor, count).await }
 }
 
+/// A search in bodies shows its progress on stderr, if that is a terminal.
+fn progress_bar(context: &Context) -> ProgressBar {
+    if context.has("grep") {
+        ProgressBar::no_length().with_finish(ProgressFinish::AndClear)
+    } else {
+        ProgressBar::hidden()
+    }
+}
+
 /// Scans backwards for the last matches. Returns the position before them, and their number.
 async fn find_start(context: &Context, forwards: &Search) -> Result<(Cursor, usize), Failure> {
     let (wanted, max_scanned) = (context.parse("last")?.unwrap_or(10), context.parse("max-scan")?.unwrap_or(100_000));
@@ -58,17 +71,22 @@ async fn find_start(context: &Context, forwards: &Search) -> Result<(Cursor, usi
     let mut search = forwards.clone();
     search.order = Order::NewestFirst;
     let (mut cursor, mut found, mut scanned) = (None, 0, 0);
+    let bar = progress_bar(context);
     loop {
-        (search.limit, search.max_scanned) = (PAGE.min(wanted - found), max_scanned - scanned);
+        (search.limit, search.max_scanned) =
+            (PAGE.min(wanted - found), forwards.max_scanned.min(max_scanned - scanned));
         let page = context.admin()?.search(&search, cursor.as_ref()).await?;
         if page.scanned == 0 && (!context.has("f") || page.failures.iter().any(Error::is_denied)) {
             unless_failed(&page.failures)?;
         }
         (found, scanned) = (found + page.messages.len(), scanned + page.scanned);
+        bar.set_length(max_scanned.min(scanned + page.remaining));
+        bar.set_position(scanned);
         if found == wanted || page.remaining == 0 || page.scanned == 0 {
             return Ok((page.newer.filter(|_| scanned == 0).unwrap_or(page.cursor), found));
         }
         if scanned == max_scanned {
+            bar.finish_and_clear();
             let (scanned, time) = (counted(scanned, "message"), time::with_seconds(page.scanned_to.unwrap_or(0)));
             context.warn(format_args!("scanned only {scanned}, back to {time}; see --max-scan and --from"));
             return Ok((page.cursor, found));
@@ -84,13 +102,15 @@ async fn print(
     mut cursor: Option<Cursor>,
     mut count: usize,
 ) -> Result<(), Failure> {
-    let mut unscanned = u64::MAX;
+    let (mut unscanned, bar) = (u64::MAX, progress_bar(context));
     loop {
         search.limit = PAGE.min(count);
         let page = context.admin()?.search(&search, cursor.as_ref()).await?;
-        page.messages.iter().try_for_each(|message| emit(context, message))?;
+        bar.suspend(|| page.messages.iter().try_for_each(|message| emit(context, message)))?;
         count -= page.messages.len();
         unscanned = page.remaining.min(unscanned.saturating_sub(page.scanned));
+        bar.inc(page.scanned);
+        bar.set_length(bar.position() + unscanned);
         if count == 0 || unscanned == 0 || page.scanned == 0 {
             return unless_failed(&page.failures);
         }

@@ -1,6 +1,6 @@
 //! Dead letters as a file: exact JSON, or CSV that a spreadsheet cannot take for formulas.
 
-use admin::messages::{MAX_BODY_SIZE, Message, property};
+use admin::messages::{MAX_BODY_SIZE, Message};
 use admin::time;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -83,7 +83,7 @@ impl File {
                 &message.id(),
                 &message.offset_id(),
                 &time::format(message.store_timestamp, "%Y-%m-%dT%H:%M:%S%.3f%:z"),
-                &message.property(property::RETRY_TOPIC).unwrap_or_default(),
+                &message.original_topic().unwrap_or_default(),
                 &message.tag().unwrap_or_default(),
                 &message.keys().unwrap_or_default(),
                 &message.reconsume_times.to_string(),

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use admin::messages::{Cursor, Message, Order, Search, SearchPage, property};
+use admin::messages::{Cursor, Message, Order, Search, SearchPage};
 use admin::redrive::{DEFAULT_RATE, DeadLetters, Outcome, Redrive};
 use admin::snapshot::Count;
 use admin::{Admin, Error, time};
@@ -127,7 +127,7 @@ fn form(request: &Request, group: &str, page: &SearchPage, replayed: &Result<Has
             };
         }
     };
-    let origin = |message: &&Message| match message.property(property::RETRY_TOPIC) {
+    let origin = |message: &&Message| match message.original_topic() {
         Some(topic) => ui::link(Url::topic(&topic), &list::excerpt(&topic)),
         None => ui::none(),
     };

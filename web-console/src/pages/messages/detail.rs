@@ -1,13 +1,16 @@
 //! One message: its body, properties, state in each consumer group, and trace.
 
-use admin::messages::{Consumption, ConsumptionState, Found, Message, property};
+use admin::messages::{
+    Consumption, ConsumptionState, Found, GroupLocation, GroupState, Message, MessageLocation, MessageState,
+    group_details, property,
+};
 use admin::text::one_line;
 use admin::topics::{DEAD_LETTER_PREFIX, is_group_topic};
 use admin::trace::{TRACE_TOPIC, TraceEvent, TraceKind};
 use admin::{CommandLine, Error, time};
 use maud::{Markup, html};
 
-use super::{body, id_url, list, permalink, search_url};
+use super::{body, id_url, list, pending, permalink, search_url};
 use crate::action::{Done, Preview};
 use crate::pages::dead_letters;
 use crate::request::Request;
@@ -18,24 +21,35 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
     let _permit = request.scan_permit()?;
     let (message, admin) = (load(request).await?, request.admin());
     let (id, trace_topic) = (message.id(), request.get("trace-topic").unwrap_or(TRACE_TOPIC));
-    let (consumption, trace) = tokio::join!(admin.consumption(&message), admin.trace(trace_topic, &id));
+    // A pending message is stored in an internal topic.
+    let (topic, offset_id) = (request.get("topic").unwrap_or(&message.topic), message.offset_id());
+    let (located, trace) = tokio::join!(admin.locate(topic, &offset_id), admin.trace(trace_topic, &id));
+    let location = located.into_iter().flat_map(|page| page.messages).max_by_key(|it| it.offset_id == offset_id);
+    let groups = match &location {
+        Some(location) => group_states(request, topic, location),
+        None => groups(request, &message, admin.consumption(&message).await),
+    };
+    let undelivered = location.filter(|it| !matches!(it.state, MessageState::Stored | MessageState::OnlyRetries));
     let body = html! {
-        div.card.message-facts { div.card-body { (summary(&message)) } }
+        div.card.message-facts { div.card-body { (summary(topic, &message)) } }
         div.columns.message-parts {
             div.stack {
                 (body_card(request, &message))
                 (ui::card("Properties", properties(request, &message)))
             }
             div.stack {
-                (ui::card("Consumer groups", groups(request, &message, consumption)))
+                (ui::card("Consumer groups", groups))
                 (ui::card("Trace", events(trace)))
             }
         }
     };
+    let link = if topic == message.topic { permalink(&message) } else { id_url(topic, &offset_id) };
     let actions = html! {
-        a.button href=(permalink(&message)) { "Permalink" }
+        a.button href=(link) { "Permalink" }
         @if let Some(group) = message.topic.strip_prefix(DEAD_LETTER_PREFIX) {
             (dead_letters::replay_button(request, group, &message))
+        } @else if let Some(location) = &undelivered {
+            (pending::action(request, topic, location))
         } @else if !is_group_topic(&message.topic) {
             @let fields = html! {
                 @for (name, value) in request.parameters_without(&[]) { (form::hidden(name, value)) }
@@ -45,7 +59,8 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         }
     };
     let page = Page::new(list::excerpt(&id), body).parent("Messages", Url::new("/messages"));
-    Ok(page.parent(&message.topic, search_url(&message.topic)).actions(actions).into())
+    let page = page.badges(undelivered.as_ref().map(pending::state).unwrap_or_default());
+    Ok(page.parent(topic, search_url(topic)).actions(actions).into())
 }
 
 pub(super) async fn download(request: &Request) -> Result<Response, Failure> {
@@ -100,11 +115,11 @@ async fn load(request: &Request) -> Result<Message, Failure> {
     Ok(admin.message_by_id(request.get("topic"), request.required("id")?, None).await?)
 }
 
-fn summary(message: &Message) -> Markup {
+fn summary(topic: &str, message: &Message) -> Markup {
     let text = |text: Option<&str>| text.map_or_else(ui::none, |text| html! { span.name { (list::excerpt(text)) } });
     let size = format::bytes(message.stored_body().len() as u64);
     let mut facts = vec![
-        ("Topic", ui::link(Url::topic(&message.topic), &message.topic)),
+        ("Topic", ui::link(Url::topic(topic), topic)),
         ("Position", html! { (message.broker) ", queue " (message.queue_id) ", offset " (message.queue_offset) }),
         ("Stored", html! { (time::format(message.store_timestamp, "%Y-%m-%d %H:%M:%S%.3f")) }),
         ("Producer", html! { (message.born_host) }),
@@ -112,7 +127,7 @@ fn summary(message: &Message) -> Markup {
         ("Tag", text(message.tag().as_deref())),
         ("Keys", text(message.keys().as_deref())),
         ("Created", html! { (time::format(message.born_timestamp, "%Y-%m-%d %H:%M:%S%.3f")) }),
-        ("Failed attempts", html! { (message.reconsume_times) }),
+        ("Earlier attempts", html! { (message.reconsume_times) }),
     ];
     if let Some((topic, id)) =
         message.property(property::RETRY_TOPIC).zip(message.property(property::ORIGIN_MESSAGE_ID))
@@ -145,6 +160,31 @@ fn properties(request: &Request, message: &Message) -> Markup {
         .render(request)
 }
 
+fn group_states(request: &Request, topic: &str, location: &MessageLocation) -> Markup {
+    let state = |row: &&GroupLocation| {
+        let tone = match row.state {
+            GroupState::Consumed => Tone::Good,
+            GroupState::Waiting | GroupState::InFlight => Tone::Info,
+            GroupState::Retrying => Tone::Warning,
+            GroupState::DeadLetter | GroupState::Expired => Tone::Critical,
+            _ => Tone::Neutral,
+        };
+        pending::badge(tone, row.state.to_string(), &group_details(row))
+    };
+    let empty = if location.state == MessageState::Stored {
+        "No group consumes"
+    } else {
+        "The message has not reached the topic"
+    };
+    Table::new(&location.groups)
+        .prefix("groups-")
+        .column(Column::text("Group", |row: &&GroupLocation| ui::link(Url::group(&row.group), &row.group)))
+        .column(Column::text("State", state))
+        .empty(html! { div.empty { (empty) " " (topic) "." } })
+        .render(request)
+}
+
+/// Shows the committed offsets, for a broker that cannot locate messages.
 fn groups(request: &Request, message: &Message, consumption: Result<Vec<Consumption>, Error>) -> Markup {
     let mut consumption = match consumption {
         Ok(consumption) => consumption,
@@ -152,7 +192,7 @@ fn groups(request: &Request, message: &Message, consumption: Result<Vec<Consumpt
     };
     consumption.retain(|row| row.group != admin::messages::TOOLS_GROUP);
     let state = |row: &Consumption| match row.state {
-        ConsumptionState::Consumed => html! { (ui::badge(Tone::Good, "Consumed")) },
+        ConsumptionState::Consumed => html! { (ui::badge(Tone::Neutral, "Consumed or failed")) },
         ConsumptionState::Filtered => html! { (ui::badge(Tone::Neutral, "Filtered out")) },
         ConsumptionState::Pending => html! { (ui::badge(Tone::Warning, "Not yet consumed")) },
         ConsumptionState::Broadcast => html! { (ui::badge(Tone::Neutral, "Broadcast: not tracked")) },

@@ -1,10 +1,10 @@
 //! The one search box. Its text is tried as an id, as a key and as an offset, because `1042` can be two of them.
 
-use admin::messages::{Found, Index, KeyQuery, Message, Order, Search};
+use admin::messages::{Found, Index, KeyQuery, Message, MessageState, Order, Search};
 use admin::{Admin, Error};
 use maud::{Markup, html};
 
-use super::list;
+use super::{list, pending};
 use crate::request::Request;
 use crate::response::Failure;
 use crate::ui::{self, Icon, format};
@@ -44,6 +44,16 @@ pub(super) async fn results(request: &Request, search: &Search, term: &str) -> R
             let title = format!("{} {how}", format::plural(messages.len(), "message"));
             let note = if is_capped { "There may be more. Narrow the time range, or name a queue." } else { "" };
             cards.push(ui::card_with(title, note, list::table(&messages).render(request)));
+        }
+    }
+    // Java's brokers cannot locate messages, and the searches above have reported all other failures.
+    if let Some(topic) = topic
+        && let Ok(mut located) = admin.locate(topic, term).await
+    {
+        located.messages.retain(|message| message.state != MessageState::Stored);
+        if !located.messages.is_empty() {
+            let title = format!("{} outside the topic", format::plural(located.messages.len(), "message"));
+            cards.push(ui::card(title, pending::table_with_actions(request, topic, &located.messages).render(request)));
         }
     }
     let hint = match topic {

@@ -117,6 +117,7 @@ async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Re
         a #tail .button.small href=(if is_tailing { Url::topic(topic) } else { Url::topic(topic).with("tail", "on") }) data-in-place {
             @if is_tailing { "Stop" } @else { "Live tail" }
         }
+        a.button.small href=(messages::pending::url(topic)) { "Pending" }
         a.button.small href=(messages::search_url(topic)) { (Icon::SEARCH) "Search" }
     };
     let empty = match page.failures.is_empty() {

@@ -1,8 +1,12 @@
 //! Producing, searching and inspecting messages.
 
+use std::time::Duration;
+
+use admin::messages::PendingKind;
 use admin::producer::NewMessage;
 use admin::time;
 use admin::trace::{self, TRACE_TOPIC};
+use compat_tests::harness::until;
 use serde_json::json;
 
 use super::{Cluster, HOSTILE, Window};
@@ -65,6 +69,9 @@ pub(super) fn search(window: &Window, cluster: &Cluster) {
     assert!(search("", HOSTILE, "").is_empty());
     window.assert_text(".notice", "SQL");
     assert_eq!(search("60", "", ""), ["order 40", "order 60"], "a key, and an offset");
+    window.visit("/messages?topic=orders&body=der+42");
+    assert_eq!(found(), ["order 42"]);
+    window.visit("/messages");
 
     let mut traced = order(70);
     traced.tag = Some("paid".to_owned());
@@ -75,12 +82,30 @@ pub(super) fn search(window: &Window, cluster: &Cluster) {
     assert_eq!(search(&sent.id, "", ""), ["order 70"]);
     window.follow("a.stored");
     window.assert_text(".timeline", &format!("Sent · {HOSTILE}"));
-    window.assert_text("main", "billing\tNot yet consumed");
+    window.assert_text("main", "billing\tWaiting");
     window.visit("/message?topic=orders&broker=broker-a&queue=0&offset=9");
     window.assert_text("main", "billing\tConsumed");
     window.visit("/topic?name=orders&tab=groups");
     window.wait_for_text("billing\t61");
     assert_eq!(cluster.offsets("billing", "orders"), offsets, "browsing moves no offset");
+}
+
+pub(super) fn cancel_a_scheduled_one(window: &Window, cluster: &Cluster) {
+    let mut message = NewMessage::new("tomorrow");
+    (message.keys, message.delay) = (Some(HOSTILE.to_owned()), Some(Duration::from_hours(24)));
+    let sent = block_on(cluster.admin.send("orders", &message)).unwrap();
+    let pending =
+        || block_on(cluster.admin.pending_messages("orders", PendingKind::Scheduled, None, 10)).unwrap().messages;
+    until("the timer", || pending().len() == 1);
+    window.visit("/messages/pending?topic=orders");
+    window.assert_text("tbody", "Scheduled");
+    window.follow("tbody a");
+    window.assert_text("main", "The message has not reached the topic orders");
+    window.submit("/message/cancel", &[]);
+    window.confirm();
+    assert!(pending().is_empty());
+    window.visit(&format!("/messages?topic=orders&find={}", sent.id));
+    window.assert_text("tbody", "Cancelled");
 }
 
 pub(super) fn tail(window: &Window, cluster: &Cluster) {

@@ -33,6 +33,7 @@ fn an_operator_uses_every_page() {
     topics::create_and_edit(&window, &cluster);
     messages::produce_and_inspect(&window, &cluster);
     messages::search(&window, &cluster);
+    messages::cancel_a_scheduled_one(&window, &cluster);
     messages::tail(&window, &cluster);
     reset_and_undo(&window, &cluster);
     dead_letters::export_and_replay(&window, &cluster);

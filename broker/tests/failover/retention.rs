@@ -1,0 +1,191 @@
+//! Retention spares the messages that are not due yet, and reports what it has deleted too early.
+
+use std::os::unix::fs::FileExt;
+
+use grpc::proto::MessageType;
+use remoting::RequestCode;
+use store::record::sys_flag::TRANSACTION_COMMIT;
+use test_cluster::{Builder, Cluster, Fault, Half, requests, sdk};
+use test_support::{SmallDisk, eventually, http_get};
+
+use crate::common::tier::directory_keys;
+
+const DAY_MILLIS: i64 = 86_400_000;
+const KEYS: &str = "cleanResourceInterval=1000\ntimerMaxDelaySec=40000000\nrecallMessageEnable=true";
+
+async fn start(builder: Builder) -> Cluster {
+    let mut cluster = builder.keys(KEYS).without_starting_brokers().await;
+    set_clocks(&mut cluster, 0);
+    cluster.start_brokers().await;
+    cluster.create_topic(requests::create_topic("T", 1).field("attributes", "+message.type=DELAY"), [0]).await;
+    cluster
+}
+
+fn set_clocks(cluster: &mut Cluster, offset_millis: i64) {
+    cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(offset_millis));
+}
+
+fn in_days(days: i64, id: &str) -> String {
+    format!("TIMER_DELAY_MS={};UNIQ_KEY={id}", days * DAY_MILLIS)
+}
+
+/// Returns the delivered messages. The marker shows that the timer has finished all earlier slots.
+async fn delivered(cluster: &Cluster, master: usize) -> Vec<String> {
+    let client = cluster.client(master);
+    client.send("T", 0, "TIMER_DELAY_MS=1500", "marker").await;
+    eventually(async || client.bodies("T", 0).await.last().is_some_and(|body| body == "marker")).await;
+    client.bodies("T", 0).await.into_iter().filter(|body| body != "marker").collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_for_next_year_pins_no_file_and_is_delivered() {
+    let mut cluster = start(Cluster::builder()).await;
+    let client = cluster.client(0);
+    client.send("T", 0, &in_days(1, "A"), "tomorrow").await;
+    client.send("T", 0, &in_days(364, "B"), "remoting").await;
+    let message = sdk::message_with("T", "grpc", |system| {
+        system.set_message_type(MessageType::Delay);
+        system.delivery_timestamp =
+            Some((std::time::SystemTime::now() + std::time::Duration::from_hours(365 * 24)).into());
+    });
+    sdk::send(&sdk::connect(cluster.addr(0), "c").await, message).await;
+    let recalled = client.send("T", 0, &in_days(1, "C"), "recalled").await;
+    client.ok(requests::recall("T", recalled.get("recallHandle").unwrap())).await;
+    for _ in 0..2 {
+        cluster.expire_log(0, cluster.roll_log(0).await).await;
+        cluster.broker(0).kill();
+        cluster.broker(0).start().await;
+    }
+    set_clocks(&mut cluster, 3 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 0).await, ["tomorrow"]);
+    cluster.expire_log(0, cluster.roll_log(0).await).await;
+    set_clocks(&mut cluster, 366 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 0).await, ["remoting", "grpc"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_the_original_and_its_copies_delivers_once() {
+    let mut cluster = start(Cluster::replica_group().replicas(2)).await;
+    let master = cluster.wait_until_all_in_sync().await;
+    cluster.client(1 - master).update_config("fileReservedTime", 1000).await;
+    cluster.client(master).send("T", 0, "TIMER_DELAY_SEC=3600;UNIQ_KEY=A", "in its slot").await;
+    cluster.client(master).send("T", 0, &in_days(4, "B"), "rolls").await;
+    for _ in 0..2 {
+        cluster.expire_log(master, cluster.roll_log(master).await).await;
+    }
+    cluster.fail_over(Fault::Kill).await;
+    cluster.recover(master).await;
+    cluster.wait_until_all_in_sync().await;
+    assert_eq!(cluster.log_range(1 - master).await.start, 0);
+    set_clocks(&mut cluster, 5 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 1 - master).await, ["in its slot", "rolls"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_retention_of_a_tier_spares_a_scheduled_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder = Cluster::builder().keys(&directory_keys(dir.path()));
+    let mut cluster = start(builder.keys("tieredStoreFileReservedTime=1\ntieredStoreDeleteFileInterval=200")).await;
+    let client = cluster.client(0);
+    client.send("T", 0, &in_days(1, "A"), "tomorrow").await;
+    client.send("Plain", 0, "", "expires").await;
+    cluster.expire_log(0, cluster.roll_log(0).await).await;
+    cluster.broker(0).set_key("fileReservedTime", 1);
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, DAY_MILLIS / 2).await;
+    let min_offset = requests::request(RequestCode::GET_MIN_OFFSET, &[("topic", "Plain"), ("queueId", "0")]);
+    eventually(async || cluster.client(0).call(min_offset.clone()).await.get("offset") == Some("1")).await;
+    set_clocks(&mut cluster, 2 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 0).await, ["tomorrow"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_delay_level_and_an_open_transaction_keep_their_files() {
+    let mut cluster = start(Cluster::builder().keys("messageDelayLevel=1s 1d\ntransactionCheckInterval=3600000")).await;
+    let client = cluster.client(0);
+    let first_needed = cluster.roll_log(0).await;
+    let half = Half::of_response(&client.ok(requests::half_message("T", "committed")).await);
+    let second_needed = cluster.roll_log(0).await;
+    client.send("T", 0, "DELAY=2", "delayed").await;
+    cluster.roll_log(0).await;
+    client.update_config("fileReservedTime", 0).await;
+    client.ok(requests::request(RequestCode::DELETE_EXPIRED_COMMITLOG, &[])).await;
+    eventually(async || cluster.log(0).contains("expired commitlog files were deleted")).await;
+    assert_eq!(cluster.log_range(0).await.start, first_needed);
+    client.ok(half.end(TRANSACTION_COMMIT)).await;
+    cluster.expire_log(0, second_needed).await;
+
+    cluster.broker(0).set_key("messageDelayLevel", "1s");
+    cluster.broker(0).restart().await;
+    assert_eq!(delivered(&cluster, 0).await, ["committed"]);
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, 2 * DAY_MILLIS).await;
+    eventually(async || cluster.client(0).bodies("T", 0).await.contains(&"delayed".to_owned())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_costs_a_delayed_message_only_at_the_level_that_rejects_sends() {
+    let Some(disk) = SmallDisk::mount(200) else { return };
+    let builder = Cluster::builder().key("storePathCommitLog", disk.path().join("log").display());
+    let cluster = start(builder.keys("cleanFileForciblyEnable=true\nmessageDelayLevel=1d")).await;
+    let client = cluster.client(0);
+    client.send("T", 0, &in_days(1, "A"), "scheduled").await;
+    let needed = cluster.roll_log(0).await;
+    client.send("T", 0, "DELAY=1", "delayed").await;
+    let last = cluster.roll_log(0).await;
+    disk.fill_to(88);
+    eventually(async || cluster.log(0).contains("expired commitlog files were deleted")).await;
+    assert_eq!(cluster.log_range(0).await.start, needed);
+    disk.fill_to(93);
+    eventually(async || cluster.log_range(0).await.start == last).await;
+    let finding = cluster.mqadmin().wait_for_finding("expired-messages").await;
+    assert!(finding.contains("1 scheduled or transactional message of T"), "{finding}");
+    assert!(cluster.mqadmin().ok("locate -t T A").await.stdout.contains("scheduled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unread_messages_are_reported_after_the_group_has_skipped_them() {
+    let cluster = start(Cluster::builder().key("metricsExporterType", "PROM")).await;
+    let client = cluster.client(0);
+    for _ in 0..5 {
+        client.send("T", 0, "", "m").await;
+    }
+    for (group, offset) in [("Pulls", 1), ("Pops", 2), ("Away", 3), ("Done", 5)] {
+        client.create_group(group).await;
+        client.commit_offset(group, "T", 0, offset).await;
+    }
+    cluster.expire_log(0, cluster.roll_log(0).await).await;
+    eventually(async || {
+        client.call(requests::pull("Pulls", "T", 0, 1, "*")).await.remark.as_deref() == Some("OFFSET_TOO_SMALL")
+    })
+    .await;
+    client.commit_offset("Pulls", "T", 0, 5).await;
+    client.call(requests::pop("Pops", "T", 0)).await;
+    let report = cluster.mqadmin().exits(3, "doctor --quick").await.stdout;
+    assert!(["4 unread messages of T", "3 unread messages of T"].iter().all(|text| report.contains(text)), "{report}");
+    let metrics = http_get(cluster.metrics_port(0), "/metrics").await.1;
+    let series = metrics.lines().filter(|line| line.starts_with("ferromq_expired_messages_total"));
+    let mut counts: Vec<_> = series.map(|line| line.rsplit(' ').next().unwrap()).collect();
+    counts.sort_unstable();
+    assert_eq!(counts, ["2", "3", "4"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recent_corrupt_record_gets_no_new_checksum() {
+    let cluster = start(Cluster::builder().key("messageDelayLevel", "3s")).await;
+    let client = cluster.client(0);
+    let path = cluster.store(0).join(format!("commitlog/{:020}", 0));
+    for properties in ["", "DELAY=1"] {
+        client.send("T", 0, properties, "amount=100").await;
+        let at = std::fs::read(&path).unwrap().windows(10).position(|bytes| bytes == b"amount=100").unwrap();
+        std::fs::File::options().write(true).open(&path).unwrap().write_all_at(b"amount=900", at as u64).unwrap();
+        client.send("T", 0, properties, "intact").await;
+    }
+    let mut bodies = Vec::new();
+    eventually(async || {
+        let response = client.call(requests::pop("G", "T", 0)).await;
+        bodies.extend(test_cluster::responses::records(&response.body).into_iter().map(|message| message.body));
+        bodies.len() >= 2
+    })
+    .await;
+    assert_eq!(bodies, ["intact", "intact"]);
+    cluster.mqadmin().wait_for_finding("corrupt-data").await;
+}

@@ -1,0 +1,140 @@
+//! Each member has its own subscription, and a group's retries and start follow it between protocols and brokers.
+
+use std::time::Duration;
+
+use grpc::proto::Code;
+use remoting::{Command, RequestCode};
+use serde_json::Value;
+use test_cluster::requests::{self, set, without};
+use test_cluster::responses::records;
+use test_cluster::{Cluster, TestClient, sdk};
+use test_support::eventually;
+
+/// A tag of one letter has its character code as its hash.
+fn heartbeat(id: &str, version: i64, topics: &[&str], filter: &str) -> Command {
+    let mut body: Value = serde_json::from_slice(&requests::heartbeat(id, "G", topics).body).unwrap();
+    let data = &mut body["consumerDataSet"][0]["subscriptionDataSet"][0];
+    (data["subString"], data["subVersion"]) = (filter.into(), version.into());
+    match filter.contains('=') {
+        true => data["expressionType"] = "SQL92".into(),
+        false => data["codeSet"] = filter.split("||").map(|tag| tag.as_bytes()[0]).collect(),
+    }
+    requests::with_json(RequestCode::HEART_BEAT, &body)
+}
+
+async fn pull(member: &TestClient, topic: &str) -> String {
+    let response = member.ok(set(requests::pull("G", topic, 0, 0, ""), "sysFlag", 0)).await;
+    records(&response.body).into_iter().map(|message| message.body).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_member_is_filtered_by_its_own_subscription() {
+    let cluster = Cluster::builder().key("enablePropertyFilter", true).start().await;
+    let admin = cluster.client(0);
+    for topic in ["T", "Added"] {
+        cluster.create_topic(requests::create_topic(topic, 1), [0]).await;
+        for tag in ["a", "b", "c"] {
+            admin.send(topic, 0, &format!("TAGS={tag}"), tag).await;
+        }
+    }
+    let cases = [("a", "b", "b"), ("a", "a||b", "ab"), ("TAGS = 'a'", "TAGS = 'c'", "c"), ("TAGS = 'a'", "b", "b")];
+    for (version, (old_filter, new_filter, expected)) in (0..).step_by(10).zip(cases) {
+        let (old, new) = (TestClient::connect(cluster.addr(0)).await, TestClient::connect(cluster.addr(0)).await);
+        old.ok(heartbeat("old", version + 1, &["T"], old_filter)).await;
+        for step in [2, 4] {
+            new.ok(heartbeat("new", version + step, &["T", "Added"], new_filter)).await;
+            old.ok(heartbeat("old", version + 3, &["T"], old_filter)).await;
+            assert_eq!(
+                [pull(&old, "T").await, pull(&new, "T").await, pull(&new, "Added").await],
+                ["a", expected, "abc"]
+            );
+        }
+        new.close();
+        eventually(async || admin.members("G").await.unwrap() == ["old"]).await;
+        assert_eq!([pull(&old, "T").await, pull(&admin, "T").await], ["a", "a"]);
+        old.close();
+        eventually(async || admin.members("G").await.is_err()).await;
+    }
+}
+
+pub async fn start_with_proxy(topic_type: &str, group_settings: &str) -> Cluster {
+    let cluster = Cluster::builder().proxies(1).start().await;
+    let topic = requests::create_topic("T", 1).field("attributes", format!("+message.type={topic_type}"));
+    cluster.create_topic(topic, [0]).await;
+    cluster.client(0).ok(requests::create_group("G", group_settings)).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retries_follow_a_group_to_grpc_and_back() {
+    let mut cluster = start_with_proxy("NORMAL", "").await;
+    let client = cluster.client(0);
+    client.send("T", 0, "UNIQ_KEY=A", "m").await;
+    client.ok(requests::send_back("G", client.messages("T", 0).await[0].phys_offset)).await;
+    client.commit_offset("G", "T", 0, 1).await;
+    client.wait_for_offset("%RETRY%G", 0, 1).await;
+    let consumer = sdk::connect(cluster.proxy(0).grpc_addr(), "c").await;
+    let _stream = sdk::register_push_consumer(&consumer, "G", "T").await;
+    assert!(cluster.mqadmin().ok("consumerProgress -g G").await.stdout.contains("Diff Total: 1"));
+
+    let mut receive = sdk::receive_request("bk1", "G", "T");
+    receive.invisible_duration = Duration::from_secs(10).try_into().ok();
+    let message = cluster.wait("the retry", async || sdk::receive(&consumer, &receive).await.1.pop()).await;
+    assert_eq!((&*sdk::body(&message), message.system_properties.unwrap().delivery_attempt), ("m", Some(2)));
+
+    client.heartbeat("remoting", "G", &["T", "%RETRY%G"]).await;
+    let poll = async || {
+        client.call(requests::pull("G", "T", 0, 1, "*")).await;
+        records(&client.call(requests::pull("G", "%RETRY%G", 0, 1, "*")).await.body).pop()
+    };
+    let retry = cluster.wait("the next retry", poll).await;
+    assert_eq!((&*retry.body, retry.property("RETRY_TOPIC"), retry.reconsume_times), ("m", Some("T"), 2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fifo_group_redrives_its_dead_letters() {
+    let mut cluster = start_with_proxy("FIFO", r#","consumeMessageOrderly":true,"retryMaxTimes":1"#).await;
+    let receive = sdk::receive_request("bk1", "G", "T");
+    for (addr, body) in [(cluster.addr(0), "direct"), (cluster.proxy(0).grpc_addr(), "proxied")] {
+        let consumer = sdk::connect(addr, body).await;
+        let _stream = sdk::register_push_consumer(&consumer, "G", "T").await;
+        sdk::send(&consumer, sdk::fifo_message("T", "key", body)).await;
+        let next = async || cluster.wait(body, async || sdk::receive(&consumer, &receive).await.1.pop()).await;
+        assert_eq!(sdk::forward_to_dead_letter_queue(&consumer, "G", &next().await).await, Code::Ok);
+        eventually(async || cluster.name_server_client().route("%DLQ%G").await.is_some()).await;
+        assert!(cluster.mqadmin().ok("redrive -g G").await.stdout.contains("redrove 1 of 1"));
+        let message = next().await;
+        assert_eq!((sdk::body(&message), &message.topic), (body.to_owned(), &sdk::resource("T")));
+        assert_eq!(sdk::ack(&consumer, "G", &message).await, Code::Ok);
+        assert!(cluster.mqadmin().ok(&format!("locate -t T {body}")).await.stdout.contains("G: consumed"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_retry_keeps_its_priority() {
+    let cluster = Cluster::builder().key("useSeparateRetryQueue", true).start().await;
+    let client = cluster.client(0);
+    client.ok(requests::create_topic("T", 4).field("attributes", "+message.type=PRIORITY")).await;
+    client.send("T", 0, "", "low").await;
+    client.send("T", 3, "", "high").await;
+    let pop = set(requests::pop("G", "T", -1), "maxMsgNums", 1);
+    assert_eq!(client.pop(set(pop.clone(), "invisibleTime", 100)).await[0].0.body, "high");
+    client.wait_for_offset("%RETRY%G_T", 3, 1).await;
+    assert_eq!(records(&client.ok(pop).await.body)[0].body, "high");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_starts_at_the_first_message_of_an_added_broker() {
+    let builder =
+        Cluster::builder().masters(2).keys("accessMessageInMemoryMaxRatio=0\naccessMessageInMemoryHotRatio=0");
+    let cluster = builder.start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
+    for group in ["G", "New"] {
+        cluster.client(0).create_group(group).await;
+    }
+    cluster.client(0).commit_offset("G", "T", 0, 0).await;
+    let added = cluster.client(1);
+    added.send("T", 0, "", "m").await;
+    let query = |group| added.call(without(requests::query_offset(group, "T", 0), "setZeroIfNotFound"));
+    assert_eq!((query("G").await.get("offset"), query("New").await.code), (Some("0"), 22));
+}
