@@ -9,6 +9,7 @@ use remoting::body::location::{GroupLocation, GroupState, Locations, MessageLoca
 use store::index::KeyKind;
 use store::record::{MessageId, RecordView};
 use store::{ReadError, RecordSlice};
+use workers::clock::MAX_SMALL_STEP;
 
 use super::BacklogCounter;
 use crate::forward::{destination_was_deleted, final_destination};
@@ -27,7 +28,7 @@ const INTERNAL_TOPICS: [&str; 4] =
 #[derive(Default)]
 struct FoundRecords {
     records: BTreeMap<i64, RecordSlice>,
-    /// The index has more records with the key than one search returns.
+    /// A limit has ended the search.
     is_truncated: bool,
 }
 
@@ -62,7 +63,7 @@ impl BacklogCounter {
         groups.extend(self.lite_groups().filter(|(_, parent)| parent == topic).map(|(group, _)| group));
         groups.retain(|group| !names::is_system_group(group));
         let locator = MessageLocator::new(self, topic, groups);
-        let mut found = locator.search(term)?;
+        let mut found = locator.search(term, self.local_since())?;
         // A producer's id can look like an offset id.
         if let Some(id) = MessageId::parse(term)
             && let Ok(record) = self.store.record_now(id.phys_offset)
@@ -70,6 +71,9 @@ impl BacklogCounter {
                 .is_ok_and(|view| view.store_host() == id.host && locator.role(&view).is_some())
         {
             found.records.insert(id.phys_offset.cast_signed(), record);
+        }
+        if found.records.is_empty() && self.local_since() > 0 {
+            found = locator.search(term, 0)?;
         }
         let mut distinct: Vec<RecordView<'_>> = Vec::new();
         for view in found.views().rev().filter(|view| !is_recall(view)) {
@@ -83,6 +87,13 @@ impl BacklogCounter {
             locations.messages.extend(locator.follow(view)?);
         }
         Ok(locations)
+    }
+
+    /// Returns a time before all local records (ms since the epoch). A search from then on avoids most of tiered storage.
+    fn local_since(&self) -> i64 {
+        let start = self.store.log_range().start;
+        let first = (self.store.retained_start() < start).then(|| self.store.record(start).ok()).flatten();
+        first.and_then(|first| RecordView::parse(&first).ok().map(|view| view.store_timestamp())).unwrap_or(0)
     }
 }
 
@@ -106,11 +117,12 @@ impl<'a> MessageLocator<'a> {
                 Some("the index cannot find retries of this message"),
             ));
         };
-        let mut found = self.search(key)?;
+        let since = self.backlog.local_since().min(record.born_timestamp()).min(record.store_timestamp());
+        let mut found = self.search(key, since)?;
         for _ in 0..MAX_SEARCHES {
-            let doubt = found.is_truncated.then_some("the message has too many copies");
+            let doubt = found.is_truncated.then_some("the search has reached its limit");
             let locations = self.describe(record, &found, doubt);
-            let previous = std::mem::replace(&mut found, self.search(key)?);
+            let previous = std::mem::replace(&mut found, self.search(key, since)?);
             if previous.records.keys().eq(found.records.keys()) {
                 return Ok(locations);
             }
@@ -118,12 +130,19 @@ impl<'a> MessageLocator<'a> {
         Ok(self.describe(record, &found, Some("the message keeps moving")))
     }
 
-    fn search(&self, key: &str) -> Result<FoundRecords, ReadError> {
+    fn search(&self, key: &str, since: i64) -> Result<FoundRecords, ReadError> {
         let (store, mut found) = (&self.backlog.store, FoundRecords::default());
         let limit = usize::try_from(self.backlog.store_config.load().max_msgs_num_batch).unwrap_or(0);
+        let time = since.saturating_sub(MAX_SMALL_STEP.as_millis() as i64).max(0)..i64::MAX;
         store.catch_up();
         for topic in self.searched.iter().filter(|topic| store.queues_of(topic).iter().any(|it| it.max_offset() > 0)) {
-            let records = store.search_key(topic, key, KeyKind::Key, limit, 0..i64::MAX)?.records;
+            let records = match store.search_key(topic, key, KeyKind::Key, limit, time.clone()) {
+                Err(ReadError::SearchLimit) => {
+                    found.is_truncated = true;
+                    continue;
+                }
+                result => result?.records,
+            };
             found.is_truncated |= records.len() >= limit;
             for record in records {
                 if let Some(view) = RecordView::parse(&record).ok().filter(|view| self.role(view).is_some()) {

@@ -204,10 +204,12 @@ fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
     let due = |view: &RecordView<'_>| view.properties().get(property::OUT_MS)?.parse::<i64>().ok();
     let is_late = || due(view).is_some_and(|due| now.saturating_sub(due) > 2 * timer.files.wheel.precision());
     let Some(key) = (rolls(view) > 0 && is_late()).then(|| view.uniq_key()).flatten() else { return false };
+    // Older records have rolled since.
+    let since = timer.read_time() - (i64::from(timer.window) + 1) * timer.files.wheel.precision();
     let found = timer
         .parts
         .store
-        .search_key(names::TIMER_TOPIC, key, KeyKind::Key, usize::MAX, 0..i64::MAX)
+        .search_key(names::TIMER_TOPIC, key, KeyKind::Key, usize::MAX, since..i64::MAX)
         .unwrap_or_default();
     let copies =
         found.records.iter().filter_map(|record| RecordView::parse(record).ok()).filter(|it| due(it) == due(view));

@@ -229,7 +229,13 @@ impl RemotingClient {
     /// The lag that `mqadmin consumerProgress` shows.
     pub async fn locate_message(&mut self, topic: Topic, message: Message) -> Checked<Locations> {
         let request = Command::request(RequestCode::LOCATE_MESSAGE).field("topic", format!("{topic:?}"));
-        Ok(serde_json::from_slice(&self.read(request.field("key", format!("id{}", message.id))).await?.body).unwrap())
+        let request = request.field("key", format!("id{}", message.id));
+        if self.settings.is_tiered {
+            // After an injected fault, the broker reports SYSTEM_BUSY until it retries that download.
+            let busy = remoting::ResponseCode::SYSTEM_BUSY.0;
+            test_support::eventually(async || self.peer.call(request.clone()).await.code != busy).await;
+        }
+        Ok(serde_json::from_slice(&self.read(request).await?.body).unwrap())
     }
 
     pub async fn lag(&mut self, by: Consumer) -> Checked<BTreeMap<QueueId, i64>> {
