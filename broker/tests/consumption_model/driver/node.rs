@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 
 use broker::Running;
 use broker::parts::Parts;
@@ -80,7 +81,7 @@ impl Node {
                 block_in_place(|| runtime.shutdown_timeout(LIMIT));
             }
             Stop::Crash => block_in_place(|| {
-                runtime.shutdown_timeout(LIMIT);
+                kill_tasks(runtime);
                 let (parts, snapshot) = (running.parts(), Snapshot::take(self.dir.path()));
                 // What the threads would append while they end must not reach a replica.
                 parts.store.set_copied(true).unwrap();
@@ -104,6 +105,24 @@ impl Drop for Node {
             process.runtime.shutdown_background();
         }
     }
+}
+
+/// Ends a runtime without stopping its tasks. A task that is in a blocking section then panics at its next timer, which a
+/// killed process would never reach.
+fn kill_tasks(runtime: Runtime) {
+    static IS_KILLING: AtomicBool = AtomicBool::new(false);
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let next_hook = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            if !(IS_KILLING.load(Ordering::SeqCst) && panic.to_string().contains("it is being shutdown")) {
+                next_hook(panic);
+            }
+        }));
+    });
+    IS_KILLING.store(true, Ordering::SeqCst);
+    runtime.shutdown_timeout(LIMIT);
+    IS_KILLING.store(false, Ordering::SeqCst);
 }
 
 /// Prefers memory: a case has hundreds of fsyncs, and none of them matters for a killed process.
