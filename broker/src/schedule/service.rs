@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
 use store::{Arrival, Queue, Store, StoreError};
+use workers::clock::{MAX_SMALL_STEP, host_millis};
 use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deadlines::Deadlines;
@@ -357,11 +358,15 @@ struct DelayJob<'a> {
 impl Job for DelayJob<'_> {
     fn step(&mut self, now: Now) -> NextRun {
         let schedule = self.schedule;
+        // Under the manual clock of a test, the passing of real time must make no message due.
+        let follows_host = Duration::from_millis(now.wall_millis.abs_diff(host_millis())) < MAX_SMALL_STEP;
         for (index, due) in self.due.iter_mut().enumerate() {
             if let Some(time) = *due {
                 let (deadlines, delay) = (&mut self.deadlines[index], schedule.delay_millis(&schedule.queues[index]));
                 let (known, delay) = (deadlines.due_before(), Duration::from_millis(delay.unsigned_abs()));
-                deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
+                if follows_host {
+                    deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
+                }
                 if (time <= now.wall_millis || deadlines.due_before() > known) && !schedule.worker.is_stopping() {
                     *due = schedule.deliver(index, deadlines, &mut self.delivery);
                 }
