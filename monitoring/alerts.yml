@@ -116,7 +116,7 @@ groups:
           sum by (cluster, consumer_group, topic) (
             ferromq_expired_messages_total
               - (ferromq_expired_messages_total offset 10m or 0 * ferromq_expired_messages_total) > 0
-          )
+          ) > 0
         labels: {severity: critical}
         annotations:
           summary: "Retention has deleted {{ $value }} unread messages of {{ $labels.topic }}"

@@ -222,6 +222,8 @@ impl Load {
             ("BrokerOverloaded", (2, exactly(0))),
             ("SendLatencyHigh", (1, self.latency())),
             ("ConsumerLagHigh", (1, age(self.loaded))),
+            ("MessagesExpired", (0, exactly(0))),
+            ("TransactionsAbandoned", (1, exactly(0))),
             ("DeadLetters", (1, exactly(0))),
             ("ReplicationStalled", (1, exactly(1))),
             ("ReplicationLagHigh", (1, exactly(0))),

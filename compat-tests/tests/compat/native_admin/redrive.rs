@@ -104,7 +104,7 @@ fn each_dead_letter_returns_once_to_its_group() {
 
 fn for_pulls(cluster: &mut Cluster, orders: &[Value]) {
     orders.iter().for_each(|message| cluster.dead_letter("app-pull", message));
-    assert_eq!(cluster.redrive("-g app-pull"), [0, 0, 20], "nothing tells yet how the group consumes");
+    assert_eq!(cluster.redrive("-g app-pull --dry-run"), [20, 0, 0], "the broker moves the copies if the group pops");
     cluster.commit_zero("app-pull", "%RETRY%app-pull");
     assert_eq!(cluster.redrive("-g app-pull --dry-run"), [20, 0, 0]);
     assert_eq!(cluster.pending("app-pull"), 20);
