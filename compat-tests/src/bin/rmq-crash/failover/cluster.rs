@@ -168,6 +168,8 @@ impl Cluster {
         let master = self.wait_until_whole();
         self.java.take().into_iter().for_each(JavaClients::finish);
         let mut results = crate::block_on(verify::master(&brokers(MACHINE_COUNT)[master], self.load));
+        // The master stops last. Otherwise a successor may write over its unreplicated tail, which it no longer truncates.
+        self.machines.rotate_left(master + 1);
         self.machines.iter_mut().for_each(Machine::stop_broker);
         for pair in self.machines.windows(2) {
             verify::logs(&mut results.messages, &pair[0].store(), &pair[1].store());
