@@ -9,6 +9,7 @@ mod backlog;
 mod check;
 pub mod cli;
 pub mod clients;
+mod clock_gap;
 pub mod controller_link;
 mod deletion;
 pub mod failover;

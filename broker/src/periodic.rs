@@ -119,6 +119,7 @@ impl TaskSpawner<'_> {
         let mut guard = RetentionGuard::new(self.parts);
         self.every("retention-guard", |_| SECOND / 5, move |_, _| guard.poll());
         self.every("retention-losses-cleanup", |_| 60 * SECOND, remove_deleted_losses);
+        self.every("clock-gap-save", |_| SECOND, save_clock_gap());
         self.every("timer-counts-cleanup", |_| 180 * SECOND, remove_deleted_timer_counts);
         self.every("transaction-ops", |parts| millis(parts.config.load().transaction_op_batch_interval), flush_ops);
         let interval = |parts: &Parts| millis(parts.config.load().transaction_metric_flush_interval);
@@ -258,6 +259,16 @@ fn reconcile_retry_topics(parts: &Parts) -> impl FnMut(&Parts, Now) + use<> {
 
 fn remove_deleted_timer_counts(parts: &Parts, _: Now) {
     parts.timer.iter().for_each(|timer| timer.counts().retain(|topic| parts.topics.contains(topic)));
+}
+
+fn save_clock_gap() -> impl FnMut(&Parts, Now) {
+    let mut had_gap = true;
+    move |parts, _| {
+        let has_gap = !workers::clock::untrusted_step().is_zero();
+        if std::mem::replace(&mut had_gap, has_gap) || has_gap {
+            off_worker(|| crate::clock_gap::save(&parts.store_config.load().root_dir()));
+        }
+    }
 }
 
 fn remove_deleted_losses(parts: &Parts, _: Now) {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use config::{Live, MessageStoreConfig};
 use program::off_worker;
@@ -16,12 +15,6 @@ use crate::identity::Identity;
 use crate::send;
 use crate::tables::attributes;
 use crate::tables::topics::TopicTable;
-
-/// Returns for how long the store seems to have been closed. An open store updates the time of its checkpoint file.
-fn downtime(config: &MessageStoreConfig) -> Option<Duration> {
-    let now = std::time::UNIX_EPOCH + Duration::from_millis(workers::clock::host_millis().try_into().ok()?);
-    now.duration_since(config.root_dir().join("checkpoint").metadata().ok()?.modified().ok()?).ok()
-}
 
 /// Opens the store. With `hides_rest` consumers do not see yet what the group has not confirmed. The flag that it
 /// returns is set when a message of an unknown topic arrives.
@@ -41,7 +34,7 @@ pub(super) fn open(
         arrived: Some(Arc::new(move |arrival| arrivals.arrived(arrival))),
         filter_bits: Some(Arc::new(move |record| filters.bits(record))),
     };
-    downtime(&config.load()).into_iter().for_each(workers::clock::distrust_gap);
+    crate::clock_gap::restore(&config.load().root_dir());
     let store = Store::open_gated(options, hides_rest, tier.map(Tier::remote_log))?;
     store.block_with(|wait| off_worker(wait));
     store.set_repair_timeout(REPAIR_TIMEOUT);

@@ -45,6 +45,8 @@ async fn a_master_that_starts_with_its_clock_ahead_deletes_only_on_request() {
     cluster.broker(0).kill();
     cluster.broker(0).set_clock_offset(8 * HOUR_MILLIS);
     cluster.broker(0).start().await;
+    // The checkpoint now has the wrong time too, so only the saved gap protects the second start.
+    restart_with_trusted_offset(&mut cluster, 0, 8 * HOUR_MILLIS).await;
     let client = cluster.client(0);
     client.send("T", 1, "DELAY=1", "after a round of the cleaner").await;
     client.wait_for_offset("T", 1, 1).await;
