@@ -263,9 +263,13 @@ fn a_new_leader_follows_each_that_dies() {
 }
 
 /// The clock is simulated, so the times are exact. A lost leader does not even refuse connections.
+///
+/// The vote can split if the round trip exceeds the difference between the members' election timeouts.
 #[test]
 fn failover_time_grows_with_the_round_trip_only() {
-    for (round_trip_ms, max_failover_ms) in [(0, 2_000), (500, 6_000)] {
+    const SPLIT_VOTE_TIME: Duration = Duration::from_secs(3);
+    let term = |node: Node<Journal>| node.0.raft.metrics().borrow().current_term;
+    for (round_trip_ms, max_failover_ms, max_split_votes) in [(0, 2_000, 0), (500, 5_500, 2)] {
         run(2, async |seed| {
             let mut group = Group::start_in(seed, 3 + 2 * (seed as usize % 2), 0).await;
             *group.network.latency.lock() = Duration::from_millis(round_trip_ms / 2);
@@ -274,12 +278,15 @@ fn failover_time_grows_with_the_round_trip_only() {
                 sleep(Duration::from_millis(group.rng.u64(5_000..6_000))).await;
                 group.write().await;
                 assert_eq!(*group.leader().await.member(), leader, "the leader is stable");
+                let next_term = term(group.node(&leader)) + 1;
                 let cuts = group.members.iter().map(|member| (member.addr.clone(), leader.addr.clone()));
                 group.network.cuts.lock().extend(cuts);
                 group.power_off(&leader).await;
                 let begin = Instant::now();
                 group.write().await;
-                assert!(begin.elapsed() < Duration::from_millis(max_failover_ms), "{:?}", begin.elapsed());
+                let (elapsed, split_votes) = (begin.elapsed(), term(group.leader().await) - next_term);
+                let extra = SPLIT_VOTE_TIME * split_votes.min(max_split_votes) as u32;
+                assert!(elapsed < Duration::from_millis(max_failover_ms) + extra, "{elapsed:?}, {split_votes}");
                 group.heal().await;
             }
             group.stop().await;
