@@ -554,6 +554,42 @@ async fn a_shutdown_on_a_full_disk_reopens_no_committed_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_imported_commit_without_an_op_record_ends_its_transaction() {
+    let mut broker = TestBroker::with(|setup| {
+        setup.broker.transaction_check_interval = 600_000;
+        setup.broker.transaction_op_msg_max_size = 1;
+    })
+    .await;
+    let peer = broker.connect().await;
+    peer.create_topic("TT", 1).await;
+    let committed = prepare(&peer, "TT", 0, "UNIQ_KEY=A", "committed").await;
+    let open = prepare(&peer, "TT", 0, "UNIQ_KEY=B", "open").await;
+    {
+        let store = &broker.running().parts().store;
+        let half = store.record(committed.phys_offset as u64).unwrap();
+        // In a DLedger log, each record follows a header of 48 bytes.
+        let commit = NewMessage {
+            sys_flag: COMMIT,
+            prepared_transaction_offset: committed.phys_offset + 48,
+            properties: b"UNIQ_KEY\x01A\x02",
+            ..broker::forward::copy_of(&RecordView::parse(&half).unwrap())
+        };
+        store.append(&store.queue_or_create("TT", 0), &commit).unwrap();
+    }
+    for _ in 0..3 {
+        must_end(&peer, prepare(&peer, "TT", 0, "", "later").await, ROLLBACK).await;
+    }
+    drop(peer);
+    broker.restart(quick, |_| {}).await;
+    let peer = broker.connect().await;
+    must_end(&peer, committed, COMMIT).await;
+    must_end(&peer, open, COMMIT).await;
+    eventually(async || bodies(&peer, "TT").await.contains(&"open".to_owned())).await;
+    assert_eq!(bodies(&peer, "TT").await, ["committed", "open"]);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn ends_of_transactions_are_batched() {
     let broker = TestBroker::with(|setup| {
         setup.broker.transaction_op_batch_interval = 600_000;
