@@ -6,13 +6,15 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use config::replace::replace;
+use store::lock::StoreLock;
 use workers::clock::{distrust_gap, host_millis, untrusted_step};
 
 const FILE_NAME: &str = "clockGap";
 
 /// Distrusts the downtime and a jump from before it. The store must not be open yet.
 pub(crate) fn restore(root: &Path) {
-    if let Some(downtime) = downtime(root) {
+    if let Some(downtime) = downtime(root).filter(|_| !StoreLock::is_held(root)) {
         distrust_gap(downtime + saved_gap(root));
         save(root);
     }
@@ -22,7 +24,8 @@ pub(crate) fn restore(root: &Path) {
 pub(crate) fn save(root: &Path) {
     let (gap, path) = (untrusted_step(), root.join(FILE_NAME));
     if gap.abs_diff(saved_gap(root)) > Duration::from_secs(2) {
-        let saved = if gap.is_zero() { fs::remove_file(path) } else { fs::write(path, gap.as_secs().to_string()) };
+        let saved =
+            if gap.is_zero() { fs::remove_file(path) } else { replace(&path, gap.as_secs().to_string().as_bytes()) };
         if let Err(error) = saved {
             tracing::warn!(%error, "the file {FILE_NAME} cannot be updated");
         }
