@@ -19,7 +19,7 @@ use crate::disk::{self, Demand, Gauge, Use};
 use crate::error::StoreError;
 use crate::index::Index;
 use crate::queue::{Queue, QueueTable};
-use crate::retention_gate::{ReleaseRequest, RetentionGate};
+use crate::retention_gate::{DeletionReason, ReleaseRequest, RetentionGate};
 use crate::segment::Segment;
 
 /// The number of rounds for which a request to delete expired files is valid, as in Java.
@@ -118,7 +118,7 @@ impl Cleaner {
         let asked = self.asked.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok();
         let hour = chrono::Timelike::hour(&chrono::Local::now());
         let pace = Pace::new(config.clean_resource_interval, round.sleep);
-        let mut awaits_master = false;
+        let (mut awaits_master, mut needs_reserve) = (false, false);
         if demand.delete || asked || disk::is_hour_to_delete(&config.delete_when, hour) {
             let at_once = demand.at_once && config.clean_file_forcibly_enable;
             let follows_master = round.is_replica && !at_once && !asked;
@@ -127,7 +127,7 @@ impl Cleaner {
             let clock: fn() -> i64 = if asked { host_millis } else { trusted_millis };
             let is_released = |end| {
                 let is_released = self.is_released(round, end, at_once);
-                awaits_master = round.is_replica && !is_released;
+                (awaits_master, needs_reserve) = (round.is_replica && !is_released, at_once && !is_released);
                 is_released
             };
             let gone = delete_old(&Round { dispatched, ..*round }, at_once, clock, &pace, is_released)?;
@@ -140,6 +140,7 @@ impl Cleaner {
                 tracing::debug!(?used, "the disk is filling up, but no commitlog file has expired");
             }
         }
+        round.log.is_reserve_open.store(needs_reserve, Ordering::Relaxed);
         self.awaits_master.store(awaits_master, Ordering::Relaxed);
         if round.log.range().start <= self.cleaned.load(Ordering::Acquire) {
             return Ok(());
@@ -150,18 +151,37 @@ impl Cleaner {
 
     /// Asks the broker whether the log before `end` may be deleted, and waits briefly for its decision.
     fn is_released(&self, round: &Round<'_>, end: u64, at_once: bool) -> bool {
-        let used = self.look(round);
-        let used = used.log.max(used.queues);
         let is_gone_on_master = round.is_replica && end <= self.master_start.load(Ordering::Relaxed);
-        // A broker may be unable to start on a disk without any space.
-        if round.has_tier || is_gone_on_master || at_once && used >= 1.0 {
+        if round.has_tier || is_gone_on_master || end <= self.gate.released() {
             return true;
         }
-        let is_urgent = at_once && (used >= round.config.disk_warning_level() || round.log.disk_full());
-        self.gate.submit(ReleaseRequest { end, is_urgent });
+        let reason = match at_once {
+            false => DeletionReason::Age,
+            true if self.has_space_for_file(round) => DeletionReason::DiskUsage,
+            true => DeletionReason::NoSpace,
+        };
+        // A broker cannot start on a disk without any space, so it would never respond.
+        if reason == DeletionReason::NoSpace
+            && !self.gate.is_polled.load(Ordering::Relaxed)
+            && disk::try_write(&round.config.root_dir()).is_err_and(|error| error.is_no_space())
+        {
+            tracing::error!(
+                end,
+                "startup needs disk space, so retention deletes a file that may have pending messages"
+            );
+            return true;
+        }
+        round.log.is_reserve_open.store(at_once, Ordering::Relaxed);
+        self.gate.submit(ReleaseRequest { end, reason });
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         while self.gate.released() < end && Instant::now() < deadline && (round.sleep)(RELEASE_POLL_INTERVAL) {}
         self.gate.released() >= end
+    }
+
+    fn has_space_for_file(&self, round: &Round<'_>) -> bool {
+        let file_bytes = round.log.segments().segment_len() as f64;
+        let has_space = |dir: &Path| (self.gauge)(dir).is_none_or(|it| (1.0 - it.used) * it.bytes as f64 >= file_bytes);
+        !self.no_space.load(Ordering::Acquire) && round.config.commit_log_dirs().iter().any(|dir| has_space(dir))
     }
 
     /// Measures the disk usage. Of several log directories the emptiest counts; those that are nearly full get no

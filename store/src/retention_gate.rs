@@ -1,6 +1,6 @@
 //! Makes retention ask the broker before it deletes a part of the commit log, because messages there may not be due yet.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -10,8 +10,20 @@ use parking_lot::Mutex;
 pub struct ReleaseRequest {
     /// The end of the part to delete.
     pub end: u64,
-    /// The disk is so full that the store rejects appends unless this part is deleted.
-    pub is_urgent: bool,
+    /// Why retention wants to delete it.
+    pub reason: DeletionReason,
+}
+
+/// The reasons for a deletion, in the order of their urgency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum DeletionReason {
+    /// The retention time has passed.
+    Age,
+    /// The disk usage is above `diskSpaceCleanForciblyRatio`.
+    DiskUsage,
+    /// The disk has no space for another file, so the broker may be unable to copy or deliver messages.
+    NoSpace,
 }
 
 /// Connects retention with the broker. Without [`Store::open_gated`](crate::Store::open_gated), the whole log is released.
@@ -19,11 +31,17 @@ pub struct ReleaseRequest {
 pub struct RetentionGate {
     released: AtomicU64,
     request: Mutex<Option<ReleaseRequest>>,
+    /// The broker has started to take requests.
+    pub(crate) is_polled: AtomicBool,
 }
 
 impl Default for RetentionGate {
     fn default() -> RetentionGate {
-        RetentionGate { released: AtomicU64::new(u64::MAX), request: Mutex::default() }
+        RetentionGate {
+            released: AtomicU64::new(u64::MAX),
+            request: Mutex::default(),
+            is_polled: AtomicBool::new(false),
+        }
     }
 }
 
@@ -40,7 +58,7 @@ impl RetentionGate {
 
     /// Asks for the log before `end`. The caller repeats the request until that part is released.
     pub fn request(&self, end: u64) {
-        self.submit(ReleaseRequest { end, is_urgent: false });
+        self.submit(ReleaseRequest { end, reason: DeletionReason::Age });
     }
 
     pub(crate) fn submit(&self, request: ReleaseRequest) {
@@ -49,6 +67,7 @@ impl RetentionGate {
 
     /// Takes the latest request.
     pub fn take_request(&self) -> Option<ReleaseRequest> {
+        self.is_polled.store(true, Ordering::Relaxed);
         self.request.lock().take()
     }
 }

@@ -1,18 +1,24 @@
 //! Decides which part of the commit log retention may delete, so that no message is deleted before it is due.
 //!
-//! Scheduled messages are relocated. Delay levels and open transactions keep their files until the disk is nearly full.
+//! Scheduled messages are relocated. Delay levels keep their files until a forced deletion, which moves their messages to
+//! the timer. An open transaction keeps its file until its next check, which copies it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use store::record::RecordView;
-use store::{Queue, ReadError, ReleaseRequest};
+use store::{DeletionReason, Queue, ReadError, ReleaseRequest};
 
 use super::BacklogCounter;
 use crate::forward::{destination_was_deleted, final_destination};
 use crate::names;
 use crate::parts::Parts;
 use crate::timer::{Relocator, topic_hash};
+
+/// A master without space for copies gives a file up after this time, because it could deliver nothing otherwise. The time
+/// covers a transaction check, and the scheduled messages that are too near to be relocated.
+const NO_SPACE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Responds to the requests at the store's retention gate.
 pub(crate) struct RetentionGuard {
@@ -21,6 +27,8 @@ pub(crate) struct RetentionGuard {
     revive_hashes: Vec<i32>,
     /// Whether the broker was a replica at the last call, and its epoch.
     role: Option<(bool, i64)>,
+    /// The end of the file that the broker has kept without space for copies, and since when.
+    stalled: Option<(u64, Instant)>,
 }
 
 /// A queue of a service, with the offsets of its pending messages.
@@ -33,6 +41,7 @@ impl RetentionGuard {
             relocator: Relocator::default(),
             revive_hashes: parts.popper.revive_topics().map(topic_hash).collect(),
             role: None,
+            stalled: None,
         }
     }
 
@@ -45,13 +54,19 @@ impl RetentionGuard {
             self.relocator = Relocator::default();
             gate.release(0);
         }
+        self.stalled.take_if(|(_, since)| since.elapsed() > 10 * NO_SPACE_TIMEOUT);
         if let Some(request) = gate.take_request().filter(|request| request.end > gate.released()) {
             program::off_worker(|| self.respond(request));
         }
     }
 
     fn respond(&mut self, request: ReleaseRequest) {
-        let BacklogCounter { store, timer, .. } = &self.backlog;
+        let BacklogCounter { store, store_config, timer, schedule, identity, .. } = &self.backlog;
+        let is_replica = identity.role.is_slave();
+        let is_timer_running = timer.is_some() && !store_config.load().timer_stop_enqueue;
+        if request.reason > DeletionReason::Age && is_timer_running && !is_replica {
+            schedule.request_relocation(request.end);
+        }
         // A message moves only towards the end of the log, and from the timer's queue into a slot.
         let mut needed = if store.awaits_restore() { 0 } else { store.dispatched() };
         needed = needed.min(self.backlog.first_in_queues(request.end));
@@ -60,7 +75,14 @@ impl RetentionGuard {
             // A rebuild of the timer's files moves messages back into its queue.
             needed = needed.min(self.backlog.first_in_queues(request.end));
         }
-        if needed < request.end && request.is_urgent {
+        if !schedule.are_deliveries_durable() {
+            needed = 0;
+        }
+        let is_stalled = needed < request.end && request.reason == DeletionReason::NoSpace;
+        let since = self.stalled.filter(|(end, _)| *end == request.end).map_or_else(Instant::now, |(_, since)| since);
+        self.stalled = is_stalled.then_some((request.end, since));
+        // A replica would stop replicating, and its master still has the messages.
+        if is_stalled && (is_replica || since.elapsed() >= NO_SPACE_TIMEOUT) {
             self.report_loss(request.end);
             needed = request.end;
         }
@@ -84,9 +106,9 @@ impl RetentionGuard {
             tracing::error!(
                 topic,
                 messages,
-                "the disk is nearly full, so retention deletes messages that are not due yet"
+                "the disk has no space for copies, so retention deletes messages that are not due yet"
             );
-            self.backlog.stats.expired.add_pending(topic, *messages);
+            self.backlog.stats.expired.add(topic, None, *messages);
         }
     }
 }

@@ -191,6 +191,11 @@ impl Forwarder {
         Forwarded::Never
     }
 
+    /// Counts a message that retention has deleted while it was in flight for a group.
+    pub(crate) fn count_expired(&self, topic: &str, group: &str) {
+        self.parts.stats.expired.add(topic, Some(group), 1);
+    }
+
     fn later(&self, record: &RecordView<'_>, to: &str, reason: &dyn Display) -> Forwarded {
         if let Some(unnamed) = self.later.next() {
             tracing::warn!(

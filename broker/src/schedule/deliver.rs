@@ -28,9 +28,9 @@ pub(super) enum Next {
 
 /// Delivers messages. It reuses its memory.
 pub(super) struct Delivery<'p> {
-    parts: &'p ScheduleParts,
+    pub(super) parts: &'p ScheduleParts,
     read: ReadResult,
-    properties: Properties,
+    pub(super) properties: Properties,
     /// The end of the last delivered message in the commit log.
     pub(super) log_end: u64,
 }

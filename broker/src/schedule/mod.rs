@@ -5,6 +5,7 @@ mod deadlines;
 mod deliver;
 mod java_progress;
 mod progress;
+mod relocate;
 mod service;
 
 pub(crate) use progress::DelayProgress;

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use store::record::RecordView;
 use store::{Queue, RecordSlice, Store};
 
-use crate::forward::{Destination, destination_was_deleted, is_copy_of};
+use crate::forward::{Destination, destination_was_deleted, final_destination, is_copy_of};
 use crate::message::properties::Known;
+use crate::names;
 use crate::queue_search::replayed_record;
 
 /// See the module documentation.
@@ -114,7 +115,9 @@ struct Waiting {
 impl Waiting {
     fn was_delivered_as(&self, copy: &RecordView<'_>) -> bool {
         RecordView::parse(&self.record).is_ok_and(|waiting| {
-            is_copy_of(copy, &waiting) && Destination::named_by(&waiting).is_ok_and(|to| to.topic == copy.topic())
+            let relocated_to = final_destination(copy).filter(|_| copy.topic() == names::TIMER_TOPIC);
+            let topic = relocated_to.unwrap_or(copy.topic());
+            is_copy_of(copy, &waiting) && Destination::named_by(&waiting).is_ok_and(|to| to.topic == topic)
         })
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
@@ -59,6 +59,8 @@ pub struct Schedule {
     queues: Vec<Arc<Queue>>,
     /// A level is idle while its queue is empty. Only the first new message wakes the worker.
     is_idle: Vec<AtomicBool>,
+    /// The next step moves the messages before this log offset to the timer.
+    relocation_end: AtomicU64,
     worker: Worker,
 }
 
@@ -102,6 +104,7 @@ impl Schedule {
         state.delivered_until = 0;
         Ok(Schedule {
             is_idle: queues.iter().map(|_| AtomicBool::new(false)).collect(),
+            relocation_end: AtomicU64::new(0),
             state: Mutex::new(state),
             file,
             queues,
@@ -171,6 +174,18 @@ impl Schedule {
         let state = self.state.lock();
         let next = |level, queue: &Queue| state.offsets.get(&level).copied().unwrap_or(0).max(queue.min_offset());
         (1..).zip(&self.queues).map(|(level, queue)| (queue.clone(), next(level, queue))).collect()
+    }
+
+    /// Makes the thread [move](super::relocate) the messages before a log offset to the timer, which must be running.
+    pub(crate) fn request_relocation(&self, end: u64) {
+        self.relocation_end.store(end, Ordering::Relaxed);
+        self.worker.wake();
+    }
+
+    /// Whether the deliveries so far survive a power loss and a failover. The call waits briefly for that.
+    pub(crate) fn are_deliveries_durable(&self) -> bool {
+        let end = self.state.lock().delivered_until;
+        wait_until_durable(&self.parts.store, end.min(self.parts.store.wrote().get()), CONFIRM_TIMEOUT)
     }
 
     /// The due time (ms since the epoch) of each level's next message, with the number 1.
@@ -305,7 +320,13 @@ impl Schedule {
     }
 
     /// Delivers the due messages of a level. Returns the time of the next look; `None`: the queue is empty.
-    fn deliver(&self, index: usize, deadlines: &Deadlines, delivery: &mut Delivery<'_>) -> Option<i64> {
+    fn deliver(
+        &self,
+        index: usize,
+        deadlines: &Deadlines,
+        relocation_end: u64,
+        delivery: &mut Delivery<'_>,
+    ) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
         let delay = self.delay_millis(queue);
         let mut offset = {
@@ -314,6 +335,9 @@ impl Schedule {
             state.offset(level)
         };
         let next = delivery.level(queue, &mut offset, delay, deadlines, &|| self.worker.is_stopping());
+        if relocation_end > 0 && matches!(next, Next::At(_)) {
+            delivery.relocate(queue, &mut offset, delay, relocation_end);
+        }
         let mut state = self.state.lock();
         state.unrecorded = Unrecorded::None;
         state.delivered_until = state.delivered_until.max(delivery.log_end);
@@ -360,6 +384,7 @@ impl Job for DelayJob<'_> {
         let schedule = self.schedule;
         // Under the manual clock of a test, the passing of real time must make no message due.
         let follows_host = Duration::from_millis(now.wall_millis.abs_diff(host_millis())) < MAX_SMALL_STEP;
+        let relocation_end = schedule.relocation_end.swap(0, Ordering::Relaxed);
         for (index, due) in self.due.iter_mut().enumerate() {
             if let Some(time) = *due {
                 let (deadlines, delay) = (&mut self.deadlines[index], schedule.delay_millis(&schedule.queues[index]));
@@ -367,8 +392,9 @@ impl Job for DelayJob<'_> {
                 if follows_host {
                     deadlines.observe(schedule.queues[index].max_offset(), Instant::now(), delay);
                 }
-                if (time <= now.wall_millis || deadlines.due_before() > known) && !schedule.worker.is_stopping() {
-                    *due = schedule.deliver(index, deadlines, &mut self.delivery);
+                let has_work = time <= now.wall_millis || deadlines.due_before() > known || relocation_end > 0;
+                if has_work && !schedule.worker.is_stopping() {
+                    *due = schedule.deliver(index, deadlines, relocation_end, &mut self.delivery);
                 }
             }
             // An arrival moves the maximum offset and then swaps this flag, so one of the two threads sees the other.

@@ -23,9 +23,10 @@ pub(crate) struct RetentionLoss {
 }
 
 impl ExpiredMessages {
-    pub(crate) fn add_pending(&self, topic: &str, messages: u64) {
+    /// Counts messages that no consumer offset shows.
+    pub(crate) fn add(&self, topic: &str, group: Option<&str>, messages: u64) {
         let mut losses = self.0.lock();
-        let loss = losses.entry((topic.to_owned(), None)).or_default();
+        let loss = losses.entry((topic.to_owned(), group.map(str::to_owned))).or_default();
         (loss.messages, loss.skipped_at) = (loss.messages + messages, Some(Instant::now()));
     }
 

@@ -22,7 +22,7 @@ use crate::stats::now_millis;
 const MIN_TIME_TO_SLOT: Duration = Duration::from_secs(60);
 const MAX_PASS_DURATION: Duration = Duration::from_secs(2);
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Copying a file that consists mostly of copies frees little space, so a full disk repeats it only at this interval.
+/// Copying frees little space if the whole log consists mostly of copies, so a full disk repeats it only at this interval.
 const MIN_RECOPY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Holds the progress through the timer log. It is valid for one role of the broker.
@@ -41,6 +41,7 @@ pub(crate) struct Relocator {
 #[derive(Clone, Copy)]
 struct UnfinishedRelocation {
     start: u64,
+    end: u64,
     copies_end: u64,
     last_slot_time: i64,
 }
@@ -50,9 +51,9 @@ impl Relocator {
     ///
     /// The records for the revive topics are not needed, because their messages are older and are deleted first.
     pub(crate) fn release(&mut self, timer: &Timer, end: u64, revive_hashes: &[i32]) -> u64 {
-        if let Some(start) = self.finish(timer) {
-            return start;
-        }
+        // A growing request would keep adding near slots to the relocation, which would never finish.
+        self.finish(timer);
+        let end = self.unfinished.map_or(end, |it| it.end);
         let retained = timer.parts.store.retained_start();
         let min_slot_time = now_millis() + MIN_TIME_TO_SLOT.as_millis() as i64;
         let (deadline, mut needed) = (Instant::now() + MAX_PASS_DURATION, u64::MAX);
@@ -61,7 +62,7 @@ impl Relocator {
             let start = record.phys.cast_unsigned();
             if start >= retained && !revive_hashes.contains(&record.topic_hash) && timer.is_in_slot(position, record) {
                 let mut next =
-                    self.unfinished.unwrap_or(UnfinishedRelocation { start, copies_end: 0, last_slot_time: 0 });
+                    self.unfinished.unwrap_or(UnfinishedRelocation { start, end, copies_end: 0, last_slot_time: 0 });
                 let forwarded = if start >= end || !may_copy || Instant::now() > deadline {
                     Forwarded::Later
                 } else if record.slot_time() < min_slot_time {
@@ -126,9 +127,12 @@ impl Relocator {
     }
 
     fn is_worthwhile(&self, timer: &Timer, end: u64) -> bool {
-        if end == self.target || self.last_copy_at.is_none_or(|at| at.elapsed() >= MIN_RECOPY_INTERVAL) {
-            return true;
-        }
+        end == self.target
+            || self.last_copy_at.is_none_or(|at| at.elapsed() >= MIN_RECOPY_INTERVAL)
+            || !(self.is_mostly_copies(timer, end) && self.is_mostly_copies(timer, timer.parts.store.dispatched()))
+    }
+
+    fn is_mostly_copies(&self, timer: &Timer, end: u64) -> bool {
         let mut bytes = 0;
         timer.walk_records(self.next_position(timer), |position, record| {
             let is_before_end = record.phys.cast_unsigned() < end;
@@ -137,7 +141,7 @@ impl Relocator {
             }
             is_before_end
         });
-        bytes <= end.saturating_sub(timer.parts.store.retained_start()) / 2
+        bytes > end.saturating_sub(timer.parts.store.retained_start()) / 2
     }
 
     fn copy(&mut self, timer: &Timer, log_offset: u64) -> Forwarded {

@@ -142,7 +142,7 @@ impl OpLog {
             body,
         };
         let queue = parts.store.queue_or_create(names::OP_HALF_TOPIC, queue_id);
-        match parts.store.append(&queue, &message) {
+        match parts.store.append_again(&queue, &message) {
             Ok(appended) => {
                 self.log_end.fetch_max(appended.end, Ordering::AcqRel);
                 if let Some(topic) = parts.topics.get(names::OP_HALF_TOPIC) {

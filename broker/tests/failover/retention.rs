@@ -122,23 +122,83 @@ async fn a_removed_delay_level_and_an_open_transaction_keep_their_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_costs_a_delayed_message_only_at_the_level_that_rejects_sends() {
+async fn a_disk_that_rejects_sends_loses_no_pending_message() {
+    let Some(disk) = SmallDisk::mount(200) else { return };
+    let keys = "messageDelayLevel=1d\nflushDelayOffsetInterval=3600000";
+    let builder = Cluster::builder().key("storePathCommitLog", disk.path().join("log").display());
+    let mut cluster = start(builder.keys(keys).keys("cleanFileForciblyEnable=true\ntransactionTimeOut=3600000")).await;
+    let client = cluster.client(0);
+    client.send("T", 0, &in_days(2, "A"), "scheduled").await;
+    client.send("T", 0, "DELAY=1;UNIQ_KEY=B", "relocated").await;
+    let half = client.ok(requests::half_message("T", "open")).await;
+    let last = cluster.roll_log(0).await;
+    client.send("T", 0, "DELAY=1;UNIQ_KEY=C", "in its level").await;
+    let filler = disk.fill_to(93);
+    eventually(async || client.call(requests::message("Plain", 0, "", "m")).await.code == 14).await;
+    eventually(async || client.call(Half::of_response(&half).end(TRANSACTION_COMMIT)).await.code == 0).await;
+    eventually(async || cluster.log_range(0).await.start == last).await;
+    assert!(cluster.mqadmin().ok("locate -t T B").await.stdout.contains("scheduled"));
+
+    cluster.broker(0).kill();
+    std::fs::remove_file(filler).unwrap();
+    cluster.broker(0).start().await;
+    assert_eq!(delivered(&cluster, 0).await, ["open"]);
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, 5 * DAY_MILLIS / 2).await;
+    let mut bodies = delivered(&cluster, 0).await;
+    bodies.sort();
+    assert_eq!(bodies, ["in its level", "open", "relocated", "scheduled"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relocated_delayed_message_is_delivered_once_after_a_crash_before_the_deletion() {
+    let Some(disk) = SmallDisk::mount(200) else { return };
+    let keys = "messageDelayLevel=1d\nflushDelayOffsetInterval=3600000\ntransactionCheckInterval=3600000";
+    let builder = Cluster::builder().key("storePathCommitLog", disk.path().join("log").display());
+    let mut cluster = start(builder.keys(keys).keys("cleanFileForciblyEnable=true")).await;
+    let client = cluster.client(0);
+    client.send("T", 0, "DELAY=1;UNIQ_KEY=A", "delayed").await;
+    client.ok(requests::half_message("T", "keeps the file")).await;
+    cluster.roll_log(0).await;
+    let filler = disk.fill_to(88);
+    let max_offset =
+        requests::request(RequestCode::GET_MAX_OFFSET, &[("topic", "rmq_sys_wheel_timer"), ("queueId", "0")]);
+    eventually(async || client.call(max_offset.clone()).await.get("offset") == Some("1")).await;
+    cluster.broker(0).kill();
+    std::fs::remove_file(filler).unwrap();
+    cluster.broker(0).start().await;
+    assert_eq!(cluster.log_range(0).await.start, 0);
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, 2 * DAY_MILLIS).await;
+    assert_eq!(delivered(&cluster, 0).await, ["delayed"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_disk_without_space_reports_the_message_that_it_loses() {
     let Some(disk) = SmallDisk::mount(200) else { return };
     let builder = Cluster::builder().key("storePathCommitLog", disk.path().join("log").display());
-    let cluster = start(builder.keys("cleanFileForciblyEnable=true\nmessageDelayLevel=1d")).await;
-    let client = cluster.client(0);
-    client.send("T", 0, &in_days(1, "A"), "scheduled").await;
-    let needed = cluster.roll_log(0).await;
-    client.send("T", 0, "DELAY=1", "delayed").await;
+    let cluster =
+        start(builder.keys("cleanFileForciblyEnable=true\nmessageDelayLevel=1d\ntimerWheelEnable=false")).await;
+    cluster.client(0).send("T", 0, "DELAY=1", "delayed").await;
     let last = cluster.roll_log(0).await;
-    disk.fill_to(88);
-    eventually(async || cluster.log(0).contains("expired commitlog files were deleted")).await;
-    assert_eq!(cluster.log_range(0).await.start, needed);
-    disk.fill_to(93);
+    disk.fill_to(100);
+    tokio::time::sleep(std::time::Duration::from_secs(80)).await;
+    assert_eq!(cluster.log_range(0).await.start, 0, "a short spike costs nothing");
     eventually(async || cluster.log_range(0).await.start == last).await;
     let finding = cluster.mqadmin().wait_for_finding("expired-messages").await;
     assert!(finding.contains("1 scheduled or transactional message of T"), "{finding}");
-    assert!(cluster.mqadmin().ok("locate -t T A").await.stdout.contains("scheduled"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_expires_in_flight_is_reported() {
+    let mut cluster = start(Cluster::builder()).await;
+    let client = cluster.client(0);
+    client.send("T", 0, "", "m").await;
+    let end = cluster.roll_log(0).await;
+    client.ok(crate::common::set(requests::pop("G", "T", 0), "invisibleTime", 3_600_000)).await;
+    cluster.expire_log(0, end).await;
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, DAY_MILLIS).await;
+    let finding = cluster.mqadmin().wait_for_finding("expired-messages").await;
+    assert!(finding.contains("1 unread message of T"), "{finding}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

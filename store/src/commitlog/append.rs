@@ -74,6 +74,8 @@ pub struct AppendLimits {
 pub(crate) enum DiskSpace {
     /// Up to `diskSpaceWarningLevelRatio`.
     BelowWarningLevel,
+    /// The rest of the disk too, while forced deletion waits for the broker to move or deliver messages.
+    Reserve,
     All,
 }
 
@@ -309,10 +311,15 @@ impl CommitLog {
         if tail.accepts != Accepts::Messages {
             return Err(AppendError::NotWritable("the log is copied from a master"));
         }
-        if self.disk_full.load(Ordering::Relaxed) && space == DiskSpace::BelowWarningLevel {
+        if self.disk_full.load(Ordering::Relaxed) && !self.may_exceed_warning_level(space) {
             return Err(AppendError::NotWritable("the disk is full"));
         }
         Ok(tail)
+    }
+
+    #[cold]
+    fn may_exceed_warning_level(&self, space: DiskSpace) -> bool {
+        space == DiskSpace::All || space == DiskSpace::Reserve && self.is_reserve_open.load(Ordering::Relaxed)
     }
 
     #[cold]

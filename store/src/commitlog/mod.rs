@@ -64,6 +64,8 @@ pub struct CommitLog {
     /// Set once: closing, a failed flush. The reason is for the caller's message.
     closed: AtomicBool,
     disk_full: AtomicBool,
+    /// See [`DiskSpace::Reserve`].
+    pub(crate) is_reserve_open: AtomicBool,
     refusal: Mutex<Option<&'static str>>,
     checksums: Checksums,
     pub(crate) corruption: Corruption,
@@ -154,6 +156,7 @@ impl CommitLog {
             flush_bell: Wakeup::default(),
             closed: AtomicBool::new(false),
             disk_full: AtomicBool::new(false),
+            is_reserve_open: AtomicBool::new(false),
             refusal: Mutex::new(None),
             checksums: Checksums::Body,
             corruption: Corruption::default(),

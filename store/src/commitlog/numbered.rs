@@ -40,6 +40,17 @@ impl CommitLog {
         numbers: &Numbers<'_>,
         limits: &AppendLimits,
     ) -> Result<Appended, AppendError> {
+        self.append_numbered_using(DiskSpace::BelowWarningLevel, queue, message, numbers, limits)
+    }
+
+    pub(crate) fn append_numbered_using(
+        &self,
+        space: DiskSpace,
+        queue: NextOffset<'_>,
+        message: &NewMessage<'_>,
+        numbers: &Numbers<'_>,
+        limits: &AppendLimits,
+    ) -> Result<Appended, AppendError> {
         let mut text = Vec::with_capacity(message.properties.len() + 64 + OFFSET_LEN * (1 + numbers.also.len()));
         properties::copy(message.properties, &mut text, |name| !numbers.replaces(name));
         let mut record = new_record(queue, message, limits)?;
@@ -49,7 +60,7 @@ impl CommitLog {
             sys_flag::TRANSACTION_PREPARED | sys_flag::TRANSACTION_ROLLBACK
         );
 
-        let mut tail = self.lock_tail(DiskSpace::BelowWarningLevel)?;
+        let mut tail = self.lock_tail(space)?;
         let queue_offset = if in_queue { queue.get()? } else { 0 };
         for next in numbers.also.iter().flatten() {
             NextOffset { next, ..queue }.get()?;

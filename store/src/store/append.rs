@@ -38,18 +38,19 @@ impl Store {
     pub fn append(&self, queue: &Queue, message: &NewMessage<'_>) -> Result<Appended, AppendError> {
         let config = self.core.options.config.load();
         let limits = self.limits(queue, message, &config)?;
-        self.append_within(queue, message, &config, &limits)
+        self.append_within(DiskSpace::BelowWarningLevel, queue, message, &config, &limits)
     }
 
     /// As [`Store::append`], for a message that was accepted before: settings that were lowered since
-    /// (`maxMessageSize`, `autoMessageVersionOnTopicLen`) do not concern it.
+    /// (`maxMessageSize`, `autoMessageVersionOnTopicLen`) do not concern it. Neither does `diskSpaceWarningLevelRatio`,
+    /// while forced deletion waits at the [`Store::retention_gate`].
     ///
     /// # Errors
     /// As [`Store::append`].
     pub fn append_again(&self, queue: &Queue, message: &NewMessage<'_>) -> Result<Appended, AppendError> {
         let config = self.core.options.config.load();
         let limits = AppendLimits { max_body: usize::MAX, long_topics: true, ..self.limits(queue, message, &config)? };
-        self.append_within(queue, message, &config, &limits)
+        self.append_within(DiskSpace::Reserve, queue, message, &config, &limits)
     }
 
     /// As [`Store::append_again`], for a small record of the broker itself that is neither a batch nor for light
@@ -66,20 +67,22 @@ impl Store {
     #[inline]
     fn append_within(
         &self,
+        space: DiskSpace,
         queue: &Queue,
         message: &NewMessage<'_>,
         config: &MessageStoreConfig,
         limits: &AppendLimits,
     ) -> Result<Appended, AppendError> {
         if config.enable_lmq || message.sys_flag & sys_flag::INNER_BATCH != 0 {
-            return self.append_numbered(queue, message, config, limits);
+            return self.append_numbered(space, queue, message, config, limits);
         }
-        self.core.log.append(next_offset(queue), message, limits)
+        self.core.log.append_using(space, next_offset(queue), message, limits)
     }
 
     #[cold]
     fn append_numbered(
         &self,
+        space: DiskSpace,
         queue: &Queue,
         message: &NewMessage<'_>,
         config: &MessageStoreConfig,
@@ -102,11 +105,11 @@ impl Store {
         loop {
             let light = self.light_queues(queue.topic(), names, config)?;
             if inner.is_none() && light.is_empty() && !names_offsets(message.properties) {
-                return self.core.log.append(next_offset(queue), message, limits);
+                return self.core.log.append_using(space, next_offset(queue), message, limits);
             }
             let also: Vec<_> = light.iter().map(|queue| queue.as_ref().map(|queue| queue.next_offset())).collect();
             let numbers = Numbers { inner, also: &also };
-            let appended = self.core.log.append_numbered(next_offset(queue), message, &numbers, limits);
+            let appended = self.core.log.append_numbered_using(space, next_offset(queue), message, &numbers, limits);
             let is_retired = |queue: &Arc<Queue>| next_offset(queue).get().is_err();
             if appended.is_ok() || !light.iter().flatten().any(is_retired) || retries.next().is_none() {
                 return appended;

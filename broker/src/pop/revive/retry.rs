@@ -155,6 +155,9 @@ impl Retry {
         store.check_restored(&point.topic, point.queue_id).map_err(|_| Retried::Later)?;
         let queue = store.queue(&point.topic, point.queue_id).ok_or(Retried::Gone)?;
         store.with_downloads(|| store.queue_record(&queue, offset)).map_err(|error| {
+            if matches!(error, ReadError::Expired) {
+                self.parts.forwarder.count_expired(&point.topic, &point.group);
+            }
             match self.parts.forwarder.unreadable(Some(&point.topic), offset, error) {
                 Forwarded::Later => Retried::Later,
                 _ => Retried::Gone,
