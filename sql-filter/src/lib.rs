@@ -11,6 +11,7 @@ mod token;
 mod value;
 
 use code::Op;
+use parse::TrailingText;
 
 /// A compiled expression.
 #[derive(Debug, PartialEq)]
@@ -24,7 +25,15 @@ impl Program {
     /// # Errors
     /// The text is not an expression, or it is too large.
     pub fn compile(text: &str) -> Result<Program, SqlError> {
-        parse::parse(text).map(|code| Program { code: code.into_boxed_slice() })
+        parse::parse(text, TrailingText::Ignore).map(|code| Program { code: code.into_boxed_slice() })
+    }
+
+    /// Compiles an expression that must fill the whole text.
+    ///
+    /// # Errors
+    /// As [`Program::compile`], or other text follows the expression.
+    pub fn compile_strict(text: &str) -> Result<Program, SqlError> {
+        parse::parse(text, TrailingText::Reject).map(|code| Program { code: code.into_boxed_slice() })
     }
 
     /// Whether a message with these properties (`name 0x01 value 0x02`, repeated) matches. It does not match when the

@@ -28,8 +28,15 @@ const AFTER_NOT: Kinds = {
 };
 const EQUALITY: Kinds = Kinds::of(&[Kind::Is, Kind::Equal, Kind::Unequal]);
 
+/// What happens to text after a complete expression.
+#[derive(PartialEq, Eq)]
+pub(crate) enum TrailingText {
+    Ignore,
+    Reject,
+}
+
 /// Parses an expression.
-pub(crate) fn parse(text: &str) -> Result<Vec<Op>, SqlError> {
+pub(crate) fn parse(text: &str, trailing: TrailingText) -> Result<Vec<Op>, SqlError> {
     let mut parser = Parser {
         tokens: Tokens::new(text),
         at: 0,
@@ -40,6 +47,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Op>, SqlError> {
         checked_to: 0,
     };
     let value = parser.or()?;
+    if trailing == TrailingText::Reject {
+        parser.take(Kind::End)?;
+    }
     parser.condition(&value)?;
     Ok(parser.code)
 }

@@ -28,7 +28,7 @@ impl Filter {
     /// # Errors
     /// The expression is invalid.
     pub fn with_sql(self, expression: &str) -> Result<Filter, Error> {
-        let program = Program::compile(expression).map_err(|error| {
+        let program = Program::compile_strict(expression).map_err(|error| {
             let reason = match error {
                 SqlError::Grammar(text) | SqlError::Token(text) | SqlError::Operand(text) => text,
                 SqlError::Number(text) => format!("the number {text} is too large"),
