@@ -11,6 +11,7 @@ mod read;
 mod schema;
 #[cfg(test)]
 mod tests;
+mod tier_expiry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -3,6 +3,7 @@
 //! A request uses `+name` to set an attribute and `-name` to remove it. Stored names have no sign.
 
 use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
 
 use thiserror::Error;
 
@@ -49,6 +50,16 @@ impl Attribute {
 
 /// Retention of a topic's messages in hours.
 pub const RETENTION: &str = "retention.hours";
+/// Java's retention time in hours, which needs tiered storage; -1 stands for the default.
+const RESERVE_TIME: &str = "reserve.time";
+
+/// Returns the retention time that a topic's attributes set. Without one, the broker's retention time applies.
+pub fn retention(attributes: &Attributes, has_tier: bool) -> Option<Duration> {
+    let reserved = attributes.get(RESERVE_TIME).and_then(|hours| hours.parse::<u64>().ok());
+    let own = attributes.get(RETENTION).and_then(|hours| hours.parse::<u32>().ok()).map(u64::from);
+    let hours = reserved.filter(|_| has_tier).into_iter().chain(own).find(|hours| *hours > 0)?;
+    Some(Duration::from_secs(hours.saturating_mul(3600)))
+}
 /// The delivery order of a topic's messages.
 pub const CLEANUP: &str = "cleanup.policy";
 
@@ -61,7 +72,7 @@ pub const TOPIC: &[Attribute] = &[
         changeable: true,
         values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
     },
-    Attribute { name: "reserve.time", changeable: true, values: Values::Range(-1, i64::MAX) },
+    Attribute { name: RESERVE_TIME, changeable: true, values: Values::Range(-1, i64::MAX) },
     // The next two attributes do not exist in Java, which keeps unknown attributes unchanged.
     Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
     Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },

@@ -1,6 +1,6 @@
 //! Access control lists.
 
-use auth::{Action, Resource};
+use auth::{Action, Resource, ResourceKind};
 use remoting::header::{CreateAcl, DeleteAcl, GetAcl, ListAcls, UpdateAcl};
 use remoting::{Command, RequestCode};
 use serde::{Deserialize, Serialize};
@@ -62,6 +62,29 @@ impl Acl {
             None => Ok(()),
         }
     }
+}
+
+/// Checks that the name or the prefix of a resource can match a legal name. Brokers accept any text there.
+///
+/// # Errors
+/// A rule for this resource would have no effect, or would cover only a part of the text.
+pub fn check_resource(text: &str) -> Result<(), Error> {
+    let Some(kind) = Resource::parse(text).map(|it| it.resource_type).filter(|kind| *kind != ResourceKind::Any) else {
+        return Ok(());
+    };
+    let name = text.split_once(':').map_or("", |(_, name)| name);
+    let is_legal = |char: char| match char {
+        ',' | ';' | '*' | '?' | '"' | '\'' => false,
+        ':' => kind != ResourceKind::Topic,
+        ' ' => kind == ResourceKind::Cluster,
+        _ => char.is_ascii_graphic() || char.is_alphanumeric() && kind != ResourceKind::Topic,
+    };
+    let problem = match name.trim_end_matches('*').chars().find(|char| !is_legal(*char)) {
+        Some(char) => format!("no name has the character {char:?}"),
+        None if name.is_empty() => "its name is missing".to_owned(),
+        None => return Ok(()),
+    };
+    Err(Error::InvalidInput(format!("invalid resource {text:?}: {problem}; write Topic:orders or Group:app*")))
 }
 
 impl Admin {

@@ -158,7 +158,26 @@ impl MetadataFile {
             };
             Some(Hazard::Invalid { reason: change.describe(needed.iter().find_map(problem)?) })
         });
-        invalid.chain(unknown.into_iter().map(note)).collect()
+        invalid.chain(unknown.into_iter().map(note)).chain(self.omitted_records(masters)).collect()
+    }
+
+    /// Names the records that only the cluster has, for the kinds in this file. Removing a line deletes nothing.
+    fn omitted_records(&self, masters: &[(Broker, Metadata)]) -> Vec<Hazard> {
+        const MAX_NAMED: usize = 5;
+        let mut kinds: BTreeSet<_> = self.entries.keys().map(|record| record.kind).collect();
+        if kinds.contains(&Kind::User) {
+            kinds.extend([Kind::Acl, Kind::DefaultAcl]);
+        }
+        let records = masters.iter().flat_map(|(_, metadata)| metadata.keys());
+        let omitted: BTreeSet<_> = records.filter(|record| !self.entries.contains_key(record)).collect();
+        let note = |kind| {
+            let mut records = omitted.iter().filter(|record| record.kind == kind);
+            let mut names: Vec<_> = records.by_ref().take(MAX_NAMED).map(ToString::to_string).collect();
+            names.extend(Some(records.count()).filter(|count| *count > 0).map(|count| format!("and {count} more")));
+            let text = format!("the cluster keeps what the file omits: {}", names.join(", "));
+            (!names.is_empty()).then_some(Hazard::Note { text })
+        };
+        kinds.into_iter().filter_map(note).collect()
     }
 }
 

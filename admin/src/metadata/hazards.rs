@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use remoting::attributes::RETENTION;
+use remoting::attributes::retention;
 use remoting::body::topic::PERM_READ;
 use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;
@@ -15,8 +15,6 @@ use crate::groups::is_system_group;
 use crate::messages::QueueRoute;
 use crate::topics::unless_missing;
 use crate::{Admin, Error, Replicas, Target, time};
-
-const HOUR_MILLIS: i64 = 3_600_000;
 
 /// What to know before a plan is carried out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,12 +57,30 @@ pub enum Hazard {
         /// What and why.
         text: String,
     },
+    /// A shorter retention time deletes messages from tiered storage, whether or not they were consumed.
+    DeletesMessages {
+        /// Their topic.
+        topic: String,
+        /// Their number on all brokers.
+        messages: u64,
+    },
+    /// A file omits the message type of a topic, so gRPC producers can no longer send such messages.
+    RemovesMessageType {
+        /// The topic.
+        topic: String,
+    },
 }
 
 impl Hazard {
     /// Whether only an explicit decision may override it.
     pub fn needs_force(&self) -> bool {
-        matches!(self, Hazard::HidesMessages { .. } | Hazard::Unchecked { .. })
+        matches!(
+            self,
+            Hazard::HidesMessages { .. }
+                | Hazard::Unchecked { .. }
+                | Hazard::DeletesMessages { .. }
+                | Hazard::RemovesMessageType { .. }
+        )
     }
 
     /// Whether the plan cannot be carried out at all.
@@ -88,6 +104,12 @@ impl fmt::Display for Hazard {
             }
             Hazard::Unchecked { topic, error } => {
                 write!(f, "the change may hide unread messages of topic {topic}, which cannot be counted: {error}")
+            }
+            Hazard::DeletesMessages { topic, messages } => {
+                write!(f, "the change deletes {} of topic {topic} from tiered storage", counted(*messages, "message"))
+            }
+            Hazard::RemovesMessageType { topic } => {
+                write!(f, "the change removes the message.type of topic {topic}, because `attributes` is the whole set")
             }
             Hazard::MovesKeys { topic } => write!(
                 f,
@@ -119,6 +141,19 @@ impl Admin {
                 Ok(hazard) => plan.hazards.extend(hazard),
                 Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
             }
+            match self.expired_in_tier(&changes).await {
+                Ok(0) => {}
+                Ok(messages) => plan.hazards.push(Hazard::DeletesMessages { topic: topic(), messages }),
+                Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
+            }
+            let removes_type = |change: &&Change| {
+                let is_default = |old: &Settings| old.is_of_type("NORMAL") || old.is_of_type("UNSPECIFIED");
+                change.origin.is_some()
+                    && change.attribute_changes().contains_key("-message.type")
+                    && !change.old.as_ref().is_some_and(is_default)
+            };
+            plan.hazards
+                .extend(changes.iter().any(removes_type).then(|| Hazard::RemovesMessageType { topic: topic() }));
             let moves_keys = |change: &&Change| match &change.old {
                 Some(old) => old.has_ordered_messages() && old.number(WRITE_QUEUES) != change.new.number(WRITE_QUEUES),
                 None => change.new.has_ordered_messages() && existing.contains(&change.record),
@@ -195,9 +230,9 @@ impl Loss {
         let old = change.old.as_ref().filter(|old| !old.is_of_type("LITE"))?;
         let readable =
             |it: &Settings| if it.number(PERM) & i64::from(PERM_READ) == 0 { 0 } else { it.number(READ_QUEUES) };
-        let hours = |it: &Settings| it.attributes().get(RETENTION)?.parse::<i64>().ok();
-        let shorter = hours(&change.new).filter(|new| hours(old).is_none_or(|old| *new < old));
-        let expires_before = shorter.map(|hours| time::now().saturating_sub(hours.saturating_mul(HOUR_MILLIS)));
+        let [old_time, new_time] = [old, &change.new].map(|it| retention(&it.attributes(), false));
+        let shorter = new_time.filter(|new| old_time.is_none_or(|old| *new < old));
+        let expires_before = shorter.map(|new| time::now().saturating_sub(time::millis(new)));
         let has_fewer = readable(&change.new) < readable(old);
         let readable_queues = if has_fewer { readable(&change.new) } else { i64::MAX };
         (has_fewer || expires_before.is_some()).then_some(Loss { readable_queues, expires_before })

@@ -260,6 +260,10 @@ fn checked(mut record: Record) -> Result<Record, String> {
         if !record.name.starts_with("User:") {
             return Err("the subject above this line must be User:NAME".to_owned());
         }
+        // The text after a star would be lost here. The plan checks all other resources, unless a broker has them already.
+        if let Some(pattern) = record.target.as_deref().filter(|it| it.matches('*').count() > 1) {
+            crate::access::check_resource(pattern).map_err(|error| error.to_string())?;
+        }
         let resource =
             record.target.as_deref().and_then(Resource::parse).filter(|it| it.resource_type != ResourceKind::Unknown);
         record.target = Some(resource.ok_or("expected a resource, such as Topic:orders or Group:app*")?.to_string());

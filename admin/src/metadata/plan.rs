@@ -10,7 +10,7 @@ use serde_json::json;
 use super::read::rule;
 use super::schema::{ATTRIBUTES, READ_QUEUES};
 use super::{Difference, Hazard, Kind, Metadata, MetadataFile, Offsets, Record, Settings};
-use crate::access::PolicyEntry;
+use crate::access::{PolicyEntry, check_resource};
 use crate::{Admin, Broker, Error, Replicas, Target};
 
 /// Some settings of a record. The others stay as they are.
@@ -175,6 +175,11 @@ impl Change {
         if let Some(missing) = kind.required().iter().find(|name| self.is_creation() && self.new.get(name).is_none()) {
             let hint = if kind == Kind::User { "; add one, or export with --with-passwords" } else { "" };
             return Some(self.describe(format!("it is new there, and has no {missing}{hint}")));
+        }
+        if let (Kind::Acl | Kind::DefaultAcl, Some(resource)) = (kind, &self.record.target)
+            && let Err(error) = check_resource(resource)
+        {
+            return Some(self.describe(error));
         }
         let current = self.old.as_ref().map(Settings::attributes);
         self.attribute_changes().into_iter().find_map(|(name, value)| {

@@ -1,33 +1,26 @@
 //! What the attributes of a topic mean for the store.
 
-use std::time::Duration;
-
+use remoting::attributes::retention;
 pub use remoting::attributes::{Attribute, AttributeError, Attributes, CLEANUP, GROUP, RETENTION, TOPIC, alter};
 use store::{Store, StoreError, TopicPolicy};
 
-/// The retention time in hours with tiered storage; -1 for the default.
-const RESERVE_TIME: &str = "reserve.time";
-
 /// The store's policy for a topic with these attributes.
 pub fn policy(attributes: &Attributes) -> TopicPolicy {
-    let hours = attributes.get(RETENTION).and_then(|hours| hours.parse::<u32>().ok()).filter(|hours| *hours > 0);
     TopicPolicy {
         compaction: attributes.get(CLEANUP).is_some_and(|policy| policy == "COMPACTION"),
-        keep: hours.map(|hours| Duration::from_secs(u64::from(hours) * 3600)),
+        keep: retention(attributes, false),
     }
 }
 
 /// Gives the store the policy of a topic.
 pub(crate) fn apply(store: &Store, topic: &str, attributes: &Attributes) -> Result<(), StoreError> {
-    let hours = attributes.get(RESERVE_TIME).and_then(|hours| hours.parse::<u64>().ok());
-    let reserved = hours.filter(|hours| *hours > 0 && store.is_tiered());
-    let policy = policy(attributes);
-    let keep = reserved.map(|hours| Duration::from_secs(hours.saturating_mul(3600))).or(policy.keep);
-    store.set_topic_policy(topic, TopicPolicy { keep, ..policy })
+    store.set_topic_policy(topic, TopicPolicy { keep: retention(attributes, store.is_tiered()), ..policy(attributes) })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn set(pairs: &[(&str, &str)]) -> Attributes {

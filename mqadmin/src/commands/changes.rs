@@ -10,7 +10,7 @@ use serde::Serialize;
 use crate::{Context, Failure, Opt, Out};
 
 pub(super) const DRY_RUN: Opt = Opt::added_flag("dry-run", "changes nothing; shows the old and new values");
-pub(super) const FORCE: Opt = Opt::added_flag("force", "makes a change although it hides unread messages");
+pub(super) const FORCE: Opt = Opt::added_flag("force", "makes a change although it hides or deletes messages");
 
 /// Whether a plan may hide unread messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,8 +56,11 @@ pub(super) async fn carry_out(context: &Context, plan: &Plan, guard: Guard) -> R
     warnings.into_iter().for_each(|hazard| context.warn(hazard));
     if let Some((first, others)) = reasons.split_first() {
         others.iter().for_each(|hazard| context.warn(hazard));
-        let remedy =
-            if reasons.iter().any(|it| it.is_fatal()) { "" } else { " Let the groups finish, or pass --force." };
+        let remedy = match first {
+            _ if reasons.iter().any(|it| it.is_fatal()) => "",
+            Hazard::HidesMessages { .. } => " Let the groups finish, or pass --force.",
+            _ => " If that is intended, pass --force.",
+        };
         return Err(Failure::new(format!("{first}. Nothing has changed.{remedy}")));
     }
     let outcomes = if is_dry_run { admin::PerBroker::default() } else { context.admin()?.execute(plan).await };
@@ -108,7 +111,10 @@ pub(super) async fn warn_of_replacement(context: &Context, brokers: &[Broker], r
         replacements.into_iter().map(|it| ((it.record.clone(), it.sent), (it.record, it.given))).unzip();
     let reachable = brokers.iter().filter(|broker| broker.reachable_address().is_ok()).cloned().collect();
     let Ok(plan) = admin.plan_patches(reachable, &patches).await else { return };
-    plan.hazards.iter().filter(|it| matches!(it, Hazard::HidesMessages { .. })).for_each(|hazard| context.warn(hazard));
+    plan.hazards
+        .iter()
+        .filter(|it| matches!(it, Hazard::HidesMessages { .. } | Hazard::DeletesMessages { .. }))
+        .for_each(|hazard| context.warn(hazard));
     let mut resets = BTreeMap::<_, Vec<_>>::new();
     for change in &plan.changes {
         for difference in change.differences().iter().filter(|it| !given[&change.record].has(&it.setting)) {
