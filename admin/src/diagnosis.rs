@@ -272,7 +272,7 @@ causes! {
     UnreadableQueues = "unreadable-queues", "Unreadable queues";
     /// Scheduled or delayed messages are late.
     OverdueMessages = "overdue-messages", "Overdue messages";
-    /// A topic, group, mode, ban, user or ACL differs between masters.
+    /// A topic, group, mode, ban, user or ACL differs between masters, or a key between replicas.
     BrokersDisagree = "brokers-disagree", "Brokers disagree";
     /// A name server lacks a broker that another one has.
     NameServersDisagree = "name-servers-disagree", "Name servers disagree";

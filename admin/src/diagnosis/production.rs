@@ -2,6 +2,7 @@
 
 mod capacity;
 mod durability;
+mod replicas;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,11 @@ pub fn missed_items(
         let Some(keys) = settings.by_address.get(&state.address) else { continue };
         let broker = Configured { state, keys };
         let replicas = snapshot.brokers.iter().filter(|it| it.name == state.name && it.missing_since.is_none());
+        let configured = replicas
+            .clone()
+            .filter_map(|state| Some(Configured { state, keys: settings.by_address.get(&state.address)? }));
         let missed = [
+            replicas::different_keys(&broker, configured),
             durability::flush(&broker),
             durability::acknowledgements(&broker),
             durability::replicas(&broker, replicas.count()),
