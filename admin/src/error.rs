@@ -7,6 +7,7 @@ use remoting::client::ClientError;
 use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 
+use crate::Settings;
 use crate::text::one_line;
 
 /// Why an operation failed. It displays as one line. In JSON it is an object with `message` and, if a server rejected
@@ -85,6 +86,29 @@ impl Error {
             Error::Rejected { code, .. } => Some(*code),
             _ => None,
         }
+    }
+
+    /// Names the mistake in the connection settings that has probably caused the error.
+    pub fn hint(&self, settings: &Settings) -> Option<&'static str> {
+        let has_port = |address: &str| address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        Some(match self {
+            Error::Unreachable { address, .. } if address.contains([',', ' ', '，', '；']) => {
+                "separate several addresses with semicolons, and quote the list"
+            }
+            Error::Unreachable { address, .. } if !has_port(address) || address.contains('/') => {
+                "an address has the form HOST:PORT, usually with 9876 for a name server and 10911 for a broker"
+            }
+            Error::Disconnected(_) if settings.tls.is_none() => {
+                "the server may require TLS (--tls-ca FILE for mqadmin, tls.enable=true for the console)"
+            }
+            _ if self.is_denied() && settings.credentials.is_none() => {
+                "if the cluster requires a user, set ROCKETMQ_ACCESS_KEY and ROCKETMQ_SECRET_KEY"
+            }
+            Error::Rejected { address, .. } if self.is_unsupported() && settings.name_servers.contains(address) => {
+                "check that this address is a name server (usually port 9876), and not a broker"
+            }
+            _ => return None,
+        })
     }
 
     /// Whether authentication or authorization failed.

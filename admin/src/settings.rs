@@ -39,16 +39,26 @@ impl Settings {
         Settings { name_servers: split_addresses(name_servers), ..Settings::default() }
     }
 
-    /// Reads `NAMESRV_ADDR`, the credentials, and the TLS properties in `JAVA_OPT` and `JAVA_OPT_EXT`. The credentials
+    /// Reads `NAMESRV_ADDR`, `ROCKETMQ_TLS_CA`, and the TLS properties in `JAVA_OPT` and `JAVA_OPT_EXT`. The credentials
     /// are `ROCKETMQ_ACCESS_KEY` and `ROCKETMQ_SECRET_KEY`, or else those of `$ROCKETMQ_HOME/conf/tools.yml`. `warn`
     /// gets what is ignored.
     ///
     /// # Errors
     /// TLS is enabled but cannot be set up, or only one of the two credential variables is set.
-    pub fn from_environment(mut warn: impl FnMut(String)) -> Result<Settings, Error> {
+    pub fn from_environment(warn: impl FnMut(String)) -> Result<Settings, Error> {
+        Settings::from_environment_with_ca(None, warn)
+    }
+
+    /// As [`Settings::from_environment`]. A CA file overrides `ROCKETMQ_TLS_CA`; either turns on TLS with verification.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn from_environment_with_ca(ca_file: Option<&str>, mut warn: impl FnMut(String)) -> Result<Settings, Error> {
+        let ca_file =
+            ca_file.map(str::to_owned).or_else(|| variable("ROCKETMQ_TLS_CA").filter(|path| !path.is_empty()));
         Ok(Settings {
             credentials: credentials(&mut warn)?,
-            tls: tls(&environment::java_properties(), &mut warn)?,
+            tls: tls(&environment::java_properties(), ca_file, &mut warn)?,
             ..Settings::new(&environment::namesrv_addr().unwrap_or_default())
         })
     }
@@ -75,13 +85,26 @@ fn credentials(warn: &mut impl FnMut(String)) -> Result<Option<Credentials>, Err
 }
 
 /// Only the property `tls.enable` makes Java's client use TLS. The keys of a server, in the same file, are ignored.
-fn tls(properties: &BTreeMap<String, String>, warn: &mut impl FnMut(String)) -> Result<Option<Arc<Tls>>, Error> {
-    if properties.get("tls.enable").is_none_or(|value| value.eq_ignore_ascii_case("false")) {
+fn tls(
+    properties: &BTreeMap<String, String>,
+    ca_file: Option<String>,
+    warn: &mut impl FnMut(String),
+) -> Result<Option<Arc<Tls>>, Error> {
+    if ca_file.is_none() && properties.get("tls.enable").is_none_or(|value| value.eq_ignore_ascii_case("false")) {
+        if properties.contains_key("tls.enabled") {
+            warn("-Dtls.enabled has no effect; did you mean -Dtls.enable?".to_owned());
+        }
         return Ok(None);
     }
     let invalid = |error: &dyn std::error::Error| Error::InvalidInput(format!("cannot set up TLS: {error}"));
     let mut config = TlsConfig::default();
     config.complete(properties).map_err(|error| invalid(&error))?.iter().for_each(|warning| warn(warning.to_string()));
+    if ca_file.is_some() {
+        (config.client_trust_cert_path, config.auth_server, config.test_mode_enable) = (ca_file, true, Some(false));
+    }
+    if config.client_trust_cert_path.is_some() && !config.auth_server {
+        warn("without tls.client.authServer=true, the certificates of servers are not verified".to_owned());
+    }
     if config.test_mode_enable == Some(true) && config.auth_server {
         warn("tls.test.mode.enable=true: the certificates of servers are not verified".to_owned());
     }

@@ -5,6 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
 
+use crate::Error;
+
 /// Returns the current timestamp.
 pub fn now() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, millis)
@@ -70,6 +72,21 @@ pub fn parse(text: &str) -> Option<i64> {
     let patterns = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
     let local = patterns.iter().find_map(|pattern| NaiveDateTime::parse_from_str(&text, pattern).ok())?;
     Some(Local.from_local_datetime(&local).latest()?.timestamp_millis() + i64::from(extra))
+}
+
+/// Checks that a number is meant as milliseconds since the epoch. Other text passes.
+///
+/// # Errors
+/// The number is neither a time from the year 2001 to 2286, nor a usual stand-in for the start or the end.
+pub fn check_plausible(text: &str) -> Result<(), Error> {
+    match text.parse::<i64>() {
+        Ok(-1..=1000 | 1_000_000_000_000..10_000_000_000_000 | i64::MAX) | Err(_) => Ok(()),
+        Ok(_) if text.len() > 13 && text.bytes().all(|digit| digit == b'9') => Ok(()),
+        Ok(timestamp) => Err(Error::InvalidInput(format!(
+            "{text} counts as milliseconds, which is {}; write a date as '2026-01-31 23:59'",
+            with_seconds(timestamp)
+        ))),
+    }
 }
 
 /// Reads a duration: a number with the unit `ms`, `s`, `m`, `h` or `d`. A bare number means seconds.

@@ -41,10 +41,12 @@ impl Admin {
         let addresses = &self.settings().name_servers;
         let ask =
             |address| self.call_json::<ClusterInfo>(address, Command::request(RequestCode::GET_BROKER_CLUSTER_INFO));
+        let describe = |error: &Error| {
+            error.hint(self.settings()).map_or_else(|| error.to_string(), |hint| format!("{error}; {hint}"))
+        };
         let (mut name_servers, mut groups) = (Vec::new(), None::<BTreeMap<_, _>>);
         for (address, result) in addresses.iter().zip(join_all(addresses.iter().map(|address| ask(address))).await) {
-            name_servers
-                .push(NameServer { address: address.clone(), error: result.as_ref().err().map(Error::to_string) });
+            name_servers.push(NameServer { address: address.clone(), error: result.as_ref().err().map(describe) });
             if let Ok(mut info) = result {
                 info.broker_addr_table.extend(groups.take().unwrap_or_default());
                 groups = Some(info.broker_addr_table);
