@@ -33,9 +33,12 @@ pub struct Args {
 impl Args {
     /// Returns a warning for each argument that has no effect.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        self.without_flag.iter().map(|argument| {
+        let files = self.config_file.iter().filter(|file| Some(*file) != self.config_file.first());
+        let files =
+            files.map(|file| format!("the file {} is ignored, because only the first -c counts", file.display()));
+        files.chain(self.without_flag.iter().map(|argument| {
             format!("the argument {argument} has no effect, as with Java: put it into the configuration file")
-        })
+        }))
     }
 }
 

@@ -9,7 +9,8 @@ use serde_json::json;
 use crate::parser::Arguments;
 use crate::{Command, Context, Failure, Out, commands, help, output};
 
-/// With the value `java`, the exit code is 1 if the parser rejects the command line, and otherwise 0.
+/// With the value `java`, the exit code is 1 if the parser rejects the command line, and otherwise 0. Unused words
+/// are only warnings then.
 const EXIT_CODES: &str = "MQADMIN_EXIT_CODES";
 
 /// Runs `mqadmin`. The first argument is the name that help shows.
@@ -22,10 +23,15 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Err(failure) => failure,
     };
     output::report(&failure);
-    match std::env::var(EXIT_CODES).as_deref() {
-        Ok("java") => ExitCode::from(u8::from(matches!(failure, Failure::Syntax(_)))),
-        _ => ExitCode::from(failure.exit_code()),
-    }
+    ExitCode::from(if has_java_exit_codes() {
+        u8::from(matches!(failure, Failure::Syntax(_)))
+    } else {
+        failure.exit_code()
+    })
+}
+
+fn has_java_exit_codes() -> bool {
+    std::env::var(EXIT_CODES).is_ok_and(|value| value == "java")
 }
 
 /// Java's script splits all arguments at white space, and the Kubernetes operator relies on that: it passes a whole
@@ -64,6 +70,12 @@ fn parse(program: &str, words: &[String]) -> Result<Request, Failure> {
             let with_hint = |failure| Failure::Syntax(format!("{failure}; see `{program} help {}`", command.name));
             let arguments = Arguments::parse(command, &words[1..]).map_err(with_hint)?;
             if arguments.value("h").is_none() {
+                for mistake in &arguments.mistakes {
+                    if !arguments.is_read_only(command) && !has_java_exit_codes() {
+                        return Err(with_hint(Failure::Syntax(mistake.clone())));
+                    }
+                    output::report(format_args!("warning: {mistake}"));
+                }
                 arguments.check_required(command).map_err(with_hint)?;
                 return Ok(Request::Command(command, arguments));
             }
@@ -90,7 +102,8 @@ fn execute(command: &'static Command, arguments: Arguments) -> Result<(), Failur
     let result = runtime.block_on((command.run)(&context));
     // A blocked read of stdin or a DNS lookup must not delay the exit.
     runtime.shutdown_background();
-    if context.is_json() && !context.has_emitted() { result.map_err(print_as_json) } else { result }
+    let result = if context.is_json() && !context.has_emitted() { result.map_err(print_as_json) } else { result };
+    result.map_err(|failure| context.with_hint(failure))
 }
 
 /// Prints a failure in place of the result, so that stdout is JSON in every case.
@@ -104,4 +117,74 @@ fn print_as_json(failure: Failure) -> Failure {
     // The first failure is the one to report.
     let _ = out.print();
     failure
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse_line(line: &str) -> Result<Arguments, Failure> {
+        match parse("mqadmin", &Vec::from_iter(line.split(' ').map(str::to_owned)))? {
+            Request::Command(_, arguments) => Ok(arguments),
+            Request::Text(_) => panic!("{line} asks for help"),
+        }
+    }
+
+    #[test]
+    fn every_word_of_every_command_is_used_or_reported() {
+        for (command, option) in commands::all().flat_map(|it| it.all_options().map(move |option| (it, option))) {
+            let (key, name) = (option.key(), option.spelling());
+            if key == "h" {
+                continue;
+            }
+            let groups = command.groups().filter(|group| group.is_required && !group.keys.contains(&key));
+            let keys: Vec<_> = groups.map(|group| group.keys[0]).collect();
+            let others =
+                command.all_options().filter(|it| it.key() != key && (it.is_required || keys.contains(&it.key())));
+            let words = others.chain([option]).map(|it| it.spelling() + if it.takes_value { " x" } else { "" });
+            let line = format!("{} {}", command.name, words.collect::<Vec<_>>().join(" "));
+            let used = |extra: &str| {
+                let arguments =
+                    parse_line(&format!("{line} {extra}")).unwrap_or_else(|error| panic!("{line}: {error}"));
+                assert!(arguments.mistakes.is_empty(), "{line} {extra}");
+                arguments
+            };
+            let is_read_only = used("").is_read_only(command);
+            let assert_reported = |extra: &str| match parse_line(&format!("{line} {extra}")) {
+                Ok(arguments) => assert!(is_read_only && !arguments.mistakes.is_empty(), "{line} {extra}"),
+                Err(failure) => assert!(!is_read_only && failure.exit_code() == 2, "{line} {extra}"),
+            };
+            if command.operands.is_empty() {
+                ["false", "- 1h", "–dry-run", "-- x"].into_iter().for_each(assert_reported);
+            }
+            if !option.takes_value {
+                used(&format!("true {name}"));
+                continue;
+            }
+            assert_eq!(used(&format!("{name} x")).value(key), Some("x"));
+            assert!(option.separator.is_some() || !option.about.contains("separated"), "{line}");
+            match option.separator {
+                Some(separator) => assert_eq!(used(&format!("{name} y")).value(key), Some(&*format!("x{separator}y"))),
+                None => assert_reported(&format!("{name} y")),
+            }
+        }
+    }
+
+    #[test]
+    fn the_error_names_the_mistake() {
+        for (line, expected) in [
+            ("resetOffsetByTime -g G -t T -s now - 1h", "unexpected word '-' (quote"),
+            ("skipAccumulatedMessage -g G -t T –dry-run", "(did you mean --dry-run?)"),
+            ("skipAccumulatedMessage -g G -t T -c --dry-run", "option -c needs a value before --dry-run"),
+            ("drain -b broker-b status", "(did you mean --status?)"),
+            ("produce -t orders hello", "unexpected word 'hello'"),
+            ("updateBrokerConfig -c C -k a -v 1 -k b -v 2", "option -k is given twice"),
+            ("createUser -c C -u U -p my secret", "unexpected word after the value of -p"),
+            ("createTopic", "did you mean updateTopic?"),
+            ("createGroup", "did you mean updateSubGroup?"),
+        ] {
+            let message = parse_line(line).unwrap_err().to_string();
+            assert!(message.contains(expected) && !message.contains("secret"), "{message}");
+        }
+    }
 }

@@ -15,12 +15,14 @@ pub(crate) struct Command {
     pub(crate) about: &'static str,
     /// Further text for the command's help; may be empty.
     pub(crate) details: &'static str,
-    /// The words after the options in the usage line; empty if the command ignores them.
+    /// The words after the options in the usage line; empty if the command takes none.
     pub(crate) operands: &'static str,
     pub(crate) own_options: &'static [Opt],
     groups: [Option<Group>; 2],
     /// Whether `--json` prints one value per line, and not one in all.
     pub(crate) is_stream: bool,
+    /// Whether the command leaves the cluster unchanged, so that an unused word is only a warning.
+    pub(crate) is_read_only: bool,
     pub(crate) run: Run,
 }
 
@@ -34,7 +36,22 @@ pub(crate) struct Group {
 impl Command {
     pub(crate) const fn new(name: &'static str, about: &'static str, run: Run) -> Command {
         let groups = [None; 2];
-        Command { name, about, details: "", operands: "", own_options: &[], groups, is_stream: false, run }
+        Command {
+            name,
+            about,
+            details: "",
+            operands: "",
+            own_options: &[],
+            groups,
+            is_stream: false,
+            is_read_only: false,
+            run,
+        }
+    }
+
+    /// Creates a read-only command.
+    pub(crate) const fn query(name: &'static str, about: &'static str, run: Run) -> Command {
+        Command { is_read_only: true, ..Command::new(name, about, run) }
     }
 
     /// Sets the options besides those of [`COMMON`].
@@ -94,6 +111,8 @@ pub(crate) struct Opt {
     pub(crate) takes_value: bool,
     pub(crate) is_required: bool,
     pub(crate) is_added: bool,
+    /// The separator, if the value is a list. The values of a repeated list option add up.
+    pub(crate) separator: Option<char>,
 }
 
 impl Opt {
@@ -119,7 +138,11 @@ impl Opt {
 
     /// An option without a value that Java does not have.
     pub(crate) const fn added_flag(long: &'static str, about: &'static str) -> Opt {
-        Opt { short: None, long, about, takes_value: false, is_required: false, is_added: true }
+        Opt { short: None, long, about, takes_value: false, is_required: false, is_added: true, separator: None }
+    }
+
+    pub(crate) const fn list(self, separator: char) -> Opt {
+        Opt { separator: Some(separator), ..self }
     }
 
     pub(crate) const fn required(self) -> Opt {
@@ -144,8 +167,10 @@ impl Opt {
 
 /// The options of every command.
 pub(crate) const COMMON: &[Opt] = &[
-    Opt::value("n", "namesrvAddr", "the name servers, as HOST:PORT separated by semicolons; default: NAMESRV_ADDR"),
+    Opt::value("n", "namesrvAddr", "the name servers, as HOST:PORT separated by semicolons; default: NAMESRV_ADDR")
+        .list(';'),
     Opt::added_flag("json", "prints JSON instead of text"),
     Opt::added("request-timeout", "the timeout of each request, such as 500ms or 30s; default: 5s"),
+    Opt::added("tls-ca", "connects with TLS, and verifies servers with this CA file; default: ROCKETMQ_TLS_CA"),
     Opt::flag("h", "help", "prints the command's help"),
 ];

@@ -30,7 +30,7 @@ impl Context {
         if let Some(admin) = self.admin.get() {
             return Ok(admin);
         }
-        let mut settings = Settings::from_environment(|warning| self.warn(warning))?;
+        let mut settings = Settings::from_environment_with_ca(self.get("tls-ca"), |warning| self.warn(warning))?;
         if let Some(list) = self.get("n") {
             settings.name_servers = admin::split_addresses(list);
         }
@@ -41,6 +41,15 @@ impl Context {
         }
         let warn = |warning: &str| output::report(format_args!("warning: {warning}"));
         Ok(self.admin.get_or_init(|| Admin::new(settings).with_warning_handler(warn)))
+    }
+
+    /// Adds the likely mistake in the connection settings to a failure.
+    pub(crate) fn with_hint(&self, failure: Failure) -> Failure {
+        let (Failure::Admin(error) | Failure::OnServers { first: error, .. }) = &failure else { return failure };
+        match self.admin.get().and_then(|admin| error.hint(admin.settings())) {
+            Some(hint) => Failure::new(format!("{}; {hint}", failure.to_string().trim_end_matches('.'))),
+            None => failure,
+        }
     }
 
     /// Returns the broker address in `-b`, or else the cluster in `-c`.
@@ -101,9 +110,17 @@ impl Context {
         })
     }
 
-    /// Reads a timestamp in one of the forms of [`admin::time::parse`].
+    /// Reads a timestamp in one of the forms of [`admin::time::parse`]. Only a read-only command accepts an implausible one.
     pub(crate) fn time(&self, key: &str) -> Result<Option<i64>, Failure> {
-        self.read(key, "epoch milliseconds, yyyy-MM-dd#HH:mm:ss:SSS, now, or a form like now-15m", admin::time::parse)
+        const EXPECTED: &str = "epoch milliseconds, yyyy-MM-dd#HH:mm:ss:SSS, now, or a form like now-15m";
+        let timestamp = self.read(key, EXPECTED, admin::time::parse)?;
+        if let Some(Err(error)) = self.get(key).map(admin::time::check_plausible) {
+            if !self.arguments.is_read_only(self.command) {
+                return Err(Failure::usage(format!("invalid {}: {error}", self.spelling(key))));
+            }
+            self.warn(error);
+        }
+        Ok(timestamp)
     }
 
     /// Reads a duration with a unit; a bare number means seconds.

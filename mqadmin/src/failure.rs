@@ -18,6 +18,9 @@ pub(crate) enum Failure {
     Admin(#[from] admin::Error),
     #[error("{0}")]
     Failed(String),
+    /// An operation has failed on some of several servers.
+    #[error("{message}")]
+    OnServers { message: String, first: admin::Error },
     /// A check ran and found problems. Monitors tell this from a check that could not run by the exit code.
     #[error("{0}")]
     Unhealthy(String),
@@ -48,7 +51,8 @@ impl Failure {
             ([error], 1) => Err(Failure::Admin((*error).clone())),
             (_, servers) => {
                 let causes: Vec<_> = errors.iter().map(ToString::to_string).collect();
-                Err(Failure::Failed(format!("failed on {} of {servers} servers: {}", errors.len(), causes.join("; "))))
+                let message = format!("failed on {} of {servers} servers: {}", errors.len(), causes.join("; "));
+                Err(Failure::OnServers { message, first: errors[0].clone() })
             }
         }
     }
@@ -56,7 +60,7 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Failure::ClosedOutput => 0,
-            Failure::Admin(_) | Failure::Failed(_) => 1,
+            Failure::Admin(_) | Failure::Failed(_) | Failure::OnServers { .. } => 1,
             Failure::Syntax(_) | Failure::Usage(_) => 2,
             Failure::Unhealthy(_) => 3,
         }

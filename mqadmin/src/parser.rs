@@ -1,8 +1,10 @@
 //! Reads the options of a command by the rules of Java's mqadmin.
 //!
-//! `-t T`, `-tT`, `-t=T`, `-topic T`, `--topic T` and `--top=T` are the same. The first of repeated options counts.
+//! `-t T`, `-tT`, `-t=T`, `-topic T`, `--topic T` and `--top=T` are the same.
 //! A value in a word of its own loses a pair of double quotes, and may begin with a dash unless it looks like an
 //! option of the command. Other words are operands. Added options are only `--name` and `--name=VALUE`.
+//!
+//! Java ignores operands and repeated options. This parser adds up lists, and reports each other word that it cannot use.
 
 use crate::command::COMMON;
 use crate::{Command, Failure, Opt};
@@ -13,6 +15,8 @@ pub(crate) struct Arguments {
     /// Keys with values, in the order given. A flag has an empty value.
     values: Vec<(&'static str, String)>,
     pub(crate) operands: Vec<String>,
+    /// A sentence for each word that has no effect, or not the intended one.
+    pub(crate) mistakes: Vec<String>,
 }
 
 impl Arguments {
@@ -22,22 +26,31 @@ impl Arguments {
         let options = Options(command.own_options.iter().chain(COMMON).collect());
         let mut arguments = Arguments::default();
         let mut words = words.iter().peekable();
+        let mut previous = None;
         while let Some(word) = words.next() {
             if word == "--" {
-                arguments.operands.extend(words.by_ref().cloned());
+                words.by_ref().for_each(|word| arguments.add_operand(command, word, previous));
             } else if word == "-" || !word.starts_with('-') {
-                arguments.operands.push(word.clone());
+                arguments.add_operand(command, word, previous);
             } else {
                 for (option, attached) in options.read(word)? {
                     let value = match attached {
                         Some(value) => value,
                         None if !option.takes_value => "",
                         None => match words.next_if(|next| options.is_value(next)) {
-                            Some(value) => unquote(value),
+                            Some(value) => {
+                                if value.strip_prefix("--").is_some_and(|name| options.added(name).is_some()) {
+                                    arguments
+                                        .mistakes
+                                        .push(format!("option {} needs a value before {value}", option.spelling()));
+                                }
+                                unquote(value)
+                            }
                             None => return Err(Failure::Syntax(format!("option {} needs a value", option.spelling()))),
                         },
                     };
-                    arguments.values.push((option.key(), value.to_owned()));
+                    arguments.add_value(option, value);
+                    previous = Some(option);
                 }
             }
         }
@@ -48,6 +61,52 @@ impl Arguments {
             }
         }
         Ok(arguments)
+    }
+
+    fn add_operand(&mut self, command: &Command, word: &str, previous: Option<&Opt>) {
+        self.operands.push(word.to_owned());
+        let confirms_flag = word.eq_ignore_ascii_case("true") && previous.is_some_and(|option| !option.takes_value);
+        if !command.operands.is_empty() || confirms_flag || word.chars().all(config::text::is_invisible) {
+            return;
+        }
+        let name = word.trim_start_matches(|char: char| !char.is_alphanumeric());
+        let meant = command
+            .all_options()
+            .find(|option| option.long_word() == name || name != word && option.short == Some(name));
+        self.mistakes.push(match (previous, meant) {
+            // The word may be a part of the password.
+            (Some(option), _) if matches!(option.long, "password" | "secretKey") => {
+                format!("unexpected word after the value of {} (quote a value that has spaces)", option.spelling())
+            }
+            (_, Some(option)) => format!("unexpected word '{word}' (did you mean {}?)", option.spelling()),
+            (Some(option), _) if option.takes_value => {
+                format!("unexpected word '{word}' (quote a value that has spaces)")
+            }
+            _ => format!("unexpected word '{word}'"),
+        });
+    }
+
+    fn add_value(&mut self, option: &Opt, value: &str) {
+        let Some((_, known)) = self.values.iter_mut().find(|(key, _)| *key == option.key()) else {
+            return self.values.push((option.key(), value.to_owned()));
+        };
+        match option.separator {
+            Some(separator) => {
+                for item in value.split(separator).map(str::trim).filter(|item| !item.is_empty()) {
+                    if known.split(separator).all(|other| other.trim() != item) {
+                        known.extend(Some(separator).filter(|_| !known.is_empty() && !known.ends_with(separator)));
+                        known.push_str(item);
+                    }
+                }
+            }
+            None if known.trim() == value.trim() => {}
+            None => self.mistakes.push(format!("option {} is given twice, with different values", option.spelling())),
+        }
+    }
+
+    /// Whether the command only reads with these options.
+    pub(crate) fn is_read_only(&self, command: &Command) -> bool {
+        command.is_read_only || ["dry-run", "status", "list"].iter().any(|key| self.value(key).is_some())
     }
 
     /// Fails if a required option is missing.

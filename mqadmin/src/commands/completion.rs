@@ -3,7 +3,7 @@
 use crate::{Command, Context, Failure, Opt, Out, commands};
 
 pub(super) const COMPLETION: Command =
-    Command::new("completion", "Prints the completion script for a shell", |context| Box::pin(completion(context)))
+    Command::query("completion", "Prints the completion script for a shell", |context| Box::pin(completion(context)))
         .operands("bash|zsh|fish")
         .details(
             "To enable it, add one of these lines to the shell's startup file (for zsh, after compinit):\n\n    \

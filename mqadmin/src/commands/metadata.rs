@@ -21,7 +21,7 @@ const MAX_FILE_BYTES: u64 = 256 << 20;
 const OWNER_ONLY: u32 = 0o600;
 
 const EXPORT: Command =
-    Command::new("export", "Writes topics, groups, modes, bans, users and ACLs to a file", |context| {
+    Command::query("export", "Writes topics, groups, modes, bans, users and ACLs to a file", |context| {
         Box::pin(export(context))
     })
     .options(&[
@@ -63,7 +63,7 @@ fn write_secret(path: &Path, content: &[u8]) -> io::Result<()> {
     file.persist(&target).map(drop).map_err(|error| error.error)
 }
 
-const DIFF: Command = Command::new("diff", "Shows what apply would change", |context| Box::pin(diff(context)))
+const DIFF: Command = Command::query("diff", "Shows what apply would change", |context| Box::pin(diff(context)))
     .options(&[CLUSTER.required(), FILE])
     .details("Exit code: 0 if the masters match the file, 3 if they differ.");
 

@@ -45,6 +45,16 @@ pub(crate) const AREAS: &[(&str, &[Command])] = &[
 const MIN_SIMILARITY: f64 = 0.85;
 const MAX_SUGGESTIONS: usize = 3;
 
+/// The names that users guess, and the commands that they mean.
+const SYNONYMS: [(&str, &str); 6] = [
+    ("createTopic", "updateTopic"),
+    ("listTopics", "topicList"),
+    ("createGroup", "updateSubGroup"),
+    ("createSubGroup", "updateSubGroup"),
+    ("createConsumerGroup", "updateSubGroup"),
+    ("deleteGroup", "deleteSubGroup"),
+];
+
 pub(crate) fn all() -> impl Iterator<Item = &'static Command> {
     AREAS.iter().flat_map(|(_, commands)| *commands)
 }
@@ -56,6 +66,9 @@ pub(crate) fn find(name: &str) -> Option<&'static Command> {
 
 /// Returns the names that a mistyped one may stand for, the closest first.
 pub(crate) fn similar(name: &str) -> Vec<&'static str> {
+    if let Some((_, command)) = SYNONYMS.iter().find(|(synonym, _)| synonym.eq_ignore_ascii_case(name)) {
+        return vec![command];
+    }
     if let Some(closest) = config::spelling::closest(name, all().map(|command| command.name)) {
         return vec![closest];
     }

@@ -1,7 +1,7 @@
 //! Access control lists.
 
 use admin::Replicas;
-use admin::access::{Acl, PolicyEntry};
+use admin::access::{Acl, PolicyEntry, check_resource};
 use admin::metadata::{Kind, Patch, Record};
 
 use super::{FROM, TO, change, copy_all, items};
@@ -12,14 +12,18 @@ use crate::{Command, Context, Failure, Opt, Out};
 
 const SUBJECT: Opt = Opt::value("s", "subject", "the subject, such as User:alice");
 const RESOURCES: Opt =
-    Opt::value("r", "resources", "the resources, separated by commas, such as Topic:orders,Group:app*").required();
+    Opt::value("r", "resources", "the resources, separated by commas, such as Topic:orders,Group:app*")
+        .list(',')
+        .required();
 const ACTIONS: Opt =
-    Opt::value("a", "actions", "All, Pub, Sub, Create, Update, Delete, Get or List, separated by commas").required();
+    Opt::value("a", "actions", "All, Pub, Sub, Create, Update, Delete, Get or List, separated by commas")
+        .list(',')
+        .required();
 const SOURCES: Opt =
-    Opt::value("i", "sourceIp", "the clients' addresses or networks, separated by commas; default: any");
+    Opt::value("i", "sourceIp", "the clients' addresses or networks, separated by commas; default: any").list(',');
 const DECISION: Opt = Opt::value("d", "decision", "Allow or Deny").required();
 
-pub(super) const LIST_ACL: Command = Command::new("listAcl", "Lists ACLs", |context| Box::pin(list(context)))
+pub(super) const LIST_ACL: Command = Command::query("listAcl", "Lists ACLs", |context| Box::pin(list(context)))
     .options(&[
         BROKER,
         MASTERS,
@@ -37,7 +41,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const GET_ACL: Command =
-    Command::new("getAcl", "Shows the ACL of a subject", |context| Box::pin(get(context)))
+    Command::query("getAcl", "Shows the ACL of a subject", |context| Box::pin(get(context)))
         .options(&[BROKER, MASTERS, SUBJECT])
         .one_of(&["b", "c"]);
 
@@ -111,6 +115,7 @@ fn acl(context: &Context) -> Result<Acl, Failure> {
     };
     let entries = items(context.required("r")?).into_iter().map(|resource| PolicyEntry { resource, ..rule.clone() });
     let acl = Acl::new(context.required("s")?, entries.collect());
+    acl.entries().try_for_each(|(_, entry)| check_resource(&entry.resource)).map_err(Failure::usage)?;
     acl.validate().map_err(Failure::usage)?;
     Ok(acl)
 }
@@ -127,6 +132,14 @@ pub(super) const DELETE_ACL: Command =
 
 async fn delete(context: &Context) -> Result<(), Failure> {
     let (admin, subject, resource) = (context.admin()?, context.required("s")?, context.get("r"));
+    if let Some((resource, Err(error))) = resource.map(|it| (it, check_resource(it))) {
+        // A rule with such a resource may exist, and must be removable.
+        let masters = context.brokers(Replicas::Masters).await?;
+        let acls = admin.each(masters, |master| async move { admin.acl(&master.address, subject).await }).await;
+        if !acls.successes().flat_map(|(_, acl)| acl).flat_map(Acl::entries).any(|(_, it)| it.resource == resource) {
+            return Err(Failure::usage(error));
+        }
+    }
     change(context, "delete acl", async |address| admin.delete_acl(address, subject, resource).await).await
 }
 
@@ -134,7 +147,7 @@ pub(super) const COPY_ACL: Command =
     Command::new("copyAcl", "Copies ACLs from one broker to another", |context| Box::pin(copy(context))).options(&[
         FROM,
         TO,
-        Opt::value("s", "subjects", "the subjects, separated by commas; default: all"),
+        Opt::value("s", "subjects", "the subjects, separated by commas; default: all").list(','),
     ]);
 
 async fn copy(context: &Context) -> Result<(), Failure> {

@@ -19,8 +19,8 @@ const ACCOUNT_OPTIONS: &[Opt] = &[
     Opt::value("w", "whiteRemoteAddress", "the addresses that need no signature, such as 10.0.0.*"),
     Opt::value("i", "defaultTopicPerm", "for topics without a rule: DENY, PUB, SUB or PUB|SUB"),
     Opt::value("u", "defaultGroupPerm", "for groups without a rule: DENY or SUB"),
-    Opt::value("t", "topicPerms", "replaces all rules for topics, as in orders=PUB,audit=SUB"),
-    Opt::value("g", "groupPerms", "replaces all rules for groups, as in billing=SUB"),
+    Opt::value("t", "topicPerms", "replaces all rules for topics, as in orders=PUB,audit=SUB").list(','),
+    Opt::value("g", "groupPerms", "replaces all rules for groups, as in billing=SUB").list(','),
     Opt::value("m", "admin", "true for an admin account; default: false, also for an existing account"),
 ];
 
@@ -68,7 +68,7 @@ pub(super) const UPDATE_ALLOWLIST: Command =
     .options(&[
         BROKER,
         MASTERS_AND_SLAVES,
-        Opt::value("g", "globalWhiteRemoteAddresses", "the addresses, as in 10.0.0.*,10.0.1.7").required(),
+        Opt::value("g", "globalWhiteRemoteAddresses", "the addresses, as in 10.0.0.*,10.0.1.7").list(',').required(),
         Opt::value("p", "aclFileFullPath", "the file on the broker; default: its plain_acl.yml"),
     ])
     .one_of(&["b", "c"]);
@@ -86,7 +86,7 @@ pub(super) const GET: Command =
 pub(super) const FORMER_GET: Command = get_command("getAccessConfigSubCommand", "Is the former name of getAclConfig");
 
 const fn get_command(name: &'static str, about: &'static str) -> Command {
-    Command::new(name, about, |context| Box::pin(get(context))).options(&[BROKER, MASTERS]).one_of(&["b", "c"])
+    Command::query(name, about, |context| Box::pin(get(context))).options(&[BROKER, MASTERS]).one_of(&["b", "c"])
 }
 
 async fn get(context: &Context) -> Result<(), Failure> {
@@ -110,7 +110,7 @@ async fn get(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const VERSIONS: Command =
-    Command::new("clusterAclConfigVersion", "Shows how often commands have changed the ACL 1.0 files", |context| {
+    Command::query("clusterAclConfigVersion", "Shows how often commands have changed the ACL 1.0 files", |context| {
         Box::pin(versions(context))
     })
     .options(&[BROKER, MASTERS])

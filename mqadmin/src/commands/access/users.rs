@@ -12,7 +12,7 @@ const USERNAME: Opt = Opt::value("u", "username", "the user's name, which is its
 const PASSWORD: Opt = Opt::value("p", "password", "the password, which is its secret key");
 const USER_TYPE: Opt = Opt::value("t", "userType", "Normal, or Super for a user who may do everything");
 
-pub(super) const LIST_USER: Command = Command::new("listUser", "Lists users", |context| Box::pin(list(context)))
+pub(super) const LIST_USER: Command = Command::query("listUser", "Lists users", |context| Box::pin(list(context)))
     .options(&[BROKER, MASTERS, Opt::value("f", "filter", "shows only names that contain this")])
     .one_of(&["b", "c"]);
 
@@ -29,7 +29,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
     })
 }
 
-pub(super) const GET_USER: Command = Command::new("getUser", "Shows a user", |context| Box::pin(get(context)))
+pub(super) const GET_USER: Command = Command::query("getUser", "Shows a user", |context| Box::pin(get(context)))
     .options(&[BROKER, MASTERS, USERNAME])
     .one_of(&["b", "c"]);
 
@@ -107,7 +107,7 @@ pub(super) const COPY_USER: Command =
     Command::new("copyUser", "Copies users from one broker to another", |context| Box::pin(copy(context))).options(&[
         FROM,
         TO,
-        Opt::value("u", "usernames", "the users, separated by commas; default: all"),
+        Opt::value("u", "usernames", "the users, separated by commas; default: all").list(','),
     ]);
 
 async fn copy(context: &Context) -> Result<(), Failure> {

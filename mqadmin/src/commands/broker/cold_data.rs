@@ -11,7 +11,7 @@ use crate::{Command, Context, Failure, Opt, java};
 const GROUP: Opt = Opt::value("g", "consumerGroup", "the consumer group").required();
 
 pub(super) const GET_COLD_DATA_FLOW_CTR_INFO: Command =
-    Command::new("getColdDataFlowCtrInfo", "Shows the reads of cold data and their limits", |context| {
+    Command::query("getColdDataFlowCtrInfo", "Shows the reads of cold data and their limits", |context| {
         Box::pin(get(context))
     })
     .options(&[BROKER, MASTERS_AND_SLAVES]);

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use admin::configuration::Server;
-use admin::{Admin, Entries, Replicas};
+use admin::{Admin, Broker, Entries, Replicas};
 
 use super::headings::{emit_sections, grouped_brokers};
 use super::{BROKER, MASTERS, MASTERS_AND_SLAVES};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const GET_BROKER_CONFIG: Command =
-    Command::new("getBrokerConfig", "Shows the configuration of brokers", |context| Box::pin(get(context)))
+    Command::query("getBrokerConfig", "Shows the configuration of brokers", |context| Box::pin(get(context)))
         .options(&[BROKER, MASTERS_AND_SLAVES])
         .one_of(&["b", "c"]);
 
@@ -42,7 +42,7 @@ pub(super) const UPDATE_BROKER_CONFIG: Command =
     })
     .options(&[
         BROKER,
-        MASTERS,
+        Opt { about: "a cluster, for its masters, and in controller mode for all replicas", ..MASTERS },
         Opt::value("a", "updateAllBroker", "with any value, includes the cluster's slaves"),
         Opt::value("k", "key", "the key").required(),
         Opt::value("v", "value", "the value").required(),
@@ -50,7 +50,8 @@ pub(super) const UPDATE_BROKER_CONFIG: Command =
 
 async fn update(context: &Context) -> Result<(), Failure> {
     let (admin, key, value) = (context.admin()?, context.required("k")?, context.required("v")?);
-    let brokers = context.brokers(if context.has("a") { Replicas::All } else { Replicas::Masters }).await?;
+    let brokers =
+        if context.has("a") { context.brokers(Replicas::All).await? } else { possible_masters(context, key).await? };
     let outcomes = admin
         .each(
             brokers,
@@ -63,6 +64,27 @@ async fn update(context: &Context) -> Result<(), Failure> {
     }
     warnings.into_iter().for_each(|warning| context.warn(warning));
     context.emit_each(&outcomes, |out, broker, ()| outln!(out, "update broker config success, {}", broker.address))
+}
+
+/// Returns the masters, and the replicas that a controller may elect, so that the key survives a failover.
+async fn possible_masters(context: &Context, key: &str) -> Result<Vec<Broker>, Failure> {
+    const OWN_KEYS: [&str; 7] =
+        ["brokerId", "brokerIP1", "brokerIP2", "brokerRole", "brokerElectionPriority", "asyncLearner", "bindAddress"];
+    let (admin, mut brokers) = (context.admin()?, context.brokers(Replicas::Masters).await?);
+    if OWN_KEYS.contains(&key) || key.ends_with("Port") || key.starts_with("storePath") {
+        return Ok(brokers);
+    }
+    let mut replicas = context.brokers(Replicas::All).await?;
+    replicas.retain(|replica| !brokers.contains(replica));
+    let read = |replica: Broker| async move { admin.configuration(Server::Broker, &replica.address).await };
+    for (replica, keys) in admin.each(replicas, read).await {
+        match keys {
+            Ok(keys) if keys.get("enableControllerMode").is_some_and(|value| value == "true") => brokers.push(replica),
+            Ok(_) => {}
+            Err(error) => context.warn(format_args!("a replica of {} keeps its value: {error}", replica.name)),
+        }
+    }
+    Ok(brokers)
 }
 
 /// A broker reports success for every key. `None` if it applies now, or the broker does not tell.

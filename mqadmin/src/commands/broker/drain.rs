@@ -17,7 +17,7 @@ pub(super) const DRAIN: Command =
     .options(&[
         Opt::value("b", "brokerName", "the name of the broker or replica group").required(),
         Opt::added("wait", "checks again until it is drained, for at most this time, such as 30m"),
-        Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas"),
+        Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas").list(','),
         Opt::added_flag("force", "drains it although a topic has no other writable broker"),
         Opt::added_flag("status", "only reports"),
         Opt::added_flag("cancel", "lets it accept messages again"),

@@ -13,7 +13,7 @@ const RULE: &str = "======================================";
 const DEFAULT_CHECK_PERIOD: Duration = Duration::from_secs(30 * 86_400);
 
 pub(super) const QUERY_CQ: Command =
-    Command::new("queryCq", "Shows entries of a consume queue", |context| Box::pin(query(context))).options(&[
+    Command::query("queryCq", "Shows entries of a consume queue", |context| Box::pin(query(context))).options(&[
         Opt::value("t", "topic", "the topic").required(),
         Opt::value("q", "queue", "the queue id").required(),
         Opt::value("i", "index", "the offset of the first entry").required(),
@@ -60,14 +60,14 @@ fn print_entry(out: &mut Out, entry: &ConsumeQueueEntry) {
     outln!(out, "extendDataJson='{extension}', bitMap='{bits}', eval={eval}, msg='{error}'}}\n{RULE}");
 }
 
-pub(super) const CHECK_ROCKSDB_CQ_WRITE_PROGRESS: Command = Command::new(
+pub(super) const CHECK_ROCKSDB_CQ_WRITE_PROGRESS: Command = Command::query(
     "checkRocksdbCqWriteProgress",
     "Makes Java brokers compare their consume queues in files and in RocksDB",
     |context| Box::pin(check(context)),
 )
 .options(&[
     Opt::value("c", "cluster", "the masters of this cluster").required(),
-    Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons").required(),
+    Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons").list(';').required(),
     Opt::value("t", "topic", "the topic; default: all"),
     Opt::value("cf", "checkFrom", "compares the messages stored after this time; default: 30 days ago"),
 ]);

@@ -12,7 +12,7 @@ use crate::{Command, Context, Failure, Opt, Out, java};
 const CONSUME_STATS_TIMEOUT: Duration = Duration::from_secs(50);
 
 pub(super) const BROKER_STATUS: Command =
-    Command::new("brokerStatus", "Shows the runtime statistics of brokers", |context| Box::pin(status(context)))
+    Command::query("brokerStatus", "Shows the runtime statistics of brokers", |context| Box::pin(status(context)))
         .options(&[BROKER, MASTERS_AND_SLAVES])
         .one_of(&["b", "c"]);
 
@@ -30,7 +30,7 @@ async fn status(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const BROKER_CONSUME_STATS: Command =
-    Command::new("brokerConsumeStats", "Shows the progress of all consumer groups on a broker", |context| {
+    Command::query("brokerConsumeStats", "Shows the progress of all consumer groups on a broker", |context| {
         Box::pin(consume_stats(context))
     })
     .options(&[

@@ -10,7 +10,7 @@ use super::{UNKNOWN, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const CLUSTER_LIST: Command =
-    Command::new("clusterList", "Lists the brokers with their version, load and disk usage", |context| {
+    Command::query("clusterList", "Lists the brokers with their version, load and disk usage", |context| {
         Box::pin(repeat(context, list))
     })
     .options(&[

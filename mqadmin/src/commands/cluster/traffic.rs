@@ -8,7 +8,7 @@ use super::{UNKNOWN, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const STATS_ALL: Command =
-    Command::new("statsAll", "Shows the rates of topics and the rates and lag of their groups", |context| {
+    Command::query("statsAll", "Shows the rates of topics and the rates and lag of their groups", |context| {
         Box::pin(stats_all(context))
     })
     .options(&[

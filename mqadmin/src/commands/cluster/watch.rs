@@ -18,7 +18,11 @@ pub(in crate::commands) async fn repeat(
     let Some(interval) = context.duration("i")? else { return round(context).await };
     loop {
         match round(context).await {
-            Err(failure @ (Failure::Admin(_) | Failure::Failed(_))) if context.has_emitted() => output::report(failure),
+            Err(failure @ (Failure::Admin(_) | Failure::Failed(_) | Failure::OnServers { .. }))
+                if context.has_emitted() =>
+            {
+                output::report(failure)
+            }
             result => result?,
         }
         tokio::time::sleep(interval).await;

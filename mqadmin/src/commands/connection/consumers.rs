@@ -6,7 +6,7 @@ use admin::{Broker, Outcomes, Partial};
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const CONSUMER_CONNECTION: Command =
-    Command::new("consumerConnection", "Lists the members and subscriptions of a consumer group", |context| {
+    Command::query("consumerConnection", "Lists the members and subscriptions of a consumer group", |context| {
         Box::pin(consumer_connection(context))
     })
     .options(&[

@@ -5,7 +5,7 @@ use admin::clients::{Connection, ProducerInfo, version_name};
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const PRODUCER_CONNECTION: Command =
-    Command::new("producerConnection", "Lists the members of a producer group", |context| Box::pin(members(context)))
+    Command::query("producerConnection", "Lists the members of a producer group", |context| Box::pin(members(context)))
         .options(&[
             Opt::value("g", "producerGroup", "the producer group").required(),
             Opt::value("t", "topic", "a topic, whose brokers are asked").required(),
@@ -29,7 +29,7 @@ async fn members(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const PRODUCER: Command =
-    Command::new("producer", "Lists the producers of a broker", |context| Box::pin(all(context)))
+    Command::query("producer", "Lists the producers of a broker", |context| Box::pin(all(context)))
         .options(&[Opt::value("b", "broker", "the broker's address").required()]);
 
 async fn all(context: &Context) -> Result<(), Failure> {

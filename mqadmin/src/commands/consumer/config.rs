@@ -8,7 +8,7 @@ use super::GROUP;
 use crate::{Command, Context, Failure, java};
 
 pub(super) const GET_CONSUMER_CONFIG: Command =
-    Command::new("getConsumerConfig", "Shows the settings of a consumer group on each broker", |context| {
+    Command::query("getConsumerConfig", "Shows the settings of a consumer group on each broker", |context| {
         Box::pin(show(context))
     })
     .options(&[GROUP]);

@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const CONSUMER_PROGRESS: Command =
-    Command::new("consumerProgress", "Shows the consumer lag of all groups, or of one in each queue", |context| {
+    Command::query("consumerProgress", "Shows the consumer lag of all groups, or of one in each queue", |context| {
         Box::pin(progress(context))
     })
     .options(&[

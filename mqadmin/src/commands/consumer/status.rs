@@ -15,7 +15,7 @@ use crate::commands::connection::online_members;
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const CONSUMER_STATUS: Command =
-    Command::new("consumerStatus", "Shows the settings, queues and rates that consumers report", |context| {
+    Command::query("consumerStatus", "Shows the settings, queues and rates that consumers report", |context| {
         Box::pin(status(context))
     })
     .options(&[

@@ -40,7 +40,7 @@ pub(super) const UPDATE_SUB_GROUP: Command =
             "notifyConsumerIdsChanged",
             "whether members are told when others join or leave; default: true",
         ),
-        Opt::long_only("attributes", ATTRIBUTES),
+        Opt::long_only("attributes", ATTRIBUTES).list(','),
     ])
     .details(
         r#"Settings that are not given return to their defaults. To change some, use alterSubGroup.
@@ -67,7 +67,7 @@ pub(super) const ALTER_SUB_GROUP: Command =
         Opt::value("i", "brokerId", "the id of the replica that serves the group"),
         Opt::value("w", "whichBrokerWhenConsumeSlowly", "the id of the replica that serves it when it lags"),
         Opt::value("a", "notifyConsumerIdsChanged", "whether members are told when others join or leave"),
-        Opt::long_only("attributes", ATTRIBUTES),
+        Opt::long_only("attributes", ATTRIBUTES).list(','),
         DRY_RUN,
     ])
     .one_of(&["b", "c"]);

@@ -11,10 +11,10 @@ use crate::{Command, Context, Failure, Opt, java};
 const TABLE_CAPACITY: usize = 4;
 
 const CONTROLLERS: Opt =
-    Opt::value("a", "controllerAddress", "the controllers, as HOST:PORT separated by semicolons").required();
+    Opt::value("a", "controllerAddress", "the controllers, as HOST:PORT separated by semicolons").list(';').required();
 
 pub(super) const GET_CONTROLLER_CONFIG: Command =
-    Command::new("getControllerConfig", "Shows the configuration of controllers", |context| Box::pin(get(context)))
+    Command::query("getControllerConfig", "Shows the configuration of controllers", |context| Box::pin(get(context)))
         .options(&[CONTROLLERS]);
 
 async fn get(context: &Context) -> Result<(), Failure> {

@@ -11,11 +11,13 @@ use crate::java::{self, nullable};
 use crate::{Command, Context, Failure, Opt, Out};
 
 const CONTROLLER: Opt =
-    Opt::value("a", "controllerAddress", "controllers as HOST:PORT separated by semicolons; one is enough").required();
+    Opt::value("a", "controllerAddress", "controllers as HOST:PORT separated by semicolons; one is enough")
+        .list(';')
+        .required();
 const BROKER_NAME: Opt = Opt::value("bn", "brokerName", "the broker name of the replica group").required();
 
 pub(super) const GET_SYNC_STATE_SET: Command =
-    Command::new("getSyncStateSet", "Shows the master and the in-sync replicas of replica groups", |context| {
+    Command::query("getSyncStateSet", "Shows the master and the in-sync replicas of replica groups", |context| {
         Box::pin(repeat(context, sync_state_sets))
     })
     .options(&[CONTROLLER, CLUSTER, REPLICA_GROUP, INTERVAL])
@@ -96,7 +98,8 @@ pub(super) const CLEAN_BROKER_METADATA: Command =
     })
     .options(&[
         CONTROLLER,
-        Opt::value("b", "brokerControllerIdsToClean", "the replicas' ids, separated by semicolons; default: all"),
+        Opt::value("b", "brokerControllerIdsToClean", "the replicas' ids, separated by semicolons; default: all")
+            .list(';'),
         BROKER_NAME,
         Opt::value("c", "clusterName", "the cluster; required without -l"),
         Opt::flag("l", "cleanLivingBroker", "also removes running replicas"),
@@ -115,7 +118,7 @@ async fn clean(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const GET_CONTROLLER_META_DATA: Command =
-    Command::new("getControllerMetaData", "Shows the controllers of a group and their leader", |context| {
+    Command::query("getControllerMetaData", "Shows the controllers of a group and their leader", |context| {
         Box::pin(metadata(context))
     })
     .options(&[CONTROLLER]);

@@ -11,7 +11,7 @@ use crate::commands::cluster::watch::{INTERVAL, emit_round, repeat};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const HA_STATUS: Command =
-    Command::new("haStatus", "Shows the replication lag of slaves", |context| Box::pin(repeat(context, ha_status)))
+    Command::query("haStatus", "Shows the replication lag of slaves", |context| Box::pin(repeat(context, ha_status)))
         .options(&[MASTERS, BROKER, INTERVAL])
         .stream();
 
@@ -56,7 +56,7 @@ fn kibibytes(bytes: i64) -> String {
 }
 
 pub(super) const GET_BROKER_EPOCH: Command =
-    Command::new("getBrokerEpoch", "Shows the master epochs in the commit logs of brokers", |context| {
+    Command::query("getBrokerEpoch", "Shows the master epochs in the commit logs of brokers", |context| {
         Box::pin(repeat(context, epochs))
     })
     .options(&[CLUSTER, REPLICA_GROUP, INTERVAL])

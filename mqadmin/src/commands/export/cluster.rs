@@ -19,7 +19,7 @@ const CLUSTER: Opt = Opt::value("c", "clusterName", "the cluster");
 const DIRECTORY: Opt = Opt::value("f", "filePath", "the directory; default: /tmp/rocketmq/export");
 
 pub(super) const EXPORT_METADATA: Command =
-    Command::new("exportMetadata", "Writes the topics and groups of a cluster to metadata.json", |context| {
+    Command::query("exportMetadata", "Writes the topics and groups of a cluster to metadata.json", |context| {
         Box::pin(metadata(context))
     })
     .options(&[
@@ -59,7 +59,7 @@ async fn metadata(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const EXPORT_CONFIGS: Command =
-    Command::new("exportConfigs", "Writes the size and the main settings of a cluster to configs.json", |context| {
+    Command::query("exportConfigs", "Writes the size and the main settings of a cluster to configs.json", |context| {
         Box::pin(configs(context))
     })
     .options(&[CLUSTER.required(), DIRECTORY]);
@@ -69,8 +69,10 @@ async fn configs(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const EXPORT_METRICS: Command =
-    Command::new("exportMetrics", "Writes the load of a cluster to metrics.json", |context| Box::pin(metrics(context)))
-        .options(&[CLUSTER.required(), DIRECTORY]);
+    Command::query("exportMetrics", "Writes the load of a cluster to metrics.json", |context| {
+        Box::pin(metrics(context))
+    })
+    .options(&[CLUSTER.required(), DIRECTORY]);
 
 async fn metrics(context: &Context) -> Result<(), Failure> {
     export(context, "metrics.json", &context.admin()?.cluster_metrics(context.required("c")?).await?)

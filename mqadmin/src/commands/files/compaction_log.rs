@@ -15,9 +15,11 @@ const HEADER_BYTES: u64 = 8;
 const MAX_RECORD_BYTES: u32 = 256 << 20;
 
 pub(super) const DUMP_COMPACTION_LOG: Command =
-    Command::new("dumpCompactionLog", "Prints the messages in a log file", |context| Box::pin(async { dump(context) }))
-        .options(&[Opt::value("f", "file", "a file below the store's compaction/compactionLog/ or commitlog/")])
-        .stream();
+    Command::query("dumpCompactionLog", "Prints the messages in a log file", |context| {
+        Box::pin(async { dump(context) })
+    })
+    .options(&[Opt::value("f", "file", "a file below the store's compaction/compactionLog/ or commitlog/")])
+    .stream();
 
 fn dump(context: &Context) -> Result<(), Failure> {
     let path = context.raw("f").ok_or_else(|| context.missing("f"))?;

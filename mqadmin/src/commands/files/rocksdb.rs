@@ -13,7 +13,7 @@ use crate::commands::export::write_file;
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const EXPORT_METADATA_IN_ROCKSDB: Command =
-    Command::new("exportMetadataInRocksDB", "Prints the topics or groups in a Java broker's RocksDB", |context| {
+    Command::query("exportMetadataInRocksDB", "Prints the topics or groups in a Java broker's RocksDB", |context| {
         Box::pin(async { print_metadata(context) })
     })
     .options(&[
@@ -35,7 +35,7 @@ fn print_metadata(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const ROCKSDB_CONFIG_TO_JSON: Command =
-    Command::new("rocksDBConfigToJson", "Converts the metadata in a Java broker's RocksDB to JSON", |context| {
+    Command::query("rocksDBConfigToJson", "Converts the metadata in a Java broker's RocksDB to JSON", |context| {
         Box::pin(convert(context))
     })
     .details("With -c or -b, running brokers write the files into their own config/. With -p, local files are read.")
@@ -44,7 +44,7 @@ pub(super) const ROCKSDB_CONFIG_TO_JSON: Command =
         Opt::value("p", "configPath", "the directory config/ of the broker's store"),
         Opt::value("e", "exportFile", "with -p, writes this file instead of printing; the old one becomes FILE.bak"),
         Opt::value("j", "jsonEnable", "with -p, false prints a line for each entry"),
-        Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons; needs -c"),
+        Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons; needs -c").list(';'),
         Opt::value("c", "cluster", "the masters of this cluster"),
         Opt::value("b", "brokerAddr", "one broker, as HOST:PORT"),
     ]);

@@ -11,7 +11,7 @@ use crate::{Command, Context, Failure, Opt, Out, java};
 const GROUP: Opt = Opt::value("g", "group", "the consumer group").required();
 
 pub(super) const GET_LITE_GROUP_INFO: Command =
-    Command::new("getLiteGroupInfo", "Shows the consumer lag of a group in lite topics", |context| {
+    Command::query("getLiteGroupInfo", "Shows the consumer lag of a group in lite topics", |context| {
         Box::pin(group_info(context))
     })
     .options(&[
@@ -87,7 +87,7 @@ fn print_ranking(out: &mut Out, title: &str, topics: &[&LiteLagInfo]) {
 }
 
 pub(super) const GET_LITE_CLIENT_INFO: Command =
-    Command::new("getLiteClientInfo", "Shows the lite subscriptions of a client", |context| {
+    Command::query("getLiteClientInfo", "Shows the lite subscriptions of a client", |context| {
         Box::pin(client_info(context))
     })
     .options(&[

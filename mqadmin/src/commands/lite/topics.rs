@@ -9,7 +9,7 @@ use crate::commands::broker::BROKER;
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const GET_BROKER_LITE_INFO: Command =
-    Command::new("getBrokerLiteInfo", "Shows how many lite topics and subscriptions brokers have", |context| {
+    Command::query("getBrokerLiteInfo", "Shows how many lite topics and subscriptions brokers have", |context| {
         Box::pin(broker_info(context))
     })
     .options(&[
@@ -48,11 +48,12 @@ fn print_broker(out: &mut Out, address: &str, info: &BrokerLiteInfo, with_detail
     }
 }
 
-pub(super) const GET_PARENT_TOPIC_INFO: Command =
-    Command::new("getParentTopicInfo", "Shows the groups and the number of lite topics of a parent topic", |context| {
-        Box::pin(parent_info(context))
-    })
-    .options(&[PARENT]);
+pub(super) const GET_PARENT_TOPIC_INFO: Command = Command::query(
+    "getParentTopicInfo",
+    "Shows the groups and the number of lite topics of a parent topic",
+    |context| Box::pin(parent_info(context)),
+)
+.options(&[PARENT]);
 
 async fn parent_info(context: &Context) -> Result<(), Failure> {
     let (admin, parent, brokers) = (context.admin()?, context.required("p")?, parent_brokers(context).await?);
@@ -78,7 +79,7 @@ async fn parent_info(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const GET_LITE_TOPIC_INFO: Command =
-    Command::new("getLiteTopicInfo", "Shows the offsets and the subscribers of a lite topic", |context| {
+    Command::query("getLiteTopicInfo", "Shows the offsets and the subscribers of a lite topic", |context| {
         Box::pin(topic_info(context))
     })
     .options(&[

@@ -11,7 +11,7 @@ use super::print::{offsets, pull_range};
 use crate::{Command, Context, Failure, Opt};
 
 pub(super) const CONSUME_MESSAGE: Command =
-    Command::new("consumeMessage", "Prints the oldest messages of a topic or a queue, without a commit", |context| {
+    Command::query("consumeMessage", "Prints the oldest messages of a topic or a queue, without a commit", |context| {
         Box::pin(consume(context))
     })
     .options(&[

@@ -8,14 +8,14 @@ use super::{TOPIC, unless_failed};
 use crate::{Command, Context, Failure, Opt, Out};
 
 pub(super) const LOCATE: Command =
-    Command::new("locate", "Shows where a message is, and what each group has done with it", |context| {
+    Command::query("locate", "Shows where a message is, and what each group has done with it", |context| {
         Box::pin(locate(context))
     })
     .options(&[TOPIC])
     .operands("ID_OR_KEY");
 
 pub(super) const PENDING: Command =
-    Command::new("pending", "Lists the scheduled messages and the unfinished transactions of a topic", |context| {
+    Command::query("pending", "Lists the scheduled messages and the unfinished transactions of a topic", |context| {
         Box::pin(pending(context))
     })
     .options(&[

@@ -18,7 +18,7 @@ const END: Opt = Opt::value("e", "endTimestamp ", "the store time at which no fu
 const MESSAGES_PER_PULL: i32 = 32;
 
 pub(super) const PRINT_MSG: Command =
-    Command::new("printMsg", "Prints the messages of a topic, queue by queue", |context| {
+    Command::query("printMsg", "Prints the messages of a topic, queue by queue", |context| {
         Box::pin(print_topic(context))
     })
     .options(&[
@@ -59,7 +59,7 @@ async fn print_topic(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const PRINT_MSG_BY_QUEUE: Command =
-    Command::new("printMsgByQueue", "Prints the messages of a queue, or counts them by tag", |context| {
+    Command::query("printMsgByQueue", "Prints the messages of a queue, or counts them by tag", |context| {
         Box::pin(print_queue(context))
     })
     .options(&[

@@ -1,6 +1,7 @@
 //! Sends the lines of stdin.
 
 mod input;
+mod split;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
@@ -9,8 +10,8 @@ use admin::Error;
 use admin::producer::{NewMessage, Sent, Throttle};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use input::Format;
 use serde_json::json;
+use split::Format;
 
 use super::{TOPIC, counted, interrupted};
 use crate::{Command, Context, Failure, Opt, output};
@@ -20,17 +21,18 @@ pub(super) const PRODUCE: Command =
         .options(&[
             TOPIC,
             Opt::added("tag", "the tag"),
-            Opt::added("keys", "the keys, separated by spaces"),
+            Opt::added("keys", "the keys, separated by spaces").list(' '),
             Opt::added("message-group", "sends FIFO messages of this message group, to one queue and one at a time"),
             Opt::added("delay", "schedules the messages, such as 30s or 5m ahead"),
-            Opt::added("input", "text, or json for one object per line; default: text"),
+            Opt::added("input", "text, or json for one object per line or an array; default: text"),
             Opt::added("rate", "the maximum number of messages per second"),
         ])
         .details(
             "A missing topic is created if a broker allows that. Empty lines are skipped; a line may have 8 MiB. \
              The first failure stops the command, which then names the lines that were not sent.\n\n\
              A JSON line has `body` or `bodyBase64`, and may have `tag`, `keys`, `messageGroup`, `delayMillis`, \
-             `flag` and `properties`. The output of `tail --json` is valid input.",
+             `flag` and `properties`. The output of `tail --json` and the console's JSON export are valid input. \
+             The elements of an array are numbered like lines.",
         )
         .stream();
 

@@ -16,10 +16,10 @@ pub(super) const CLUSTER: Opt =
     Opt::value("c", "cluster", "the only cluster to ask, or the parent topic of a light queue");
 
 pub(super) const QUERY_MSG_BY_ID: Command =
-    Command::new("queryMsgById", "Shows, resends or redelivers messages by id", |context| Box::pin(by_id(context)))
+    Command::query("queryMsgById", "Shows, resends or redelivers messages by id", |context| Box::pin(by_id(context)))
         .options(&[
             TOPIC,
-            Opt::value("i", "msgId", "offset ids or unique keys, separated by commas").required(),
+            Opt::value("i", "msgId", "offset ids or unique keys, separated by commas").list(',').required(),
             GROUP,
             CLIENT,
             Opt::value("s", "sendMessage", "true sends the messages to their topic again"),
@@ -52,7 +52,7 @@ async fn by_id(context: &Context) -> Result<(), Failure> {
     emit(context, &results, result)
 }
 
-pub(super) const QUERY_MSG_BY_UNIQUE_KEY: Command = Command::new(
+pub(super) const QUERY_MSG_BY_UNIQUE_KEY: Command = Command::query(
     "queryMsgByUniqueKey",
     "Shows or redelivers a message by the id that its producer assigned",
     |context| Box::pin(by_unique_key(context)),
@@ -91,7 +91,7 @@ async fn by_unique_key(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const QUERY_MSG_BY_OFFSET: Command =
-    Command::new("queryMsgByOffset", "Shows the message at an offset of a queue", |context| {
+    Command::query("queryMsgByOffset", "Shows the message at an offset of a queue", |context| {
         Box::pin(by_offset(context))
     })
     .options(&[

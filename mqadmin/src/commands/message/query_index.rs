@@ -13,7 +13,7 @@ const BEGIN: Opt = Opt::value("b", "beginTimestamp", "the earliest store time");
 const END: Opt = Opt::value("e", "endTimestamp", "the latest store time");
 
 pub(super) const QUERY_MSG_BY_KEY: Command =
-    Command::new("queryMsgByKey", "Lists the messages with a key or a tag", |context| Box::pin(by_key(context)))
+    Command::query("queryMsgByKey", "Lists the messages with a key or a tag", |context| Box::pin(by_key(context)))
         .options(&[
             TOPIC,
             Opt::value("k", "msgKey", "the key or tag").required(),
@@ -44,7 +44,7 @@ async fn by_key(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const QUERY_MSG_TRACE_BY_ID: Command =
-    Command::new("queryMsgTraceById", "Shows who sent and consumed a message, from the clients' traces", |context| {
+    Command::query("queryMsgTraceById", "Shows who sent and consumed a message, from the clients' traces", |context| {
         Box::pin(trace(context))
     })
     .options(&[

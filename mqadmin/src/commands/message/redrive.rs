@@ -18,7 +18,7 @@ pub(super) const REDRIVE: Command =
     })
     .options(&[
         Opt::value("g", "group", "the consumer group; it may be offline"),
-        Opt::value("i", "ids", "only these dead letters: offset ids or unique keys, separated by commas"),
+        Opt::value("i", "ids", "only these dead letters: offset ids or unique keys, separated by commas").list(','),
         Opt::added_flag("list", "shows the number and age of dead letters, of -g or of all groups"),
         Opt::added_flag("dry-run", "shows what would be redriven, and changes nothing"),
         Opt::added("rate", "the maximum number of messages per second; default: 100"),

@@ -10,7 +10,7 @@ pub(super) const SEND_MESSAGE: Command =
     Command::new("sendMessage", "Sends one message", |context| Box::pin(send(context))).options(&[
         TOPIC,
         Opt::value("p", "body", "the body").required(),
-        Opt::value("k", "key", "the keys, separated by spaces"),
+        Opt::value("k", "key", "the keys, separated by spaces").list(' '),
         Opt::value("c", "tags", "the tag"),
         Opt::value("b", "broker", "the broker name of the queue in -i"),
         Opt::value("i", "qid", "the queue id; needs -b"),

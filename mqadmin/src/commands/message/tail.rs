@@ -8,30 +8,29 @@ use indicatif::{ProgressBar, ProgressFinish};
 use super::{TOPIC, counted, format, unless_failed};
 use crate::{Command, Context, Failure, Opt, Out};
 
-pub(super) const TAIL: Command = Command::new(
-    "tail",
-    "Shows the newest messages of a topic, and can follow it",
-    |context| Box::pin(tail(context)),
-)
-.options(&[
-    TOPIC,
-    Opt::flag("f", "follow", "keeps showing new messages, also across restarts and failovers"),
-    Opt::added("last", "the number of messages to begin with; default: 10"),
-    Opt::added("from", "begins at a store time instead, such as now-15m, or 0 for all messages"),
-    Opt::added("tag", "only these tags, such as 'a || b'"),
-    Opt::added("sql", "only messages whose properties match this SQL92 expression"),
-    Opt::added("grep", "only messages whose body contains this string"),
-    Opt::added("broker", "only the queues of this broker name"),
-    Opt::added("queue", "only the queues with this id"),
-    Opt::added("max-scan", "the maximum number of messages to scan for the last matches; default: 100000"),
-    Opt::added_flag("raw", "prints only the bodies, each followed by a line feed"),
-])
-.at_most_one_of(&["last", "from"])
-.details(
-    "A line has the store time, BROKER:QUEUE@OFFSET, the tag and keys if there are any, and the body. All queues \
+pub(super) const TAIL: Command =
+    Command::query("tail", "Shows the newest messages of a topic, and can follow it", |context| {
+        Box::pin(tail(context))
+    })
+    .options(&[
+        TOPIC,
+        Opt::flag("f", "follow", "keeps showing new messages, also across restarts and failovers"),
+        Opt::added("last", "the number of messages to begin with; default: 10"),
+        Opt::added("from", "begins at a store time instead, such as now-15m, or 0 for all messages"),
+        Opt::added("tag", "only these tags, such as 'a || b'"),
+        Opt::added("sql", "only messages whose properties match this SQL92 expression"),
+        Opt::added("grep", "only messages whose body contains this string"),
+        Opt::added("broker", "only the queues of this broker name"),
+        Opt::added("queue", "only the queues with this id"),
+        Opt::added("max-scan", "the maximum number of messages to scan for the last matches; default: 100000"),
+        Opt::added_flag("raw", "prints only the bodies, each followed by a line feed"),
+    ])
+    .at_most_one_of(&["last", "from"])
+    .details(
+        "A line has the store time, BROKER:QUEUE@OFFSET, the tag and keys if there are any, and the body. All queues \
              are merged by store time. No group's offsets change.",
-)
-.stream();
+    )
+    .stream();
 
 async fn tail(context: &Context) -> Result<(), Failure> {
     let mut search = Search::new(context.required("t")?, Order::OldestFirst);

@@ -11,7 +11,7 @@ use crate::commands::export::write_file;
 use crate::commands::metadata::read_file;
 use crate::{Command, Context, Failure, Opt};
 
-pub(super) const COMPARE: Command = Command::new(
+pub(super) const COMPARE: Command = Command::query(
     "compare",
     "Compares metadata, offsets and messages with another cluster or a saved state",
     |context| Box::pin(compare(context)),

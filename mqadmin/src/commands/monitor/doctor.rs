@@ -21,7 +21,7 @@ use super::{Sampler, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, output};
 
 pub(super) const DOCTOR: Command =
-    Command::new("doctor", "Checks the cluster, and explains why groups lag", |context| Box::pin(doctor(context)))
+    Command::query("doctor", "Checks the cluster, and explains why groups lag", |context| Box::pin(doctor(context)))
         .options(&[
             Opt::value("g", "group", "checks only this consumer group"),
             Opt::value("t", "topic", "checks only the brokers and the groups that consume this topic"),

@@ -12,7 +12,7 @@ use super::{Sampler, interval};
 use crate::{Command, Context, Failure, Opt, Out};
 
 pub(super) const START_MONITORING: Command =
-    Command::new("startMonitoring", "Reports consumer lag and problems every minute", |context| {
+    Command::query("startMonitoring", "Reports consumer lag and problems every minute", |context| {
         Box::pin(start_monitoring(context))
     })
     .options(&[Opt::added("interval", "the time between two reports; default: 1m")])

@@ -16,7 +16,7 @@ use super::{Sampler, interval};
 use crate::{Command, Context, Failure, Opt};
 
 pub(super) const TOP: Command =
-    Command::new("top", "Shows groups, topics and brokers with their rates, live", |context| Box::pin(top(context)))
+    Command::query("top", "Shows groups, topics and brokers with their rates, live", |context| Box::pin(top(context)))
         .options(&[
             Opt::added("view", "groups, topics or brokers; default: groups"),
             Opt::added("interval", "the time between two updates; default: 2s"),

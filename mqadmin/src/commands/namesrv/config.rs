@@ -6,7 +6,7 @@ use crate::commands::broker::config::print_configuration;
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const GET_NAMESRV_CONFIG: Command =
-    Command::new("getNamesrvConfig", "Shows the configuration of the name servers", |context| Box::pin(get(context)));
+    Command::query("getNamesrvConfig", "Shows the configuration of the name servers", |context| Box::pin(get(context)));
 
 async fn get(context: &Context) -> Result<(), Failure> {
     let admin = context.admin()?;

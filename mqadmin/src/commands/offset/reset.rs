@@ -34,7 +34,9 @@ pub(super) const RESET_OFFSET_BY_TIME: Command =
     .details("Consumers need no restart. Retries have offsets of their own, in the group's retry topic.");
 
 async fn reset_by_time(context: &Context) -> Result<(), Failure> {
-    let timestamp = context.time("s")?.ok_or_else(|| context.missing("s"))?;
+    // With an offset, the required time is only a placeholder.
+    let timestamp = if context.has("o") { context.read("s", "a time", admin::time::parse) } else { context.time("s") };
+    let timestamp = timestamp?.ok_or_else(|| context.missing("s"))?;
     let reset = request(context, Position::at(timestamp))?;
     let Reset { group, topic, .. } = &reset;
     let time = format!("timestamp(string)[{}], timestamp(long)[{timestamp}]", context.required("s")?);

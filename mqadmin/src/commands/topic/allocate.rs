@@ -8,10 +8,13 @@ use super::TOPIC;
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const ALLOCATE_MQ: Command =
-    Command::new("allocateMQ", "Shows an even division of a topic's queues among consumers", |context| {
+    Command::query("allocateMQ", "Shows an even division of a topic's queues among consumers", |context| {
         Box::pin(allocate(context))
     })
-    .options(&[TOPIC, Opt::value("i", "ipList", "the consumers' addresses or ids, comma-separated").required()])
+    .options(&[
+        TOPIC,
+        Opt::value("i", "ipList", "the consumers' addresses or ids, comma-separated").list(',').required(),
+    ])
     .details("Nothing changes. Real consumers sort the queues first: `consumerProgress -s true` shows their shares.");
 
 #[derive(Serialize)]

@@ -9,8 +9,12 @@ use serde_json::json;
 use super::TOPIC;
 use crate::{Command, Context, Failure, Opt, java};
 
-pub(super) const TOPIC_LIST: Command = Command::new("topicList", "Lists the topics", |context| Box::pin(list(context)))
-    .options(&[Opt::flag("c", "clusterModel", "adds each topic's cluster and consumer groups")]);
+pub(super) const TOPIC_LIST: Command =
+    Command::query("topicList", "Lists the topics", |context| Box::pin(list(context))).options(&[Opt::flag(
+        "c",
+        "clusterModel",
+        "adds each topic's cluster and consumer groups",
+    )]);
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let admin = context.admin()?;
@@ -34,7 +38,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const TOPIC_CLUSTER_LIST: Command =
-    Command::new("topicClusterList", "Lists the clusters that have a topic", |context| Box::pin(clusters(context)))
+    Command::query("topicClusterList", "Lists the clusters that have a topic", |context| Box::pin(clusters(context)))
         .options(&[TOPIC]);
 
 async fn clusters(context: &Context) -> Result<(), Failure> {

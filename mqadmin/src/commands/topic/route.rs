@@ -8,7 +8,7 @@ use super::TOPIC;
 use crate::{Command, Context, Failure, Opt, Out, java};
 
 pub(super) const TOPIC_ROUTE: Command =
-    Command::new("topicRoute", "Shows the brokers of a topic and their numbers of queues", |context| {
+    Command::query("topicRoute", "Shows the brokers of a topic and their numbers of queues", |context| {
         Box::pin(route(context))
     })
     .options(&[TOPIC, Opt::flag("l", "list", "prints a table")]);

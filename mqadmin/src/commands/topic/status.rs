@@ -7,9 +7,11 @@ use super::TOPIC;
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const TOPIC_STATUS: Command =
-    Command::new("topicStatus", "Shows the offsets of a topic's queues", |context| Box::pin(status(context))).options(
-        &[TOPIC, Opt::value("c", "cluster", "asks the brokers of this cluster, or of a light queue's parent topic")],
-    );
+    Command::query("topicStatus", "Shows the offsets of a topic's queues", |context| Box::pin(status(context)))
+        .options(&[
+            TOPIC,
+            Opt::value("c", "cluster", "asks the brokers of this cluster, or of a light queue's parent topic"),
+        ]);
 
 async fn status(context: &Context) -> Result<(), Failure> {
     let topic = context.required("t")?;

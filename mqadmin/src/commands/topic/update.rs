@@ -18,7 +18,7 @@ pub(super) const UPDATE_TOPIC: Command =
         .options(&[
             BROKER,
             CLUSTER,
-            Opt::value("a", "attributes", ATTRIBUTES),
+            Opt::value("a", "attributes", ATTRIBUTES).list(','),
             TOPIC,
             Opt::value("r", "readQueueNums", "the number of queues for consumers on each broker; default: 8"),
             Opt::value("w", "writeQueueNums", "the number of queues for producers on each broker; default: 8"),
@@ -35,7 +35,7 @@ pub(super) const ALTER_TOPIC: Command =
         .options(&[
             BROKER,
             Opt::value("c", "clusterName", "a cluster, for its masters that have the topic"),
-            Opt::value("a", "attributes", ATTRIBUTES),
+            Opt::value("a", "attributes", ATTRIBUTES).list(','),
             TOPIC,
             Opt::value("r", "readQueueNums", "the number of queues for consumers on each broker"),
             Opt::value("w", "writeQueueNums", "the number of queues for producers on each broker"),

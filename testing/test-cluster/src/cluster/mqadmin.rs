@@ -59,7 +59,10 @@ impl Mqadmin {
     /// Runs a command, whose arguments are separated by spaces.
     pub async fn run(&self, line: &str) -> Output {
         let mut command = Command::new(test_support::binary("mqadmin"));
-        command.args(line.split_whitespace()).args(["--request-timeout", "30s"]).current_dir(&self.directory);
+        command.args(line.split_whitespace()).current_dir(&self.directory);
+        if !line.contains("--request-timeout") {
+            command.args(["--request-timeout", "30s"]);
+        }
         if line.starts_with("doctor") && !line.contains("--max-disk") {
             // The machine's own disk may be nearly full.
             command.args(["--max-disk", "100"]);

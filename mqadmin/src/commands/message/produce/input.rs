@@ -1,7 +1,8 @@
 //! Turns lines into messages.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead, Read};
+use std::io;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use admin::messages::property;
@@ -12,8 +13,8 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::sync::mpsc;
 
-/// Brokers accept bodies of 4 MiB by default; Base64 and escapes make a JSON line longer.
-const MAX_LINE_BYTES: usize = 8 << 20;
+use super::split::{Format, split};
+
 /// The members in the output of `tail` that describe the stored copy.
 const STORED_MEMBERS: [&str; 12] = [
     "id",
@@ -30,57 +31,25 @@ const STORED_MEMBERS: [&str; 12] = [
     "reconsumeTimes",
 ];
 
-#[derive(Clone, Copy)]
-pub(super) enum Format {
-    Text,
-    Json,
-}
-
-impl Format {
-    pub(super) fn named(name: &str) -> Option<Format> {
-        match name {
-            "text" => Some(Format::Text),
-            "json" => Some(Format::Json),
-            _ => None,
-        }
-    }
-}
-
 /// Reads stdin in a thread. Each item has the number of its line; an error is the last one.
 pub(super) fn read_stdin(format: Format, template: NewMessage) -> mpsc::Receiver<(u64, Result<NewMessage, String>)> {
     let (sender, receiver) = mpsc::channel(4);
     std::thread::spawn(move || {
-        let mut stdin = io::stdin().lock();
-        for number in 1.. {
-            let message = match read_line(&mut stdin, MAX_LINE_BYTES) {
-                Ok(None) => break,
-                Ok(Some(line)) if line.is_empty() => continue,
-                Ok(Some(line)) => parse(line, format, &template),
-                Err(error) => Err(error.to_string()),
-            };
+        split(io::stdin().lock(), format, &mut |number, line| {
+            let message = line.and_then(|line| parse(line, format, &template));
             let is_last = message.is_err();
             if sender.blocking_send((number, message)).is_err() || is_last {
-                break;
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
             }
-        }
+        });
     });
     receiver
 }
 
-/// The next line without its LF or CRLF.
-fn read_line(input: &mut impl BufRead, limit: usize) -> io::Result<Option<Vec<u8>>> {
-    let mut line = Vec::new();
-    if input.take(limit as u64 + 2).read_until(b'\n', &mut line)? == 0 {
-        return Ok(None);
-    }
-    if line.pop_if(|byte| *byte == b'\n').is_some() {
-        line.pop_if(|byte| *byte == b'\r');
-    }
-    if line.len() > limit { Err(io::Error::other(format!("it is longer than {limit} bytes"))) } else { Ok(Some(line)) }
-}
-
 #[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", expecting = "an object")]
 struct JsonLine {
     body: Option<String>,
     body_base64: Option<String>,
@@ -102,7 +71,10 @@ fn parse(line: Vec<u8>, format: Format, template: &NewMessage) -> Result<NewMess
         message.body = line.into();
         return Ok(message);
     }
-    let mut json: JsonLine = serde_json::from_slice(&line).map_err(|error| format!("invalid JSON: {error}"))?;
+    let mut reader = serde_json::Deserializer::from_slice(&line);
+    let mut json: JsonLine =
+        serde_path_to_error::deserialize(&mut reader).map_err(|error| format!("invalid JSON: {error}"))?;
+    reader.end().map_err(|error| format!("invalid JSON: {error}"))?;
     if let Some(name) = json.others.keys().find(|name| !STORED_MEMBERS.contains(&name.as_str())) {
         return Err(format!("unknown member {name:.40}"));
     }
@@ -128,15 +100,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_bounded() {
-        let mut input = &b"abc\r\n\n\xff\rx"[..];
-        let lines: Vec<_> = std::iter::from_fn(|| read_line(&mut input, 3).unwrap()).collect();
-        assert_eq!(lines, [&b"abc"[..], b"", b"\xff\rx"]);
-        assert!(read_line(&mut &b"abcd\n"[..], 3).is_err());
-        assert!(read_line(&mut io::BufReader::new(io::repeat(b'x')), 3).is_err());
-    }
-
-    #[test]
     fn json_lines_are_checked() {
         let parse = |line: &str| parse(line.into(), Format::Json, &NewMessage::new(""));
         let copy = parse(r#"{"offsetId":"7F","bodyBase64":"/w==","properties":{"DELAY":"3","a":"b"}}"#).unwrap();
@@ -146,6 +109,9 @@ mod tests {
             (r#"{"body":"x","tags":"a"}"#, "unknown member tags"),
             (r#"{"tag":"a"}"#, "it needs either body or bodyBase64"),
             (r#"{"bodyBase64":"*"}"#, "invalid bodyBase64"),
+            (r#"{"body":{"a":1}}"#, "invalid JSON: body: invalid type"),
+            (r#"{"body":"x","properties":{"n":1}}"#, "invalid JSON: properties.n: invalid type"),
+            (r#"{"body":"x"} {"body":"y"}"#, "invalid JSON: trailing"),
             ("hello", "invalid JSON"),
         ] {
             assert!(parse(line).unwrap_err().starts_with(error), "{line}");
