@@ -1,15 +1,17 @@
 //! Reads a queue: selects the messages of a pull, and the offset of the next one.
 //!
 //! Statuses, next offsets and limits are those of Java's `getMessage`, because clients act on them. A read takes no
-//! lock of the append path, and allocates only when the reused result must grow.
+//! lock of the append path, and allocates only when the reused result must grow, or to verify a block of tags codes.
 
 mod lookup;
 pub(crate) mod remote;
+mod tags;
 mod verify;
 
 use std::ops::Range;
 
 pub(crate) use self::lookup::by_key;
+use self::tags::TagsCodes;
 use crate::commitlog::CommitLog;
 use crate::limits::ReadLimits;
 use crate::queue::{Queue, QueueTable, is_address};
@@ -115,6 +117,7 @@ fn select_within(
     // A record of a batch queue contains several messages.
     let mut messages = 0;
     let mut rejected: Option<RecordSlice> = None;
+    let (mut intact_end, mut suspect_end) = (0, 0);
     'files: while result.bytes == 0 && next < result.max_offset && files < limits.files {
         files += 1;
         let Some(mut entries) = queue.entries(next) else {
@@ -143,16 +146,33 @@ fn select_within(
             }
             last_phys = phys;
             // Without its extension unit an entry has no tags code: the filter uses the record instead.
-            let lost = is_address(entry.unit.tags_code);
+            let mut lost = is_address(entry.unit.tags_code);
             let has_message = entry.is_written() && !entry.unit.is_filler();
             let wanted = match entries.ext() {
                 None => lost || !has_message || filter.by_tags_code(entry.unit.tags_code),
                 Some(ext) => filter.by_ext(ext.tags_code, &ext.bits, ext.store_timestamp),
             };
             if !wanted {
-                next = entry.next_offset();
-                result.skip(ReadStatus::NoMatchedMessage);
-                continue;
+                if next >= intact_end && next >= suspect_end {
+                    match source.verify_tags_codes(queue, next, phys) {
+                        TagsCodes::Trusted => intact_end = i64::MAX,
+                        TagsCodes::SuspectBefore(end) => suspect_end = end,
+                        TagsCodes::IntactBefore(end) => {
+                            intact_end = end;
+                            entries.reread();
+                            if entries.next().is_some_and(|repaired| repaired != entry) {
+                                entries.reread();
+                                continue;
+                            }
+                        }
+                    }
+                }
+                if next < intact_end {
+                    next = entry.next_offset();
+                    result.skip(ReadStatus::NoMatchedMessage);
+                    continue;
+                }
+                lost = true;
             }
             let accepts = |record: &RecordSlice| (!lost || without_ext(filter, record)) && filter.by_record(record);
             // A filter does not read the body, so only the checksum that covers the properties matters.

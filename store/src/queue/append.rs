@@ -44,6 +44,7 @@ impl Appender<'_> {
         self.queue.write(self.files, self.offset, units.as_flattened())?;
         self.writer.max_phys = log_end.cast_signed();
         self.queue.publish(end, end);
+        self.queue.add_to_checksums(self.offset, units.iter().map(Unit::decode));
         Ok(())
     }
 }
@@ -137,6 +138,7 @@ impl Queue {
         self.write(files, at, &unit)?;
         writer.max_phys = entry.unit.end();
         self.publish(at + 1, at + 1);
+        self.add_to_checksums(at, [entry.unit]);
         Ok(Put::Written)
     }
 

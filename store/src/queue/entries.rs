@@ -55,6 +55,12 @@ impl Entries {
         !self.extended && is_address(entry.unit.tags_code)
     }
 
+    /// Steps back to the entry that was returned last, and drops the units that were copied ahead.
+    pub(crate) fn reread(&mut self) {
+        self.next = self.chunk_base + self.chunk_next.saturating_sub(1) as i64;
+        (self.chunk_next, self.chunk_units) = (0, 0);
+    }
+
     /// `None` at the end.
     #[inline(never)]
     fn read_chunk(&mut self) -> Option<()> {

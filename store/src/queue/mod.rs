@@ -6,6 +6,7 @@
 
 mod append;
 mod by_time;
+mod checksums;
 mod database;
 mod entries;
 mod ext;
@@ -29,6 +30,7 @@ use parking_lot::Mutex;
 
 pub use append::Put;
 pub use by_time::Bound;
+pub(crate) use checksums::{Block, Checksum};
 #[cfg(feature = "failpoints")]
 pub use database::limit_lite_cache;
 pub(crate) use database::{Storage, StoredQueue, for_each_stored};
@@ -44,6 +46,7 @@ pub use table::limit_lite_topics;
 pub(crate) use table::{CompactedLogs, configured_batch_topics};
 pub use table::{QueueTable, TableOptions};
 
+use self::checksums::BlockChecksums;
 use self::database::StoredUnits;
 use self::ext::QueueExt;
 use self::files::{Shape, UnitFiles};
@@ -141,6 +144,7 @@ pub struct Queue {
     /// The units of a queue in the database, which has no files.
     stored: Option<Arc<StoredUnits>>,
     writer: Mutex<Writer>,
+    checksums: BlockChecksums,
     /// The unit index of the first readable unit.
     first: AtomicI64,
     /// The queue offset of the first readable unit.
@@ -184,6 +188,7 @@ impl Queue {
             batch,
             files: OnceLock::new(),
             stored: None,
+            checksums: BlockChecksums::default(),
             ext: OnceLock::new(),
             first: AtomicI64::new(0),
             end: AtomicI64::new(0),

@@ -30,7 +30,7 @@ struct Gap {
 impl Core {
     /// Rebuilds the entries around one that does not fit its record.
     pub(crate) fn rebuild_entries(&self, queue: &Queue, suspect: &Entry) -> Result<(), StoreError> {
-        let Some(gap) = self.gap_around(queue, suspect)? else { return Ok(()) };
+        let Some(gap) = self.gap_around(queue, suspect)? else { return self.check_tags_code(queue, suspect.offset) };
         let (mut next, mut rebuilt, mut result) = (gap.indexes.start, None::<Range<i64>>, Ok(()));
         self.log.scan(gap.log.clone(), self.log.checksums(), |phys, record| {
             let entry = self.entry_for(queue, phys, record).filter(|entry| gap.offsets.contains(&entry.offset));
@@ -126,20 +126,35 @@ impl Core {
     pub(crate) fn check_entries(&self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
         for (queue, right) in self.entries_of(phys, record) {
             let Some(found) = queue.stored_entry(right.offset)? else { continue };
-            // The extension has the tags code, and delay levels may have changed.
-            let has_tags_code = !is_address(found.unit.tags_code) && queue.topic() != SCHEDULE_TOPIC;
             if (Unit { tags_code: right.unit.tags_code, ..found.unit }) != right.unit {
                 if !self.log.corruption.is_lost(&queue, &found) || found.unit.is_filler() {
                     self.rebuild_entries(&queue, &found)?;
                 }
-            } else if has_tags_code
-                && found.unit != right.unit
-                && let Some(index) = queue.index_of(&found)?
-            {
-                queue.overwrite(index, &right)?;
-                queue.sync_overwritten(index..index + 1)?;
-                self.report_entries(&queue, right.offset..right.next_offset(), Repair::Done);
+            } else {
+                self.correct_tags_code(&queue, &found, &right)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Compares the tags code that readers get at an offset with its record, and corrects it.
+    fn check_tags_code(&self, queue: &Queue, offset: i64) -> Result<(), StoreError> {
+        let Some(found) = queue.entry(offset) else { return Ok(()) };
+        let record = self.source().intact_record(queue, &found);
+        let right = record.and_then(|it| self.entry_for(queue, it.offset(), &RecordView::parse(&it).ok()?));
+        right.map_or(Ok(()), |right| self.correct_tags_code(queue, &found, &right))
+    }
+
+    fn correct_tags_code(&self, queue: &Queue, found: &Entry, right: &Entry) -> Result<(), StoreError> {
+        // The extension has the tags code, and delay levels may have changed.
+        let has_tags_code = !is_address(found.unit.tags_code) && queue.topic() != SCHEDULE_TOPIC;
+        if has_tags_code
+            && found.unit != right.unit
+            && let Some(index) = queue.index_of(found)?
+        {
+            queue.overwrite(index, right)?;
+            queue.sync_overwritten(index..index + 1)?;
+            self.report_entries(queue, right.offset..right.next_offset(), Repair::Done);
         }
         Ok(())
     }

@@ -5,10 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use store::deletions::Targets;
+use store::record::java_hash;
 use store::{All, FileKind, NoCopy, ReadError, ReadFilter, ReadRequest, ReadResult, Repair, Store, TopicPolicy};
 use test_support::{by_level, wait_for};
 
-use crate::faults_support::{Dir, LOG_FILE, Message, invert, messages, overwrite, send};
+use crate::faults_support::{Dir, LOG_FILE, Message, invert, message, messages, overwrite, send, until_taken};
 use crate::load_support::Random;
 
 const PAGE: u64 = 4096;
@@ -211,14 +212,72 @@ fn corrupt_entries_of_a_batch_queue_are_rebuilt() {
     assert_messages("", &dir.open(), &known);
 }
 
+struct Tag(&'static str);
+
+impl ReadFilter for Tag {
+    fn by_tags_code(&self, code: i64) -> bool {
+        code == i64::from(java_hash(self.0))
+    }
+}
+
+/// Sends 4,500 messages. Each tenth one has the tag `pax`, whose code differs in one bit from that of the others.
+fn send_payments(store: &Store) {
+    let queue = store.queue_or_create("T", 0);
+    for number in 0..4500 {
+        let properties = if number % 10 == 5 { b"TAGS\x01pax\x02" } else { b"TAGS\x01pay\x02" };
+        until_taken(|| store.append(&queue, &message(properties, b"m"))).unwrap();
+    }
+    store.dispatch();
+    wait_for("the dispatch", || queue.max_offset() == 4500);
+    store.sync_all().unwrap();
+}
+
+#[track_caller]
+fn assert_payments_and_repair(store: &Store, corrupt: i64) {
+    let (mut next, mut found) = (0, Vec::new());
+    wait_for("the end of the queue", || {
+        while let Some(read) = read(store, "T", next, &Tag("pay")).ok().filter(|_| next < 4500) {
+            found.extend(read.offsets);
+            next = read.next_offset;
+        }
+        next == 4500
+    });
+    let skipped: Vec<_> = (0..4500).filter(|at| at % 10 != 5 && found.binary_search(at).is_err()).collect();
+    assert_eq!((skipped, found.len()), (vec![], 4050));
+    let is_reported = || store.findings().iter().any(|it| it.messages[0].offsets.contains(&corrupt));
+    wait_for("the finding", is_reported);
+    assert!(Tag("pay").by_tags_code(store.queue("T", 0).unwrap().entry(corrupt).unwrap().unit.tags_code));
+}
+
+#[test]
+fn a_corrupt_tags_code_hides_no_message() {
+    let other_code = i64::from(java_hash("pax")).to_be_bytes();
+    // The last page leaves entry 1409 its position and size.
+    let damages = [(1500, 500 * 20 + 12, &other_code[..]), (1500, 500 * 20, &[7; 20]), (1409, 8192, &[0; 4096])];
+    for ((corrupt, at, bytes), restarts) in damages.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let dir = Dir::new().with("mappedFileSizeConsumeQueue=20000\n");
+        let store = dir.open();
+        send_payments(&store);
+        let store = (!restarts).then_some(store);
+        overwrite(&dir.path(&format!("consumequeue/T/0/{:020}", 20_000)), at, bytes);
+        assert_payments_and_repair(&store.unwrap_or_else(|| dir.open()), corrupt);
+    }
+}
+
+#[test]
+fn a_corrupt_tags_code_of_a_batch_queue_or_the_extension_hides_no_message() {
+    let dir = Dir::new().with("mappedFileSizeConsumeQueue=20000\nmapperFileSizeBatchConsumeQueue=46000\n");
+    let dir = dir.with("enableConsumeQueueExt=true\nmappedFileSizeConsumeQueueExt=20000\n");
+    send_payments(&dir.open());
+    invert(&dir.path(&format!("consumequeue_ext/T/0/{:020}", 0)), 9);
+    assert_payments_and_repair(&dir.open(), 0);
+    dir.open().set_queue_kind("T", true).unwrap();
+    invert(&dir.path(&format!("batchconsumequeue/T/0/{:020}", 46_000)), 500 * 46 + 19);
+    assert_payments_and_repair(&dir.open(), 1500);
+}
+
 #[test]
 fn the_scrub_finds_what_no_reader_would() {
-    struct Untagged;
-    impl ReadFilter for Untagged {
-        fn by_tags_code(&self, code: i64) -> bool {
-            code == 0
-        }
-    }
     let (dir, known) = filled("", Exit::Shutdown);
     invert(&dir.queue_file("Quiet", 0, 0), 5 * 20 + 19);
     let corrupt = zero_page(&dir, known[300].phys);
@@ -229,7 +288,7 @@ fn the_scrub_finds_what_no_reader_would() {
     assert_eq!(found.map(|counts| (counts.found, counts.repaired)), [(1, 0), (1, 1)]);
     let lost = store.findings()[0].messages[0].offsets.clone().count();
     assert_eq!(lost, known.len() - without(&known, &corrupt).len());
-    assert_eq!(read(&store, "Quiet", 5, &Untagged).unwrap().offsets[0], 5);
+    assert_eq!(read(&store, "Quiet", 5, &Tag("")).unwrap().offsets[0], 5);
 }
 
 #[test]
