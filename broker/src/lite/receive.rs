@@ -130,7 +130,9 @@ impl LiteTopics {
                 max_bytes: MAX_RESPONSE_BYTES as i32,
             };
             // After an error it has no messages, and its next offset is the same.
-            let download = match store.read_queue(&claim.queue, &request, &All, &mut read) {
+            let result = store.read_queue(&claim.queue, &request, &All, &mut read);
+            // The gRPC service gives each message a new digest.
+            let download = match result.and_then(|()| store.verify_recent(&claim.queue, &request, &mut read)) {
                 Err(ReadError::Unavailable(missing)) if missing.is_remote() => Some(missing),
                 result => {
                     unavailable = result.err().or(unavailable);

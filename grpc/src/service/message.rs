@@ -173,7 +173,7 @@ pub(super) fn previous_attempts(view: &RecordView<'_>, redeliveries: i32) -> i32
     if redeliveries > 0 { redeliveries } else { view.reconsume_times() }
 }
 
-fn corrupt(error: impl std::fmt::Display) -> Error {
+pub(super) fn corrupt(error: impl std::fmt::Display) -> Error {
     Error::new(Code::InternalServerError, format!("the broker returned a corrupt message: {error}"))
 }
 

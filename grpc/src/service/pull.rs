@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use remoting::header::PullMessage;
-use remoting::{RequestCode, ResponseCode};
+use remoting::header::{PullMessage, ViewMessage};
+use remoting::{Command, RequestCode, ResponseCode};
 use tokio::time::Instant;
 
 use super::message::{self, StoredMessage, Streamed};
@@ -55,8 +55,18 @@ impl Service {
             expression_type: Some(filter.kind.name().into()),
             ..PullMessage::default()
         };
-        let pull = queue.request(RequestCode::PULL_MESSAGE, &header);
-        let mut response = broker.call(caller, pull, timeout + POLLING_SCAN_INTERVAL + BROKER_TIMEOUT).await?;
+        let call_timeout = timeout + POLLING_SCAN_INTERVAL + BROKER_TIMEOUT;
+        let pull = || broker.call(caller, queue.request(RequestCode::PULL_MESSAGE, &header), call_timeout);
+        let mut response = pull().await?;
+        if let Some(offset) = last_corrupt_record(&response)? {
+            // A pull trusts recent records. Once a lookup has found one corrupt, the broker verifies all up to it.
+            let view = ViewMessage { topic: Some(topic.into()), offset };
+            _ = broker.call(caller, queue.request(RequestCode::VIEW_MESSAGE_BY_ID, &view), BROKER_TIMEOUT).await;
+            response = pull().await?;
+            if let Some(offset) = last_corrupt_record(&response)? {
+                return Err(message::corrupt(format_args!("wrong CRC at commit log offset {offset}")));
+            }
+        }
         let next_offset = number(&response, "nextBeginOffset");
         let mut records = Vec::new();
         let status = match ResponseCode(response.code) {
@@ -95,6 +105,19 @@ impl Service {
 
 fn not_found() -> Status {
     Error::new(Code::MessageNotFound, "no new message").into()
+}
+
+/// Returns the commit log offset of the last pulled record whose body fails its CRC, and so must not get a digest.
+fn last_corrupt_record(response: &Command) -> Result<Option<i64>, Error> {
+    let (mut rest, mut corrupt) = (&response.body[..], None);
+    while response.code == ResponseCode::SUCCESS.0 && !rest.is_empty() {
+        let view = message::parse(rest)?;
+        if !view.body_crc_fits() {
+            corrupt = Some(view.phys_offset());
+        }
+        rest = &rest[view.size()..];
+    }
+    Ok(corrupt)
 }
 
 /// Splits the body of a response. Brokers compare only the hashes of tags, so those are checked here.

@@ -54,6 +54,8 @@ pub struct CommitLog {
     pub(crate) newest_stamp: AtomicI64,
     /// The end before the first append.
     opened_at: AtomicU64,
+    /// No record before this offset counts as recent: it predates the startup, or a corrupt record.
+    trusted_from: AtomicU64,
     next: prepare::Prepared,
     /// Appends go through it when it is there.
     pool: Option<pool::Pool>,
@@ -150,6 +152,7 @@ impl CommitLog {
             locked_at: AtomicI64::new(0),
             newest_stamp: AtomicI64::new(0),
             opened_at: AtomicU64::new(end),
+            trusted_from: AtomicU64::new(end),
             next: prepare::Prepared::default(),
             pool: None,
             last_timestamp: AtomicI64::new(0),
@@ -221,6 +224,7 @@ impl CommitLog {
         let end = self.segments.last().map_or(end, |last| end_of(&last));
         self.wrote.reset(end);
         self.opened_at.store(end, Ordering::Relaxed);
+        self.trusted_from.store(end, Ordering::Relaxed);
         if let Some(pool) = &self.pool {
             pool.reset(end);
         }

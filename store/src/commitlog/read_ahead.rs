@@ -57,10 +57,15 @@ impl CommitLog {
         self.written_within(NEW.min(self.segments.segment_len() as u64 / 4))
     }
 
-    /// The start of the last bytes of the log, as far as they were written since the start.
+    /// A lower bound for what [`CommitLog::recent_from`] was a moment ago, before further appends and findings.
+    pub(crate) fn lately_recent_from(&self) -> u64 {
+        self.wrote.get().saturating_sub(2 * NEW).max(self.opened_at.load(Ordering::Relaxed))
+    }
+
+    /// The start of the last bytes of the log, as far as they were written since the start and follow all corrupt ones.
     #[inline]
     fn written_within(&self, bytes: u64) -> u64 {
-        self.wrote.get().saturating_sub(bytes).max(self.opened_at.load(Ordering::Relaxed))
+        self.wrote.get().saturating_sub(bytes).max(self.trusted_from.load(Ordering::Relaxed))
     }
 
     /// Makes the system read the records from the disk, all at the same time, and those in `next`, which their reader

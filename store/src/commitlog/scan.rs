@@ -1,6 +1,7 @@
 //! The one walk through the commit log: it verifies each record, reports corrupt ranges, and continues after them.
 
 use std::ops::{ControlFlow, Range};
+use std::sync::atomic::Ordering;
 
 use super::CommitLog;
 use crate::record::{Checksums, Entry, FileBytes, RecordView};
@@ -118,6 +119,7 @@ impl CommitLog {
     #[cold]
     pub(crate) fn report(&self, segment: &Segment, offset: u64) -> Range<u64> {
         let range = self.extent(&bytes_of(segment), offset);
+        self.trusted_from.fetch_max(range.end, Ordering::Relaxed);
         self.corruption.add_range(range.clone(), segment.path().to_owned());
         range
     }

@@ -31,7 +31,7 @@ impl Source<'_> {
 
     /// Verifies the bodies of the recent records, which [`Source::verify`] trusts.
     pub(crate) fn verify_recent(self, queue: &Queue, from: i64, result: &mut ReadResult) -> Result<(), Missing> {
-        let recent_from = self.log.recent_from();
+        let recent_from = self.log.lately_recent_from();
         let is_corrupt = |record: &RecordSlice| {
             record.offset() >= recent_from && !RecordView::parse(record).is_ok_and(|view| view.body_crc_fits())
         };

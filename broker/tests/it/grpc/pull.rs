@@ -1,15 +1,18 @@
 //! PullMessage, and the calls for offsets.
 
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use ::grpc::proto::pull_message_response::Content;
 use ::grpc::proto::{self, Code, QueryOffsetPolicy};
 use grpc_client::Client;
-use test_support::until;
+use test_cluster::{Cluster, requests, sdk};
+use test_support::{eventually, until};
 
 use super::send::message_with;
 use super::{broker_with_topic, code, connect, message, resource, send, topic_request};
-use crate::common::TestBroker;
+use crate::common::{TestBroker, lite};
 use crate::users::{ADMIN, create_user, protected, signed};
 
 fn queue(id: i32) -> Option<proto::MessageQueue> {
@@ -89,6 +92,53 @@ async fn pulls_filter_and_wait() {
     });
     assert_eq!(pulled, (Code::Ok, "d".to_owned(), Some(4)));
     broker.stop().await;
+}
+
+/// Changes the body `amount=100` in the commit log.
+fn corrupt_amount(store: &Path) {
+    let path = store.join(format!("commitlog/{:020}", 0));
+    let at = std::fs::read(&path).unwrap().windows(10).position(|bytes| bytes == b"amount=100").unwrap();
+    std::fs::File::options().write(true).open(&path).unwrap().write_all_at(b"amount=900", at as u64).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recent_corrupt_record_gets_no_digest() {
+    let builder = Cluster::builder().proxies(1).keys("enableLmq=true\nenableMultiDispatch=true");
+    let mut cluster = builder.user(("app", "secret"), &[("Topic:T", "Sub"), ("Group:G", "Sub")]).start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+    let admin = cluster.client(0);
+    admin.create_group("G").await;
+    for (offset, addr) in [(0, cluster.broker(0).addr()), (4, cluster.proxy(0).grpc_addr())] {
+        for body in ["amount=100", "a", "amount=100", "b"] {
+            admin.send("T", 0, "", body).await;
+        }
+        (0..2).for_each(|_| corrupt_amount(&cluster.store(0)));
+        let client = sdk::connect(addr, "c1").await.with_credentials("app", "secret");
+        let (mut bodies, mut next) = (String::new(), offset);
+        // A pull keeps its offset while a replica might repair the record.
+        eventually(async || {
+            let (code, pulled, end) =
+                pull(&client, proto::PullMessageRequest { batch_size: 4, ..request(next, "*") }).await;
+            assert!([Code::Ok, Code::MessageNotFound, Code::TooManyRequests].contains(&code), "{code:?}");
+            bodies.push_str(&pulled);
+            next = end.unwrap_or(next);
+            next == offset + 4
+        })
+        .await;
+        assert_eq!(bodies, "ab");
+    }
+    cluster.mqadmin().wait_for_finding("corrupt-data").await;
+
+    admin.ok(lite::create_parent(600)).await;
+    admin.ok(lite::create_group("Lite", &[])).await;
+    admin.ok(lite::subscribe(("Lite", "c"), &["a"])).await;
+    for body in ["amount=100", "intact"] {
+        admin.ok(lite::send("a", body)).await;
+    }
+    admin.wait_for_offset(&lite::queue("a"), 0, 2).await;
+    corrupt_amount(&cluster.store(0));
+    let pop = async || Some(admin.call(lite::pop(("Lite", "c"))).await).filter(|response| !response.body.is_empty());
+    assert_eq!(lite::received(&cluster.wait("a message", pop).await)[0].body, "intact");
 }
 
 #[tokio::test(flavor = "multi_thread")]
