@@ -1,10 +1,12 @@
 //! Requests to the masters of other groups.
 
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, Live};
+use futures_util::future::try_join_all;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
@@ -14,6 +16,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::NamesrvLink;
+use super::routes::RouteError;
 use crate::identity::Identity;
 
 /// How long the masters' addresses are used, as in Java.
@@ -38,6 +41,17 @@ pub enum PeerError {
     /// The broker cannot be reached.
     #[error(transparent)]
     Client(#[from] ClientError),
+}
+
+/// Why some broker of a topic cannot be queried now.
+#[derive(Debug, Error)]
+pub(crate) enum QueryError {
+    #[error("no name server reports the route: {0}")]
+    Route(#[from] RouteError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("the broker at {0} is busy or has no master")]
+    Unavailable(String),
 }
 
 /// The masters of other brokers.
@@ -67,7 +81,7 @@ impl OtherMasters {
     /// The master is unknown or cannot be reached.
     pub async fn call(&self, broker: &str, command: Command) -> Result<Command, PeerError> {
         let address = self.address(broker, FRESH).await?;
-        let timeout = Duration::from_millis(u64::try_from(self.config.load().forward_timeout).unwrap_or(0));
+        let timeout = self.timeout();
         match self.client.call(&address, command.clone(), timeout).await {
             Err(error @ (ClientError::Connect { .. } | ClientError::Broken(_))) => {
                 // The master may have a new address since the last lookup. These requests may be repeated.
@@ -102,6 +116,41 @@ impl OtherMasters {
     pub async fn route(&self, topic: &str) -> Option<TopicRouteData> {
         let route = self.link.route(topic).await;
         route.inspect_err(|error| tracing::warn!(topic, %error, "no name server reports the route of a topic")).ok()?
+    }
+
+    /// Sends a query to each replica group in a topic's route besides `own`: to its master, or else to a slave.
+    ///
+    /// # Errors
+    /// A failure that may pass. Lasting rejections, such as those of Java's brokers, are among the responses.
+    pub(crate) async fn query_brokers_of(
+        &self,
+        topic: &str,
+        own: &str,
+        query: &Command,
+    ) -> Result<Vec<Command>, QueryError> {
+        const TRANSIENT: [ResponseCode; 3] =
+            [ResponseCode::SYSTEM_ERROR, ResponseCode::SYSTEM_BUSY, ResponseCode::SERVICE_NOT_AVAILABLE];
+        if self.link.servers.addresses().is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut others = self.link.route(topic).await?.map(|route| route.broker_datas).unwrap_or_default();
+        others.retain(|broker| broker.broker_name.as_deref() != Some(own));
+        let replicas = others.into_iter().filter_map(|broker| broker.broker_addrs.into_iter().min());
+        let calls = replicas.map(|(_, address)| async move {
+            match self.client.call(&address, query.clone(), self.timeout()).await {
+                Ok(response) if TRANSIENT.contains(&ResponseCode(response.code)) => {
+                    Err(QueryError::Unavailable(address))
+                }
+                // The address is not in `haAddresses`.
+                Err(ClientError::Connect { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(None),
+                response => Ok(Some(response?)),
+            }
+        });
+        Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(u64::try_from(self.config.load().forward_timeout).unwrap_or(0))
     }
 
     /// The address of a master, from a lookup that is at most `trusted` old.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use config::BrokerConfig;
+use store::queue::Bound;
 use store::{Queue, ReadError, ReadRequest, ReadResult, ReadStatus};
 
 use super::clock::{CheckpointId, Timestamp};
@@ -218,10 +219,10 @@ impl<'a> Scan<'a> {
         let min = queue.min_offset();
         let from_earliest = self.fetch.initial_position == InitialPosition::Earliest || source.kind.is_retry();
         let is_new = || source.positions.is_new_queue(&self.popper.parts.store, queue);
-        let offset = match from_earliest || is_new() || self.starts_in_memory(queue) {
+        let offset = match from_earliest || is_new()? || self.starts_in_memory(queue) {
             true => min,
             // As in Java the last message is delivered.
-            false => (queue.max_offset() - 1).max(0).min(self.first_since_creation(source).unwrap_or(i64::MAX)),
+            false => (queue.max_offset() - 1).max(0).min(self.first_since_creation(source)?.unwrap_or(i64::MAX)),
         };
         // After a crash the group must not count as new, or it would skip to the end once more. One record is enough
         // for all queues that it reads from their first message on.
@@ -235,10 +236,10 @@ impl<'a> Scan<'a> {
     }
 
     /// The offset of the first message that was stored since the group's creation.
-    fn first_since_creation(&self, source: Source<'_>) -> Option<i64> {
+    fn first_since_creation(&self, source: Source<'_>) -> Result<Option<i64>, ReadError> {
         let parts = &self.popper.parts;
-        let created_at = parts.groups.created_at(&source.queue.group)?;
-        Some(parts.store.offset_by_time(&source.queue.queue, created_at, false))
+        let created_at = parts.groups.created_at(&source.queue.group);
+        created_at.map(|time| parts.store.search_offset(&source.queue.queue, time, Bound::Lower)).transpose()
     }
 
     /// Whether a queue counts as new because its very first message is probably in memory.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use grpc::proto::Code;
-use remoting::{Command, RequestCode};
+use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::Value;
 use test_cluster::requests::{self, set, without};
 use test_cluster::responses::records;
@@ -127,7 +127,7 @@ async fn a_retry_keeps_its_priority() {
 async fn a_group_starts_at_the_first_message_of_an_added_broker() {
     let builder =
         Cluster::builder().masters(2).keys("accessMessageInMemoryMaxRatio=0\naccessMessageInMemoryHotRatio=0");
-    let cluster = builder.start().await;
+    let mut cluster = builder.start().await;
     cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
     for group in ["G", "New"] {
         cluster.client(0).create_group(group).await;
@@ -137,4 +137,24 @@ async fn a_group_starts_at_the_first_message_of_an_added_broker() {
     added.send("T", 0, "", "m").await;
     let query = |group| added.call(without(requests::query_offset(group, "T", 0), "setZeroIfNotFound"));
     assert_eq!((query("G").await.get("offset"), query("New").await.code), (Some("0"), 22));
+
+    // Code 22 would make the client start at the end.
+    cluster.broker(0).freeze();
+    assert_eq!(query("G").await.code, ResponseCode::SYSTEM_BUSY.0);
+    cluster.broker(0).resume();
+    eventually(async || query("G").await.get("offset") == Some("0")).await;
+    cluster.name_server().kill();
+    assert_eq!(query("G").await.code, ResponseCode::SYSTEM_BUSY.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_without_its_master_lets_new_groups_start_on_other_brokers() {
+    let builder = Cluster::builder().masters(2).replicas(2).key("accessMessageInMemoryMaxRatio", 0);
+    let mut cluster = builder.start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
+    let client = cluster.client(0);
+    client.send("T", 0, "", "m").await;
+    cluster.broker(2).stop().await;
+    let query = without(requests::query_offset("New", "T", 0), "setZeroIfNotFound");
+    eventually(async || client.call(query.clone()).await.code == ResponseCode::QUERY_NOT_FOUND.0).await;
 }

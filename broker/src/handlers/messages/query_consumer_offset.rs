@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use remoting::header::{self, Empty, GROUP_CREATED_AT, HAS_OFFSETS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Command, Reply, RequestCode, ResponseCode};
-use store::{Queue, Store};
+use store::queue::Bound;
+use store::{Queue, ReadError, Store};
 
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
@@ -48,29 +48,26 @@ struct QueryConsumerOffset {
 }
 
 impl QueryConsumerOffset {
-    fn initial_offset(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
-        let queue = self.store.queue(topic, queue_id)?;
-        let is_new =
-            self.offsets.positions(group, topic).is_some_and(|positions| positions.is_new_queue(&self.store, &queue));
-        (is_new || starts_in_memory(&self.store, &queue)).then(|| queue.min_offset().max(0))
+    fn starts_at_first_message(&self, group: &str, queue: &Queue) -> Result<bool, ReadError> {
+        let positions = self.offsets.positions(group, queue.topic());
+        let is_new = positions.map_or(Ok(false), |positions| positions.is_new_queue(&self.store, queue))?;
+        Ok(is_new || starts_in_memory(&self.store, queue))
     }
 
     /// A group that consumes the topic on another broker skips no message that is newer than the group.
-    async fn ask_other_brokers(self, group: String, queue: Arc<Queue>) -> Reply {
-        let masters = &self.logical.other_masters;
-        let brokers = masters.route(queue.topic()).await.map(|route| route.queue_datas).unwrap_or_default();
-        let others = brokers.iter().map(|data| &data.broker_name).filter(|name| **name != self.identity.name);
+    async fn ask_other_brokers(&self, group: &str, queue: &Queue) -> Result<Reply, Refusal> {
         let request = Command::request(RequestCode::SYNC_GROUP_CREATION_TIME);
         let request = request.field("consumerGroup", group).field("topic", queue.topic());
-        let responses = join_all(others.map(|name| masters.call(name, request.clone()))).await;
-        let begun = responses.iter().flatten().filter(|response| response.get(HAS_OFFSETS) == Some("true"));
-        match begun.filter_map(|response| response.get(GROUP_CREATED_AT)?.parse().ok()).min() {
-            Some(created_at) => {
-                let offset = program::off_worker(|| self.store.offset_by_time(&queue, created_at, false));
-                Reply::ok().header(&header::QueryConsumerOffsetResponse { offset: offset.max(0) })
-            }
-            None => Reply::error(ResponseCode::QUERY_NOT_FOUND, NEW_GROUP_REMARK),
-        }
+        let responses = self.logical.other_masters.query_brokers_of(queue.topic(), &self.identity.name, &request).await;
+        let responses = responses.map_err(|error| {
+            Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group's start depends on other brokers: {error}"))
+        })?;
+        let begun = responses.iter().filter(|response| response.get(HAS_OFFSETS) == Some("true"));
+        let Some(created_at) = begun.filter_map(|response| response.get(GROUP_CREATED_AT)?.parse().ok()).min() else {
+            return Ok(Reply::error(ResponseCode::QUERY_NOT_FOUND, NEW_GROUP_REMARK));
+        };
+        let offset = program::off_worker(|| self.store.search_offset(queue, created_at, Bound::Lower))?;
+        Ok(Reply::ok().header(&header::QueryConsumerOffsetResponse { offset: offset.max(0) }))
     }
 }
 
@@ -92,19 +89,26 @@ impl Handler for QueryConsumerOffset {
         if let Err(error) = self.store.check_restored(&request.topic, queue_id) {
             return Refusal::from(error).into();
         }
-        let why = if request.set_zero_if_not_found == Some(false) {
-            "Not found, do not set to zero, maybe this group boot first"
-        } else if let Some(offset) = self.initial_offset(&request.consumer_group, &request.topic, queue_id) {
-            return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
-        } else if let Some(queue) =
-            self.store.queue(&request.topic, queue_id).filter(|it| it.max_offset() > it.min_offset())
-        {
-            return Outcome::Later(Box::pin(
-                self.clone().ask_other_brokers(request.consumer_group.into_owned(), queue),
-            ));
-        } else {
-            NEW_GROUP_REMARK
-        };
-        cx.write(ResponseCode::QUERY_NOT_FOUND, Some(why), &Empty, &[])
+        if request.set_zero_if_not_found == Some(false) {
+            let remark = "Not found, do not set to zero, maybe this group boot first";
+            return cx.write(ResponseCode::QUERY_NOT_FOUND, Some(remark), &Empty, &[]);
+        }
+        if let Some(queue) = self.store.queue(&request.topic, queue_id) {
+            match self.starts_at_first_message(&request.consumer_group, &queue) {
+                Err(error) => return Refusal::from(error).into(),
+                Ok(true) => {
+                    let offset = queue.min_offset().max(0);
+                    return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
+                }
+                Ok(false) if queue.max_offset() > queue.min_offset() => {
+                    let (handler, group) = (self.clone(), request.consumer_group.into_owned());
+                    return Outcome::Later(Box::pin(async move {
+                        handler.ask_other_brokers(&group, &queue).await.unwrap_or_else(Reply::from)
+                    }));
+                }
+                Ok(false) => {}
+            }
+        }
+        cx.write(ResponseCode::QUERY_NOT_FOUND, Some(NEW_GROUP_REMARK), &Empty, &[])
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use store::lmq::QUEUE_ID;
 use store::record::RecordView;
-use store::{Queue, Store};
+use store::{Queue, ReadError, Store};
 
 use super::changes::{Key, Notified};
 use super::{Offsets, QueueOffsets};
@@ -160,16 +160,27 @@ impl Positions<'_> {
 
     /// Whether all messages of a queue arrived after the group had begun to consume the topic. The group then starts at
     /// the first of them. The queues that a new group finds are not such queues: there its client chooses the start.
-    pub(crate) fn is_new_queue(&self, store: &Store, queue: &Queue) -> bool {
+    ///
+    /// # Errors
+    /// The first message is unavailable.
+    pub(crate) fn is_new_queue(&self, store: &Store, queue: &Queue) -> Result<bool, ReadError> {
         let joined_at = Some(self.entry.lock()).filter(|entry| !entry.queues.is_empty()).map(|entry| entry.joined_at);
-        let (Some(joined_at), min) = (joined_at, queue.min_offset()) else { return false };
+        let (Some(joined_at), min) = (joined_at, queue.min_offset()) else { return Ok(false) };
         if min >= queue.local_min_offset() {
-            return queue.entry(min).and_then(|first| u64::try_from(first.unit.phys).ok()) >= Some(joined_at);
+            return Ok(queue.entry(min).and_then(|first| u64::try_from(first.unit.phys).ok()) >= Some(joined_at));
         }
-        // If tiered storage does not tell, no message is skipped.
+        if joined_at >= store.log_range().start {
+            return Ok(false);
+        }
         let is_older =
             |record: &[u8]| RecordView::parse(record).is_ok_and(|it| it.phys_offset() < joined_at.cast_signed());
-        joined_at < store.log_range().start && !store.queue_record_now(queue, min).is_ok_and(|record| is_older(&record))
+        match store.queue_record_now(queue, min) {
+            Err(error @ ReadError::Unavailable(_)) => Err(error),
+            // The minimum offset was too low until tiered storage was asked.
+            Err(_) if queue.min_offset() > min => self.is_new_queue(store, queue),
+            // If the first message is lost, no other one is skipped.
+            first => Ok(!first.is_ok_and(|record| is_older(&record))),
+        }
     }
 
     /// Gives a queue its first position, unless it has one by now. For `log` see [`Positions::update`].

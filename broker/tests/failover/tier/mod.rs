@@ -1,5 +1,6 @@
 //! Tiered storage with real processes. The tier is a directory, and in `s3.rs` a bucket of SeaweedFS.
 
+mod new_groups;
 mod outages;
 mod reads;
 mod remedies;
