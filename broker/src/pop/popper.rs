@@ -212,7 +212,10 @@ impl Popper {
             let owner = self.parts.topics.retry_owner(&retry.topic_name);
             owner.is_some_and(|owner| *owner.group == *group && *owner.topic == *topic)
         };
-        kinds.filter_map(|kind| self.parts.topics.get(&kind.name(topic, group))).filter(is_owned).collect()
+        kinds
+            .filter_map(|kind| kind.with_name(topic, group, |name| self.parts.topics.get(name)))
+            .filter(is_owned)
+            .collect()
     }
 
     /// Reads a queue. In a shared retry topic the retries of other groups are skipped.

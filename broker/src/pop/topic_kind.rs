@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use smallvec::SmallVec;
+
 use crate::names;
 
 /// Which of a group's topics a popped message comes from. Answers and handles have it as a digit.
@@ -51,6 +53,20 @@ impl TopicKind {
         }
     }
 
+    /// Passes [`TopicKind::name`] to a function. A name that a topic can have stays on the stack.
+    pub(super) fn with_name<T>(self, topic: &str, group: &str, call: impl FnOnce(&str) -> T) -> T {
+        let separator = match self {
+            TopicKind::Normal => return call(topic),
+            TopicKind::RetryV1 => "_",
+            TopicKind::RetryV2 => "+",
+        };
+        let mut name = SmallVec::<[u8; 256]>::new();
+        for part in [names::RETRY_PREFIX, group, separator, topic] {
+            name.extend_from_slice(part.as_bytes());
+        }
+        call(str::from_utf8(&name).unwrap_or_default())
+    }
+
     /// Whether it is a retry topic.
     pub fn is_retry(self) -> bool {
         self != TopicKind::Normal
@@ -72,6 +88,9 @@ mod tests {
     fn names_and_digits() {
         for (kind, name) in TopicKind::ALL.into_iter().zip(["T_1", "%RETRY%G_a_T_1", "%RETRY%G_a+T_1"]) {
             assert_eq!(kind.name("T_1", "G_a"), name);
+            for topic in ["T_1".to_owned(), "é".repeat(200)] {
+                assert_eq!(kind.with_name(&topic, "G_a", str::to_owned), kind.name(&topic, "G_a"));
+            }
             assert_eq!(TopicKind::of(name), kind);
             assert_eq!(TopicKind::from_flag(&kind.flag().to_string()), Some(kind));
             assert_eq!(origin(name, "G_a"), "T_1");
