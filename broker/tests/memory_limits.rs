@@ -299,7 +299,9 @@ async fn one_request_cannot_expand_beyond_the_cap() {
 #[tokio::test]
 async fn groups_that_pop_a_topic_with_many_queues_are_limited() {
     let mut broker = Broker::start().await;
-    let (_, code) = broker.flood(&["consumer offsets", "pop state"], 10, |at| pop(&format!("G{at}"), "wide")).await;
+    // Empty queues cost only their offsets. With 1 GiB, this is as much as 500 groups on 2,000 queues.
+    let (accepted, code) = broker.flood(&["consumer offsets"], 10, |at| pop(&format!("G{at}"), "wide")).await;
+    assert!(accepted >= cap_mib() * 15 / 16, "{accepted}");
     assert_eq!(code, ResponseCode::SYSTEM_BUSY);
     broker.assert_healthy().await;
 }

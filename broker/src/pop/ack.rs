@@ -322,7 +322,8 @@ impl Popper {
         }
         let settings = self.parts.topics.get(topic).filter(|it| it.has_queue(queue_id)).ok_or(AckError::Expired)?;
         let subscribed = self.parts.topics.get(origin(topic, group)).unwrap_or_else(|| settings.clone());
-        let subscription = self.topics.admit(&subscribed, group, Timestamp::now().0).map_err(Refusal::from)?;
+        let subscription =
+            self.topics.admit(&self.parts.store, &subscribed, group, Timestamp::now().0).map_err(Refusal::from)?;
         let queue = self.open_queue(&subscription, &settings, queue_id).map_err(Refusal::from)?;
         Ok(Some((subscription, queue)))
     }

@@ -78,6 +78,13 @@ pub(super) struct CheckpointId {
 #[derive(Debug, Default)]
 pub(super) struct RecentIds(SmallVec<[CheckpointId; 2]>);
 
+impl RecentIds {
+    /// Whether a pop at `now` could repeat one of them.
+    pub(super) fn has_current(&self, now: Timestamp) -> bool {
+        self.0.iter().any(|id| id.pop_time.is_current(now))
+    }
+}
+
 /// Issues the pop times of a broker.
 #[derive(Debug, Default)]
 pub(super) struct PopClock {

@@ -11,15 +11,15 @@ use store::{Queue, ReadError, ReadRequest, ReadResult, ReadStatus};
 
 use super::clock::{CheckpointId, Timestamp};
 use super::in_flight::{Batch, Buffered, FlushScope};
-use super::order::{self, Attempt};
+use super::order::{self, Attempt, Place};
 use super::popped::MAX_RESPONSE_BYTES;
-use super::ready::MAX_VISITED_QUEUES;
+use super::ready::{MAX_VISITED_QUEUES, is_wide, queue_count};
 use super::request::Fetch;
 use super::{
     ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
     ScanOrder, TopicKind,
 };
-use crate::limits::Priority;
+use crate::limits::{LimitExceeded, Priority};
 use crate::message::refusal::Refusal;
 use crate::names;
 use crate::send::random_queue;
@@ -97,14 +97,6 @@ impl Popper {
     }
 }
 
-fn queue_count(topic: &Topic) -> usize {
-    usize::try_from(topic.read_queue_nums).unwrap_or(0)
-}
-
-fn is_wide(topic: &Topic) -> bool {
-    queue_count(topic) > MAX_VISITED_QUEUES && !TopicKind::of(&topic.topic_name).is_retry()
-}
-
 impl<'a> Scan<'a> {
     #[inline]
     fn finish(self) -> Result<Popped, Refusal> {
@@ -128,7 +120,9 @@ impl<'a> Scan<'a> {
         let Some(positions) = self.positions(topic) else { return };
         let kind = TopicKind::of(&topic.topic_name);
         for id in queue_ids {
-            self.visit(topic, kind, &positions, id);
+            if !is_wide(topic) || self.skip_idle(topic, &positions, id).is_none() {
+                self.visit(topic, kind, &positions, id);
+            }
         }
     }
 
@@ -147,10 +141,10 @@ impl<'a> Scan<'a> {
                 // Another pop continues here.
                 return self.popped.left.push(Event::Queue(id));
             }
-            let queue = self.visit(topic, TopicKind::Normal, &positions, id);
-            let is_caught_up = |queue: Arc<GroupQueue>| {
-                positions.get(id).is_some_and(|position| position.next_pop == queue.queue.max_offset())
-            };
+            let queue = self.skip_idle(topic, &positions, id);
+            let queue = queue.or_else(|| Some(self.visit(topic, TopicKind::Normal, &positions, id)?.queue.clone()));
+            let is_caught_up =
+                |queue: Arc<Queue>| positions.get(id).is_some_and(|position| position.next_pop == queue.max_offset());
             ready.visited(id, || queue.is_some_and(is_caught_up));
             visits += 1;
         }
@@ -160,6 +154,29 @@ impl<'a> Scan<'a> {
         let (offsets, group) = (&self.popper.parts.offsets, self.fetch.subscription.group());
         let positions = offsets.positions_or_create(group, &topic.topic_name, queue_count(topic));
         positions.map_err(|exceeded| self.failure = Some(exceeded.into())).ok()
+    }
+
+    /// Returns a queue of a wide topic if it needs no visit, because the group has neither state nor messages there.
+    fn skip_idle(&self, topic: &Topic, positions: &Positions<'_>, id: i32) -> Option<Arc<Queue>> {
+        let (parts, subscription) = (&self.popper.parts, &self.fetch.subscription);
+        let queue = self.popper.unopened_queue(subscription, topic, id)?;
+        let place = Place { topic: queue.topic(), group: subscription.group(), queue_id: id };
+        if !self.popper.is_master()
+            || subscription.is_closed()
+            || parts.store.check_restored(place.topic, id).is_err()
+            || self.fetch.attempt_id.is_some() && parts.order.contains(place)
+        {
+            return None;
+        }
+        parts.offsets.take_reset(place.group, place.topic, id);
+        let end = queue.max_offset();
+        let position = match positions.get(id) {
+            Some(position) => position,
+            // These cases may need a record, see `initialize`.
+            None if positions.is_empty() || queue.min_offset() < end || queue.is_compacted() && end > 0 => return None,
+            None => positions.initialize::<LimitExceeded>(id, end, || Ok(())).ok()?,
+        };
+        (position.committed == end && position.next_pop == end).then_some(queue)
     }
 
     /// Takes messages from a queue, and returns it unless that fails.

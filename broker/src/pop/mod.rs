@@ -9,6 +9,7 @@
 //! | `request`, `fetch`, `ready`, `long_poll` | a pop is validated, reads queues, and waits if they are empty |
 //! | `ack` | acknowledgements, and changes of the invisible time |
 //! | `subscriptions`, `queue`, `in_flight` | the state in memory: per group and topic, per queue, per checkpoint |
+//! | `watched` | the queues of wide topics, where groups without messages have no such state |
 //! | `flush`, [`revive_log`], [`recovery`] | that state goes to the commit log, and comes back after a restart |
 //! | `logged`, `role` | what is in flight, for the saved offsets and for replicas; demotion |
 //! | [`revive`] | redelivers messages whose invisible time is over |
@@ -49,6 +50,7 @@ mod scan_order;
 mod subscriptions;
 mod topic_kind;
 mod unsent;
+mod watched;
 
 pub use ack::{AckError, Redelivery};
 pub use clock::InvisibleTime;

@@ -21,6 +21,7 @@ use super::long_poll::listeners::DeferredWakeups;
 use super::long_poll::notification::Watcher;
 use super::metrics::FlushTimes;
 use super::order::{Journal, OrderedQueues, Scope};
+use super::ready::is_wide;
 use super::record::CheckPoint;
 use super::renewal::Owners;
 use super::revive_log::ReviveLog;
@@ -199,6 +200,14 @@ impl Popper {
         }
         MEMORY.check(GroupQueue::BYTES, Priority::for_queues(usize::try_from(topic.read_queue_nums).unwrap_or(0)))?;
         Ok(subscription.queue(kind, id, || topic.queue(&self.parts.store, id)))
+    }
+
+    /// Watches and returns a queue of a wide topic, unless the group has opened it or the memory limit is reached.
+    pub(super) fn unopened_queue(&self, subscription: &Subscription, topic: &Topic, id: i32) -> Option<Arc<Queue>> {
+        if !is_wide(topic) || subscription.known_queue(TopicKind::Normal, id).is_some() {
+            return None;
+        }
+        subscription.listeners.watched.watch(id, || topic.queue(&self.parts.store, id)).ok()
     }
 
     /// The existing retry topics that belong to a group and a topic.

@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::TopicKind;
 use crate::tables::offsets::Rewinds;
+use crate::tables::topics::Topic;
 
 /// A pop visits all queues of a topic with at most so many. Of a larger one it visits no more once it has messages.
 pub(super) const MAX_VISITED_QUEUES: usize = 64;
@@ -16,6 +18,14 @@ pub(super) const MAX_VISITED_QUEUES: usize = 64;
 const MAX_ARRIVALS: usize = 4096;
 /// So does one whose set is this old, in case the store has replaced a queue.
 const MAX_AGE: Duration = Duration::from_secs(30);
+
+pub(super) fn queue_count(topic: &Topic) -> usize {
+    usize::try_from(topic.read_queue_nums).unwrap_or(0)
+}
+
+pub(super) fn is_wide(topic: &Topic) -> bool {
+    queue_count(topic) > MAX_VISITED_QUEUES && !TopicKind::of(&topic.topic_name).is_retry()
+}
 
 /// The ids of a topic's queues that have had messages lately.
 #[derive(Debug, Default)]

@@ -120,7 +120,7 @@ impl Popper {
             check_retry_topic(topic, group)?;
         }
         let filter = self.parts.filters.for_request(topic, group, request.expression_type, request.expression)?;
-        let subscription = self.topics.admit(&settings, group, now_millis())?;
+        let subscription = self.topics.admit(&self.parts.store, &settings, group, now_millis())?;
         Ok(Fetch {
             expression: subscription.requested.set(request.expression_type, request.expression.unwrap_or_default())?,
             subscription,

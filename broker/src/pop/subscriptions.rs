@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 use smallvec::{SmallVec, smallvec};
-use store::Queue;
+use store::{Queue, Store};
 
 use super::clock::Timestamp;
 use super::long_poll::listeners::{Listeners, Woken};
-use super::ready::ReadyQueues;
+use super::ready::{ReadyQueues, is_wide, queue_count};
 use super::{GroupQueue, MEMORY, TopicKind, origin};
-use crate::limits::{LimitExceeded, Priority, Reservation};
+use crate::limits::{LimitExceeded, Priority, Reservation, shrink_if_sparse};
 use crate::tables::offsets::RequestSubscription;
 use crate::tables::topics::Topic;
 
@@ -76,15 +76,28 @@ impl Event {
 }
 
 impl Subscriptions {
-    /// The subscription of a client, created if the memory limit has room for all queues of the topic.
-    pub(super) fn admit(&self, topic: &Topic, group: &str, now: i64) -> Result<Arc<Subscription>, LimitExceeded> {
+    /// The subscription of a client, created if the memory limit has room for the queues that it will open.
+    pub(super) fn admit(
+        &self,
+        store: &Store,
+        topic: &Topic,
+        group: &str,
+        now: i64,
+    ) -> Result<Arc<Subscription>, LimitExceeded> {
         let name = topic.topic_name.as_str();
         if let Some(known) = self.find(name, group) {
             known.requested.touch(now);
             return Ok(known);
         }
-        let queues = usize::try_from(topic.read_queue_nums).unwrap_or(0);
-        MEMORY.check(Subscription::bytes(name, group) + queues * GroupQueue::BYTES, Priority::for_new_group(queues))?;
+        let queues = queue_count(topic);
+        let opened = if is_wide(topic) {
+            let watched = self.listeners(name).map_or(0, |listeners| listeners.watched.count());
+            let filled = store.queues_of(name).iter().filter(|queue| queue.min_offset() < queue.max_offset()).count();
+            filled.clamp(queues.saturating_sub(watched), queues)
+        } else {
+            queues
+        };
+        MEMORY.check(Subscription::bytes(name, group) + opened * GroupQueue::BYTES, Priority::for_new_group(queues))?;
         Ok(self.of(name, group, now))
     }
 
@@ -148,13 +161,14 @@ impl Subscriptions {
 
     /// Drops subscriptions without requests and messages in flight if they were not used since `before` (ms since the
     /// epoch), or if `exists` returns false for their topic and group. Messages that were visible before `revived` are
-    /// not in flight.
+    /// not in flight. Idle queues of wide topics are closed.
     pub fn clean(&self, before: i64, revived: i64, exists: impl Fn(&str, &str) -> bool) {
         for queue in self.all().iter().flat_map(|subscription| subscription.queues()) {
             let mut state = queue.lock();
             state.in_flight.expire(Timestamp(revived));
             state.in_flight.shrink();
         }
+        self.all().iter().for_each(|subscription| subscription.close_idle_queues());
         self.extract(|it| (it.requested.used_at() < before || !exists(&it.topic, &it.group)) && !it.is_in_use());
         self.topics.read().values().for_each(|groups| _ = groups.listeners.waiting());
     }
@@ -212,6 +226,16 @@ impl Subscription {
         self.queues.read().values().cloned().collect()
     }
 
+    /// Drops the state of the watched queues that have nothing in flight. The next message opens them again.
+    fn close_idle_queues(&self) {
+        let (mut queues, now) = (self.queues.write(), Timestamp::now());
+        queues.retain(|(kind, id), queue| {
+            let is_watched = !kind.is_retry() && self.listeners.watched.get(*id).is_some();
+            !is_watched || is_busy(queue) || queue.try_lock().is_none_or(|state| state.recent_ids.has_current(now))
+        });
+        shrink_if_sparse(&mut queues);
+    }
+
     /// What requests for a queue, or for [`ALL_QUEUES`], wait for.
     pub fn poll(&self, queue_id: i32) -> Arc<Poll> {
         let find = |polls: &[Arc<Poll>]| polls.iter().find(|poll| poll.queue_id == queue_id).cloned();
@@ -261,9 +285,6 @@ impl Subscription {
     /// Whether a request or the next flush has it, or messages are in flight. The caller holds the write lock of the
     /// table.
     fn is_in_use(self: &Arc<Self>) -> bool {
-        let is_busy = |queue: &Arc<GroupQueue>| {
-            Arc::strong_count(queue) > 1 || queue.try_lock().is_none_or(|state| state.in_flight.messages() > 0)
-        };
         Arc::strong_count(self) > 1 || self.queues.read().values().any(is_busy)
     }
 
@@ -271,6 +292,10 @@ impl Subscription {
     pub(super) fn has_waiting(&self) -> bool {
         self.polls.read().iter().any(|poll| poll.waiters.load(Ordering::SeqCst) > 0)
     }
+}
+
+fn is_busy(queue: &Arc<GroupQueue>) -> bool {
+    Arc::strong_count(queue) > 1 || queue.try_lock().is_none_or(|state| state.in_flight.messages() > 0)
 }
 
 impl Poll {

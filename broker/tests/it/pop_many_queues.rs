@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use remoting::Command;
+use remoting::{Command, RequestCode};
+use store::clock::now_millis;
 use test_cluster::requests::{ack, pop, set};
 use test_cluster::{Cluster, Fault};
 use test_support::until;
@@ -40,6 +41,7 @@ async fn every_message_is_found_whatever_has_made_it_available() {
                     peer.send("T", id, "", &step.to_string()).await;
                     peer.wait_for_offset("T", id, queue.len() as i64).await;
                 }
+                7 => broker.running().parts().popper.clean(now_millis()),
                 6 => {
                     due.extend(queue.iter().cloned());
                     peer.commit_offset("G", "T", id, 0).await;
@@ -87,6 +89,40 @@ async fn queues_take_turns_and_waiting_pops_share_what_a_reset_frees() {
         count += taken(&peer.response(opaque).await).len();
     }
     assert_eq!(count, 5);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queues_without_messages_have_no_state_and_still_wake_pops() {
+    let broker = TestBroker::start().await;
+    let (peer, popper) = (broker.connect().await, broker.running().parts().popper.clone());
+    let opened = || Vec::from_iter((0..QUEUES).filter(|id| popper.topics.find_queue("T", "G", *id).is_some()));
+    let clean_until = |expected: &'static [i32]| {
+        until(|| {
+            popper.clean(now_millis());
+            opened() == *expected
+        })
+    };
+    // The topic is deleted and created again.
+    for _ in 0..2 {
+        peer.create_topic("T", QUEUES).await;
+        for body in ["first", "after the cleanup"] {
+            let mut notification = pop_of(1);
+            notification.code = RequestCode::NOTIFICATION.0;
+            assert_eq!(peer.ok(notification).await.get("hasMsg"), Some("false"));
+            let waiting = peer.write(set(set(pop_of(1), "initMode", 1), "pollTime", 600_000)).await;
+            until(|| popper.waiting("T", "G", -1) == 1).await;
+            assert!(opened().len() <= 1, "{:?}", opened());
+            peer.send("T", 150, "", body).await;
+            let popped = taken(&peer.response(waiting).await);
+            assert_eq!(bodies(&popped), [body]);
+            clean_until(&[150]).await;
+            peer.ack("G", "T", &popped[0].1).await;
+            clean_until(&[]).await;
+        }
+        peer.ok(Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T")).await;
+    }
+    drop(popper);
     broker.stop().await;
 }
 

@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use crate::pop::ready::Arrivals;
+use crate::pop::watched::WatchedQueues;
 use crate::pop::{ALL_QUEUES, Event, Subscription};
 
 /// The maximum number of groups that the thread that dispatches a message wakes itself.
@@ -37,6 +38,7 @@ pub struct Listeners {
     is_late: AtomicBool,
     /// Only for a topic with very many queues.
     pub(in crate::pop) arrivals: OnceLock<Mutex<Arrivals>>,
+    pub(in crate::pop) watched: WatchedQueues,
 }
 
 impl Listeners {

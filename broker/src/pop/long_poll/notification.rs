@@ -7,7 +7,7 @@ use remoting::ResponseCode;
 use remoting::header::{Notification, NotificationResponse};
 use remoting::server::{Cx, Outcome, ReplyTo};
 use store::clock::now_millis;
-use store::{ReadRequest, ReadResult, ReadStatus};
+use store::{Queue, ReadRequest, ReadResult, ReadStatus};
 
 use super::list::{EARLY, Limits, Parked, Request};
 use super::{MAX_TIMEOUT, NO_LIMITS};
@@ -74,7 +74,7 @@ impl Popper {
             .transpose()?;
         let now = now_millis();
         let query = Query {
-            subscription: self.topics.admit(&settings, group, now)?,
+            subscription: self.topics.admit(&self.parts.store, &settings, group, now)?,
             queue_id: request.queue_id.max(ALL_QUEUES),
             attempt_id: request.order.then(|| request.attempt_id.as_deref().unwrap_or_default().into()),
             filter,
@@ -170,6 +170,11 @@ impl Popper {
         queue_id: i32,
         filter: Option<&Filter>,
     ) -> Result<bool, Refusal> {
+        let is_consumed =
+            |queue: Arc<Queue>| self.next_offset(query.subscription.group(), &queue) >= queue.max_offset();
+        if self.unopened_queue(&query.subscription, topic, queue_id).is_some_and(is_consumed) {
+            return Ok(false);
+        }
         let opened = self.open_queue(&query.subscription, topic, queue_id)?;
         if let Some(id) = query.attempt_id.as_deref()
             && self.parts.order.is_blocked(opened.place(), Attempt { id, invisible_time: 0 }, now_millis())
