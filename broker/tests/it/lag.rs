@@ -30,8 +30,16 @@ fn export(setup: &mut BrokerSetup, port: u16) {
 
 impl Rig {
     async fn start(queues: i32) -> Rig {
+        Rig::with(queues, |_| {}).await
+    }
+
+    async fn with(queues: i32, adjust: impl FnOnce(&mut BrokerSetup)) -> Rig {
         let port = free_port();
-        let (broker, peer) = start(queues, |setup| export(setup, port.number())).await;
+        let (broker, peer) = start(queues, |setup| {
+            export(setup, port.number());
+            adjust(setup);
+        })
+        .await;
         let mut rig = Rig { broker, peer, port, heartbeats: 0 };
         rig.subscribe("CLUSTERING", "TAG", "*").await;
         rig
@@ -100,6 +108,25 @@ async fn retries_and_topics_without_a_heartbeat_count() {
     rig.expect([3, 0, 3]).await;
     rig.ok(set(pull("G", "Other", 0, 0, "*"), "maxMsgNums", 2)).await;
     rig.expect([10, 0, 10]).await;
+    rig.broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redelivered_message_counts_once() {
+    const TICK_MILLIS: i64 = 1000;
+    let mut rig = Rig::with(1, |setup| {
+        (setup.store.timer_precision_ms, setup.broker.revive_interval) = (TICK_MILLIS as i32, LONG);
+    })
+    .await;
+    fill(&rig.peer, "T", 0, 3).await;
+    // The time ends early in a tick of the timer, so the redelivery comes long before the next one.
+    rig.ok(pop_some(3, TICK_MILLIS + 50 - store::clock::now_millis() % TICK_MILLIS)).await;
+    eventually(async || {
+        workers::manual::run_once("pop-revive");
+        rig.metrics().await[2] == 3
+    })
+    .await;
+    rig.expect([3, 0, 3]).await;
     rig.broker.stop().await;
 }
 
