@@ -4,23 +4,36 @@
 //! tracks the progress, so a crash can repeat a copy but not skip one.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use config::{BrokerConfig, Live};
+use store::NewMessage;
 use store::record::RecordView;
-use store::{NewMessage, Queue};
 
-use crate::forward::{Destination, Forwarded, copy_of};
+use crate::clients::Consumers;
+use crate::failover::master_services::MasterServices;
+use crate::forward::{Destination, Forwarded, RetryTopics, copy_of};
+use crate::identity::Identity;
 use crate::message::properties::{Known, Properties};
 use crate::names;
 use crate::parts::Parts;
-use crate::pop::origin;
+use crate::pop::{Popper, origin};
+use crate::send::DLQ_QUEUES;
 
 /// A group has stopped popping when its last pull is so much later than its last pop.
 const MIN_POP_PAUSE: Duration = Duration::from_secs(5);
-const MAX_MESSAGES_PER_RUN: usize = 10_000;
+/// Deletions wait for a transfer, so the next run continues a longer one.
+const MAX_TRANSFER_DURATION: Duration = Duration::from_secs(1);
 
 /// Finds and moves the retries that no member reads.
-pub(crate) struct RetryTransfer(Arc<Parts>);
+pub(crate) struct RetryTransfer {
+    identity: Arc<Identity>,
+    config: Arc<Live<BrokerConfig>>,
+    master_services: Arc<MasterServices>,
+    consumers: Arc<Consumers>,
+    popper: Arc<Popper>,
+    retries: RetryTopics,
+}
 
 /// The way in which a group consumes now.
 #[derive(Clone, Copy)]
@@ -30,26 +43,33 @@ enum ConsumeMode {
 }
 
 impl RetryTransfer {
-    pub(crate) fn new(parts: &Arc<Parts>) -> RetryTransfer {
-        RetryTransfer(parts.clone())
+    pub(crate) fn new(parts: &Parts) -> RetryTransfer {
+        RetryTransfer {
+            identity: parts.identity.clone(),
+            config: parts.config.clone(),
+            master_services: parts.master_services.clone(),
+            consumers: parts.clients.consumers.clone(),
+            popper: parts.popper.clone(),
+            retries: parts.deleter().retries,
+        }
     }
 
     pub(crate) fn run(&self) {
-        let Parts { identity, master_services, store, clients, topics, .. } = &*self.0;
-        let groups = clients.consumers.names();
-        if groups.is_empty() || identity.role.is_slave() || !master_services.are_running() || store.awaits_restore() {
+        let groups = self.consumers.names();
+        let is_master = !self.identity.role.is_slave() && self.master_services.are_running();
+        if groups.is_empty() || !is_master || self.retries.store.awaits_restore() {
             return;
         }
         program::off_worker(|| {
             for group in &groups {
-                let _no_deletion = topics.deletion_lock.running.lock();
+                let _no_deletion = self.retries.topics.deletion_lock.running.lock();
                 self.transfer_group(group);
             }
         });
     }
 
     fn transfer_group(&self, group: &str) {
-        let Parts { clients, topics, offsets, popper, config, .. } = &*self.0;
+        let (RetryTopics { topics, offsets, .. }, popper) = (&self.retries, &self.popper);
         let own = names::retry_topic(group);
         // A topic with an owner also has the pop retries of another group.
         if !topics.contains(&own) || topics.retry_owners.get(&own).is_some() {
@@ -58,7 +78,7 @@ impl RetryTransfer {
         let popped_at = |topic: &str| popper.topics.find(topic, group).map_or(0, |pops| pops.requested.used_at());
         let pulled_at = |topic: &str| offsets.pulls(group, topic).map_or(0, |pulls| pulls.subscription.used_at());
         let consumed = offsets.topics_except_lite(group);
-        if clients.consumers.subscription(group, &own).is_none() {
+        if self.consumers.subscription(group, &own).is_none() {
             if consumed.iter().any(|topic| popped_at(topic) > pulled_at(&own).max(popped_at(&own))) {
                 self.transfer_topic(group, &own, ConsumeMode::Pop);
             }
@@ -66,69 +86,73 @@ impl RetryTransfer {
         }
         let is_pulled = |topic: &&String| pulled_at(topic) - popped_at(topic) > MIN_POP_PAUSE.as_millis() as i64;
         for topic in consumed.iter().filter(is_pulled) {
-            let retries = popper.retry_topics(&config.load(), topic, group);
+            let retries = popper.retry_topics(&self.config.load(), topic, group);
             retries.iter().for_each(|retry| self.transfer_topic(group, &retry.topic_name, ConsumeMode::Pull));
         }
     }
 
     fn transfer_topic(&self, group: &str, topic: &str, mode: ConsumeMode) {
-        let Parts { store, offsets, .. } = &*self.0;
-        for queue in store.queues_of(topic) {
-            let position = offsets.position(group, topic, queue.id());
+        for queue in self.retries.store.queues_of(topic) {
+            let position = self.retries.offsets.position(group, topic, queue.id());
             if position.is_some_and(|position| position.next_pop != position.committed) {
                 continue;
             }
-            let first = position.map_or(0, |position| position.committed).max(queue.min_offset());
-            let unread = (first..queue.max_offset()).take(MAX_MESSAGES_PER_RUN);
-            if let Some(last) =
-                unread.take_while(|offset| self.copy(group, &queue, *offset, mode) != Forwarded::Later).last()
-            {
-                store.dispatch();
-                offsets.take_reset(group, topic, queue.id());
-                offsets.set(group, topic, queue.id(), last + 1);
-            }
+            let mut started = None;
+            self.retries.move_unread(&queue, group, |view| {
+                let is_late = started.get_or_insert_with(Instant::now).elapsed() > MAX_TRANSFER_DURATION;
+                if is_late { Forwarded::Later } else { self.copy(group, view, mode) }
+            });
         }
     }
 
-    fn copy(&self, group: &str, queue: &Queue, offset: i64, mode: ConsumeMode) -> Forwarded {
-        let Parts { store, topics, groups, offsets, forwarder, .. } = &*self.0;
-        let record = match store.queue_record(queue, offset) {
-            Ok(record) => record,
-            Err(error) => return forwarder.unreadable(Some(queue.topic()), offset, error),
-        };
-        let (Ok(view), Some(settings)) = (RecordView::parse(&record), groups.get(group)) else {
-            return Forwarded::Later;
-        };
+    fn copy(&self, group: &str, view: &RecordView<'_>, mode: ConsumeMode) -> Forwarded {
+        let RetryTopics { store, topics, groups, forwarder, .. } = &self.retries;
+        let Some(settings) = groups.get(group) else { return Forwarded::Later };
+        // With a higher count, the gRPC service would make the message a dead letter without delivering it.
+        let reconsume_times = view.reconsume_times().min(settings.retry_max_times.max(0));
+        let copy = NewMessage { reconsume_times, ..copy_of(view) };
         let mut properties = Properties::default();
-        properties.fill_from(&view, &[Known::Delay, Known::RetryTopic, Known::OriginGroup]);
+        properties.fill_from(view, &[Known::Delay, Known::RetryTopic, Known::OriginGroup]);
         let destination = match mode {
             ConsumeMode::Pull => {
-                properties.put(Known::RetryTopic, origin(queue.topic(), group).as_bytes());
-                names::retry_topic(group)
+                properties.put(Known::RetryTopic, origin(view.topic(), group).as_bytes());
+                let own = names::retry_topic(group);
+                self.retries.init_offset(group, &own, 0);
+                own
             }
             ConsumeMode::Pop => {
                 let topic = origin(view.properties().get(Known::RetryTopic.name()).unwrap_or_default(), group);
                 if store.deletions().topic_deleted_after(topic, view.phys_offset().cast_unsigned()) {
                     return Forwarded::Never;
                 }
-                // No pop could read the copy, so the message stays and counts as consumer lag.
-                if !topics.contains(topic) || topic.starts_with(names::RETRY_PREFIX) {
-                    return Forwarded::Later;
+                if !names::is_valid_destination(topic) || topic.starts_with(names::RETRY_PREFIX) {
+                    return self.store_dead_letter(group, view, "the retry does not name its topic");
                 }
-                let Ok(retry_topic) = topics.claim_pop_retry_topic(group, topic) else { return Forwarded::Later };
-                if !topics.contains(&retry_topic) {
-                    topics.create_with_queues(&retry_topic, 1);
+                // A client whose send-back has failed sends the retry to any broker.
+                if !topics.contains(topic) {
+                    let copy = NewMessage { properties: view.property_bytes(), ..copy };
+                    return match forwarder.send_to_broker_of(topic, view.topic(), &copy) {
+                        Ok(()) => Forwarded::Done(None),
+                        Err(error) => self.store_dead_letter(group, view, &error.to_string()),
+                    };
                 }
+                let Ok(retry_topic) = self.retries.create_for_pops(group, topic) else { return Forwarded::Later };
                 properties.put(Known::OriginGroup, group.as_bytes());
                 retry_topic
             }
         };
-        if offsets.query(group, &destination, 0).is_none() {
-            offsets.set(group, &destination, 0, 0);
+        forwarder.put_changed(view, &copy, Destination { topic: &destination, queue_id: 0 }, &mut properties)
+    }
+
+    /// A retry that no pop can read must not block the later ones. A redrive repeats its transfer.
+    fn store_dead_letter(&self, group: &str, view: &RecordView<'_>, reason: &str) -> Forwarded {
+        let (topic, mut properties) = (names::dlq_topic(group), Properties::default());
+        self.retries.topics.create_with_queues(&topic, DLQ_QUEUES);
+        properties.fill_from(view, &[Known::Delay]);
+        let forwarded = self.retries.forwarder.put(view, Destination { topic: &topic, queue_id: 0 }, &mut properties);
+        if matches!(forwarded, Forwarded::Done(_)) {
+            tracing::info!(group, offset = view.phys_offset(), reason, "a retry became a dead letter");
         }
-        // With a higher count, the gRPC service would make the message a dead letter without delivering it.
-        let reconsume_times = view.reconsume_times().min(settings.retry_max_times.max(0));
-        let copy = NewMessage { reconsume_times, ..copy_of(&view) };
-        forwarder.put_changed(&view, &copy, Destination { topic: &destination, queue_id: 0 }, &mut properties)
+        forwarded
     }
 }

@@ -9,7 +9,7 @@ use store::record::{MessageId, RecordView};
 use store::{AppendError, Appended, NewMessage, Queue, ReadError, Store};
 use thiserror::Error;
 
-use super::remote::EscapeBridge;
+use super::remote::{EscapeBridge, EscapeError};
 use crate::message::MessageType;
 use crate::message::properties::{Known, Properties};
 use crate::names;
@@ -161,6 +161,16 @@ impl Forwarder {
             Err(error) if error.is_final() => self.never(record, &error),
             Err(error) => self.later(record, topic, &error),
         }
+    }
+
+    /// Sends a message to the first queue of `topic` on another master, which has the topic `routed_by`.
+    pub(crate) fn send_to_broker_of(
+        &self,
+        routed_by: &str,
+        topic: &str,
+        message: &NewMessage<'_>,
+    ) -> Result<(), EscapeError> {
+        self.parts.escape.as_ref().ok_or(EscapeError::Off)?.put_on_broker_of(routed_by, topic, message)
     }
 
     /// Reports a record that can never be stored where it belongs.

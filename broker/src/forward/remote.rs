@@ -128,23 +128,33 @@ impl EscapeBridge {
         if !config.enable_slave_acting_master || !config.enable_remote_escape {
             return Err(EscapeError::Off);
         }
-        self.runtime.block_on(self.send(topic, message)).inspect_err(|_| {
+        self.put_on_broker_of(topic, topic, message)
+    }
+
+    /// As [`EscapeBridge::put`] with any configuration, to a master that has the topic `routed_by`.
+    pub(super) fn put_on_broker_of(
+        &self,
+        routed_by: &str,
+        topic: &str,
+        message: &NewMessage<'_>,
+    ) -> Result<(), EscapeError> {
+        self.runtime.block_on(self.send(routed_by, topic, message)).inspect_err(|_| {
             self.failures.fetch_add(1, Ordering::Relaxed);
-            if let Some(route) = self.routes.lock().get_mut(topic) {
+            if let Some(route) = self.routes.lock().get_mut(routed_by) {
                 route.until = route.until.min(Instant::now() + RETRY_AGE);
             }
         })
     }
 
-    async fn send(&self, topic: &str, message: &NewMessage<'_>) -> Result<(), EscapeError> {
-        let queues = self.route(topic).await?;
+    async fn send(&self, routed_by: &str, topic: &str, message: &NewMessage<'_>) -> Result<(), EscapeError> {
+        let queues = self.route(routed_by).await?;
         let turn = match topic.starts_with(names::REVIVE_PREFIX) {
             // Check points and their acknowledgements must meet in one queue.
             true => self.failures.load(Ordering::Relaxed),
             false => self.turn.fetch_add(1, Ordering::Relaxed),
         };
         let Some((broker, queue_id)) = queues.get(turn % queues.len().max(1)) else {
-            return Err(EscapeError::NoRoute(topic.to_owned()));
+            return Err(EscapeError::NoRoute(routed_by.to_owned()));
         };
         let properties = Properties::new(message.properties);
         let own = format!("InnerProducerGroup_{}_{}", self.identity.name, self.identity.role.id());
@@ -165,7 +175,7 @@ impl EscapeBridge {
             topic: topic.into(),
             default_topic: Some(names::AUTO_CREATE_TOPIC.into()),
             default_topic_queue_nums: Some(DEFAULT_QUEUES),
-            queue_id: *queue_id,
+            queue_id: if topic == routed_by { *queue_id } else { 0 },
             sys_flag: message.sys_flag,
             born_timestamp: message.born_timestamp,
             flag: message.flag,

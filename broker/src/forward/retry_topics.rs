@@ -17,7 +17,7 @@ use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::{Ownership, RetryOwner, TopicTable};
 
-/// Limits one call of [`RetryTopics::split_shared`], for each queue and owner.
+/// Limits one call of [`RetryTopics::move_unread`].
 const MAX_READS: usize = 1000;
 const MESSAGES_PER_READ: i32 = 32;
 
@@ -70,9 +70,7 @@ impl RetryTopics {
     pub(crate) fn split_shared(&self) -> Result<(), StoreError> {
         for name in self.topics.retry_owners.find(|ownership| *ownership == Ownership::Shared) {
             for (group, topic) in pairs(&name).filter(|(group, _)| self.has_offsets(group, &name)) {
-                let copied = self.store.queues_of(&name).iter().try_for_each(|queue| self.copy(queue, group, topic));
-                self.store.dispatch();
-                copied?;
+                self.store.queues_of(&name).iter().try_for_each(|queue| self.copy(queue, group, topic))?;
             }
         }
         Ok(())
@@ -114,34 +112,53 @@ impl RetryTopics {
     fn copy(&self, queue: &Queue, group: &str, topic: &str) -> Result<(), StoreError> {
         let deletions = [self.topics.deletion(topic), self.groups.deletion(group)];
         let deleted_before = deletions.iter().flatten().map(|deletion| deletion.log_offset).max().unwrap_or(0);
-        let (mut read, mut properties) = (ReadResult::default(), Properties::default());
-        let mut offset = self.offsets.query(group, queue.topic(), queue.id()).unwrap_or(0);
-        let commit = |offset| {
-            self.offsets.take_reset(group, queue.topic(), queue.id());
-            self.offsets.set(group, queue.topic(), queue.id(), offset);
-        };
-        for _ in 0..MAX_READS {
-            let request = ReadRequest { offset, max_messages: MESSAGES_PER_READ, max_bytes: i32::MAX };
-            let result = self.store.with_downloads(|| self.store.read_queue(queue, &request, &All, &mut read));
-            if result.is_err() || read.next_offset <= offset {
-                break;
+        let (mut properties, mut result) = (Properties::default(), Ok(()));
+        self.move_unread(queue, group, |view| {
+            if view.phys_offset().cast_unsigned() < deleted_before || !is_retry_of(view, group) {
+                return Forwarded::Never;
             }
-            let views = read.records.iter().filter_map(|record| RecordView::parse(record).ok());
-            for view in views.filter(|view| view.phys_offset() as u64 >= deleted_before && is_retry_of(view, group)) {
-                let own = self.topics.claim_pop_retry_topic(group, topic)?;
-                self.topics.create_with_queues(&own, 1);
-                self.init_offset(group, &own, 0);
-                properties.fill_from(&view, &[]);
-                let to = Destination { topic: &own, queue_id: 0 };
-                if self.forwarder.put(&view, to, &mut properties) == Forwarded::Later {
-                    commit(view.queue_offset());
-                    return Ok(());
+            properties.fill_from(view, &[]);
+            match self.create_for_pops(group, topic) {
+                Ok(own) => self.forwarder.put(view, Destination { topic: &own, queue_id: 0 }, &mut properties),
+                Err(error) => {
+                    result = Err(error);
+                    Forwarded::Later
                 }
             }
-            offset = read.next_offset;
-            commit(offset);
+        });
+        result
+    }
+
+    /// Passes a group's unread messages to `copy` and commits them, until it returns [`Forwarded::Later`].
+    pub(crate) fn move_unread(&self, queue: &Queue, group: &str, mut copy: impl FnMut(&RecordView<'_>) -> Forwarded) {
+        let mut read = ReadResult::default();
+        let mut offset = self.offsets.query(group, queue.topic(), queue.id()).unwrap_or(0);
+        for _ in 0..MAX_READS {
+            let request = ReadRequest { offset, max_messages: MESSAGES_PER_READ, max_bytes: i32::MAX };
+            if offset >= queue.max_offset()
+                || self.store.with_downloads(|| self.store.read_queue(queue, &request, &All, &mut read)).is_err()
+            {
+                return;
+            }
+            let mut views = read.records.iter().filter_map(|record| RecordView::parse(record).ok());
+            let postponed = views.find(|view| copy(view) == Forwarded::Later);
+            let next = postponed.map_or(read.next_offset, |view| view.queue_offset());
+            if next <= offset {
+                return;
+            }
+            offset = next;
+            self.store.dispatch();
+            self.offsets.take_reset(group, queue.topic(), queue.id());
+            self.offsets.set(group, queue.topic(), queue.id(), offset);
         }
-        Ok(())
+    }
+
+    /// Returns the name of a pop retry topic, which it creates if necessary.
+    pub(crate) fn create_for_pops(&self, group: &str, topic: &str) -> Result<String, StoreError> {
+        let name = self.topics.claim_pop_retry_topic(group, topic)?;
+        self.topics.create_with_queues(&name, 1);
+        self.init_offset(group, &name, 0);
+        Ok(name)
     }
 
     fn has_offsets(&self, group: &str, topic: &str) -> bool {
@@ -149,7 +166,7 @@ impl RetryTopics {
     }
 
     /// A group reads its retries from the first one on.
-    fn init_offset(&self, group: &str, topic: &str, queue_id: i32) {
+    pub(crate) fn init_offset(&self, group: &str, topic: &str, queue_id: i32) {
         if self.offsets.query(group, topic, queue_id).is_none() {
             self.offsets.set(group, topic, queue_id, 0);
         }

@@ -27,6 +27,7 @@ mod peers;
 mod pops;
 mod progress;
 mod retention;
+mod retry_transfer;
 mod subscriptions;
 mod tables;
 mod tier;
