@@ -164,6 +164,9 @@ impl Consumers {
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
+                if subscriptions == Subscriptions::Unchanged {
+                    group.resume_subscriptions(client);
+                }
             }
             let topics_changed = subscriptions == Subscriptions::Given
                 && group.subscriptions.subscribe(id, &data.subscription_data_set, now) == TopicChange::Changed;
@@ -280,6 +283,11 @@ impl Consumers {
     /// The number of topics to which a connected group subscribes.
     pub fn subscription_count(&self, group: &str) -> usize {
         self.table.read().groups.get(group).map_or(0, |group| group.subscriptions.iter().len())
+    }
+
+    /// Whether the subscriptions of the member on a connection are known.
+    pub(crate) fn has_subscriptions(&self, group: &str, conn: &ConnHandle) -> bool {
+        self.table.read().groups.get(group).is_some_and(|group| group.subscriptions.contains(conn.id()))
     }
 
     /// All data of a connected group.
@@ -441,6 +449,14 @@ impl Group {
         *self.client_ids.entry(member.client.id.clone()).or_default() += 1;
         let replaced = self.members.insert(conn, member);
         replaced.inspect(|replaced| self.release_client_id(&replaced.client.id))
+    }
+
+    /// A client that has reconnected keeps the subscriptions of its former connection, if that is still a member.
+    fn resume_subscriptions(&mut self, client: &Client) {
+        let own = self.members.iter().filter(|(_, it)| it.client.id == client.id && it.client.user == client.user);
+        if let Some(former) = own.map(|(conn, _)| *conn).rfind(|conn| self.subscriptions.contains(*conn)) {
+            self.subscriptions.inherit(client.conn.id(), former);
+        }
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {

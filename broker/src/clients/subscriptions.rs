@@ -101,6 +101,17 @@ impl GroupSubscriptions {
         if before == with_new && with_new == self.merged.len() { TopicChange::Unchanged } else { TopicChange::Changed }
     }
 
+    /// Gives a new member the subscriptions of another one.
+    pub(super) fn inherit(&mut self, member: u64, from: u64) {
+        let Some(inherited) = self.members.get(&from).copied() else { return };
+        self.sets.entry(inherited.set).and_modify(|set| set.members += 1);
+        self.members.insert(member, inherited);
+    }
+
+    pub(super) fn contains(&self, member: u64) -> bool {
+        self.members.contains_key(&member)
+    }
+
     pub(super) fn remove(&mut self, member: u64) {
         self.members.remove(&member).into_iter().for_each(|removed| self.release(removed.set));
     }
@@ -113,12 +124,9 @@ impl GroupSubscriptions {
         }
         self.sets.remove(&key);
         limits::shrink_if_sparse(&mut self.sets);
-        // A member that has reconnected may not have repeated its subscriptions yet.
-        if !self.sets.is_empty() {
-            let previous = std::mem::take(&mut self.merged);
-            for data in self.sets.values().flat_map(|set| &set.topics) {
-                merge(&mut self.merged, data, previous.get(&data.topic).map_or(0, |merged| merged.since));
-            }
+        let previous = std::mem::take(&mut self.merged);
+        for data in self.sets.values().flat_map(|set| &set.topics) {
+            merge(&mut self.merged, data, previous.get(&data.topic).map_or(0, |merged| merged.since));
         }
     }
 

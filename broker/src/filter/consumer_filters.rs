@@ -178,14 +178,23 @@ impl ConsumerFilters {
         if matches!(kind, None | Some("" | "TAG")) {
             return Ok(Filter::Tags(TagFilter::parse(text).map_err(|_| invalid())?.counted()?));
         }
-        let filter = match self.get(topic, group).filter(|known| known.has_source(kind, text)) {
-            Some(known) => known,
-            None => self.unregistered(topic, group, kind, text)?,
-        };
+        let filter = self.for_expression(topic, group, kind, text)?;
         match filter.compiled {
             Some(_) => Ok(Filter::Sql(Arc::new(SqlFilter::new(Some(filter), None)))),
             None => Err(invalid()),
         }
+    }
+
+    /// Returns the group's registered filter if it has this expression. Another member may have replaced or removed it.
+    pub(crate) fn for_expression(
+        &self,
+        topic: &str,
+        group: &str,
+        kind: Option<&str>,
+        text: &str,
+    ) -> Result<Arc<ConsumerFilter>, LimitExceeded> {
+        let registered = self.get(topic, group).filter(|known| known.has_source(kind, text));
+        registered.map_or_else(|| self.unregistered(topic, group, kind, text), Ok)
     }
 
     /// A filter for one request. It has only the compiled expression, and none if the text is invalid.
@@ -249,8 +258,7 @@ impl ConsumerFilters {
         encode(&Shape { filter_data_by_topic: by_topic.collect() }, pretty)
     }
 
-    /// Applies a newer subscription. If its expression is invalid, the old one is removed as well, and the
-    /// group's pulls are refused.
+    /// Applies a newer subscription. If its expression is invalid, the old one is removed as well.
     fn register_one(&self, group: &str, data: &SubscriptionData, now: i64) -> Result<(), LimitExceeded> {
         let Some(text) = data.sub_string.as_deref().filter(|text| !text.is_empty()) else { return Ok(()) };
         let (topic, kind, version) = (&data.topic, data.expression_type.as_deref(), data.sub_version);

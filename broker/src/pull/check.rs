@@ -156,22 +156,16 @@ impl Puller {
         if subscription.is_tag_type() {
             return self.filter_by_tags(TagFilter::of(&subscription));
         }
-        const NO_FILTER: &str = "The broker's consumer filter data is not exist!Your expression may be wrong!";
-        let Some(mut filter) = self.parts.filters.get(request.topic, request.group) else {
-            return reject(ResponseCode::FILTER_DATA_NOT_EXIST, NO_FILTER);
-        };
-        if filter.client_version < version {
-            return reject(ResponseCode::FILTER_DATA_NOT_LATEST, "the consumer's consumer filter data not latest");
-        }
         let (kind, text) =
             (subscription.expression_type.as_deref(), subscription.sub_string.as_deref().unwrap_or_default());
-        if !filter.has_source(kind, text) {
-            // The registered expression is that of another member.
-            let own = self.parts.filters.unregistered(request.topic, request.group, kind, text);
-            filter = own.or_else(|error| self.reject_filter(error))?;
-            if filter.compiled.is_none() {
-                return reject(ResponseCode::FILTER_DATA_NOT_EXIST, NO_FILTER);
+        let filter = self.parts.filters.for_expression(request.topic, request.group, kind, text);
+        let filter = filter.or_else(|error| self.reject_filter(error))?;
+        if filter.compiled.is_none() {
+            if self.parts.filters.get(request.topic, request.group).is_some_and(|old| old.client_version < version) {
+                return reject(ResponseCode::FILTER_DATA_NOT_LATEST, "the consumer's consumer filter data not latest");
             }
+            let remark = "The broker's consumer filter data is not exist!Your expression may be wrong!";
+            return reject(ResponseCode::FILTER_DATA_NOT_EXIST, remark);
         }
         self.filter_by(config, request, kind.unwrap_or_default(), filter)
     }

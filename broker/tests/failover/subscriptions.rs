@@ -57,6 +57,45 @@ async fn each_member_is_filtered_by_its_own_subscription() {
     }
 }
 
+async fn start_with_tags() -> Cluster {
+    let cluster = Cluster::builder().key("enablePropertyFilter", true).start().await;
+    for tag in ["a", "b"] {
+        cluster.client(0).send("T", 0, &format!("TAGS={tag}"), tag).await;
+    }
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invalid_expression_stops_only_its_own_member() {
+    let cluster = start_with_tags().await;
+    let [valid, invalid] = [(); 2].map(|()| TestClient::new(cluster.addr(0)));
+    valid.ok(heartbeat("valid", 1, &["T"], "TAGS = 'a'")).await;
+    invalid.ok(heartbeat("invalid", 2, &["T"], "TAGS = = 'b'")).await;
+    assert_eq!(pull(&valid, "T").await, "a");
+    assert_eq!(invalid.call(set(requests::pull("G", "T", 0, 0, ""), "sysFlag", 0)).await.code, 27);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_without_subscriptions_keeps_only_those_of_its_own_client() {
+    let cluster = start_with_tags().await;
+    let must_resend = async |member: &TestClient, heartbeat: Command, without_sub: bool| {
+        let mut body: Value = serde_json::from_slice(&heartbeat.body).unwrap();
+        (body["heartbeatFingerprint"], body["withoutSub"]) = (7.into(), without_sub.into());
+        member.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await.get("IS_SUB_CHANGE") == Some("true")
+    };
+    let [first, reconnected, other] = [(); 3].map(|()| TestClient::new(cluster.addr(0)));
+    assert!(!must_resend(&first, heartbeat("one", 9, &["T"], "a"), false).await);
+    assert!(must_resend(&reconnected, requests::heartbeat("one", "G", &[]), true).await);
+    assert!(must_resend(&other, requests::heartbeat("other", "G", &[]), true).await);
+    first.close();
+    eventually(async || other.members("G").await.unwrap().len() == 2).await;
+    assert_eq!(pull(&reconnected, "T").await, "a");
+    reconnected.close();
+    eventually(async || other.members("G").await.unwrap() == ["other"]).await;
+    other.ok(heartbeat("other", 1, &["T"], "b")).await;
+    assert_eq!(pull(&other, "T").await, "b");
+}
+
 pub async fn start_with_proxy(topic_type: &str, group_settings: &str) -> Cluster {
     let cluster = Cluster::builder().proxies(1).start().await;
     let topic = requests::create_topic("T", 1).field("attributes", format!("+message.type={topic_type}"));

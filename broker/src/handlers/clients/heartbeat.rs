@@ -114,8 +114,8 @@ impl Heartbeat {
         without_sub: bool,
     ) -> Result<bool, LimitExceeded> {
         let Some(group) = self.groups.get(&data.group_name) else { return self.groups.check_limit().map(|()| false) };
-        // After a start the broker has no subscriptions, so none can be unchanged.
-        let unknown = without_sub && self.clients.consumers.subscription_count(&data.group_name) == 0;
+        // The subscriptions of a new connection are unknown, even if the group has other members.
+        let unknown = without_sub && !self.clients.consumers.has_subscriptions(&data.group_name, &client.conn);
         let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
         let notify = group.notify_consumer_ids_changed_enable;
         self.clients.consumers.try_register(client, data, subscriptions, notify, now_millis())?;
