@@ -82,10 +82,19 @@ impl Message {
 
     /// Returns the topic to which the producer has sent this dead letter.
     pub fn original_topic(&self) -> Option<String> {
-        let consumed_from = self.property(property::RETRY_TOPIC)?;
+        self.popped_from().or_else(|| self.property(property::RETRY_TOPIC).map(Cow::into_owned))
+    }
+
+    /// Returns how often the broker has delivered the message before it stored this retry or dead letter.
+    pub fn failed_attempts(&self) -> i32 {
+        // The last pop retry is not delivered, but moving it to the dead letter topic raises its count again.
+        self.reconsume_times - i32::from(self.reconsume_times > 1 && self.popped_from().is_some())
+    }
+
+    /// Returns the original topic of a dead letter that comes from a pop retry topic.
+    pub(crate) fn popped_from(&self) -> Option<String> {
         let retry_topic = crate::topics::retry_topic(self.topic.strip_prefix(crate::topics::DEAD_LETTER_PREFIX)?);
-        let popped_from = consumed_from.strip_prefix(&retry_topic).and_then(|rest| rest.strip_prefix(['_', '+']));
-        Some(popped_from.unwrap_or(&consumed_from).to_owned())
+        Some(self.property(property::RETRY_TOPIC)?.strip_prefix(&retry_topic)?.strip_prefix(['_', '+'])?.to_owned())
     }
 
     /// The value of a property.

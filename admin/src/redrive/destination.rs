@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::header::ConsumerSendMsgBack;
-use remoting::{Command, RequestCode};
+use remoting::{Command, RequestCode, ResponseCode};
 
 use super::RetryMode;
 use crate::messages::{Index, KeyQuery, Message, QueueRoute, property};
@@ -27,6 +27,7 @@ pub(super) struct Destinations<'a> {
     config: SubscriptionGroupConfig,
     /// By retry topic, whether the group has an offset there.
     is_read: HashMap<String, bool>,
+    transfers_retries: Option<bool>,
 }
 
 impl<'a> Destinations<'a> {
@@ -43,7 +44,7 @@ impl<'a> Destinations<'a> {
                 configs?.remove(group).ok_or_else(not_found)?
             }
         };
-        Ok(Destinations { admin, group, dead_letters, config, is_read: HashMap::new() })
+        Ok(Destinations { admin, group, dead_letters, config, is_read: HashMap::new(), transfers_retries: None })
     }
 
     /// The retry topic that the group reads, or else why there is none.
@@ -54,8 +55,7 @@ impl<'a> Destinations<'a> {
     ) -> Result<Result<Destination, &'static str>, Error> {
         let own = retry_topic(self.group);
         // The first failed attempt of a pop consumer has moved the message to a pop retry topic.
-        let origin = letter.property(property::RETRY_TOPIC).unwrap_or_default();
-        let popped_from = origin.strip_prefix(&own).and_then(|rest| rest.strip_prefix(['_', '+']));
+        let popped_from = letter.popped_from();
         let mode = match mode {
             Some(mode) => mode,
             None if popped_from.is_some() => RetryMode::Pop,
@@ -64,7 +64,7 @@ impl<'a> Destinations<'a> {
             None => RetryMode::Pop,
         };
         if mode == RetryMode::Pop {
-            let topic = popped_from.unwrap_or(&origin);
+            let topic = letter.original_topic().unwrap_or_default();
             let (is_ordered, mut read_topic) = (self.config.consume_message_orderly, None);
             for candidate in [format!("{own}+{topic}"), format!("{own}_{topic}")] {
                 if !is_ordered && read_topic.is_none() && self.is_read(&candidate).await? {
@@ -94,15 +94,17 @@ impl<'a> Destinations<'a> {
     }
 
     /// Whether the broker moves messages from `%RETRY%group` to the topic that the group pops from.
-    async fn transfers_retries(&self) -> Result<bool, Error> {
+    async fn transfers_retries(&mut self) -> Result<bool, Error> {
         if self.config.attributes.as_ref().is_some_and(|attributes| attributes.contains_key("lite.bind.topic")) {
             return Ok(false);
         }
-        // The releases that do so have this request, which needs no permission.
-        match self.admin.call(&self.dead_letters.address, Command::request(RequestCode::GET_BROKER_TIME)).await {
-            Err(error) if error.code().is_some() => Ok(false),
-            response => response.map(|_| true),
+        if let Some(known) = self.transfers_retries {
+            return Ok(known);
         }
+        // The releases that do so have this request, which needs no permission.
+        let request = Command::request(RequestCode::GET_BROKER_TIME);
+        let response = self.admin.call_any(&self.dead_letters.address, request).await?;
+        Ok(*self.transfers_retries.insert(response.code == ResponseCode::SUCCESS.0))
     }
 
     async fn is_read(&mut self, topic: &str) -> Result<bool, Error> {

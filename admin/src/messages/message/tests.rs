@@ -114,3 +114,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_dead_letter_names_its_topic_and_its_deliveries() {
+    let cases = [("orders", 2, 2), ("orders", 1, 1), ("%RETRY%billing_orders", 3, 2), ("%RETRY%billing+orders", 2, 1)];
+    for (consumed_from, reconsume_times, attempts) in cases {
+        let stored = message(0, format!("RETRY_TOPIC\x01{consumed_from}\x02").as_bytes(), b"cake");
+        let letter = Message { topic: "%DLQ%billing".to_owned(), reconsume_times, ..stored };
+        assert_eq!((letter.original_topic().as_deref(), letter.failed_attempts()), (Some("orders"), attempts));
+    }
+}

@@ -86,7 +86,7 @@ impl File {
                 &message.original_topic().unwrap_or_default(),
                 &message.tag().unwrap_or_default(),
                 &message.keys().unwrap_or_default(),
-                &message.reconsume_times.to_string(),
+                &message.failed_attempts().to_string(),
                 &properties.join("\n"),
                 encoding,
                 &body,

@@ -148,7 +148,7 @@ fn form(request: &Request, group: &str, page: &SearchPage, replayed: &Result<Has
         .column(Column::text("Topic", origin).optional())
         .column(list::keys_column().optional())
         .column(list::body_column())
-        .column(Column::number("Attempts", |message: &&Message| message.reconsume_times).optional())
+        .column(Column::number("Attempts", |message: &&Message| message.failed_attempts()).optional())
         .column(Column::text("State", state))
         .empty(ui::empty(Icon::DEAD_LETTERS, "No dead letters in this view", ""))
         .tools(tools);

@@ -127,7 +127,7 @@ fn summary(topic: &str, message: &Message) -> Markup {
         ("Tag", text(message.tag().as_deref())),
         ("Keys", text(message.keys().as_deref())),
         ("Created", html! { (time::format(message.born_timestamp, "%Y-%m-%d %H:%M:%S%.3f")) }),
-        ("Earlier attempts", html! { (message.reconsume_times) }),
+        ("Earlier attempts", html! { (message.failed_attempts()) }),
     ];
     if let Some((topic, id)) =
         message.property(property::RETRY_TOPIC).zip(message.property(property::ORIGIN_MESSAGE_ID))
