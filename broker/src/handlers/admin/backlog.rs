@@ -97,7 +97,10 @@ impl GetBacklog {
             Part::Pending => self.counter.count_pending(own, others, &mut backlog),
             Part::Blocked => {
                 backlog.blocked = self.counter.blocked(own, others);
-                (backlog.expired, backlog.abandoned) = (self.counter.expired(), self.counter.abandoned());
+                backlog.expired = self.counter.expired();
+                if request.consumer_group.is_none() {
+                    backlog.abandoned = self.counter.abandoned();
+                }
                 for list in [&mut backlog.expired, &mut backlog.abandoned] {
                     list.retain(|it| match &it.group {
                         Some(group) => groups.contains(group),
