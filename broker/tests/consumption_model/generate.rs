@@ -4,7 +4,7 @@
 use crate::operation::Color::{Blue, Red};
 use crate::operation::{
     Case, Change, Consumer, Delay, Departure, Disk, Failover, Filter, GROUPS, Millis, Op, Outcome, Owner, Pick,
-    PopArgs, Protocol, Settings, Start, Stop, TOPICS, Target, Topology, Wake,
+    PopArgs, Protocol, RetryMode, Settings, Start, Stop, TOPICS, Target, Topology, Wake,
 };
 
 const OPS_PER_CASE: usize = 60;
@@ -95,6 +95,18 @@ const RENEWAL: [Kind; 3] = [
     ("Advance", 6, |g| Op::Advance(g.choose(&[3500, 20_000, 35_000, 65_000]))),
 ];
 
+/// Added to about half of the operations by [`changing_case`].
+const CHANGES: [Kind; 5] = [
+    ("ForceDeletion", 1, |_| Op::ForceDeletion),
+    ("MemberPulls", 2, |g| {
+        let filters = [Filter::All, Filter::Tag(Red), Filter::Tag(Blue), Filter::Sql(Red), Filter::Sql(Blue)];
+        Op::MemberPulls(g.consumer(), g.queue(), [g.choose(&filters), g.choose(&filters)])
+    }),
+    ("Switch", 4, |g| Op::Switch(g.consumer(), g.choose(&[RetryMode::Pull, RetryMode::Pop]))),
+    ("Locate", 8, |g| Op::Locate(g.below(1000))),
+    ("SendLater", 1, |g| Op::SendLater { topic: g.consumer().1, queue: 0, color: Red, delay: Delay::Timer(150_000) }),
+];
+
 /// `skipped` names operations to leave out, and `Lag` for that invariant. Odd seeds use gRPC.
 pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     let mut g = Generator { state: seed, consumers: Vec::new(), filters: Vec::new(), owners: &[] };
@@ -150,6 +162,22 @@ pub fn tiered_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     // A message that is only in the tier is not in memory.
     settings.start = if settings.start == Start::LastIfExpired { Start::Last } else { settings.start };
     Case { settings: Settings { is_tiered: true, ..settings }, ops }
+}
+
+/// A case of [`case`] with forced deletion, members that differ, and changes of the protocol.
+pub fn changing_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
+    let Case { settings, ops: plain } = case(seed, topology, skipped);
+    let popping = plain.iter().filter_map(|op| if let Op::Pop(args) = op { Some(args.by) } else { None });
+    let consumers = popping.chain([(GROUPS[0], TOPICS[0])]).collect();
+    let mut g = Generator { state: !seed, consumers, filters: Vec::new(), owners: &[] };
+    let kinds = CHANGES.iter().filter(|(name, ..)| !skipped.contains(name));
+    let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; *weight]).collect();
+    let mut ops = Vec::new();
+    for op in plain {
+        ops.push(op);
+        ops.extend(weighted.get(g.below(2 * weighted.len() + 1)).map(|make| make(&mut g)));
+    }
+    Case { settings, ops }
 }
 
 /// A second pass, so that the other operations of a seed do not depend on these.

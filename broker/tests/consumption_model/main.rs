@@ -57,6 +57,16 @@ fn tiered_storage_matches_the_model_across_elections() {
     check(generate::tiered_case, Topology::ReplicaGroup, seeds(0..by_level(2, 4)));
 }
 
+#[test]
+fn changing_groups_and_forced_deletion_match_the_model() {
+    check(generate::changing_case, Topology::SingleBroker, seeds(0..by_level(4, 24)));
+}
+
+#[test]
+fn changing_groups_and_forced_deletion_match_the_model_across_elections() {
+    check(generate::changing_case, Topology::ReplicaGroup, seeds(0..by_level(1, 6)));
+}
+
 fn check(generate: fn(u64, Topology, &[&str]) -> Case, topology: Topology, seeds: Range<u64>) {
     if let Ok(filter) = env::var("FERROMQ_LOG") {
         // It fails if the other test has come first.

@@ -45,6 +45,13 @@ pub enum Protocol {
     Grpc,
 }
 
+/// The retry topic that a member reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetryMode {
+    Pull,
+    Pop,
+}
+
 /// A client of a group that asks for automatic renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
@@ -217,6 +224,12 @@ pub enum Op {
         queue: i32,
         max: usize,
     },
+    /// Two members with these filters join, pull, commit and leave.
+    MemberPulls(Consumer, i32, [Filter; 2]),
+    /// The group changes its protocol, and its retries follow.
+    Switch(Consumer, RetryMode),
+    /// Locates the messages that the number selects.
+    Locate(usize),
     Commit {
         by: Consumer,
         queue: i32,
@@ -239,6 +252,8 @@ pub enum Op {
     ExpireLog,
     /// The same with tiered storage, which keeps the messages. The requests of the upload fail at random.
     EvictLog,
+    /// The disk usage forces the deletion of all files that no pending message needs.
+    ForceDeletion,
     /// Every request to tiered storage fails, until an operation needs the messages there.
     BeginOutage,
     /// Flushes and moves the clock. It stands still otherwise.

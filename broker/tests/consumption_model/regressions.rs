@@ -12,7 +12,7 @@ use crate::operation::Start::*;
 use crate::operation::Target::*;
 use crate::operation::Topic::*;
 use crate::operation::Topology::*;
-use crate::operation::{Case, Consumer, Millis, Op, PopArgs, Settings};
+use crate::operation::{Case, Consumer, Millis, Op, PopArgs, RetryMode, Settings};
 use crate::runner::run;
 
 const ASYNC: Settings = Settings {
@@ -186,4 +186,12 @@ fn a_handover_keeps_a_reset_of_renewed_messages_and_a_rewind_behind_an_ordered_b
     let reset_renewed = [send(5), renewed(SHOP, 3), Ack(Open(1)), reset(SHOP, 4), renewed((Audit, Orders), 2)];
     let rewind = [pop(FIFO, 1, 9000), Ack(Open(0)), pop(FIFO, 2, 9000), commit(FIFO, 0)];
     check(GROUP, &[&reset_renewed[..], &rewind, &[FailOver(Elect(0, Master))]].concat());
+}
+
+#[test]
+fn retries_follow_their_group_once_across_crashes() {
+    let (to_pulls, to_pops) = (Switch(SHOP, RetryMode::Pull), Switch(SHOP, RetryMode::Pop));
+    let recreate = RecreateGroup { group: Shop, clean_offset: true };
+    check(ASYNC, &[send(3), pop(SHOP, 3, 1000), to_pulls, Crash(100), Locate(0), to_pops, Crash(100), to_pops]);
+    check(ASYNC, &[send(3), pop(SHOP, 3, 1000), to_pulls, Restart(100), recreate, to_pops]);
 }

@@ -25,7 +25,7 @@ use crate::operation::{Color, Consumer, GROUPS, Group, Millis, Owner, Settings, 
 /// While the clock stands still, unique pop times run ahead of it.
 pub const MAX_POP_TIME_LEAD: Millis = 100;
 
-/// How much of the ready messages a pop had to return.
+/// How much of the ready messages a pop had to return, or how many of the old files a deletion must remove.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
     Complete,

@@ -18,6 +18,8 @@ pub struct Subscription {
     pub queues: i32,
     /// The group's filter, if the broker must know it.
     pub filter: Option<Filter>,
+    /// The unread retries in `%RETRY%group`, with their offsets there.
+    pub pull_retries: Vec<(i64, Message)>,
     pulled_at: Option<Millis>,
     start: Start,
 }
@@ -25,7 +27,8 @@ pub struct Subscription {
 impl Subscription {
     pub fn new(queues: i32, start: Start) -> Subscription {
         let cursors = [(QueueId::Retry, Cursor::new(Queue::default(), Start::First))].into();
-        let mut subscription = Subscription { cursors, queues, filter: None, pulled_at: None, start };
+        let mut subscription =
+            Subscription { cursors, queues, filter: None, pull_retries: Vec::new(), pulled_at: None, start };
         subscription.resize(queues);
         subscription
     }
@@ -131,6 +134,28 @@ impl Subscription {
                 Invariant::NoLoss.require(!is_lost, || format!("{id:?}: {lease:?} timed out and is not retried"))?;
             }
         }
+        Ok(())
+    }
+
+    /// Checks that all unread pop retries have moved to `%RETRY%group`.
+    pub fn transfer_to_pulls(&mut self, moved: Vec<(i64, Message)>) -> Checked {
+        let cursor = self.cursor(QueueId::Retry);
+        let unread = |from: i64| &cursor.queue.messages[from as usize..];
+        let allowed: Vec<_> = cursor.starts().into_iter().map(unread).collect();
+        let holds = allowed.iter().any(|unread| unread.iter().eq(moved.iter().map(|(_, message)| message)));
+        Invariant::NoLoss.require(holds, || format!("{moved:?} have moved, not one of {allowed:?}"))?;
+        if !moved.is_empty() {
+            cursor.commit(cursor.queue.end());
+        }
+        self.pull_retries.extend(moved);
+        Ok(())
+    }
+
+    /// Checks that all retries in `%RETRY%group` have moved to the pop retry topic.
+    pub fn transfer_to_pops(&mut self, moved: Vec<Message>) -> Checked {
+        let expected: Vec<_> = self.pull_retries.drain(..).map(|(_, message)| message).collect();
+        Invariant::NoLoss.require(moved == expected, || format!("{moved:?} have moved, not {expected:?}"))?;
+        self.cursor(QueueId::Retry).queue.messages.extend(moved);
         Ok(())
     }
 

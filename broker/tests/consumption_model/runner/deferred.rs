@@ -37,6 +37,7 @@ impl Runner {
         let (queue, message, now) = (self.model.wrap_queue(topic, queue), self.model.message(color), self.server.now());
         let handle = self.client.send_later(topic, queue, message, delay, now).await?;
         self.recall_handles.extend(handle.map(|handle| (message.id, handle)));
+        self.due_times.push(now + delay.millis());
         self.model.deferred.push(Deferred { topic, queue, message, due: Some(now + delay.millis()) });
         Ok(())
     }

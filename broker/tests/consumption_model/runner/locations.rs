@@ -9,8 +9,8 @@ use crate::violation::{Checked, Invariant};
 
 impl Runner {
     /// Locates one deferred message, and one stored message of each consumer.
-    pub(super) async fn check_locations(&mut self) -> Checked {
-        let pick = |count: usize| (self.executed / 5).checked_rem(count);
+    pub(super) async fn check_locations(&mut self, number: usize) -> Checked {
+        let pick = |count: usize| number.checked_rem(count);
         if let Some(deferred) = pick(self.model.deferred.len()).map(|index| self.model.deferred[index]) {
             let expected = if deferred.due.is_some() { MessageState::Scheduled } else { MessageState::OpenTransaction };
             let found = self.client.locate_message(deferred.topic, deferred.message).await?.messages;
@@ -18,15 +18,17 @@ impl Runner {
             Invariant::Location.require(holds, || format!("{deferred:?} is located as {found:?}"))?;
         }
         for by in self.consumers() {
-            let queue = &self.model.subscriptions[&by].cursors[&QueueId::Normal(0)].queue;
-            let Some(message) = pick(queue.messages.len()).and_then(|offset| queue.get(offset as i64)) else {
-                continue;
-            };
+            let subscription = &self.model.subscriptions[&by];
+            let queues = subscription.cursors.range(..QueueId::Retry).map(|(_, cursor)| &cursor.queue);
+            let stored: Vec<_> = queues.flat_map(|queue| &queue.messages[queue.min as usize..]).collect();
+            let Some(message) = pick(stored.len()).map(|index| *stored[index]) else { continue };
+            let may_be_missing = !subscription.has_position();
             let (allowed, found) =
                 (self.allowed_states(by, message), self.client.locate_message(by.1, message).await?.messages);
-            let groups = found.iter().flat_map(|it| &it.groups);
-            let holds = found.iter().any(|it| it.state == MessageState::Stored)
-                && groups.filter(|it| it.group == format!("{:?}", by.0)).all(|it| allowed.contains(&it.state));
+            let mut groups = found.iter().flat_map(|it| &it.groups);
+            let state = groups.find(|it| it.group == format!("{:?}", by.0)).map(|it| it.state);
+            let holds = found.iter().map(|it| it.state).eq([MessageState::Stored])
+                && state.map_or(may_be_missing, |state| allowed.contains(&state));
             Invariant::Location.require(holds, || format!("{by:?}: {message:?} is {found:?}, not {allowed:?}"))?;
         }
         Ok(())
@@ -51,6 +53,10 @@ impl Runner {
                     may_be_consumed &= lease.state != State::Open || lease.counted != Some(true);
                 }
             }
+        }
+        if subscription.pull_retries.iter().any(|(_, retry)| *retry == message) {
+            allowed.push(GroupState::Retrying);
+            return allowed;
         }
         allowed.extend(may_be_consumed.then_some(GroupState::Consumed));
         allowed

@@ -4,6 +4,7 @@ mod acks;
 mod deferred;
 mod failover;
 mod locations;
+mod members;
 mod offsets;
 mod owners;
 mod pops;
@@ -18,15 +19,17 @@ use self::acks::Receipt;
 use self::deferred::Transactions;
 use self::side_flows::SideFlows;
 use crate::driver::{Client, Server};
-use crate::model::{ClientId, Model, QueueId};
+use crate::model::{ClientId, Extent, Model, QueueId};
 use crate::operation::{
-    Case, Color, Consumer, Disk, GROUPS, Group, Millis, Op, Outcome, RENEWAL_LIMIT, Settings, Stop, TOPICS, Topic,
-    Topology,
+    Case, Color, Consumer, Disk, GROUPS, Group, Millis, Op, Outcome, RENEWAL_LIMIT, RetryMode, Settings, Stop, TOPICS,
+    Topic, Topology,
 };
 use crate::violation::{Checked, Violation};
 
-/// Longer than every invisible time and every delay.
+/// Longer than every invisible time and every delay level.
 const ALL_TIMEOUTS: Millis = 40_000;
+/// Retention copies a scheduled message that is due after this time, and waits for the others.
+const MIN_RELOCATED_DELAY: Millis = 61_000;
 
 pub struct Failure {
     pub violation: Violation,
@@ -45,6 +48,8 @@ struct Runner {
     transactions: Transactions,
     /// By the id of the message.
     recall_handles: BTreeMap<u64, String>,
+    /// Of all delayed and timed messages, also of recalled ones.
+    due_times: Vec<Millis>,
     side_flows: SideFlows,
     /// Every client that has been a member of a group.
     known_clients: BTreeSet<(Group, ClientId)>,
@@ -73,6 +78,7 @@ pub fn run(case: &Case) -> Result<(), Failure> {
             receipts,
             transactions,
             recall_handles,
+            due_times: Vec::new(),
             side_flows,
             known_clients,
             executed: 0,
@@ -102,7 +108,7 @@ impl Runner {
             self.apply(*op).await?;
             self.check_lag().await?;
             if self.executed.is_multiple_of(5) && !op.tolerates_outage() {
-                self.check_locations().await?;
+                self.check_locations(self.executed / 5).await?;
             }
         }
         self.server.end_outage().await;
@@ -113,7 +119,13 @@ impl Runner {
         let has_owners =
             ops.iter().any(|op| matches!(op, Op::Pop(args) | Op::WaitingPop(args, _) if args.owner.is_some()));
         self.advance(if has_owners { RENEWAL_LIMIT + ALL_TIMEOUTS } else { ALL_TIMEOUTS }).await?;
+        if let Some(due) = self.model.deferred.iter().filter_map(|deferred| deferred.due).max() {
+            self.advance(due - self.server.now()).await?;
+        }
         for by in self.consumers() {
+            if !self.model.of(by).pull_retries.is_empty() {
+                self.switch(by, RetryMode::Pop).await?;
+            }
             self.drain(by).await?;
         }
         self.advance(ALL_TIMEOUTS).await?;
@@ -150,6 +162,11 @@ impl Runner {
                 }
             }
             Op::Pull { by, queue, max } => self.pull(by, self.model.wrap_queue(by.1, queue), max).await?,
+            Op::MemberPulls(by, queue, filters) => {
+                self.pull_as_members(by, self.model.wrap_queue(by.1, queue), filters).await?
+            }
+            Op::Switch(by, mode) => self.switch(by, mode).await?,
+            Op::Locate(number) => self.check_locations(number).await?,
             Op::Commit { by, queue, offset } => {
                 let (queue, offset) = self.wrap_offset(by, queue, offset);
                 self.commit(by, queue, offset).await?;
@@ -185,6 +202,7 @@ impl Runner {
             }
             Op::RollLog => self.server.roll_log().await,
             Op::ExpireLog => self.expire_log().await?,
+            Op::ForceDeletion => self.force_deletion().await?,
             Op::EvictLog => self.evict_log().await?,
             Op::BeginOutage => self.server.begin_outage(),
             Op::Advance(by) => self.advance(by).await?,
@@ -280,29 +298,57 @@ impl Runner {
         }
         let has_waiting = !self.model.deferred.is_empty() || self.side_flows.has_delayed;
         self.advance(if has_waiting { ALL_TIMEOUTS } else { 0 }).await?;
+        while self.has_imminent_slot() {
+            self.advance(MIN_RELOCATED_DELAY).await?;
+        }
         self.check_send_backs().await?;
         self.save_offsets().await?;
         self.await_replicas().await?;
         self.server.expire_log().await;
+        self.forget_expired();
+        Ok(())
+    }
+
+    async fn force_deletion(&mut self) -> Checked {
+        self.prepare_for_full_disk().await?;
+        let may_keep_files = self.model.deferred.iter().any(|deferred| deferred.due.is_none())
+            || self.has_imminent_slot()
+            || self.side_flows.has_delayed
+            || !self.transactions.in_doubt.is_empty();
+        self.server.force_deletion(if may_keep_files { Extent::Partial } else { Extent::Complete }).await;
+        self.forget_expired();
+        Ok(())
+    }
+
+    fn has_imminent_slot(&self) -> bool {
+        self.due_times.iter().any(|due| (-1000..MIN_RELOCATED_DELAY).contains(&(due - self.server.now())))
+    }
+
+    fn forget_expired(&mut self) {
         for (by, subscription) in &mut self.model.subscriptions {
+            let retained = self.server.pull_retry_offsets(by.0);
+            subscription.pull_retries.retain(|(offset, _)| *offset >= retained.start);
             for (id, cursor) in &mut subscription.cursors {
                 cursor.queue.min = self.server.min_offset(*by, *id);
                 cursor.lock.doubt();
             }
         }
+    }
+
+    async fn evict_log(&mut self) -> Checked {
+        self.prepare_for_full_disk().await?;
+        self.server.evict_log().await;
         Ok(())
     }
 
-    /// Unlike retention, it comes at any time: messages are in flight or wait, and transactions are open.
-    async fn evict_log(&mut self) -> Checked {
+    /// Unlike retention, a full disk comes at any time: messages are in flight or wait, and transactions are open.
+    async fn prepare_for_full_disk(&mut self) -> Checked {
         self.server.start_replica(Disk::Kept).await?;
         // A broker saves its offsets every few seconds, and no disk is full sooner.
         self.advance(0).await?;
         self.save_offsets().await?;
         self.server.save_order();
-        self.await_replicas().await?;
-        self.server.evict_log().await;
-        Ok(())
+        self.await_replicas().await
     }
 
     async fn restart(&mut self, stop: Stop, downtime: Millis) -> Checked {

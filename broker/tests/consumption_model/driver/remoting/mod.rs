@@ -2,6 +2,7 @@
 
 mod admin;
 mod deferred;
+mod members;
 mod side_flows;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,7 @@ use crate::operation::{Consumer, Departure, Filter, Group, Millis, PopArgs, RENE
 use crate::violation::{Checked, Invariant};
 
 const PULL_NOT_FOUND: i32 = 19;
+const PULL_RETRY_IMMEDIATELY: i32 = 20;
 const PULL_OFFSET_MOVED: i32 = 21;
 const QUERY_NOT_FOUND: i32 = 22;
 const POLLING_TIMEOUT: i32 = 210;
@@ -179,18 +181,9 @@ impl RemotingClient {
     }
 
     /// Returns the offset that was read, which a reset overrides, and the messages.
-    pub async fn pull(&mut self, by: Consumer, queue: i32, mut from: i64, max: usize) -> Checked<(i64, Vec<Message>)> {
+    pub async fn pull(&mut self, by: Consumer, queue: i32, from: i64, max: usize) -> Checked<(i64, Vec<Message>)> {
         let (group, topic) = (format!("{:?}", by.0), format!("{:?}", by.1));
-        let request = |from| common::set(common::pull(&group, &topic, queue, from, "*"), "maxMsgNums", max);
-        let mut response = self.peer.call(request(from)).await;
-        // The offset of a reset may have expired, which moves it again.
-        for _ in 0..2 {
-            if response.code == PULL_OFFSET_MOVED {
-                from = number(&response, "nextBeginOffset");
-                response = self.peer.call(request(from)).await;
-            }
-        }
-        Ok((from, if response.code == PULL_NOT_FOUND { Vec::new() } else { decode(&success(response)?.body) }))
+        follow_pull(&self.peer, common::pull(&group, &topic, queue, from, "*"), from, max).await
     }
 
     /// Where a pull consumer starts.
@@ -226,7 +219,6 @@ impl RemotingClient {
         self.write(request).await.map(drop)
     }
 
-    /// The lag that `mqadmin consumerProgress` shows.
     pub async fn locate_message(&mut self, topic: Topic, message: Message) -> Checked<Locations> {
         let request = Command::request(RequestCode::LOCATE_MESSAGE).field("topic", format!("{topic:?}"));
         let request = request.field("key", format!("id{}", message.id));
@@ -238,6 +230,7 @@ impl RemotingClient {
         Ok(serde_json::from_slice(&self.read(request).await?.body).unwrap())
     }
 
+    /// The lag that `mqadmin consumerProgress` shows.
     pub async fn lag(&mut self, by: Consumer) -> Checked<BTreeMap<QueueId, i64>> {
         let request = Command::request(RequestCode::GET_CONSUME_STATS).field("consumerGroup", format!("{:?}", by.0));
         let retry_topic = locate(self.settings, by, QueueId::Retry).0;
@@ -253,6 +246,20 @@ impl RemotingClient {
         });
         Ok(lags.collect())
     }
+}
+
+async fn follow_pull(peer: &TestClient, request: Command, mut from: i64, max: usize) -> Checked<(i64, Vec<Message>)> {
+    let request = common::set(request, "maxMsgNums", max);
+    let mut response = peer.call(request.clone()).await;
+    // The offset of a reset may have expired, which moves it again.
+    for _ in 0..2 {
+        if response.code == PULL_OFFSET_MOVED {
+            from = number(&response, "nextBeginOffset");
+            response = peer.call(common::set(request.clone(), "queueOffset", from)).await;
+        }
+    }
+    let is_empty = [PULL_NOT_FOUND, PULL_RETRY_IMMEDIATELY].contains(&response.code);
+    Ok((from, if is_empty { Vec::new() } else { decode(&success(response)?.body) }))
 }
 
 fn send_request(topic: Topic, queue: i32, Message { id, color }: Message, properties: &str) -> Command {

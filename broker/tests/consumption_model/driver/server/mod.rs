@@ -5,6 +5,7 @@ mod tier;
 
 use std::fs::File;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -17,7 +18,7 @@ use super::control_plane::ControlPlane;
 use super::node::Node;
 use super::{Metrics, Name, client_name, decode, locate};
 use crate::common::{self, TestClient};
-use crate::model::{ClientId, Message, QueueId};
+use crate::model::{ClientId, Extent, Message, QueueId};
 use crate::operation::{
     Consumer, Group, Millis, PopArgs, Protocol, RENEWAL_LIMIT, RENEWED_INVISIBLE_TIME, Settings, Start, Stop, Topology,
 };
@@ -41,7 +42,7 @@ pub struct Server {
     control_plane: Option<ControlPlane>,
     now: Millis,
     bucket: Option<tier::Bucket>,
-    _transaction_checks: workers::manual::PausedJob,
+    _manual_jobs: [workers::manual::PausedJob; 2],
 }
 
 impl Server {
@@ -63,7 +64,7 @@ impl Server {
             control_plane,
             now: START_TIME,
             bucket,
-            _transaction_checks: workers::manual::pause("transactions"),
+            _manual_jobs: ["transactions", "retry-transfer"].map(workers::manual::pause),
         };
         server.move_clock(0);
         for node in 0..brokers {
@@ -240,7 +241,53 @@ impl Server {
         if self.store().log_range().start == self.last_log_file() {
             self.roll_log().await;
         }
-        let start = self.last_log_file();
+        self.expire_log_before(self.last_log_file()).await;
+    }
+
+    /// Lets the master delete files of any age, and the replicas the same ones.
+    pub async fn force_deletion(&self, extent: Extent) {
+        self.roll_log().await;
+        self.await_dispatch().await;
+        self.await_replication().await;
+        let (target, peer) = (self.last_log_file(), TestClient::connect(self.addr()).await);
+        let cleaner = workers::manual::pause("store-clean");
+        // With a share of the disk, any usage is above this threshold.
+        peer.update_config("logicalDiskSpaceCleanForciblyThreshold", 0).await;
+        peer.update_config("replicasPerDiskPartition", 2).await;
+        peer.update_config("cleanFileForciblyEnable", true).await;
+        poll("the forced deletion", || {
+            workers::manual::run_once("store-clean");
+            extent == Extent::Partial || self.store().log_range().start >= target
+        })
+        .await;
+        peer.update_config("cleanFileForciblyEnable", false).await;
+        drop(cleaner);
+        self.expire_log_before(self.store().log_range().start).await;
+    }
+
+    /// Moves retries until none is left to move. Returns the new messages of `%RETRY%group`, with topic and offset.
+    pub async fn transfer_retries(&self, group: Group) -> Vec<(String, (i64, Message))> {
+        let before = self.pull_retry_offsets(group).end;
+        poll("the transfer", || {
+            let end = self.store().wrote().get();
+            workers::manual::run_once("retry-transfer");
+            self.store().wrote().get() == end
+        })
+        .await;
+        self.await_dispatch().await;
+        let read = |offset| {
+            let queue = self.store().queue(&format!("%RETRY%{group:?}"), 0).unwrap();
+            let record = self.store().queue_record_now(&queue, offset).unwrap();
+            (common::records(&record)[0].property("RETRY_TOPIC").unwrap().to_owned(), (offset, decode(&record)[0]))
+        };
+        (before..self.pull_retry_offsets(group).end).map(read).collect()
+    }
+
+    pub fn pull_retry_offsets(&self, group: Group) -> Range<i64> {
+        self.store().queue(&format!("%RETRY%{group:?}"), 0).map_or(0..0, |queue| queue.min_offset()..queue.max_offset())
+    }
+
+    async fn expire_log_before(&self, start: u64) {
         self.await_replication().await;
         // A replica may keep a file until its master has deleted it.
         for node in
