@@ -4,6 +4,7 @@ use remoting::body::location::{GroupLocation, GroupState, Locations, MessageLoca
 use remoting::{Command, RequestCode};
 use serde::Serialize;
 
+use crate::snapshot::Count;
 use crate::{Admin, Broker, Error, Replicas, Target, time};
 
 /// Messages from the brokers of a topic.
@@ -99,6 +100,19 @@ impl Admin {
             }
         }
         Ok(page)
+    }
+
+    /// Counts the scheduled messages or the open transactions of a topic. The Java broker cannot.
+    pub async fn count_pending(&self, topic: &str, kind: PendingKind) -> Count {
+        let Ok(brokers) = self.brokers_of_topic(topic).await else { return Count::Unknown };
+        let request = Command::request(RequestCode::LIST_PENDING_MESSAGES).field("topic", topic);
+        let request = &request.field("kind", kind.name()).field("maxNum", 0).field("countOnly", true);
+        let count = |broker: Broker| async move {
+            let response = self.call(&broker.address, request.clone()).await?;
+            let count = response.get("count").and_then(|count| count.parse().ok()).map_or(Count::Unknown, Count::Exact);
+            Ok::<_, Error>(if response.get("isLowerBound") == Some("true") { count + Count::Unknown } else { count })
+        };
+        self.each(brokers, count).await.into_iter().map(|(_, count)| count.unwrap_or_default()).sum()
     }
 
     /// Returns the only message with an id or a key that is in this state.

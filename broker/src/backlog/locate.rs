@@ -312,7 +312,7 @@ fn is_same_message(left: &RecordView<'_>, right: &RecordView<'_>) -> bool {
         && (left.uniq_key().is_some() || left.born_timestamp() == right.born_timestamp())
 }
 
-fn is_recall(record: &RecordView<'_>) -> bool {
+pub(super) fn is_recall(record: &RecordView<'_>) -> bool {
     record.topic() == names::TIMER_TOPIC && record.properties().get_bytes(property::DELETE_KEY).is_some()
 }
 

@@ -1,5 +1,6 @@
 //! The messages that this broker has yet to deliver, for retention and for the admin tools.
 
+mod count;
 mod list;
 mod locate;
 mod pending;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use remoting::RequestCode;
 use serde_json::Value;
 use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
 use test_cluster::requests::{self, set};
-use test_cluster::{Cluster, Fault, Half, Mqadmin};
+use test_cluster::{Cluster, Fault, Half, Mqadmin, TestClient};
 use test_support::eventually;
 
 const READER: (&str, &str) = ("reader", "reader-password");
@@ -19,6 +20,12 @@ async fn states(mqadmin: &Mqadmin, key: &str) -> String {
         words.extend(message["groups"].as_array().unwrap().iter().map(|it| format!("{}={}", it["group"], it["state"])));
     }
     words.join(" ").replace('"', "")
+}
+
+async fn count(client: &TestClient, kind: &str) -> u64 {
+    let fields = [("topic", "T"), ("kind", kind), ("maxNum", "0"), ("countOnly", "true")];
+    let response = client.ok(requests::request(RequestCode::LIST_PENDING_MESSAGES, &fields)).await;
+    response.get("count").unwrap().parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,6 +64,7 @@ async fn a_reader_of_the_topic_sees_the_state_in_each_group() {
     }
     cluster.delete_topic("T").await;
     cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
+    eventually(async || count(&client, "scheduled").await == 0).await;
     for line in ["locate -t T A", "locate -t T B"] {
         reader.exits(1, line).await;
     }
@@ -82,6 +90,9 @@ async fn scheduled_messages_of_two_brokers_are_listed_and_cancelled() {
         assert_eq!(states(&mqadmin, id).await, "cancelled");
     }
     assert_eq!(BTreeSet::from_iter(list().await.lines()).len(), 328);
+    for client in &clients {
+        eventually(async || count(client, "scheduled").await == 164).await;
+    }
 
     for body in ["a cake", "a pie"] {
         clients[1].send("T", 0, "", body).await;
@@ -107,6 +118,7 @@ async fn transactions_are_located_and_rechecked_after_a_failover() {
     }
     mqadmin.exits(1, "recheckTransaction -t T C").await;
     let client = cluster.master_client().await;
+    assert_eq!(count(&client, "open").await, 1);
     client.update_config("transactionTimeOut", 1).await;
     mqadmin.wait_for_finding("abandoned-transactions").await;
     assert!(mqadmin.ok("pending -t T").await.stdout.contains("C  abandoned transaction"));

@@ -40,12 +40,13 @@ header! {
 }
 
 header! {
-    /// `cursor` comes from the previous page.
+    /// `cursor` comes from the previous page. With `countOnly`, the response has the fields `count` and `isLowerBound`.
     pub struct ListRequest<'a> {
         "topic" topic: Cow<'a, str>,
         "kind" kind: Cow<'a, str>,
         "maxNum" max_num: i32,
         "cursor" cursor: Option<Cow<'a, str>>,
+        "countOnly" count_only: Option<bool>,
     }
 }
 
@@ -58,7 +59,7 @@ impl Handler for LocateMessage {
     type Request<'a> = LocateRequest<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        respond(&self.identity, self.backlog.locate(&request.topic, &request.key))
+        respond(&self.identity, encode(self.backlog.locate(&request.topic, &request.key)))
     }
 }
 
@@ -75,15 +76,28 @@ impl Handler for ListPending {
         let Some((kind, cursor)) = PendingKind::from_name(&request.kind).zip(cursor) else {
             return Reply::error(ResponseCode::INVALID_PARAMETER, "the kind or the cursor is invalid").into();
         };
-        let limit = request.max_num.clamp(1, MAX_PAGE_MESSAGES) as usize;
-        respond(&self.identity, self.backlog.list(&request.topic, kind, cursor, limit))
+        if request.count_only != Some(true) {
+            let limit = request.max_num.clamp(1, MAX_PAGE_MESSAGES) as usize;
+            return respond(&self.identity, encode(self.backlog.list(&request.topic, kind, cursor, limit)));
+        }
+        let count = match kind {
+            PendingKind::Scheduled => self.backlog.count_scheduled(&request.topic),
+            PendingKind::Open => self.backlog.count_open_transactions(&request.topic),
+            _ => return Reply::error(ResponseCode::INVALID_PARAMETER, "this kind cannot be counted").into(),
+        };
+        let reply = Reply::ok().field("count", count.messages.cast_signed());
+        respond(&self.identity, reply.field("isLowerBound", count.is_lower_bound).into())
     }
 }
 
-fn respond(identity: &Identity, locations: Result<Locations, ReadError>) -> Outcome {
+fn respond(identity: &Identity, outcome: Outcome) -> Outcome {
     if identity.role.is_slave() {
         return Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "only a master knows the state of a message").into();
     }
+    outcome
+}
+
+fn encode(locations: Result<Locations, ReadError>) -> Outcome {
     match locations.map(|locations| serde_json::to_vec(&locations)) {
         Ok(Ok(body)) => Reply::ok().body(body).into(),
         Ok(Err(error)) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use admin::history::Series;
-use admin::messages::{Order, Search};
+use admin::messages::{Order, PendingKind, Search};
 use admin::snapshot::{Count, GroupState, QueueState, Snapshot};
 use admin::topics::{QueueStats, TopicStats};
 use admin::{Error, Partial, time};
@@ -20,8 +20,13 @@ use crate::ui::{self, Column, Icon, Page, Table, Tabs, Tone, Url, chart, form, f
 
 pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
     let (topic, admin) = (request.required("name")?, request.admin());
-    let (sample, stats, oldest) =
-        tokio::join!(request.sample(), admin.topic_stats(topic), admin.oldest_store_time(topic));
+    let (sample, stats, oldest, scheduled, open) = tokio::join!(
+        request.sample(),
+        admin.topic_stats(topic),
+        admin.oldest_store_time(topic),
+        admin.count_pending(topic, PendingKind::Scheduled),
+        admin.count_pending(topic, PendingKind::Open)
+    );
     let (sample, stats) = (sample?, stats?);
     let tabs = Tabs::new(request, Url::topic(topic), TABS);
     let is_tailing = tabs.selected == "messages" && request.get("tail").is_some();
@@ -31,12 +36,20 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         "groups" => groups(request, &sample, topic),
         _ => settings::tab(request, topic).await?,
     };
+    let pending_figure = |label, kind: PendingKind, count| {
+        let list = html! { a href=(messages::pending::url(topic).with("tab", kind.name())) { "Show the list" } };
+        ui::stat(label, ui::sum(count + cluster::rest(&sample.snapshot)), list)
+    };
     let body = html! {
         (incomplete(&sample.snapshot))
         @for (broker, error) in stats.brokers.failures() {
             (ui::unavailable(html! { "Queues on " (broker.name) }, error))
         }
-        (figures(&sample, topic, &stats, &oldest))
+        div.stats {
+            (figures(&sample, topic, &stats, &oldest))
+            (pending_figure("Scheduled", PendingKind::Scheduled, scheduled))
+            (pending_figure("Open transactions", PendingKind::Open, open))
+        }
         (tabs)
         (content)
     };
@@ -97,12 +110,10 @@ fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &R
     let latest = newest.map(|time| format!("last message {}", format::age(time))).unwrap_or_default();
     let brokers = format::plural(stats.brokers.successes().count(), "broker");
     html! {
-        div.stats {
-            (ui::stat("Input", ui::or_unknown(rate.map(format::rate)), latest))
-            (ui::stat("Messages", ui::sum(total), format!("in {} on {brokers}", format::plural(queues.len(), "queue"))))
-            (ui::stat("Retained time span", span, since))
-            (ui::stat("Queue skew", ui::or_unknown(skew), "largest queue over the average"))
-        }
+        (ui::stat("Input", ui::or_unknown(rate.map(format::rate)), latest))
+        (ui::stat("Messages", ui::sum(total), format!("in {} on {brokers}", format::plural(queues.len(), "queue"))))
+        (ui::stat("Retained time span", span, since))
+        (ui::stat("Queue skew", ui::or_unknown(skew), "largest queue over the average"))
     }
 }
 
@@ -117,7 +128,6 @@ async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Re
         a #tail .button.small href=(if is_tailing { Url::topic(topic) } else { Url::topic(topic).with("tail", "on") }) data-in-place {
             @if is_tailing { "Stop" } @else { "Live tail" }
         }
-        a.button.small href=(messages::pending::url(topic)) { "Pending" }
         a.button.small href=(messages::search_url(topic)) { (Icon::SEARCH) "Search" }
     };
     let empty = match page.failures.is_empty() {

@@ -97,7 +97,9 @@ pub(super) fn cancel_a_scheduled_one(window: &Window, cluster: &Cluster) {
     let pending =
         || block_on(cluster.admin.pending_messages("orders", PendingKind::Scheduled, None, 10)).unwrap().messages;
     until("the timer", || pending().len() == 1);
-    window.visit("/messages/pending?topic=orders");
+    window.visit("/topic?name=orders");
+    window.assert_text(".stats", "Scheduled\n1\n");
+    window.follow(".stats a");
     window.assert_text("tbody", "Scheduled");
     window.follow("tbody a");
     window.assert_text("main", "The message has not reached the topic orders");
