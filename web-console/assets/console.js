@@ -92,6 +92,18 @@ function scheduleRefresh() {
   }, interval);
 }
 
+// A page has only the first suggestions for a field, so the server selects those that match its text.
+async function suggest(input) {
+  const { value, list } = input;
+  try {
+    const response = await fetch(`?${new URLSearchParams({ suggest: value })}`);
+    const fresh = new DOMParser().parseFromString(await response.text(), "text/html").getElementById(list.id);
+    if (fresh && input.value === value) patch(list, fresh);
+  } catch {
+    // The previous suggestions stay.
+  }
+}
+
 async function copy(button) {
   const code = button.parentElement.querySelector("code");
   const label = button.querySelector("span");
@@ -130,6 +142,9 @@ addEventListener("input", ({ target }) => {
   if (target.dataset.checkAll) {
     const boxes = [...target.form.elements].filter((box) => box.name === target.dataset.checkAll);
     boxes.forEach((box) => (box.checked = target.checked));
+  } else if (target.hasAttribute("data-suggest")) {
+    clearTimeout(searchTimer);
+    searchTimer = setTimeout(() => suggest(target), SEARCH_DELAY_MS);
   } else if (target.form?.hasAttribute("data-search")) {
     clearTimeout(searchTimer);
     searchTimer = setTimeout(() => {

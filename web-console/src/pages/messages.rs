@@ -73,10 +73,13 @@ async fn page(request: &Request) -> Result<Response, Failure> {
 
 fn search_form(request: &Request, sample: Option<&Sample>) -> Markup {
     let topics = sample.iter().flat_map(|sample| &sample.snapshot.topics);
-    let topics = topics.filter(|topic| topic.kind == TopicKind::Application).take(MAX_SUGGESTIONS);
+    // The script asks for the suggestions that match the typed text.
+    let typed = request.text("suggest").to_ascii_lowercase();
+    let topics = topics.filter(|topic| topic.kind == TopicKind::Application);
+    let topics = topics.filter(|topic| topic.name.to_ascii_lowercase().contains(&typed)).take(MAX_SUGGESTIONS);
     let topic = html! {
         input type="text" name="topic" value=(request.text("topic")) list="topics" autocomplete="off"
-            spellcheck="false";
+            spellcheck="false" data-suggest;
     };
     let find = html! {
         input type="search" name="find" value=(request.text("find")) autocomplete="off" spellcheck="false"

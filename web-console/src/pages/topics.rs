@@ -71,6 +71,9 @@ fn table(request: &Request, sample: &Sample, kind: TopicKind) -> Markup {
     };
     let empty = match (kind, sample.snapshot.complete) {
         (_, false) => ui::empty(Icon::WARNING, "Topics unknown", "No broker has reported any."),
+        _ if sample.snapshot.restricted => {
+            ui::empty(Icon::TOPICS, "No topics that you may see", "Your user needs the permission Get on a topic.")
+        }
         (TopicKind::Application, true) => ui::empty(Icon::TOPICS, "No topics yet", "Create one to send a message."),
         (_, true) => ui::empty(Icon::TOPICS, "No such topics", "Brokers create them when they are needed."),
     };

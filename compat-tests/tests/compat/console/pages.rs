@@ -18,6 +18,9 @@ fn from_the_first_message_to_a_reset_a_crash_and_a_deletion() {
     create_backlog(&admin, &broker, "orders", "billing", 8);
     until("the lag", || client.get("/group?name=billing").text().contains("Lag 7 messages"));
     assert!(client.get("/groups?q=BILL&sort=-lag&page=99").assert(200, "billing").body.contains("/group?name=billing"));
+    client.get("/topic?name=orders").assert(200, "Scheduled 0").assert(200, "Open transactions 0");
+    let suggestions = client.get("/messages?suggest=RDER").body;
+    assert!(suggestions.contains(r#"<option value="orders""#) && !suggestions.contains("TopicTest"));
     client.get("/groups?q=other").assert(200, "No matches");
     client.get("/group?name=other").assert(404, "does not exist");
     client.get("/brokers").assert(200, "Master").assert(200, "1 of 1");

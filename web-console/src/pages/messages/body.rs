@@ -1,8 +1,10 @@
 //! A message body as JSON, text or hexadecimal.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 use admin::text::escape_for_terminal;
+use encoding_rs::GBK;
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
 
@@ -10,9 +12,10 @@ use crate::ui::format;
 
 /// The keys and labels of the views that suit a body, the best one first.
 pub(super) fn views(body: &[u8]) -> &'static [(&'static str, &'static str)] {
-    match as_text(body) {
+    match as_utf8(body) {
         Some(text) if is_json(text) => &[("json", "JSON"), ("text", "Text"), ("hex", "Hex")],
         Some(_) => &[("text", "Text"), ("hex", "Hex")],
+        None if as_gbk(body).is_some() => &[("gbk", "Text (GBK)"), ("text", "Text"), ("hex", "Hex")],
         None => &[("hex", "Hex"), ("text", "Text")],
     }
 }
@@ -22,6 +25,7 @@ pub(super) fn render(body: &[u8], view: &str) -> Markup {
     let shown = &body[..body.len().min(if view == "hex" { MAX_HEX_BYTES } else { MAX_TEXT_BYTES })];
     let content = match view {
         "json" => json(&String::from_utf8_lossy(shown)),
+        "gbk" => html! { (escape_for_terminal(&GBK.decode_without_bom_handling(shown).0)) },
         "hex" => html! { (hex(shown)) },
         _ => html! { (escape_for_terminal(&String::from_utf8_lossy(shown))) },
     };
@@ -36,7 +40,23 @@ pub(super) fn render(body: &[u8], view: &str) -> Markup {
     }
 }
 
-pub(super) fn as_text(body: &[u8]) -> Option<&str> {
+/// Returns at least the start of a body that is UTF-8 or GBK.
+pub(super) fn as_text(body: &[u8]) -> Option<Cow<'_, str>> {
+    as_utf8(body).map(Cow::Borrowed).or_else(|| as_gbk(body))
+}
+
+/// Decodes the start of a body. Most pairs of bytes are valid GBK, so a control character also marks binary data.
+fn as_gbk(body: &[u8]) -> Option<Cow<'_, str>> {
+    let mut text = GBK.decode_without_bom_handling(&body[..body.len().min(GBK_SAMPLE_BYTES)]).0;
+    if body.len() > GBK_SAMPLE_BYTES {
+        // The sample may end within a character.
+        text.to_mut().pop();
+    }
+    let is_binary = |it: char| it == char::REPLACEMENT_CHARACTER || (it.is_control() && !it.is_ascii_whitespace());
+    (!text.contains(is_binary)).then_some(text)
+}
+
+fn as_utf8(body: &[u8]) -> Option<&str> {
     str::from_utf8(body).ok().filter(|text| !text.contains('\0'))
 }
 
@@ -64,13 +84,19 @@ fn json(text: &str) -> Markup {
             }
             "," => html! { "," (line_break(depth)) },
             ":" => html! { ": " },
-            _ if tokens.peek() == Some(&":") => html! { span.json-key { (escape_for_terminal(token)) } },
-            _ if token.starts_with('"') => html! { span.json-string { (escape_for_terminal(token)) } },
+            _ if tokens.peek() == Some(&":") => html! { span.json-key { (json_string(token)) } },
+            _ if token.starts_with('"') => html! { span.json-string { (json_string(token)) } },
             _ => html! { span.json-literal { (token) } },
         };
         output.push_str(&piece.0);
     }
     maud::PreEscaped(output)
+}
+
+/// Replaces the Unicode escapes of printable characters in a string token.
+fn json_string(token: &str) -> String {
+    let plain = serde_json::from_str::<String>(token).and_then(|text| serde_json::to_string(&text));
+    escape_for_terminal(plain.as_deref().unwrap_or(token)).to_string()
 }
 
 fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
@@ -108,6 +134,7 @@ fn hex(bytes: &[u8]) -> String {
 
 const MAX_TEXT_BYTES: usize = 256 << 10;
 const MAX_JSON_BYTES: usize = 64 << 10;
+const GBK_SAMPLE_BYTES: usize = 4 << 10;
 const MAX_HEX_BYTES: usize = 16 << 10;
 /// Bounds the output for deeply nested JSON.
 const MAX_INDENT: usize = 16;
@@ -146,6 +173,21 @@ mod tests {
                 assert!(render(&body, view).0.len() < 3 << 20, "{view}");
             }
         }
+    }
+
+    #[test]
+    fn json_unescapes_only_printable_characters() {
+        let shown = without_tags(&json(r#"{"\u5f20":["\ud83c\udf70","\\u5f20\u0022\u001b\u202e","\ud83c"]}"#));
+        assert_eq!(shown.replace([' ', '\n'], ""), r#"{"张":["🍰","\\u5f20\"\u001b\u202e","\ud83c"]}"#);
+    }
+
+    #[test]
+    fn gbk_is_text() {
+        for text in ["张三 ordered\n".to_owned(), format!("a{}", "张".repeat(GBK_SAMPLE_BYTES))] {
+            let body = GBK.encode(&text).0;
+            assert_eq!(without_tags(&render(&body, views(&body)[0].0)), text);
+        }
+        assert_eq!(as_text(b"\x08\xd5\xc5\x12"), None);
     }
 
     #[test]
