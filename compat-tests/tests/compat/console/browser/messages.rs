@@ -37,10 +37,12 @@ pub(super) fn produce_and_inspect(window: &Window, cluster: &Cluster) {
     window.confirm();
     assert_eq!(cluster.messages("refunds", 4).iter().filter(|message| message.id() == id).count(), 3);
 
-    let bodies: [&[u8]; 3] = [b"\xff\x00binary", "\u{1b}[2J\u{202e}reversed".as_bytes(), &[b'z'; 1 << 20]];
+    let bodies: [&[u8]; 4] =
+        [b"\xd5\xc5 in GBK", b"\xff\x00binary", "\u{1b}[2J\u{202e}reversed".as_bytes(), &[b'z'; 1 << 20]];
     cluster.send("refunds", bodies.map(|body| NewMessage::new(body.to_vec())));
     window.visit("/topic?name=refunds");
     window.assert_text("tbody", "\\u001b[2J\\u202ereversed");
+    window.assert_text("tbody", "张 in GBK");
     window.follow("a.stored");
     window.assert_text("main", "The first 256.0 KiB of 1.0 MiB");
 }
@@ -72,6 +74,10 @@ pub(super) fn search(window: &Window, cluster: &Cluster) {
     window.visit("/messages?topic=orders&body=der+42");
     assert_eq!(found(), ["order 42"]);
     window.visit("/messages");
+    window.click("input[name=topic]");
+    window.press("fund");
+    let script = "return [...document.querySelectorAll('#topics option')].map(it => it.value).join() == 'refunds'";
+    window.wait_until("the suggestions", script, &[]);
 
     let mut traced = order(70);
     traced.tag = Some("paid".to_owned());
@@ -97,7 +103,7 @@ pub(super) fn cancel_a_scheduled_one(window: &Window, cluster: &Cluster) {
     let pending =
         || block_on(cluster.admin.pending_messages("orders", PendingKind::Scheduled, None, 10)).unwrap().messages;
     until("the timer", || pending().len() == 1);
-    window.visit("/topic?name=orders");
+    window.wide(|| window.visit("/topic?name=orders"));
     window.assert_text(".stats", "Scheduled\n1\n");
     window.follow(".stats a");
     window.assert_text("tbody", "Scheduled");

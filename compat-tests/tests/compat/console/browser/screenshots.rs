@@ -48,7 +48,7 @@ fn update_the_images_of_the_manual() {
     window.follow(&problem("billing", Cause::StuckQueue));
     save("group", 925);
     window.visit("/messages");
-    window.submit("/messages", &[("topic", TOPIC), ("filter", "TAGS = 'paid' AND total > 40.0"), ("from", "now-15m")]);
+    window.submit("/messages", &[("topic", TOPIC), ("filter", "total > 40.0"), ("body", "paid"), ("from", "now-15m")]);
     window.assert_text("tbody", "paid");
     save("messages", 720);
     window.prefer_color_scheme("dark");
