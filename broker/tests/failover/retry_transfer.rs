@@ -28,6 +28,7 @@ async fn a_retry_of_another_brokers_topic_moves_there_and_blocks_no_other() {
     cluster.create_topic(requests::create_topic("There", 4), [1]).await;
     let (here, there) = (cluster.client(0), cluster.client(1));
     here.heartbeat("pops", "G", &["Here"]).await;
+    there.heartbeat("pops", "G", &["There"]).await;
     here.send("%RETRY%G", 0, "UNIQ_KEY=nameless", "nameless").await;
     for (topic, body) in [("There", "a"), ("There", "b"), ("Later", "c"), ("Here", "d")] {
         send_retry(&here, topic, body).await;
