@@ -48,6 +48,7 @@ pub mod remote;
 mod remote_log;
 mod repair;
 pub mod replicate;
+pub mod restore_mark;
 mod retention;
 mod retention_gate;
 mod rocksdb_queues;

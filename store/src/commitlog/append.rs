@@ -272,6 +272,11 @@ impl CommitLog {
         self.disk_full.load(Ordering::Relaxed)
     }
 
+    /// Rejects appends, but no copies, while the log ends before an offset up to which tiered storage has messages.
+    pub fn require_end(&self, end: u64) {
+        self.required_end.store(end, Ordering::Relaxed);
+    }
+
     /// The error when the last file does not accept a record. A damaged file ends all appends.
     #[cold]
     pub(super) fn not_written(&self, error: std::io::Error) -> AppendError {
@@ -310,6 +315,9 @@ impl CommitLog {
         }
         if tail.accepts != Accepts::Messages {
             return Err(AppendError::NotWritable("the log is copied from a master"));
+        }
+        if self.wrote.get() < self.required_end.load(Ordering::Relaxed) {
+            return Err(AppendError::NotWritable("tiered storage has later messages than the commit log"));
         }
         if self.disk_full.load(Ordering::Relaxed) && !self.may_exceed_warning_level(space) {
             return Err(AppendError::NotWritable("the disk is full"));

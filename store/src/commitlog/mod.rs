@@ -68,6 +68,8 @@ pub struct CommitLog {
     disk_full: AtomicBool,
     /// See [`DiskSpace::Reserve`].
     pub(crate) is_reserve_open: AtomicBool,
+    /// See [`CommitLog::require_end`].
+    required_end: AtomicU64,
     refusal: Mutex<Option<&'static str>>,
     checksums: Checksums,
     pub(crate) corruption: Corruption,
@@ -160,6 +162,7 @@ impl CommitLog {
             closed: AtomicBool::new(false),
             disk_full: AtomicBool::new(false),
             is_reserve_open: AtomicBool::new(false),
+            required_end: AtomicU64::new(0),
             refusal: Mutex::new(None),
             checksums: Checksums::Body,
             corruption: Corruption::default(),

@@ -22,12 +22,15 @@ use crate::ctl::deleted::Metadata;
 use crate::ctl::{CtlError, ranges, read_error, scan};
 use crate::deletions::Deletions;
 use crate::lmq::is_lmq;
+use crate::restore_mark::RestoreMark;
 use crate::store::{Store, StoreOptions, TopicPolicy};
 use crate::timer::TimerFiles;
 use crate::unit::{Entry, Unit};
 
 /// How often the progress of the recovery is read.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+const TIER_ADVICE: &str =
+    "tiered storage may have later messages: run `ferromq tier roll-forward` before you start the broker as a master";
 
 pub(super) struct Rebuilt {
     /// The number of consume queues. Those with files in the original store were compared with them.
@@ -55,7 +58,10 @@ pub(super) fn rebuild(
 ) -> Result<Rebuilt, CtlError> {
     let own_conf = Some(root.join(CONF)).filter(|path| path.exists());
     let original = settings::read(run.conf.or(own_conf.as_deref()))?;
-    let advice = advice(&original, run.conf.is_some() || own_conf.is_some(), run);
+    let mut advice = advice(&original, run.conf.is_some() || own_conf.is_some(), run);
+    if settings::has_tier(root, run.conf.or(own_conf.as_deref())) {
+        advice.push(TIER_ADVICE.to_owned());
+    }
     let config = offline(original, root, run)?;
     let (log, abort) = (manifest.commit_log.range(), AbortFile::new(root));
 
@@ -129,6 +135,7 @@ pub(super) fn rebuild(
         // The broker then replays the pops and deliveries that its saved files lack.
         abort.create(found.end)?;
     }
+    RestoreMark::new(root).create(found.end).map_err(|source| read_error(root, source))?;
     Ok(Rebuilt { queues, differences, advice })
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use config::MessageStoreConfig;
+use config::{BrokerSetup, MessageStoreConfig, TierConfig};
 
 use super::invalid;
 use super::log::SourceLog;
@@ -25,6 +25,12 @@ pub(super) fn read(conf: Option<&Path>) -> Result<MessageStoreConfig, CtlError> 
         config.apply_former_file_sizes(&file);
     }
     Ok(config)
+}
+
+/// Whether a store has used tiered storage, or its configuration turns that on.
+pub(super) fn has_tier(root: &Path, conf: Option<&Path>) -> bool {
+    root.join(TierConfig::MARKER_FILE).exists()
+        || conf.is_some() && BrokerSetup::read(conf).is_ok_and(|(setup, _)| setup.tier().is_some())
 }
 
 /// Checks the sizes of the commit log, timer log and index files.
