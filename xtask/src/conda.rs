@@ -14,6 +14,7 @@ pub(crate) const KUBE_APISERVER: Program = Program { name: "kube-apiserver", pac
 pub(crate) const KUBECTL: Program = Program { name: "kubectl", package: "kubernetes-client" };
 pub(crate) const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose" };
 pub(crate) const SEAWEEDFS: Program = Program { name: "weed", package: "seaweedfs" };
+pub(crate) const MINIO: Program = Program { name: "minio", package: "minio-server" };
 pub(crate) const NEXTEST: Program = Program { name: "cargo-nextest", package: "cargo-nextest" };
 /// Reads the profiles of the LLVM version that `rust-toolchain.toml` implies. Debian's package is `llvm-22`.
 pub(crate) const LLVM_PROFDATA: Program = Program { name: "llvm-profdata-22", package: "llvm-tools-22" };
@@ -59,7 +60,7 @@ pub(crate) fn install(package: &str, prefix: &Path) -> Result<(), String> {
 /// Returns the PATH with the installed programs at its end.
 pub(crate) fn path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for program in [HELM, ETCD, KUBE_APISERVER, KUBECTL, COMPOSE, SEAWEEDFS, NEXTEST, LLVM_PROFDATA] {
+    for program in [HELM, ETCD, KUBE_APISERVER, KUBECTL, COMPOSE, SEAWEEDFS, MINIO, NEXTEST, LLVM_PROFDATA] {
         path.push(":");
         path.push(program.prefix().join("bin"));
     }

@@ -60,8 +60,10 @@ pub(crate) const STEPS: &[Step] =
         step("api", "the public Rust API is compatible with each release", docs::check_api)
             .after(&["docs", "binaries"]),
         step("load-balancers", "downloads HAProxy and nginx if need be", load_balancers::provide).full_only(),
-        step("s3", "installs SeaweedFS if need be; needs micromamba", |_| conda::SEAWEEDFS.provide().map(drop))
-            .full_only(),
+        step("s3", "installs SeaweedFS and MinIO if need be; needs micromamba", |_| {
+            conda::SEAWEEDFS.provide().and_then(|_| conda::MINIO.provide()).map(drop)
+        })
+        .full_only(),
         step("unit", "unit, property, model and golden tests of all crates", unit).after(&[
             "binaries",
             "load-balancers",

@@ -2,12 +2,14 @@
 //!
 //! The crate `test-cluster` has the client and the cluster builder.
 
+mod fake_s3;
 mod http;
 pub mod java;
 mod level;
 mod load_balancer;
 mod logged_process;
 pub mod maven;
+mod minio;
 mod permits;
 mod ports;
 mod process;
@@ -20,10 +22,12 @@ mod small_disk;
 mod tree;
 mod wait;
 
+pub use fake_s3::{FakeBucket, FakeS3, Provider};
 pub use http::{HttpClient, http_get};
 pub use level::{Level, by_level};
 pub use load_balancer::LoadBalancer;
 pub use logged_process::{LoggedProcess, print_log_end};
+pub use minio::Minio;
 pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_broker_port, free_port};
 pub use process::Process;

@@ -71,10 +71,13 @@ impl S3Server {
 
     /// The lines of a broker's configuration for tiered storage in the bucket.
     pub fn broker_keys(&self) -> String {
+        Self::keys_for(&self.endpoint())
+    }
+
+    pub(crate) fn keys_for(endpoint: &str) -> String {
         format!(
             "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore\ntieredBackendServiceProvider=s3\n\
-             objectStoreEndpoint={}\nobjectStoreBucket={}\nobjectStoreAccessKey={}\nobjectStoreSecretKey={}\n",
-            self.endpoint(),
+             objectStoreEndpoint={endpoint}\nobjectStoreBucket={}\nobjectStoreAccessKey={}\nobjectStoreSecretKey={}\n",
             Self::BUCKET,
             Self::ACCESS_KEY,
             Self::SECRET_KEY
