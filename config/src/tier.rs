@@ -1,5 +1,6 @@
 //! The table of [`TierConfig`], and the settings that tiered storage cannot honour.
 
+use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::path::Path;
 
@@ -14,6 +15,8 @@ pub(crate) const PLUG_IN: &str = "org.apache.rocketmq.tieredstore.TieredMessageS
 pub(crate) const PLUG_IN_KEY: &str = "messageStorePlugIn";
 const DIRECTORY_PROVIDER: &str = "org.apache.rocketmq.tieredstore.provider.PosixFileSegment";
 const S3_PROVIDER: &str = "s3";
+const ONE_SOURCE: &str =
+    "set either the access key and the secret key, or objectStoreCredentialsFile, or objectStoreWebIdentityTokenFile";
 
 config_keys! {
 /// Tiered storage. The keys count only with the plug-in in `messageStorePlugIn`.
@@ -37,6 +40,14 @@ pub struct TierConfig {
         "Access key for the bucket.", secret;
     "objectStoreSecretKey" secret_key: String = String::new(), static,
         "Secret key for the bucket.", secret;
+    "objectStoreCredentialsFile" credentials_file: String = String::new(), static,
+        "Instead of the two keys: a file in the format of `~/.aws/credentials`, which is read again every second.";
+    "objectStoreWebIdentityTokenFile" web_identity_token_file: String = String::new(), static,
+        "Instead of the two keys: a file with an OpenID Connect token, which is exchanged for temporary keys.";
+    "objectStoreRoleArn" role_arn: String = String::new(), static,
+        "Role that this token assumes.";
+    "objectStoreStsEndpoint" sts_endpoint: String = String::new(), static,
+        "URL of the service that exchanges it, such as `https://sts.eu-west-1.amazonaws.com`.";
     "tieredStoreFileReservedTime" retention_hours: i32 = 72, dynamic,
         "Retention over both tiers, in hours. A longer `fileReservedTime` counts instead, and a topic's `reserve.time` or `retention.hours` overrides both.";
     "tieredStoreDeleteFileEnable" deletes_expired: bool = true, dynamic,
@@ -150,24 +161,44 @@ impl TierConfig {
 
     /// The first key of the bucket with an unusable value, that value, and the remedy.
     fn check_bucket(&self) -> Option<(&'static str, &str, &'static str)> {
-        let is_name = |text: &str, more: &str| {
-            !text.is_empty() && text.chars().all(|char| char.is_ascii_alphanumeric() || more.contains(char))
-        };
         let is_key = |text: &str| !text.is_empty() && text.chars().all(|char| char.is_ascii_graphic());
-        let address = self.endpoint.strip_prefix("https://").or(self.endpoint.strip_prefix("http://"));
-        let is_url = address.is_some_and(|address| is_name(address.trim_end_matches('/'), ".-_:[]"));
-        // A URL can contain a password.
-        let endpoint = if self.endpoint.contains('@') { secret::MASK } else { &self.endpoint };
-        [
-            (is_url, "objectStoreEndpoint", endpoint, "set https://HOST[:PORT] or http://HOST[:PORT]"),
+        let (has_file, has_token) = (!self.credentials_file.is_empty(), !self.web_identity_token_file.is_empty());
+        let endpoint = without_password(&self.endpoint);
+        let mut rules = vec![
+            (is_url(&self.endpoint), "objectStoreEndpoint", endpoint, "set https://HOST[:PORT] or http://HOST[:PORT]"),
             (is_name(&self.bucket, ".-_"), "objectStoreBucket", &self.bucket, "set the name of the bucket"),
             (is_name(&self.region, "-_"), "objectStoreRegion", &self.region, "set the region of the bucket"),
-            (is_key(&self.access_key), "objectStoreAccessKey", &self.access_key, "set the access key"),
-            (is_key(&self.secret_key), "objectStoreSecretKey", &self.secret_key, "set the secret key"),
-        ]
-        .into_iter()
-        .find_map(|(is_valid, key, value, remedy)| (!is_valid).then_some((key, value, remedy)))
+            (!(has_file && has_token), "objectStoreCredentialsFile", &self.credentials_file, ONE_SOURCE),
+        ];
+        for (key, value) in [("objectStoreAccessKey", &self.access_key), ("objectStoreSecretKey", &self.secret_key)] {
+            rules.push((if has_file || has_token { value.is_empty() } else { is_key(value) }, key, value, ONE_SOURCE));
+        }
+        if has_token || !self.role_arn.is_empty() || !self.sts_endpoint.is_empty() {
+            let sts = without_password(&self.sts_endpoint);
+            // The token and the keys are sent as they are.
+            let address = sts.trim_start_matches("http://").trim_end_matches('/').parse::<SocketAddr>();
+            let is_private = sts.starts_with("https://") || address.is_ok_and(|address| address.ip().is_loopback());
+            rules.extend([
+                (has_token, "objectStoreWebIdentityTokenFile", "", "set the file with the token for the role"),
+                (is_key(&self.role_arn), "objectStoreRoleArn", &self.role_arn, "set the role that the token assumes"),
+                (is_url(sts) && is_private, "objectStoreStsEndpoint", sts, "set https://HOST[:PORT]"),
+            ]);
+        }
+        rules.into_iter().find_map(|(is_valid, key, value, remedy)| (!is_valid).then_some((key, value, remedy)))
     }
+}
+
+fn is_name(text: &str, more: &str) -> bool {
+    !text.is_empty() && text.chars().all(|char| char.is_ascii_alphanumeric() || more.contains(char))
+}
+
+fn is_url(text: &str) -> bool {
+    let address = text.strip_prefix("https://").or(text.strip_prefix("http://"));
+    address.is_some_and(|address| is_name(address.trim_end_matches('/'), ".-_:[]"))
+}
+
+fn without_password(url: &str) -> &str {
+    if url.contains('@') { secret::MASK } else { url }
 }
 
 #[cfg(test)]
@@ -212,6 +243,29 @@ mod tests {
         ] {
             let error = start(store.path(), &text).unwrap_err();
             assert!(error.contains(key) && !error.contains("s3cret"), "{error}");
+        }
+    }
+
+    #[test]
+    fn credentials_have_one_source_and_no_default_endpoint() {
+        let store = tempfile::tempdir().unwrap();
+        let keys = format!("{PLUG_IN_KEY}={PLUG_IN}\n{S3}");
+        let none = format!("{keys}objectStoreAccessKey=\nobjectStoreSecretKey=\n");
+        let token = format!("{none}objectStoreWebIdentityTokenFile=/token\nobjectStoreRoleArn=role\n");
+        let complete = format!("{token}objectStoreStsEndpoint=https://sts.example\n");
+        assert_eq!(start(store.path(), &complete), Ok(true));
+        assert_eq!(start(store.path(), &format!("{none}objectStoreCredentialsFile=/keys")), Ok(true));
+        for (text, key) in [
+            (format!("{keys}objectStoreCredentialsFile=/keys"), "objectStoreAccessKey"),
+            (format!("{keys}objectStoreRoleArn=role"), "objectStoreWebIdentityTokenFile"),
+            (format!("{complete}objectStoreCredentialsFile=/keys"), "/keys"),
+            (format!("{complete}objectStoreRoleArn="), "objectStoreRoleArn"),
+            (format!("{token}objectStoreStsEndpoint=http://sts.example"), "objectStoreStsEndpoint"),
+            (token, "objectStoreStsEndpoint"),
+            (none, "objectStoreAccessKey"),
+        ] {
+            let error = start(store.path(), &text).unwrap_err();
+            assert!(error.contains(key), "{error}");
         }
     }
 

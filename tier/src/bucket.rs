@@ -54,6 +54,7 @@ pub(crate) struct Bucket {
     prefix: Path,
     /// Servers repeat the access key in their errors.
     secrets: Vec<String>,
+    pub(crate) dialect: Arc<crate::s3::Dialect>,
     pub(crate) counters: Counters,
     /// The last request has failed.
     pub(crate) is_failing: AtomicBool,
@@ -68,6 +69,7 @@ impl Bucket {
             location,
             prefix,
             secrets,
+            dialect: Arc::default(),
             counters: Counters::default(),
             is_failing: false.into(),
             #[cfg(feature = "failpoints")]
@@ -123,7 +125,17 @@ impl Bucket {
 
     /// The last parts of the names in a directory, sorted.
     pub(crate) async fn list(&self, directory: &str) -> Result<Vec<String>> {
-        let listed = async { self.objects.list(Some(&self.path(directory))).try_collect::<Vec<_>>().await };
+        self.list_after(directory, "").await
+    }
+
+    /// The same for those that follow a name. The server does not visit the others, nor their old versions.
+    pub(crate) async fn list_after(&self, directory: &str, name: &str) -> Result<Vec<String>> {
+        let (prefix, offset) = (self.path(directory), self.path(&format!("{directory}/{name}")));
+        let list = || match name {
+            "" => self.objects.list(Some(&prefix)),
+            _ => self.objects.list_with_offset(Some(&prefix), &offset),
+        };
+        let listed = async { list().try_collect::<Vec<_>>().await };
         let listed = self.request(&self.counters.lists, directory, 0, listed).await?;
         let mut names: Vec<_> = listed.iter().filter_map(|it| it.location.filename().map(str::to_owned)).collect();
         names.sort_unstable();

@@ -11,12 +11,13 @@
 //! | `maintenance`, `queues` | keeps the local queues in step with the catalog, and deletes expired objects |
 //! | `write/` | builds and merges spans, builds summaries, and moves the horizons of retention |
 //! | `read/` | lookups in the catalog, and the cache |
-//! | `alignment` | whether the tier continues into the local log |
-//! | `commits` | one writer at a time |
+//! | `ownership`, `writer` | whether a store may read or write a tier |
+//! | `alignment`, `local_log` | whether the tier continues into the local log |
+//! | `commits`, `probe` | one writer at a time, in the server's dialect |
 //! | `format/` | the objects |
 //! | `progress` | what a commit knows of scheduled messages and transactions |
 //! | `java/` | the files of a Java broker's tier |
-//! | `connect`, `bucket`, `store_file` | requests, and small files in the store |
+//! | `connect`, `bucket`, `s3/`, `store_file` | requests, and small files in the store |
 
 #![warn(unreachable_pub, clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -30,14 +31,19 @@ mod error;
 pub mod failpoint;
 mod format;
 mod java;
+mod local_log;
 mod maintenance;
+mod ownership;
+mod probe;
 mod progress;
 mod queues;
 mod read;
+mod s3;
 mod service;
 mod status;
 mod store_file;
 mod write;
+mod writer;
 
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
@@ -46,6 +52,7 @@ use config::{BrokerRole, BrokerSetup, Live, MessageStoreConfig, TierConfig};
 use parking_lot::Mutex;
 use store::Store;
 use store::remote::RemoteLog;
+use store::restore_mark::RestoreMark;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use workers::{supervise, supervised};
@@ -54,11 +61,12 @@ pub use error::Error;
 pub use progress::Progress;
 pub use status::Status;
 
-use crate::alignment::Marker;
+use crate::alignment::{Conflict, Marker};
 use crate::bucket::Bucket;
-use crate::format::Manifest;
 use crate::java::JavaTier;
-use crate::read::{Cache, Reader};
+use crate::ownership::{Ownership, Role};
+use crate::read::{Cache, Catalog, Reader};
+use crate::writer::Writer;
 
 const MIN_CACHE_BYTES: u64 = 16 << 20;
 const MAX_DEFAULT_CACHE_BYTES: u64 = 256 << 20;
@@ -69,11 +77,15 @@ const WORKER_THREADS: usize = 2;
 const MAX_BLOCKING_THREADS: usize = 8;
 /// A broker starts without the catalog after this.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// A restored store cannot be the master without it.
+const RESTORED_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The tiered storage of a broker. It has its own threads, so that no blocked reader can stall a download.
 pub struct Tier {
     shared: Arc<Shared>,
     marker: Option<Marker>,
+    /// What [`Tier::check_master`] is asked about.
+    master_role: Role,
     runtime: Mutex<Option<Runtime>>,
 }
 
@@ -101,6 +113,10 @@ struct Shared {
     config: Arc<Live<TierConfig>>,
     store_config: Arc<Live<MessageStoreConfig>>,
     reader: Arc<Reader>,
+    /// This store.
+    writer: Writer,
+    /// `None` until the commits are read, and while they are of another tier than the marker's.
+    ownership: Mutex<Option<Ownership>>,
     started_at: Instant,
     role: OnceLock<Box<dyn Fn() -> Option<Mastership> + Send + Sync>>,
     progress: OnceLock<Box<dyn Fn() -> Option<Progress> + Send + Sync>>,
@@ -120,6 +136,16 @@ impl Shared {
     fn mastership(&self) -> Option<Mastership> {
         self.role.get()?()
     }
+
+    /// The writer of the newest commit, if that is this broker and it is still the master. Only then may it delete.
+    fn own_commit(&self) -> Option<Writer> {
+        let writer = self.ownership.lock().as_ref()?.manifest.writer.clone();
+        writer.filter(|writer| writer.shares_store_with(&self.writer) && self.mastership().is_some())
+    }
+
+    fn restore_mark(&self) -> RestoreMark {
+        RestoreMark::new(&self.store_config.load().root_dir())
+    }
 }
 
 impl Tier {
@@ -137,7 +163,10 @@ impl Tier {
         let java = JavaTier::of_broker(&config.load(), broker, &store_config.load().root_dir())?;
         let runtime = runtime()?;
         let cache = Cache::new(Arc::new(bucket), cache_bytes(&config.load()), runtime.handle().clone());
+        let writer = Writer::new(broker, &store_config.load());
         let shared = Shared {
+            writer,
+            ownership: Mutex::default(),
             reader: Arc::new(Reader::new(cache, java, config.clone())),
             config,
             store_config,
@@ -148,7 +177,8 @@ impl Tier {
             rounds: watch::Sender::new(0),
             swept: Mutex::default(),
         };
-        Ok(Tier { shared: Arc::new(shared), marker, runtime: Mutex::new(Some(runtime)) })
+        let master_role = if broker.enable_controller_mode { Role::Master } else { Role::FixedMaster };
+        Ok(Tier { shared: Arc::new(shared), marker, master_role, runtime: Mutex::new(Some(runtime)) })
     }
 
     /// For [`Store::open_tiered`].
@@ -178,17 +208,26 @@ impl Tier {
                 service::run(self.shared.clone(), store.clone(), self.marker.clone()),
             ));
         }
-        let _ = ready.recv_timeout(STARTUP_TIMEOUT);
+        let is_restored = self.shared.restore_mark().applies_to(store.log_range().end);
+        let _ = ready.recv_timeout(if is_restored { RESTORED_STARTUP_TIMEOUT } else { STARTUP_TIMEOUT });
     }
 
-    /// Rejects an empty store for a master. Its first messages would contradict the whole tier.
+    /// Rejects a store for a master if its next messages would contradict the tier.
     ///
     /// # Errors
-    /// The store is empty, and the tier is known to have messages.
+    /// The tier is known to have later messages, or the store was restored and the tier cannot be read.
     pub fn check_master(&self, store: &Store) -> Result<(), Error> {
-        match store.log_range().is_empty() {
-            true => check_empty_master(self.shared.reader.manifest.load().as_deref(), self.shared.bucket()),
-            false => Ok(()),
+        let (ownership, end) = (self.shared.ownership.lock().clone(), store.log_range().end);
+        let is_restored = self.shared.restore_mark().applies_to(end);
+        // A backup may be older than the marker.
+        let role = if is_restored { Role::FixedMaster } else { self.master_role };
+        match ownership {
+            Some(ownership) if end < ownership.required_end(store, role) => ownership.check(store, role),
+            None if is_restored => {
+                let problem = self.shared.problem.lock().clone();
+                Err(Error::local(Conflict::Restored(problem.unwrap_or_else(|| "no response".to_owned()))))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -246,41 +285,43 @@ impl Drop for Tier {
 /// off. Blocks, and changes nothing.
 ///
 /// # Errors
-/// The tier cannot be read, or is not the one that the store has used.
+/// The tier cannot be read, is not the store's own, or does not continue into its log.
 pub fn check(setup: &BrokerSetup) -> Result<Option<String>, Error> {
     let Some(config) = setup.tier() else { return Ok(None) };
-    let (bucket, marker) = (connect::open(&config, &setup.broker)?, Marker::load(&setup.store.root_dir())?);
-    let read = || runtime()?.block_on(commits::latest(&bucket, None));
+    let describe = || runtime()?.block_on(check_commits(setup, &config));
     // The caller may be in a runtime of its own.
-    let manifest =
-        std::thread::scope(|scope| scope.spawn(read).join()).map_err(|_| Error::local("a thread panicked"))??;
-    if let Some(conflict) = marker.and_then(|marker| marker.check(manifest.as_deref(), &bucket.location)) {
-        return Err(Error::local(conflict));
-    }
-    let is_fixed_master = !setup.broker.enable_controller_mode && setup.store.broker_role != BrokerRole::Slave;
-    let has_files = |dir| std::fs::read_dir(dir).is_ok_and(|mut files| files.next().is_some());
-    if is_fixed_master && !setup.store.commit_log_dirs().into_iter().any(has_files) {
-        check_empty_master(manifest.as_deref(), &bucket)?;
-    }
-    let ours = match manifest {
-        Some(manifest) => format!("tiered storage at {} has the commit log up to {}", bucket.location, manifest.end),
-        None => format!("tiered storage at {} is reachable and empty", bucket.location),
-    };
+    let ours =
+        std::thread::scope(|scope| scope.spawn(describe).join()).map_err(|_| Error::local("a thread panicked"))??;
     Ok(Some(match JavaTier::of_broker(&config, &setup.broker, &setup.store.root_dir())?.queues().count() {
         0 => ours,
         queues => format!("{ours}; Java's tier has {queues} queues"),
     }))
 }
 
-fn check_empty_master(manifest: Option<&Manifest>, bucket: &Bucket) -> Result<(), Error> {
-    if manifest.is_none_or(|manifest| manifest.start() >= manifest.end) {
-        return Ok(());
+async fn check_commits(setup: &BrokerSetup, config: &TierConfig) -> Result<String, Error> {
+    let bucket = Arc::new(connect::open(config, &setup.broker)?);
+    let Some(catalog) = read_catalog(&bucket, setup, config).await? else {
+        return Ok(format!("tiered storage at {} is reachable and empty", bucket.location));
+    };
+    let (ownership, log) = Ownership::of_files(&catalog, &setup.store).await?;
+    let is_fixed_master = !setup.broker.enable_controller_mode && setup.store.broker_role != BrokerRole::Slave;
+    ownership.check(&log, if is_fixed_master { Role::FixedMaster } else { Role::Replica })?;
+    let writer = catalog.manifest.writer.as_ref().map_or_else(String::new, |it| format!(", last written by {it}"));
+    Ok(format!("tiered storage at {} has the commit log up to {}{writer}", bucket.location, catalog.manifest.end))
+}
+
+/// The newest catalog, for a command. Fails if the store's marker names another tier.
+async fn read_catalog(
+    bucket: &Arc<Bucket>,
+    setup: &BrokerSetup,
+    config: &TierConfig,
+) -> Result<Option<Catalog>, Error> {
+    let (marker, manifest) = (Marker::load(&setup.store.root_dir())?, commits::latest(bucket, None).await?);
+    if let Some(conflict) = marker.and_then(|marker| marker.check(manifest.as_deref(), &bucket.location)) {
+        return Err(Error::local(conflict));
     }
-    Err(Error::Local(format!(
-        "the store is empty, but {} has messages. What to do: promote a slave, restore a backup, or run `ferromq tier \
-         roll-forward --last-file`. To give them up, run `ferromq tier truncate`",
-        bucket.location
-    )))
+    let cache = Cache::new(bucket.clone(), cache_bytes(config), tokio::runtime::Handle::current());
+    Ok(manifest.map(|manifest| Catalog { cache, manifest }))
 }
 
 fn runtime() -> Result<Runtime, Error> {

@@ -98,7 +98,7 @@ impl Maintenance {
         if java.is_empty() {
             return 0;
         }
-        let expiry = if self.shared.mastership().is_some() { Expiry::Delete } else { Expiry::Follow };
+        let expiry = if self.shared.own_commit().is_some() { Expiry::Delete } else { Expiry::Follow };
         let is_enabled = self.shared.config.load().deletes_expired;
         let expire = move || {
             let (topics, now) = (HashMap::<_, _>::from_iter(store.topic_retentions()), store.expiry_time());
@@ -148,7 +148,7 @@ async fn sweep(shared: Arc<Shared>) {
     while rounds.changed().await.is_ok() {
         let Ok(catalog) = shared.reader.catalog() else { continue };
         let unswept = &catalog.manifest.unswept;
-        if unswept.is_empty() || *shared.swept.lock() == *unswept || shared.mastership().is_none() {
+        if unswept.is_empty() || *shared.swept.lock() == *unswept || shared.own_commit().is_none() {
             continue;
         }
         let interval = u64::try_from(shared.config.load().delete_interval_millis).unwrap_or(0);

@@ -13,17 +13,18 @@ use thiserror::Error;
 
 use crate::alignment::{self, Conflict, Marker};
 use crate::format::{Horizons, Manifest, Node};
+use crate::ownership::{Ownership, Role};
 use crate::progress::Samples;
 use crate::read::Catalog;
+use crate::s3::Condition;
 use crate::write::expiry::{self, SeenRetentions};
 use crate::write::{merge, span, summary};
-use crate::{Error, Mastership, Shared, blocking, commits};
+use crate::writer::{self, Challenge, Liveness, MAX_POLL_INTERVAL};
+use crate::{Error, Mastership, Shared, blocking, commits, probe};
 
 /// How often a broker looks at its role and its log.
 const ROLE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often it reads the commits at least. A replica deletes local files only up to the last one that it has read.
-const MAX_POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The objects of replaced spans are kept for this many of those intervals.
+/// The objects of replaced spans are kept for this many poll intervals.
 const REPLACED_POLLS: u32 = 10;
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 const MIN_WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -44,12 +45,23 @@ enum Step {
     Idle,
 }
 
+/// How far a new master is with the writer before it.
+enum Takeover {
+    Unasked,
+    Waiting(Challenge),
+    /// That writer has responded. A copy of its store must not replace it at its next restart either.
+    Rejected,
+}
+
 struct Service {
     shared: Arc<Shared>,
     store: Arc<Store>,
     marker: Option<Marker>,
     /// The newest known commit; `None` if the bucket has no tier.
     manifest: Option<Arc<Manifest>>,
+    /// The id of the tier that has matched a local record. The marker may be unsaved.
+    matched_tier: Option<u64>,
+    takeover: Takeover,
     polled_at: Option<Instant>,
     /// The last commit that has matched the local log.
     aligned: Option<Arc<Manifest>>,
@@ -72,12 +84,15 @@ struct Service {
 }
 
 pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<Marker>) {
+    tokio::spawn(workers::supervised("tier-upload", respond_to_challenges(shared.clone())));
     let mut service = Service {
         shared: shared.clone(),
         seen_retentions: SeenRetentions::new(&store),
         store,
         marker,
         manifest: None,
+        matched_tier: None,
+        takeover: Takeover::Unasked,
         polled_at: None,
         aligned: None,
         awaited: None,
@@ -113,8 +128,30 @@ pub(crate) async fn run(shared: Arc<Shared>, store: Arc<Store>, marker: Option<M
                     tracing::error!(%problem, "local files are kept until they are in tiered storage");
                 }
                 (service.polled_at, service.may_have_orphans) = (None, true);
+                // The other writer may have been unable to respond.
+                if let Takeover::Waiting(_) = service.takeover {
+                    service.takeover = Takeover::Unasked;
+                }
+                // A delayed plain PUT may replace the next commit, so that is one without messages.
+                if shared.bucket().dialect.condition() == Condition::None {
+                    service.claimed_epoch = None;
+                }
                 backoff = (backoff * 2).min(MAX_BACKOFF).min(service.poll_interval() * 4);
                 tokio::time::sleep(backoff).await;
+            }
+        }
+    }
+}
+
+/// Runs beside the uploads, which can take longer than a challenger waits.
+async fn respond_to_challenges(shared: Arc<Shared>) {
+    let mut responded_at = Instant::now();
+    loop {
+        tokio::time::sleep(ROLE_CHECK_INTERVAL).await;
+        if shared.own_commit().is_some_and(|writer| responded_at.elapsed() >= writer.poll_interval()) {
+            responded_at = Instant::now();
+            if let Err(error) = writer::respond(shared.bucket()).await {
+                tracing::debug!(%error, "cannot show other stores that tiered storage is in use");
             }
         }
     }
@@ -142,13 +179,17 @@ impl Service {
         let manifest = self.manifest.clone().unwrap_or_else(|| Arc::new(Manifest::empty()));
         let is_unused = manifest.last_record.is_none();
         if master.is_none() {
-            self.buffer = BytesMut::new();
+            (self.buffer, self.takeover) = (BytesMut::new(), Takeover::Unasked);
         }
         match (self.align(&manifest).await?, master) {
+            _ if matches!(self.takeover, Takeover::Rejected) => Err(self.ownership().explain(&Conflict::InUse).into()),
             (Some(Conflict::Ahead { .. }), None) => Ok(Step::Idle),
             (_, None) if is_unused => Ok(Step::Idle),
             (Some(_), Some(master)) if is_unused => self.claim(master, &manifest).await,
-            (Some(conflict), _) => Err(conflict.into()),
+            (Some(conflict), _) => {
+                let ownership = self.ownership();
+                Err(ownership.explain(&ownership.classify(&*self.store, conflict)).into())
+            }
             (None, None) => Ok(Step::Idle),
             (None, Some(master)) => self.write(master, manifest).await,
         }
@@ -160,9 +201,31 @@ impl Service {
         self.manifest = latest.filter(|_| conflict.is_none());
         // The tier may have been truncated.
         reader.uploaded_end.fetch_min(self.manifest.as_ref().map_or(0, |manifest| manifest.end), Ordering::AcqRel);
-        reader.manifest.store(self.manifest.clone());
         self.polled_at = Some(Instant::now());
-        conflict.map_or(Ok(()), Err)
+        if let Some(conflict) = conflict {
+            reader.manifest.store(None);
+            *self.shared.ownership.lock() = None;
+            return Err(conflict);
+        }
+        self.publish();
+        Ok(())
+    }
+
+    fn ownership(&self) -> Ownership {
+        let manifest = self.manifest.clone().unwrap_or_else(|| Arc::new(Manifest::empty()));
+        Ownership { is_proven: self.marker.is_some() || self.matched_tier == Some(manifest.tier), manifest }
+    }
+
+    /// Shows the newest commit to the store. Readers get no messages of a tier that is not proven to be its own.
+    fn publish(&self) {
+        let ownership = self.ownership();
+        let is_unused =
+            ownership.manifest.last_record.is_none() && ownership.manifest.end <= self.store.log_range().end;
+        if ownership.is_proven || is_unused {
+            self.shared.reader.manifest.store(self.manifest.clone());
+        }
+        self.store.log().require_end(ownership.required_end(&*self.store, Role::Master));
+        *self.shared.ownership.lock() = Some(ownership);
     }
 
     /// Lets the store delete the files that a commit covers, if it matches the local log.
@@ -182,10 +245,12 @@ impl Service {
 
     async fn compare(&mut self, manifest: &Arc<Manifest>) -> Result<Option<Conflict>, Error> {
         let (store, end, last_record) = (self.store.clone(), manifest.end, manifest.last_record);
-        let conflict = blocking(move || alignment::compare(&store, end, last_record)).await?;
+        let conflict = blocking(move || alignment::compare(&*store, end, last_record)).await?;
         if conflict.is_some() {
             return Ok(conflict);
         }
+        self.matched_tier = last_record.map(|_| manifest.tier).or(self.matched_tier);
+        self.publish();
         let marker = Marker::new(manifest, &self.shared.bucket().location);
         if last_record.is_some() && self.marker.as_ref() != Some(&marker) {
             let (root, saved) = (self.shared.store_config.load().root_dir(), marker.clone());
@@ -205,7 +270,7 @@ impl Service {
         if self.claimed_epoch == Some(epoch) && master.epoch.is_some() && manifest.epoch > epoch {
             return Err(Problem::Fenced(manifest.epoch));
         }
-        if self.claimed_epoch != Some(epoch) || manifest.epoch != epoch {
+        if self.claimed_epoch != Some(epoch) || manifest.epoch != epoch || self.shared.own_commit().is_none() {
             return self.claim(master, &manifest).await;
         }
         let catalog = Catalog { cache: self.shared.reader.cache.clone(), manifest };
@@ -241,7 +306,10 @@ impl Service {
 
     /// Writes a commit with this master's epoch, after which the previous master's next one fails.
     async fn claim(&mut self, master: Mastership, manifest: &Manifest) -> Result<Step, Problem> {
-        if master.epoch.is_some() && !commits::rejects_overwrites(self.shared.bucket()).await? {
+        if self.previous_writer(master, manifest).await? != Liveness::Stopped {
+            return Ok(Step::Busy);
+        }
+        if probe::find_condition(self.shared.bucket()).await? == Condition::None && master.epoch.is_some() {
             return Err(Conflict::NoConditionalWrites.into());
         }
         let mut next = Manifest { epoch: epoch_of(master), ..manifest.successor() };
@@ -251,10 +319,35 @@ impl Service {
         }
         // The log may have been truncated since the last sample.
         (self.may_have_orphans, self.samples) = (true, Samples::default());
+        let mark = self.shared.restore_mark();
+        blocking(move || mark.remove()).await?.map_err(Error::local)?;
         self.commit(next).await
     }
 
-    async fn commit(&mut self, next: Manifest) -> Result<Step, Problem> {
+    /// Finds out over several steps whether the writer of a commit is still a master.
+    async fn previous_writer(&mut self, master: Mastership, manifest: &Manifest) -> Result<Liveness, Error> {
+        let (own, bucket) = (&self.shared.writer, self.shared.bucket());
+        let are_elected = master.epoch.is_some() && manifest.epoch > 0;
+        let is_replaced = |it: &&_| own.shares_store_with(it) || are_elected && own.shares_controllers_with(it);
+        let Some(writer) = manifest.writer.as_ref().filter(|it| !is_replaced(it)) else { return Ok(Liveness::Stopped) };
+        let challenge = match std::mem::replace(&mut self.takeover, Takeover::Unasked) {
+            Takeover::Waiting(challenge) => challenge,
+            _ => {
+                tracing::info!(%writer, "uploads wait until the last writer of tiered storage is known to have stopped");
+                Challenge::begin(bucket, writer).await?
+            }
+        };
+        let liveness = challenge.poll(bucket).await?;
+        self.takeover = match liveness {
+            Liveness::Unknown => Takeover::Waiting(challenge),
+            Liveness::Running => Takeover::Rejected,
+            Liveness::Stopped => Takeover::Unasked,
+        };
+        Ok(liveness)
+    }
+
+    async fn commit(&mut self, mut next: Manifest) -> Result<Step, Problem> {
+        next.writer = Some(self.shared.writer.stamped(self.poll_interval()));
         let (shared, attempt, epoch) = (self.shared.clone(), next.attempt, next.epoch);
         if self.may_have_orphans
             && let Some(manifest) = &self.manifest
@@ -276,7 +369,7 @@ impl Service {
         }
         // A failure or a stop may have come between a commit and its pruning.
         if needs_cleanup || commits::is_prune_due(&latest) {
-            commits::prune(shared.bucket()).await?;
+            commits::prune(shared.bucket(), &latest).await?;
         }
         Ok(if is_own { Step::Busy } else { Step::Idle })
     }

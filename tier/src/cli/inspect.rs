@@ -1,17 +1,32 @@
-//! The commands that only read the tier. The broker may be running.
+//! The commands that change no commit and no message. The broker may be running.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::ExitCode;
 
+use config::BrokerSetup;
+
 use super::{say, time_text};
-use crate::commits;
-use crate::error::Result;
+use crate::alignment::Conflict;
+use crate::bucket::Bucket;
+use crate::error::{Error, Result};
 use crate::format::{Extent, Node, ObjectId, Records};
 use crate::java::JavaTier;
 use crate::read::{Catalog, Loaded};
+use crate::{commits, probe};
 
 const PARALLEL_DOWNLOADS: usize = 8;
+
+pub(super) async fn probe(bucket: &Bucket, setup: &BrokerSetup, out: &mut dyn Write) -> Result<()> {
+    say(out, format_args!("location:           {}", bucket.location))?;
+    probe::try_requests(bucket).await?;
+    say(out, "requests:           PUT, GET, LIST and DELETE work")?;
+    match probe::find_condition(bucket).await?.header() {
+        Some((name, _)) => say(out, format_args!("conditional writes: {name}")),
+        None if setup.broker.enable_controller_mode => Err(Error::local(Conflict::NoConditionalWrites)),
+        None => say(out, "conditional writes: none, which suffices only without controllers"),
+    }
+}
 
 pub(super) fn java_tier(java: &JavaTier, out: &mut dyn Write) -> Result<()> {
     let messages: i64 = java.queues().map(|queue| queue.offsets().end - queue.offsets().start).sum();
@@ -31,7 +46,9 @@ pub(super) async fn status(catalog: &Catalog, out: &mut dyn Write) -> Result<()>
     say(out, format_args!("commit:         {} (epoch {})", manifest.sequence, manifest.epoch))?;
     say(out, format_args!("commit log:     {} to {} ({mebibytes} MiB)", manifest.start(), manifest.end))?;
     say(out, format_args!("oldest message: {oldest}"))?;
-    say(out, format_args!("newest message: {newest}"))
+    say(out, format_args!("newest message: {newest}"))?;
+    say(out, format_args!("id:             {}", manifest.id()))?;
+    manifest.writer.iter().try_for_each(|writer| say(out, format_args!("last writer:    {writer}")))
 }
 
 pub(super) async fn verify(catalog: &Catalog, out: &mut dyn Write) -> Result<ExitCode> {

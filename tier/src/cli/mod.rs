@@ -6,6 +6,7 @@ mod export;
 mod inspect;
 mod pending;
 mod remedies;
+mod takeover;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -17,17 +18,20 @@ use config::BrokerSetup;
 use structopt::StructOpt;
 
 use self::export::Scope;
-use crate::alignment::Marker;
+use self::takeover::Takeover;
+use crate::connect;
 use crate::error::{Error, Result};
 use crate::java::JavaTier;
-use crate::read::{Cache, Catalog};
-use crate::{commits, connect};
+use crate::ownership::{Ownership, Role};
+use crate::writer::time_text;
 
 /// Inspects and repairs the tiered storage of a broker. Exit status: 0 on success, 1 if verify finds errors, 2 on any
 /// other failure.
 #[derive(Debug, StructOpt)]
 #[structopt(name = "ferromq tier")]
 enum Command {
+    /// Tries each kind of request that a broker needs, with small objects of its own
+    Probe(Target),
     /// Shows what the tier holds
     Status(Target),
     /// Downloads every object, and verifies its checksums
@@ -72,6 +76,9 @@ struct Loss {
     /// Gives up the messages. Without it the command only shows which
     #[structopt(long)]
     yes: bool,
+    /// The id of the tier, which status shows. Required if the store has no record of having used it
+    #[structopt(long, value_name = "ID")]
+    tier: Option<String>,
 }
 
 /// Whether a command that loses messages is carried out.
@@ -103,7 +110,8 @@ fn fail(message: &str) -> ExitCode {
 }
 
 fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
-    let (Command::Status(target)
+    let (Command::Probe(target)
+    | Command::Status(target)
     | Command::Verify(target)
     | Command::RollForward { target, .. }
     | Command::Export { target, .. }
@@ -115,29 +123,41 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
     let config = setup.tier().ok_or_else(is_off)?;
     let (bucket, runtime) = (Arc::new(connect::open(&config, &setup.broker)?), crate::runtime()?);
     runtime.block_on(async {
-        let manifest = commits::latest(&bucket, None).await?;
-        let marker = Marker::load(&setup.store.root_dir())?;
-        if let Some(conflict) = marker.and_then(|marker| marker.check(manifest.as_deref(), &bucket.location)) {
-            return Err(Error::local(conflict));
+        if let Command::Probe(_) = command {
+            return inspect::probe(&bucket, &setup, out).await.map(|()| ExitCode::SUCCESS);
         }
+        let catalog = crate::read_catalog(&bucket, &setup, &config).await?;
         if let Command::Status(_) | Command::Verify(_) = command {
             inspect::java_tier(&JavaTier::of_broker(&config, &setup.broker, &setup.store.root_dir())?, out)?;
         }
-        let manifest =
-            manifest.ok_or_else(|| Error::Local(format!("no broker has uploaded to {} yet", bucket.location)))?;
         let catalog =
-            Catalog { cache: Cache::new(bucket, crate::cache_bytes(&config), runtime.handle().clone()), manifest };
+            catalog.ok_or_else(|| Error::Local(format!("no broker has uploaded to {} yet", bucket.location)))?;
+        let takeover = async |named_id| {
+            let (ownership, _) = Ownership::of_files(&catalog, &setup.store).await?;
+            Ok::<_, Error>(Takeover { bucket: &bucket, setup: &setup, ownership, named_id })
+        };
         match command {
+            Command::Probe(_) => {}
             Command::Status(_) => inspect::status(&catalog, out).await?,
             Command::Verify(_) => return inspect::verify(&catalog, out).await,
-            Command::RollForward { last_file: true, .. } => remedies::restore_last_file(&catalog, &setup, out).await?,
-            Command::RollForward { .. } => remedies::roll_forward(&catalog, &setup, out).await?,
-            Command::Truncate(loss) => remedies::truncate(&catalog, &setup, loss.mode(), out).await?,
-            Command::AcceptGap(loss) => remedies::accept_gap(&catalog, &setup, loss.mode(), out).await?,
+            Command::RollForward { last_file: true, .. } => {
+                remedies::restore_last_file(&catalog, &takeover(None).await?, out).await?
+            }
+            Command::RollForward { .. } => remedies::roll_forward(&catalog, &takeover(None).await?, out).await?,
+            Command::Truncate(loss) => {
+                remedies::truncate(&catalog, &takeover(loss.tier.as_deref()).await?, loss.mode(), out).await?
+            }
+            Command::AcceptGap(loss) => {
+                remedies::accept_gap(&catalog, &takeover(loss.tier.as_deref()).await?, loss.mode(), out).await?
+            }
             Command::Export { to: None, .. } if config.is_s3() => {
                 return Err(Error::local("Java needs a directory: add --to DIR"));
             }
             Command::Export { to, partial, .. } => {
+                let (ownership, log) = Ownership::of_files(&catalog, &setup.store).await?;
+                if !ownership.is_proven {
+                    ownership.check(&log, Role::FixedMaster)?;
+                }
                 let scope = if *partial { Scope::Partial } else { Scope::Whole };
                 export::export(&catalog, &setup, to.as_deref().unwrap_or(config.path.as_ref()), scope, out).await?;
             }
@@ -148,9 +168,4 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
 
 fn say(out: &mut dyn Write, line: impl std::fmt::Display) -> Result<()> {
     writeln!(out, "{line}").map_err(Error::local)
-}
-
-fn time_text(millis: i64) -> String {
-    let time = chrono::DateTime::from_timestamp_millis(millis).unwrap_or_default();
-    time.format("%Y-%m-%d %H:%M:%S UTC").to_string()
 }

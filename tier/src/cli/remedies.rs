@@ -8,15 +8,17 @@ use store::abort::AbortFile;
 use store::deletions::{Deletion, Targets};
 use store::record::{BLANK_MAGIC, BLANK_MIN, RecordView};
 use store::replicate::Sink;
+use store::restore_mark::RestoreMark;
 use store::{Store, StoreOptions};
 
+use super::takeover::Takeover;
 use super::{Mode, say, time_text};
 use crate::alignment::{Conflict, compare};
 use crate::error::{Error, Result};
 use crate::format::{Horizons, LastRecord, Manifest, Node};
+use crate::queues;
 use crate::read::Catalog;
 use crate::write::expiry;
-use crate::{commits, queues};
 
 /// Opens the store without deleting a file of it.
 pub(super) fn open_store(setup: &BrokerSetup) -> Result<Arc<Store>> {
@@ -31,14 +33,31 @@ pub(super) fn conflict_of(store: &Store, manifest: &Manifest) -> Option<Conflict
     compare(store, manifest.end, manifest.last_record)
 }
 
-fn not_applicable(conflict: Option<Conflict>) -> Error {
-    conflict.map_or_else(|| Error::local("the tier matches the commit log: nothing was changed"), Error::local)
+fn not_applicable(takeover: &Takeover<'_>, store: &Store, conflict: Option<Conflict>) -> Error {
+    match conflict {
+        Some(conflict) => takeover.ownership.explain(&takeover.ownership.classify(store, conflict)),
+        None => Error::local("the tier matches the commit log: nothing was changed"),
+    }
+}
+
+/// Opens a store that may get the tier's later messages; `None` for a restored one that lacks none.
+async fn open_behind(catalog: &Catalog, takeover: &Takeover<'_>, out: &mut dyn Write) -> Result<Option<Arc<Store>>> {
+    let (store, mark) = (open_store(takeover.setup)?, RestoreMark::new(&takeover.setup.store.root_dir()));
+    if conflict_of(&store, &catalog.manifest).is_none() && mark.applies_to(store.log_range().end) {
+        takeover.finish(&catalog.manifest)?;
+        return say(out, "appended 0 messages: the backup has all that the tier has").map(|()| None);
+    }
+    check_ahead(catalog, takeover, &store).await?;
+    if !takeover.ownership.is_proven {
+        takeover.check_stopped(out).await?;
+    }
+    Ok(Some(store))
 }
 
 /// Fails unless the tier continues the local log.
-async fn check_ahead(catalog: &Catalog, store: &Store) -> Result<()> {
+async fn check_ahead(catalog: &Catalog, takeover: &Takeover<'_>, store: &Store) -> Result<()> {
     let (conflict, log) = (conflict_of(store, &catalog.manifest), store.log_range());
-    let Some(Conflict::Ahead { .. }) = conflict else { return Err(not_applicable(conflict)) };
+    let Some(Conflict::Ahead { .. }) = conflict else { return Err(not_applicable(takeover, store, conflict)) };
     // The last file may have no record yet.
     let (file_len, mut last) = (store.source().file_len(), None);
     store.scan((log.end / file_len).saturating_sub(1) * file_len..log.end, |offset, _| last = Some(offset));
@@ -47,7 +66,7 @@ async fn check_ahead(catalog: &Catalog, store: &Store) -> Result<()> {
         (local, Some(remote)) if *local == *remote => Ok(()),
         // Its topic has expired or was deleted.
         (local, None) if topic_of(&local).is_some_and(|topic| offset < catalog.manifest.start_of(topic)) => Ok(()),
-        _ => Err(Error::local(Conflict::Diverged { tier: log.end })),
+        _ => Err(not_applicable(takeover, store, Some(Conflict::Diverged { tier: log.end }))),
     }
 }
 
@@ -55,37 +74,35 @@ fn topic_of(record: &[u8]) -> Option<&str> {
     RecordView::parse(record).ok().map(|view| view.topic())
 }
 
-pub(super) async fn roll_forward(catalog: &Catalog, setup: &BrokerSetup, out: &mut dyn Write) -> Result<()> {
-    let store = open_store(setup)?;
-    check_ahead(catalog, &store).await?;
+pub(super) async fn roll_forward(catalog: &Catalog, takeover: &Takeover<'_>, out: &mut dyn Write) -> Result<()> {
+    let Some(store) = open_behind(catalog, takeover, out).await? else { return Ok(()) };
     let log = store.log_range();
     if log.is_empty() || log.end < catalog.manifest.start() {
         return Err(Error::local("the tier does not begin where the commit log ends: use --last-file"));
     }
-    append(catalog, setup, store, log.end, out).await
+    append(catalog, takeover, store, log.end, out).await
 }
 
-pub(super) async fn restore_last_file(catalog: &Catalog, setup: &BrokerSetup, out: &mut dyn Write) -> Result<()> {
-    let store = open_store(setup)?;
-    check_ahead(catalog, &store).await?;
+pub(super) async fn restore_last_file(catalog: &Catalog, takeover: &Takeover<'_>, out: &mut dyn Write) -> Result<()> {
+    let Some(store) = open_behind(catalog, takeover, out).await? else { return Ok(()) };
     let (file_len, last) = (store.source().file_len(), catalog.manifest.last_record.map_or(0, |last| last.offset));
     drop(store);
     // The broker looks there for the deliveries that the progress lacks.
     let first =
         catalog.manifest.progress.as_ref().map_or(last, |it| it.scan_from.max(catalog.manifest.start()).min(last));
-    store::delete_log(&setup.store).map_err(Error::local)?;
-    append(catalog, setup, open_store(setup)?, first - first % file_len, out).await
+    store::delete_log(&takeover.setup.store).map_err(Error::local)?;
+    append(catalog, takeover, open_store(takeover.setup)?, first - first % file_len, out).await
 }
 
 /// Appends the tier's records from a log offset on.
 async fn append(
     catalog: &Catalog,
-    setup: &BrokerSetup,
+    takeover: &Takeover<'_>,
     store: Arc<Store>,
     from: u64,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let root = setup.store.root_dir();
+    let root = takeover.setup.store.root_dir();
     match &catalog.manifest.progress {
         Some(progress) => progress.save_restored(&root)?,
         None => say(out, "the upload had not caught up yet: scheduled messages may be delivered again")?,
@@ -127,6 +144,7 @@ async fn append(
     store.close();
     // As after a crash, the broker's files lack what has happened in the end of the log.
     AbortFile::new(&root).create(end).map_err(Error::local)?;
+    takeover.finish(&catalog.manifest)?;
     if missing > 0 {
         say(out, format_args!("{missing} bytes have expired in the tier: the broker will report them as corrupt"))?;
     }
@@ -153,11 +171,16 @@ fn fill(sink: &mut Sink, gap: std::ops::Range<u64>) -> Result<u64> {
     Ok(missing)
 }
 
-pub(super) async fn truncate(catalog: &Catalog, setup: &BrokerSetup, mode: Mode, out: &mut dyn Write) -> Result<()> {
-    let (store, old) = (open_store(setup)?, &catalog.manifest);
+pub(super) async fn truncate(
+    catalog: &Catalog,
+    takeover: &Takeover<'_>,
+    mode: Mode,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let (store, old) = (open_store(takeover.setup)?, &catalog.manifest);
     match conflict_of(&store, old) {
         Some(Conflict::Ahead { .. } | Conflict::Diverged { .. }) => {}
-        other => return Err(not_applicable(other)),
+        other => return Err(not_applicable(takeover, &store, other)),
     }
     let (nodes, last_record) = matching_nodes(catalog, &store).await?;
     let end = nodes.last().map_or(store.log_range().start, |node| node.end);
@@ -170,6 +193,7 @@ pub(super) async fn truncate(catalog: &Catalog, setup: &BrokerSetup, mode: Mode,
             format_args!("--yes would delete the commit log from {end} to {} in the tier{times}", old.end),
         );
     }
+    takeover.check_id()?;
     let mut next = Manifest { nodes, end, last_record, unswept: Vec::new(), ..old.successor() };
     let topics = old.horizons.topics.iter().map(|(topic, offset)| (topic.clone(), end.min(*offset)));
     next.horizons = Horizons::new(end.min(old.horizons.default), topics.collect());
@@ -177,7 +201,7 @@ pub(super) async fn truncate(catalog: &Catalog, setup: &BrokerSetup, mode: Mode,
     next.progress.take_if(|progress| progress.log_end > end);
     next.unswept.extend(old.unswept.iter().map(|range| range.start..range.end.min(end)).filter(|it| !it.is_empty()));
     let kept_until = next.nodes.last().map_or(0, |node| node.end);
-    commit(catalog, next).await?;
+    takeover.commit(next, out).await?;
     expiry::delete_where(catalog, |node| node.end > kept_until, &old.all_expired()).await?;
     say(out, format_args!("deleted the commit log from {end} to {} in the tier{times}", old.end))
 }
@@ -203,20 +227,22 @@ async fn matching_nodes(catalog: &Catalog, store: &Store) -> Result<(Vec<Node>, 
     Ok((kept, last_record))
 }
 
-pub(super) async fn accept_gap(catalog: &Catalog, setup: &BrokerSetup, mode: Mode, out: &mut dyn Write) -> Result<()> {
-    let conflict = conflict_of(&*open_store(setup)?, &catalog.manifest);
-    let Some(Conflict::Gap { tier, log }) = conflict else { return Err(not_applicable(conflict)) };
+pub(super) async fn accept_gap(
+    catalog: &Catalog,
+    takeover: &Takeover<'_>,
+    mode: Mode,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let store = open_store(takeover.setup)?;
+    let conflict = conflict_of(&store, &catalog.manifest);
+    let Some(Conflict::Gap { tier, log }) = conflict else { return Err(not_applicable(takeover, &store, conflict)) };
     if mode == Mode::Preview {
         return say(out, format_args!("--yes would give up the commit log from {tier} to {log}"));
     }
-    commit(catalog, Manifest { end: log, ..catalog.manifest.successor() }).await?;
-    say(out, format_args!("the tier continues at {log}, without the commit log from {tier} on"))
-}
-
-async fn commit(catalog: &Catalog, next: Manifest) -> Result<()> {
-    let attempt = next.attempt;
-    match commits::commit(&catalog.cache.bucket, next).await?.attempt == attempt {
-        true => Ok(()),
-        false => Err(Error::local("a running broker is writing to the tier: nothing was changed")),
+    // A store that has turned its tier off has neither the marker nor a common record.
+    if takeover.was_written_elsewhere() || takeover.named_id.is_some() {
+        takeover.check_id()?;
     }
+    takeover.commit(Manifest { end: log, ..catalog.manifest.successor() }, out).await?;
+    say(out, format_args!("the tier continues at {log}, without the commit log from {tier} on"))
 }

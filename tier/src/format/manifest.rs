@@ -10,6 +10,7 @@ use store::lmq::{is_lmq, split_lite};
 use super::{DataObject, Node, new_id};
 use crate::error::{Error, Result};
 use crate::progress::Progress;
+use crate::writer::Writer;
 
 const FORMAT_VERSION: u32 = 1;
 
@@ -39,6 +40,9 @@ pub(crate) struct Manifest {
     /// Of a moment at which the log ended by `end`.
     #[serde(default)]
     pub(crate) progress: Option<Progress>,
+    /// Release 0.4.0 names none.
+    #[serde(default)]
+    pub(crate) writer: Option<Writer>,
 }
 
 /// Two logs with the same record at the same offset are the same before it.
@@ -83,6 +87,11 @@ impl Manifest {
     /// The state before the first commit.
     pub(crate) fn empty() -> Manifest {
         Manifest { format: FORMAT_VERSION, tier: new_id(), ..Manifest::default() }
+    }
+
+    /// The id of the tier, as operators see it.
+    pub(crate) fn id(&self) -> String {
+        format!("{:016x}", self.tier)
     }
 
     /// The same nodes with all their messages expired.

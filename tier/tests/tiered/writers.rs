@@ -84,16 +84,17 @@ fn of_two_masters_with_one_name_only_one_deletes_files() {
         let second = first.replica();
         second.store.set_copied(false).unwrap();
         *second.role.lock() = Some(Mastership::fixed());
-        let rigs = [first, second].map(Rig::serve);
+        let rigs = [first, second];
         for (number, rig) in rigs.iter().enumerate() {
             rig.bucket.set_fault(Fault::Flaky(0.1));
             rig.send("T", 0, "", &number.to_string());
         }
+        let rigs = rigs.map(Rig::serve);
         rigs.iter().for_each(|rig| _ = rig.roll());
         wait_for("a winner", || rigs.iter().any(|rig| rig.tier.status().lag_bytes == 0));
         let winner = rigs.iter().position(|rig| rig.tier.status().lag_bytes == 0).unwrap();
         rigs.iter().for_each(|rig| rig.bucket.set_fault(Fault::None));
-        rigs[1 - winner].await_problem("ferromq tier");
+        rigs[1 - winner].await_problem("its own brokerClusterName");
         rigs[winner].evict();
         assert_eq!(rigs[winner].bodies("T"), [winner.to_string()]);
         assert_eq!(rigs[1 - winner].store.retention_hold(), Some(("tiered storage", 0)));

@@ -1,7 +1,9 @@
-//! Tiered storage with real processes. The tier is a directory, and in `s3.rs` a bucket of SeaweedFS.
+//! Tiered storage with real processes. The tier is a directory, and in `s3.rs` and `providers.rs` a bucket.
 
 mod new_groups;
 mod outages;
+mod ownership;
+mod providers;
 mod reads;
 mod remedies;
 mod replicas;
@@ -46,6 +48,27 @@ fn run_tier(cluster: &mut Cluster, broker: usize, arguments: &str) -> (Option<i3
     command.arg("tier").args(arguments.split(' ')).arg("-c").arg(cluster.broker(broker).config_file());
     let Output { status, stdout, stderr } = command.output().unwrap();
     (status.code(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+fn succeed(cluster: &mut Cluster, arguments: &str, expected: &str) {
+    let (status, output) = run_tier(cluster, 0, arguments);
+    assert!(status == Some(0) && output.contains(expected), "{arguments}: {status:?} {output}");
+}
+
+/// Whether `--check` passes for the first broker, and its output.
+fn run_check(cluster: &mut Cluster) -> (bool, String) {
+    let mut command = std::process::Command::new(test_support::binary("mqbroker"));
+    let Output { status, stdout, stderr } =
+        command.args(["--check", "-c"]).arg(cluster.broker(0).config_file()).output().unwrap();
+    (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+/// Asserts that both startup and `--check` fail with a text.
+async fn rejects_startup(cluster: &mut Cluster, text: &str) {
+    cluster.broker(0).spawn();
+    assert!(!cluster.broker(0).wait_for_exit().await.success() && cluster.log(0).contains(text));
+    let (is_valid, output) = run_check(cluster);
+    assert!(!is_valid && output.contains(text), "{output}");
 }
 
 async fn await_problem(cluster: &Cluster, broker: usize, text: &str) {

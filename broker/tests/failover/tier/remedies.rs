@@ -8,11 +8,11 @@ use test_cluster::requests::{batch, create_topic, delete_topic, half_message};
 use test_cluster::{Cluster, Half};
 use test_support::Tree;
 
-use super::{await_problem, await_upload, bodies, run_tier, send, tiered};
+use super::{await_problem, await_upload, bodies, rejects_startup, run_tier, send, succeed, tiered};
 use crate::backup::{back_up, restore};
 use crate::common::lite;
 
-/// A broker with the messages 0 to 29, restored from a backup with the first 20. The first 10 are only in the tier.
+/// A stopped broker with the messages 0 to 29, restored from a backup with the first 20. The first 10 are only in the tier.
 async fn restored_broker(cluster: &mut Cluster) {
     let backups = tempfile::tempdir().unwrap();
     send(&cluster.client(0), "T", 0..10).await;
@@ -26,13 +26,6 @@ async fn restored_broker(cluster: &mut Cluster) {
     cluster.broker(0).kill();
     cluster.broker(0).wipe();
     restore(backups.path(), None, &cluster.store(0));
-    cluster.broker(0).start().await;
-    await_problem(cluster, 0, "ferromq tier roll-forward").await;
-}
-
-fn succeed(cluster: &mut Cluster, arguments: &str, expected: &str) {
-    let (status, output) = run_tier(cluster, 0, arguments);
-    assert!(status == Some(0) && output.contains(expected), "{arguments}: {status:?} {output}");
 }
 
 async fn continues_with(cluster: &mut Cluster, before: Vec<String>) {
@@ -48,13 +41,15 @@ async fn roll_forward_brings_back_what_a_backup_lacks() {
     let (_tier, builder) = tiered(Cluster::builder());
     let mut cluster = builder.start().await;
     restored_broker(&mut cluster).await;
-    assert_eq!(cluster.client(0).bodies("T", 0).await, bodies(0..20));
-    let doctor = cluster.mqadmin().run("doctor --max-disk 100").await;
-    assert!(format!("{doctor:?}").contains("ferromq tier roll-forward"), "{doctor:?}");
-    assert_eq!(run_tier(&mut cluster, 0, "roll-forward").0, Some(2), "the broker is running");
-    cluster.broker(0).stop().await;
     succeed(&mut cluster, "roll-forward", "appended ");
     continues_with(&mut cluster, bodies(0..30)).await;
+
+    let backups = tempfile::tempdir().unwrap();
+    cluster.broker(0).stop().await;
+    back_up(&cluster.store(0), backups.path(), || {});
+    cluster.broker(0).wipe();
+    restore(backups.path(), None, &cluster.store(0));
+    succeed(&mut cluster, "roll-forward", "appended 0 messages");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,11 +66,7 @@ async fn roll_forward_rebuilds_a_lost_disk() {
     await_upload(&cluster, 0).await;
     cluster.broker(0).kill();
     cluster.broker(0).wipe();
-    let mut check = std::process::Command::new(test_support::binary("mqbroker"));
-    let check = check.arg("--check").arg("-c").arg(cluster.broker(0).config_file()).output().unwrap();
-    assert!(!check.status.success() && format!("{check:?}").contains("the store is empty"), "{check:?}");
-    cluster.broker(0).spawn();
-    assert!(!cluster.broker(0).wait_for_exit().await.success() && cluster.log(0).contains("the store is empty"));
+    rejects_startup(&mut cluster, "the store is empty").await;
     assert!(run_tier(&mut cluster, 0, "roll-forward").1.contains("--last-file"));
     succeed(&mut cluster, "roll-forward --last-file", "appended ");
     cluster.broker(0).start().await;
@@ -237,10 +228,15 @@ async fn truncate_gives_up_what_the_log_does_not_have() {
     let (tier, builder) = tiered(Cluster::builder());
     let mut cluster = builder.start().await;
     restored_broker(&mut cluster).await;
+    // The operator starts it during an outage.
+    std::fs::remove_file(cluster.store(0).join("restored")).unwrap();
+    std::fs::rename(tier.path().join("ferromq"), tier.path().join("away")).unwrap();
+    cluster.broker(0).start().await;
     send(&cluster.client(0), "T", 50..55).await;
     for _ in 0..2 {
         cluster.roll_log(0).await;
     }
+    std::fs::rename(tier.path().join("away"), tier.path().join("ferromq")).unwrap();
     await_problem(&cluster, 0, "has other messages").await;
     cluster.broker(0).stop().await;
     let before = Tree::read(tier.path());
