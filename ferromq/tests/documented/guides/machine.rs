@@ -119,9 +119,10 @@ impl Network {
             }
             if !matches!(action, "stop" | "disable") {
                 self.configure(machine, server);
-                // As the unit does, this uses the package's home directory, and none of the shell's variables.
+                // As the unit does, this uses the package's home directory, and of the shell's variables only a CA.
                 let command = format!("mq{server} -c /etc/ferromq/{server}.conf");
-                let environment = "PATH=\"$PATH\" HOME=\"$HOME\" JAVA_OPT=-Duser.home=/var/lib/ferromq";
+                let environment = "PATH=\"$PATH\" HOME=\"$HOME\" JAVA_OPT=-Duser.home=/var/lib/ferromq \
+                                   ${SSL_CERT_FILE:+SSL_CERT_FILE=$SSL_CERT_FILE}";
                 self.spawn(machine, server, &format!("exec env -i {environment} {command}"));
             }
         }

@@ -7,7 +7,7 @@ mod output;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use test_support::LIMIT;
+use test_support::{LIMIT, Minio, S3Server};
 
 use self::blocks::{Block, Place};
 use self::machine::Network;
@@ -27,13 +27,17 @@ const CLUSTER_GUIDES: [&str; 8] = [
 /// Each begins with no server.
 const SINGLE_SERVER_GUIDES: [&str; 2] = ["install.md", "lite-topics.md"];
 const TUTORIAL: &str = "tutorial.md";
-/// Its steps need an S3 server, which only the tests of tiered storage have.
+/// It begins with a single broker and a bucket.
 const TIER_GUIDE: &str = "tiered-storage.md";
 
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 fn follow(network: &mut Network, page: &str) {
-    for block in blocks::read(&page::read(page)).iter().filter(|block| block.is_run) {
+    follow_text(network, page, &page::read(page));
+}
+
+fn follow_text(network: &mut Network, page: &str, text: &str) {
+    for block in blocks::read(text).iter().filter(|block| block.is_run) {
         let start = Instant::now();
         match &block.place {
             Place::Terminal => network.start_in_terminal(&block.script),
@@ -91,6 +95,33 @@ fn the_tutorial_works() {
     let pinned = std::fs::read_to_string(page::root().join("examples/python/requirements.txt")).unwrap();
     assert!(page::read(TUTORIAL).contains(pinned.trim()), "the tutorial does not install {pinned}");
     follow(&mut network, TUTORIAL);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_guide_to_tiered_storage_works_on_minio() {
+    let (minio, mut network) = (Minio::start(), Network::new());
+    let text = page::read(TIER_GUIDE).replace("https://s3.eu-west-1.amazonaws.com", &minio.endpoint());
+    let text = text.replace("my-messages", S3Server::BUCKET);
+    let text = text.replace("ACCESS_KEY", S3Server::ACCESS_KEY).replace("SECRET_KEY", S3Server::SECRET_KEY);
+    for block in blocks::read(&text) {
+        assert!(!block.script.replace(&minio.endpoint(), "").contains("://"), "an endpoint is left: {}", block.script);
+    }
+    let setup = format!(
+        "export SSL_CERT_FILE='{}' NAMESRV_ADDR=10.0.0.1:9876
+printf '%s\\n' brokerName=broker-a brokerIP1=127.0.0.1 namesrvAddr=10.0.0.1:9876 tieredStoreGroupCommitTimeout=100 \
+    storePathRootDir=/var/lib/ferromq/store > /etc/ferromq/broker.conf
+systemctl start ferromq-namesrv ferromq-broker
+mqadmin doctor --min-brokers 1 --wait 1m
+mqadmin updateTopic -c DefaultCluster -t Audit
+until mqadmin sendMessage -t Audit -p first; do sleep 0.2; done
+store-ctl backup /var/lib/ferromq/store /var/backups/ferromq/broker-a --conf /etc/ferromq/broker.conf
+mqadmin sendMessage -t Audit -p second",
+        minio.authority().display()
+    );
+    let (code, printed) = network.run(1, &setup);
+    assert_eq!(code, Some(0), "{printed}");
+    follow_text(&mut network, TIER_GUIDE, &text);
 }
 
 #[test]
