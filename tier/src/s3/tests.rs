@@ -55,10 +55,10 @@ async fn a_real_server_accepts_the_md5_and_the_second_signature() {
     let server = S3Server::start();
     let bucket = open_with(&(server.broker_keys() + "tieredStoreFilePath=a b/%ü")).unwrap();
     bucket.dialect.needs_md5.store(true, std::sync::atomic::Ordering::Relaxed);
-    // Its first upload waits for a volume.
+    // After its startup, the first uploads of each kind can time out.
     eventually(async || bucket.put("parts", vec!["one".into(), "two".into()]).await.is_ok()).await;
     assert_eq!(bucket.get("parts").await.unwrap(), "onetwo");
-    assert_eq!(probe::find_condition(&bucket).await, Ok(Condition::Standard));
+    eventually(async || probe::find_condition(&bucket).await == Ok(Condition::Standard)).await;
 }
 
 #[tokio::test]
