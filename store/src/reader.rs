@@ -4,6 +4,7 @@
 //! the reader must keep its position. After that it is *corrupt*, and reads of a queue skip it. A message in tiered
 //! storage is unavailable until it is downloaded.
 
+use std::collections::VecDeque;
 use std::ops::{ControlFlow, Range};
 use std::time::{Duration, Instant};
 
@@ -188,6 +189,41 @@ impl Store {
         }
     }
 
+    /// As [`Store::with_downloads`] for each item, with all downloads running concurrently. The timeout begins again
+    /// whenever an item has its data.
+    pub fn map_with_downloads<I, T>(
+        &self,
+        items: impl IntoIterator<Item = I>,
+        mut read: impl FnMut(&I) -> Result<T, ReadError>,
+    ) -> Vec<Result<T, ReadError>> {
+        let download = |result: &Result<T, ReadError>| match result {
+            Err(ReadError::Unavailable(Missing(Awaited::Download(fetch)))) => Some(*fetch),
+            _ => None,
+        };
+        let (mut results, mut pending) = (Vec::new(), VecDeque::new());
+        for item in items {
+            let result = read(&item);
+            pending.extend(download(&result).map(|fetch| (results.len(), item, fetch)));
+            results.push(result);
+        }
+        let Some(remote) = self.core().remote().filter(|_| !pending.is_empty()) else { return results };
+        let mut deadline = Instant::now() + DOWNLOAD_TIMEOUT;
+        self.core().log.block(&mut || {
+            while let Some((index, item, fetch)) = pending.pop_front() {
+                let left = deadline.saturating_duration_since(Instant::now());
+                if remote.wait(fetch, left).is_ok() {
+                    results[index] = read(&item);
+                    match download(&results[index]) {
+                        _ if left.is_zero() => {}
+                        Some(fetch) => pending.push_back((index, item, fetch)),
+                        None => deadline = Instant::now() + DOWNLOAD_TIMEOUT,
+                    }
+                }
+            }
+        });
+        results
+    }
+
     /// [`Store::record`] within [`Store::with_downloads`].
     ///
     /// # Errors
@@ -243,10 +279,9 @@ impl Store {
         self.record_now(phys_offset).ok()
     }
 
-    /// Store timestamp (ms) of the message at a queue offset; -1 if it is unknown. That does not mean that the message
-    /// has expired. It does not wait for tiered storage.
+    /// [`Store::try_store_time`] with -1 both for no message and for an error.
     pub fn store_time(&self, queue: &Queue, offset: i64) -> i64 {
-        self.try_store_time(queue, offset).unwrap_or(-1)
+        self.try_store_time(queue, offset).ok().flatten().unwrap_or(-1)
     }
 
     /// [`Store::store_time`] within [`Store::with_downloads`].
@@ -255,16 +290,20 @@ impl Store {
     /// Tiered storage is unavailable.
     pub fn store_time_now(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {
         self.check_restored(queue.topic(), queue.id())?;
-        self.with_downloads(|| self.try_store_time(queue, offset))
+        Ok(self.with_downloads(|| self.try_store_time(queue, offset))?.unwrap_or(-1))
     }
 
-    fn try_store_time(&self, queue: &Queue, offset: i64) -> Result<i64, ReadError> {
+    /// The store timestamp (ms) of the message at a queue offset; `None` if there is none. It waits for no download.
+    ///
+    /// # Errors
+    /// The message is in tiered storage, and its entry is not downloaded.
+    pub fn try_store_time(&self, queue: &Queue, offset: i64) -> Result<Option<i64>, ReadError> {
         let log = &self.core().log;
         match (query::store_time(queue, log, offset), self.core().remote()) {
             (-1, Some(remote)) if (queue.min_offset()..queue.max_offset()).contains(&offset) => {
-                Ok(read::remote::entry(remote, queue, offset)?.map_or(-1, |entry| entry.store_timestamp))
+                Ok(read::remote::entry(remote, queue, offset)?.map(|entry| entry.store_timestamp))
             }
-            (time, _) => Ok(time),
+            (time, _) => Ok(Some(time).filter(|time| *time >= 0)),
         }
     }
 
@@ -273,8 +312,16 @@ impl Store {
     /// # Errors
     /// Tiered storage is unavailable.
     pub fn search_offset(&self, queue: &Queue, timestamp: i64, bound: Bound) -> Result<i64, ReadError> {
+        self.with_downloads(|| self.try_search_offset(queue, timestamp, bound))
+    }
+
+    /// As [`Store::search_offset`], but it waits for no download.
+    ///
+    /// # Errors
+    /// The offset is in tiered storage, and its entry is not downloaded.
+    pub fn try_search_offset(&self, queue: &Queue, timestamp: i64, bound: Bound) -> Result<i64, ReadError> {
         self.check_restored(queue.topic(), queue.id())?;
-        self.with_downloads(|| read::remote::offset_by_time(self.core().source(), queue, timestamp, bound))
+        read::remote::offset_by_time(self.core().source(), queue, timestamp, bound)
     }
 
     /// The newest records of a topic with a key or a tag, stored within `time` (ms), in log order; at most `max` and

@@ -129,7 +129,7 @@ pub(crate) fn complete_query(
             Ok(())
         }
         // A query yields the newest records, and never promises all of them.
-        Err(ReadError::SearchLimit) if !result.records.is_empty() => Ok(()),
+        Err(_) if !result.records.is_empty() => Ok(()),
         Err(error) => Err(error),
     }
 }
