@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use object_store::{GetOptions, GetResultPayload, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
 
-/// A request may take this long, and a second more for each [`MIN_BYTES_PER_SECOND`] of its size.
+/// A download may be silent this long. An upload gets a second more for each [`MIN_BYTES_PER_SECOND`] of its size.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_BYTES_PER_SECOND: u64 = 256 << 10;
 /// A server can respond with a whole page.
@@ -60,6 +60,8 @@ pub(crate) struct Bucket {
     pub(crate) is_failing: AtomicBool,
     #[cfg(feature = "failpoints")]
     memory: Option<Arc<crate::failpoint::MemoryBucket>>,
+    #[cfg(feature = "failpoints")]
+    latency: crate::latency::Latency,
 }
 
 impl Bucket {
@@ -74,12 +76,15 @@ impl Bucket {
             is_failing: false.into(),
             #[cfg(feature = "failpoints")]
             memory: None,
+            #[cfg(feature = "failpoints")]
+            latency: Default::default(),
         }
     }
 
     /// Replaces the objects with those that a test has mounted at a directory.
     #[cfg(feature = "failpoints")]
-    pub(crate) fn or_mounted(self, directory: &str) -> Bucket {
+    pub(crate) fn or_mounted(mut self, directory: &str) -> Bucket {
+        self.latency = crate::latency::Latency::at(directory);
         match crate::failpoint::MemoryBucket::at(directory) {
             Some(memory) => Bucket { objects: memory.objects.clone(), memory: Some(memory), ..self },
             None => self,
@@ -93,18 +98,36 @@ impl Bucket {
         Ok(bytes)
     }
 
-    pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Bytes> {
-        let (path, len) = (self.path(name), range.end - range.start);
+    /// Passes the bytes of a range to `receive` as they arrive. A truncated object yields fewer, and no error.
+    pub(crate) async fn get_range(&self, name: &str, range: Range<u64>, mut receive: impl FnMut(&[u8])) -> Result<()> {
+        let path = self.path(name);
         let get = async {
-            match self.objects.get_range(&path, range.clone()).await {
-                // A range beyond the end of a truncated object is no outage. The checksum rejects the empty result.
-                Err(_) if self.objects.head(&path).await.is_ok_and(|meta| meta.size < range.end) => Ok(Bytes::new()),
-                result => result,
-            }
+            Ok(match self.objects.get_opts(&path, GetOptions::new().with_range(Some(range.clone()))).await {
+                // The stream of a file changes threads for every few KiB.
+                Ok(file) if matches!(file.payload, GetResultPayload::File(..)) => stream::once(file.bytes()).boxed(),
+                Err(object_store::Error::Generic { .. })
+                    if self.objects.head(&path).await.is_ok_and(|meta| meta.size < range.end) =>
+                {
+                    stream::empty().boxed()
+                }
+                response => response?.into_stream(),
+            })
         };
-        let bytes = self.request(&self.counters.gets, name, len, get).await?;
-        add(&self.counters.downloaded_bytes, bytes.len() as u64);
-        Ok(bytes)
+        let mut body = self.request(&self.counters.gets, name, 0, get).await?;
+        let mut receive = |bytes: &[u8]| {
+            add(&self.counters.downloaded_bytes, bytes.len() as u64);
+            receive(bytes);
+        };
+        while let Some(bytes) = self.with_timeout(name, 0, body.try_next()).await? {
+            #[cfg(feature = "failpoints")]
+            for packet in bytes.chunks(crate::latency::PACKET_BYTES) {
+                self.latency.transfer(packet.len()).await;
+                receive(packet);
+            }
+            #[cfg(not(feature = "failpoints"))]
+            receive(&bytes);
+        }
+        Ok(())
     }
 
     pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<()> {
@@ -164,11 +187,21 @@ impl Bucket {
         add(counter, 1);
         #[cfg(feature = "failpoints")]
         let request = async {
+            self.latency.first_byte().await;
             match &self.memory {
                 Some(memory) => memory.serve(request).await,
                 None => request.await,
             }
         };
+        self.with_timeout(name, bytes, request).await
+    }
+
+    async fn with_timeout<T>(
+        &self,
+        name: &str,
+        bytes: u64,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
         let timeout = REQUEST_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
         let result = match tokio::time::timeout(timeout, request).await {
             Ok(Ok(value)) => Ok(value),
@@ -178,7 +211,7 @@ impl Bucket {
             Err(_) => Err(Error::Unreachable(format!("no response for {name} within {} s", timeout.as_secs()))),
         };
         let has_failed = matches!(result, Err(Error::Unreachable(_)));
-        self.is_failing.store(has_failed, Ordering::Relaxed);
+        self.is_failing.store(has_failed && !result.as_ref().is_err_and(Error::is_lasting), Ordering::Relaxed);
         add(&self.counters.failed_requests, has_failed.into());
         result
     }

@@ -38,6 +38,11 @@ impl Error {
     pub(crate) fn is_corruption(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::Corrupt(_))
     }
+
+    /// Whether one object stays unreadable until an operator restores it: it is lost, or archived.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.is_corruption() || matches!(self, Error::Unreachable(text) if text.contains("InvalidObjectState"))
+    }
 }
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;

@@ -10,6 +10,8 @@ use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
 
+pub use crate::latency::Latency;
+
 const HANG_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 static MOUNTS: Mutex<BTreeMap<PathBuf, Weak<MemoryBucket>>> = Mutex::new(BTreeMap::new());

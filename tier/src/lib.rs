@@ -32,6 +32,8 @@ pub mod failpoint;
 mod format;
 mod java;
 mod local_log;
+#[cfg(feature = "failpoints")]
+mod latency;
 mod maintenance;
 mod ownership;
 mod probe;

@@ -20,6 +20,8 @@ pub struct Status {
     pub location: String,
     /// Why the broker cannot upload or read the commits; `None` while it can.
     pub problem: Option<String>,
+    /// Why the downloads of an object have kept failing in the last five minutes, unless it is corrupt or missing.
+    pub download_problem: Option<String>,
     /// The bytes of the commit log that this broker does not know to be uploaded. It deletes none of them.
     pub lag_bytes: u64,
     /// How long the oldest of those messages has waited since it was stored, or since the start.
@@ -56,6 +58,7 @@ impl Status {
         Status {
             location: shared.bucket().location.clone(),
             problem: shared.problem.lock().clone(),
+            download_problem: reader.cache.problem(),
             lag_bytes,
             lag_time: lag_time.min(shared.started_at.elapsed()),
             retained_bytes: reader.manifest.load().as_ref().map_or(0, |it| it.end.saturating_sub(it.start())),

@@ -65,7 +65,7 @@ pub(crate) struct DataObject {
     pub(crate) topics: Vec<String>,
 }
 
-/// Whole records of a data object, the unit of a download.
+/// Whole records of a data object, the smallest unit of a download.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(crate) struct Block {
     #[prost(uint32, tag = "1")]

@@ -6,39 +6,30 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::FutureExt;
 use lru::LruCache;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, SetOnce};
+use tokio::sync::{Notify, SetOnce};
 
+use super::failures::Failures;
 use super::java::JavaKey;
+use super::permits::Permits;
 use crate::bucket::{Bucket, add};
 use crate::error::{Error, Result};
 use crate::format::{Extent, ObjectId, Page};
 
 /// A failed download is not repeated before this.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(500);
-const MAX_CONCURRENT_DOWNLOADS: usize = 32;
+/// The adjacent pages that begin in such a part of an object take one request.
+const REQUEST_BYTES: u64 = 4 << 20;
 /// The memory for a page beside its content.
 const PAGE_OVERHEAD_BYTES: usize = 512;
 /// Downloads in progress may take this share of the capacity, beyond it.
 const DOWNLOAD_DIVISOR: usize = 4;
 /// Pages that were read ahead and not used yet may take this share of the capacity.
 const READ_AHEAD_DIVISOR: usize = 2;
-/// A kind of read-ahead pauses this long once more of its pages are evicted than used.
-const READ_AHEAD_BACKOFF: Duration = Duration::from_secs(30);
-/// The pages that it has to its credit at most.
-const MAX_READ_AHEAD_CREDIT: u32 = 256;
-
-/// Why a block is read ahead.
-#[derive(Clone, Copy)]
-pub(super) enum ReadAhead {
-    /// It continues a queue that is being read.
-    SameQueue,
-    /// It belongs to the next queues, and the previous ones are being read.
-    NextQueues,
-}
+/// They are safe from eviction for this time.
+const READ_AHEAD_LIFETIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Key {
@@ -54,42 +45,58 @@ pub(crate) struct Cache {
     pub(crate) capacity: usize,
     pub(super) runtime: Handle,
     state: Mutex<State>,
-    /// A permit is a KiB.
-    downloads: Semaphore,
+    permits: Permits,
 }
 
 struct State {
     pages: LruCache<Key, Cached>,
+    /// The pages that were read ahead and not used yet, with the time of their arrival.
+    unused: LruCache<Key, (Cached, Instant)>,
     /// Running downloads, and failed ones until their backoff ends.
-    downloading: HashMap<Key, Cached>,
+    downloading: HashMap<Key, Download>,
+    /// The memory of `pages` and `unused`.
     bytes: usize,
+    /// The memory of `unused`, and of the downloads that no reader has asked for.
     read_ahead_bytes: usize,
-    /// By [`ReadAhead`].
-    feedback: [Feedback; 2],
-}
-
-#[derive(Clone, Copy, Default)]
-struct Feedback {
-    credit: u32,
-    paused_at: Option<Instant>,
+    failures: Failures,
 }
 
 struct Cached {
     slot: Slot,
     bytes: usize,
-    unused: Option<ReadAhead>,
+}
+
+struct Download {
+    page: Cached,
+    /// Tells the request of a page that is read ahead that a reader waits for it.
+    demand: Option<Arc<Notify>>,
 }
 
 /// A page that is cached or being downloaded. The download goes on if this is dropped.
 pub(crate) struct Load<T> {
     slot: Slot,
     key: Key,
-    /// No reader has asked for the page before.
-    pub(super) is_first_use: bool,
+    /// Why the previous download from the object has failed.
+    last_error: Option<Error>,
     page: PhantomData<fn() -> T>,
 }
 
+/// What a reader does about the download from an object that has failed before.
+#[derive(Clone, Copy)]
+pub(super) enum Retries {
+    Await,
+    /// It gets the previous error.
+    Skip,
+}
+
 impl<T: Send + Sync + 'static> Load<T> {
+    pub(super) async fn get_with(mut self, retries: Retries) -> Result<Arc<T>> {
+        match (self.last_error.take(), retries) {
+            (Some(error), Retries::Skip) => Err(error),
+            _ => self.get().await,
+        }
+    }
+
     pub(crate) async fn get(self) -> Result<Arc<T>> {
         // `wait` may yield to the runtime although the page is there.
         let loaded = match self.slot.get() {
@@ -107,24 +114,44 @@ impl Cache {
     pub(crate) fn new(bucket: Arc<Bucket>, capacity: usize, runtime: Handle) -> Arc<Cache> {
         let state = State {
             pages: LruCache::unbounded(),
+            unused: LruCache::unbounded(),
             downloading: HashMap::new(),
             bytes: 0,
             read_ahead_bytes: 0,
-            feedback: Default::default(),
+            failures: Failures::new(),
         };
-        let downloads = Semaphore::new(download_permits(capacity));
-        Arc::new(Cache { bucket, capacity, runtime, state: Mutex::new(state), downloads })
+        let permits = Permits::new(capacity / DOWNLOAD_DIVISOR);
+        Arc::new(Cache { bucket, capacity, runtime, state: Mutex::new(state), permits })
     }
 
     pub(crate) fn bytes(&self) -> usize {
         self.state.lock().bytes
     }
 
+    /// Returns the error of downloads that keep failing.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.state.lock().failures.persistent(Instant::now()).map(Error::to_string)
+    }
+
+    pub(super) fn read_ahead_capacity(&self) -> usize {
+        self.capacity / READ_AHEAD_DIVISOR
+    }
+
     /// Starts the download unless the page is cached. Any thread may call it.
     pub(crate) fn load<T: Page>(self: &Arc<Self>, object: ObjectId, extent: Extent) -> Load<T> {
-        self.load_with(Key::Page(object, extent), memory_of::<T>(extent), || {
-            download(self.bucket.clone(), object, extent)
-        })
+        let start = || self.spawn_request::<T>(object, vec![extent], demanded());
+        self.find_or_start(Key::Page(object, extent), memory_of::<T>(extent), start)
+    }
+
+    /// As [`Cache::load`] for each page. Adjacent ones take one request.
+    pub(crate) fn load_all<T: Page>(self: &Arc<Self>, pages: &[(ObjectId, Extent)]) -> Vec<Load<T>> {
+        let mut missing = Vec::new();
+        let load = |&(object, extent): &(ObjectId, Extent)| {
+            self.find_or_start(Key::Page(object, extent), memory_of::<T>(extent), || missing.push((object, extent)))
+        };
+        let loads = pages.iter().map(load).collect();
+        requests(&missing).for_each(|(object, extents)| self.spawn_request::<T>(object, extents, demanded()));
+        loads
     }
 
     /// As [`Cache::load`], for a value that takes `bytes` of memory.
@@ -134,139 +161,189 @@ impl Cache {
         bytes: usize,
         download: impl FnOnce() -> F,
     ) -> Load<T> {
-        let counters = &self.bucket.counters;
+        self.find_or_start(key, bytes + PAGE_OVERHEAD_BYTES, || {
+            let (cache, download) = (self.clone(), download());
+            self.runtime.spawn(async move {
+                let _permit = cache.permits.acquire(bytes, &demanded()).await;
+                cache.complete(key, download.await);
+            });
+        })
+    }
+
+    /// Starts the downloads of the first pages that a reader will want, while all read-ahead takes at most `limit` bytes.
+    pub(super) fn read_ahead<T: Page>(self: &Arc<Self>, mut pages: Vec<(ObjectId, Extent)>, limit: usize) {
         let state = &mut *self.state.lock();
-        let (slot, is_first_use) = match state.pages.get_mut(&key).or_else(|| state.downloading.get_mut(&key)) {
-            Some(cached) => {
-                add(&counters.cache_hits, 1);
-                let unused = cached.unused.take().inspect(|kind| {
-                    state.read_ahead_bytes -= cached.bytes;
-                    let credit = &mut state.feedback[*kind as usize].credit;
-                    *credit = MAX_READ_AHEAD_CREDIT.min(*credit + 1);
+        state.expire_unused();
+        let mut total = state.read_ahead_bytes;
+        pages.retain(|&(object, extent)| {
+            let is_missing = !state.has(Key::Page(object, extent));
+            total += if is_missing { memory_of::<T>(extent) } else { 0 };
+            is_missing && total <= limit
+        });
+        for (object, extents) in requests(&pages) {
+            let demand = Arc::new(Notify::new());
+            for &extent in &extents {
+                state.downloading.entry(Key::Page(object, extent)).or_insert_with(|| {
+                    let page = Cached { slot: Slot::default(), bytes: memory_of::<T>(extent) };
+                    state.read_ahead_bytes += page.bytes;
+                    Download { page, demand: Some(demand.clone()) }
                 });
-                (cached.slot.clone(), unused.is_some())
             }
-            None => {
-                add(&counters.cache_misses, 1);
-                (self.start(state, key, bytes + PAGE_OVERHEAD_BYTES, download()).slot.clone(), true)
-            }
-        };
-        Load { slot, key, is_first_use, page: PhantomData }
-    }
-
-    /// Whether all of these pages are cached or being downloaded.
-    pub(super) fn has_all(&self, object: ObjectId, mut extents: impl Iterator<Item = Extent>) -> bool {
-        let state = self.state.lock();
-        extents.all(|extent| state.peek(Key::Page(object, extent)).is_some())
-    }
-
-    pub(super) fn may_read_ahead(&self, kind: ReadAhead) -> bool {
-        self.state.lock().feedback[kind as usize].paused_at.is_none_or(|at| at.elapsed() >= READ_AHEAD_BACKOFF)
-    }
-
-    /// Starts the downloads of pages that a reader will want, if there is room. Adjacent ones take one request.
-    pub(super) fn read_ahead<T: Page>(self: &Arc<Self>, kind: ReadAhead, object: ObjectId, mut extents: Vec<Extent>) {
-        let state = &mut *self.state.lock();
-        let memory = |extent: &Extent| memory_of::<T>(*extent) + PAGE_OVERHEAD_BYTES;
-        extents.retain(|extent| state.peek(Key::Page(object, *extent)).is_none());
-        for adjacent in extents.chunk_by(|left, right| left.range().end == right.position) {
-            let bytes: usize = adjacent.iter().map(memory).sum();
-            if state.read_ahead_bytes + bytes > self.capacity / READ_AHEAD_DIVISOR {
-                return;
-            }
-            state.read_ahead_bytes += bytes;
-            let (bucket, start, end) =
-                (self.bucket.clone(), adjacent[0].position, adjacent[adjacent.len() - 1].range().end);
-            let all = async move { bucket.get_range(&object.name(), start..end).await }.boxed().shared();
-            for &extent in adjacent {
-                let part = (extent.position - start) as usize..(extent.range().end - start) as usize;
-                let page = all
-                    .clone()
-                    .map(move |all| verified::<T>(object, extent, all?.get(part).unwrap_or_default().to_vec()));
-                self.start(state, Key::Page(object, extent), memory(&extent), page).unused = Some(kind);
-            }
+            self.spawn_request::<T>(object, extents, demand);
         }
     }
 
-    fn start<'s, T: Send + Sync + 'static>(
-        self: &Arc<Self>,
-        state: &'s mut State,
-        key: Key,
-        bytes: usize,
-        download: impl Future<Output = Result<T>> + Send + 'static,
-    ) -> &'s mut Cached {
-        let (cache, slot) = (self.clone(), Slot::default());
-        let cached = Cached { slot: slot.clone(), bytes, unused: None };
+    /// Whether a page is cached or being downloaded.
+    pub(super) fn has(&self, (object, extent): (ObjectId, Extent)) -> bool {
+        self.state.lock().has(Key::Page(object, extent))
+    }
+
+    /// Counts the pages that a reader has asked for.
+    pub(super) fn count_used(&self, pages: impl Iterator<Item = (ObjectId, Extent)>) -> usize {
+        let state = self.state.lock();
+        let is_used =
+            |key: &Key| state.pages.contains(key) || state.downloading.get(key).is_some_and(|it| it.demand.is_none());
+        pages.map(|(object, extent)| Key::Page(object, extent)).filter(is_used).count()
+    }
+
+    fn find_or_start<T>(&self, key: Key, bytes: usize, start: impl FnOnce()) -> Load<T> {
+        let (counters, state) = (&self.bucket.counters, &mut *self.state.lock());
+        let found = state.use_page(key);
+        add(if found.is_some() { &counters.cache_hits } else { &counters.cache_misses }, 1);
+        let slot = found.unwrap_or_else(|| {
+            let slot = Slot::default();
+            state.downloading.insert(key, Download { page: Cached { slot: slot.clone(), bytes }, demand: None });
+            start();
+            slot
+        });
+        let last_error = match key {
+            Key::Page(object, _) if !slot.initialized() => state.failures.of(object).cloned(),
+            _ => None,
+        };
+        Load { slot, key, last_error, page: PhantomData }
+    }
+
+    /// Downloads adjacent pages. Each one is readable as soon as it has arrived.
+    fn spawn_request<T: Page>(self: &Arc<Self>, object: ObjectId, extents: Vec<Extent>, demand: Arc<Notify>) {
+        let cache = self.clone();
         self.runtime.spawn(async move {
-            let all = download_permits(cache.capacity);
-            let permits =
-                cache.downloads.acquire_many((bytes >> 10).clamp(all / MAX_CONCURRENT_DOWNLOADS, all) as u32).await;
-            let loaded = download.await;
-            drop(permits);
-            if loaded.as_ref().is_err_and(Error::is_corruption) {
-                cache.bucket.counters.add_corrupt_read();
-            }
-            let is_loaded = loaded.is_ok();
-            let _ = slot.set(loaded.map(|page| Arc::new(page) as _));
-            if !is_loaded {
-                tokio::time::sleep(RETRY_BACKOFF).await;
-            }
-            let state = &mut *cache.state.lock();
-            match state.downloading.remove(&key) {
-                Some(cached) if is_loaded => state.insert(key, cached, cache.capacity),
-                failed => failed.iter().for_each(|failed| state.forget(failed)),
+            let largest = extents.iter().copied().map(memory_of::<T>).max().unwrap_or(0);
+            let range = extents[0].position..extents[extents.len() - 1].range().end;
+            let _permit = cache.permits.acquire(largest.max((range.end - range.start) as usize), &demand).await;
+            let (mut pending, mut page) = (&extents[..], Vec::new());
+            let receive = |mut bytes: &[u8]| {
+                while let Some(&extent) = pending.first().filter(|_| !bytes.is_empty()) {
+                    let (missing, part);
+                    missing = extent.len as usize - page.len();
+                    (part, bytes) = bytes.split_at(missing.min(bytes.len()));
+                    page.reserve_exact(missing);
+                    page.extend_from_slice(part);
+                    if part.len() == missing {
+                        let verified = verified::<T>(object, extent, std::mem::take(&mut page));
+                        cache.complete(Key::Page(object, extent), verified);
+                        pending = &pending[1..];
+                    }
+                }
+            };
+            let result = cache.bucket.get_range(&object.name(), range, receive).await;
+            for &extent in pending {
+                let error = result.clone().err().unwrap_or_else(|| Error::Corrupt(object.name()));
+                cache.complete::<T>(Key::Page(object, extent), Err(error));
             }
         });
-        state.downloading.entry(key).or_insert(cached)
+    }
+
+    fn complete<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, result: Result<T>) {
+        if result.as_ref().is_err_and(Error::is_corruption) {
+            self.bucket.counters.add_corrupt_read();
+        }
+        let (state, is_loaded) = (&mut *self.state.lock(), result.is_ok());
+        if let Key::Page(object, _) = key {
+            state.failures.note(object, result.as_ref().err(), Instant::now());
+        }
+        let Some(download) = state.downloading.remove(&key) else { return };
+        let _ = download.page.slot.set(result.map(|page| Arc::new(page) as _));
+        if is_loaded {
+            state.insert(key, download, self.capacity);
+        } else if download.demand.is_some() {
+            state.read_ahead_bytes -= download.page.bytes;
+        } else {
+            state.downloading.insert(key, download);
+            let cache = self.clone();
+            self.runtime.spawn(async move {
+                tokio::time::sleep(RETRY_BACKOFF).await;
+                cache.state.lock().downloading.remove(&key);
+            });
+        }
     }
 }
 
-async fn download<T: Page>(bucket: Arc<Bucket>, object: ObjectId, extent: Extent) -> Result<T> {
-    let bytes = bucket.get_range(&object.name(), extent.range()).await?;
-    // A small response is a slice of the connection's larger buffer, which the cache must not keep.
-    verified(object, extent, bytes.try_into_mut().map_or_else(|shared| shared.to_vec(), Vec::from))
+/// Returns the demand of a download for which a reader waits from the start.
+fn demanded() -> Arc<Notify> {
+    let demand = Arc::new(Notify::new());
+    demand.notify_one();
+    demand
+}
+
+fn requests(pages: &[(ObjectId, Extent)]) -> impl Iterator<Item = (ObjectId, Vec<Extent>)> {
+    let part = |(object, extent): &(ObjectId, Extent)| (*object, extent.position / REQUEST_BYTES);
+    let adjacent =
+        pages.chunk_by(move |left, right| part(left) == part(right) && left.1.range().end == right.1.position);
+    adjacent.map(|pages| (pages[0].0, pages.iter().map(|(_, extent)| *extent).collect()))
 }
 
 fn verified<T: Page>(object: ObjectId, extent: Extent, bytes: Vec<u8>) -> Result<T> {
-    let is_intact = bytes.len() == extent.len as usize && crc32c::crc32c(&bytes) == extent.crc;
-    let page = is_intact.then(|| T::parse(bytes.into_boxed_slice().into())).flatten();
+    let page = (crc32c::crc32c(&bytes) == extent.crc).then(|| T::parse(bytes.into_boxed_slice().into())).flatten();
     page.ok_or_else(|| Error::Corrupt(object.name()))
 }
 
 impl State {
-    fn peek(&self, key: Key) -> Option<&Cached> {
-        self.pages.peek(&key).or_else(|| self.downloading.get(&key))
+    fn has(&self, key: Key) -> bool {
+        self.pages.contains(&key) || self.unused.contains(&key) || self.downloading.contains_key(&key)
     }
 
-    fn insert(&mut self, key: Key, cached: Cached, capacity: usize) {
-        self.bytes += cached.bytes;
-        self.pages.put(key, cached);
+    fn use_page(&mut self, key: Key) -> Option<Slot> {
+        if let Some(page) = self.pages.get(&key) {
+            return Some(page.slot.clone());
+        }
+        if let Some((page, _)) = self.unused.pop(&key) {
+            self.read_ahead_bytes -= page.bytes;
+            return Some(self.pages.get_or_insert(key, || page).slot.clone());
+        }
+        let download = self.downloading.get_mut(&key)?;
+        if let Some(demand) = download.demand.take() {
+            self.read_ahead_bytes -= download.page.bytes;
+            demand.notify_one();
+        }
+        Some(download.page.slot.clone())
+    }
+
+    fn insert(&mut self, key: Key, Download { page, demand }: Download, capacity: usize) {
+        self.expire_unused();
+        self.bytes += page.bytes;
+        match demand {
+            Some(_) => drop(self.unused.put(key, (page, Instant::now()))),
+            None => drop(self.pages.put(key, page)),
+        }
         // A page that is larger than the cache stays until the next one.
         while self.bytes > capacity
             && self.pages.len() > 1
             && let Some((_, evicted)) = self.pages.pop_lru()
         {
             self.bytes -= evicted.bytes;
-            self.forget(&evicted);
-            if let Some(kind) = evicted.unused {
-                let feedback = &mut self.feedback[kind as usize];
-                match feedback.credit.checked_sub(1) {
-                    Some(credit) => feedback.credit = credit,
-                    None => feedback.paused_at = Some(Instant::now()),
-                }
-            }
         }
     }
 
-    fn forget(&mut self, cached: &Cached) {
-        self.read_ahead_bytes -= if cached.unused.is_some() { cached.bytes } else { 0 };
+    fn expire_unused(&mut self) {
+        while self.unused.peek_lru().is_some_and(|(_, (_, arrival))| arrival.elapsed() >= READ_AHEAD_LIFETIME)
+            && let Some((key, (page, _))) = self.unused.pop_lru()
+        {
+            self.read_ahead_bytes -= page.bytes;
+            self.pages.put(key, page);
+        }
     }
 }
 
 fn memory_of<T: Page>(extent: Extent) -> usize {
-    extent.len as usize * T::MEMORY_FACTOR
-}
-
-fn download_permits(capacity: usize) -> usize {
-    ((capacity / DOWNLOAD_DIVISOR) >> 10).clamp(MAX_CONCURRENT_DOWNLOADS, 1 << 20)
+    extent.len as usize * T::MEMORY_FACTOR + PAGE_OVERHEAD_BYTES
 }

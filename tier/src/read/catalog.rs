@@ -7,13 +7,18 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
 use store::RecordSlice;
+use store::lmq::is_lmq;
 use store::record::RecordView;
 use store::unit::Entry;
 
-use super::cache::{Cache, Load};
+use super::cache::{Cache, Load, Retries};
 use crate::error::{Error, Result};
-use crate::format::{EntryPage, Header, Manifest, Node, PairPage, PairTable, Part, QueuePage, Records};
+use crate::format::{
+    EntryPage, Extent, Header, Manifest, Node, ObjectId, PairPage, PairTable, Part, QueuePage, Records,
+};
 
 /// The catalog as of one commit.
 #[derive(Clone)]
@@ -22,7 +27,7 @@ pub(crate) struct Catalog {
     pub(crate) manifest: Arc<Manifest>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct QueueId {
     pub(crate) topic: Arc<str>,
     pub(crate) id: i32,
@@ -72,10 +77,34 @@ impl Run {
         &self.page.0[self.rows.start + self.skipped..self.rows.end]
     }
 
-    pub(super) fn is_from_start(&self) -> bool {
-        self.skipped == 0
+    /// Returns the entries including the skipped ones. There is at least one.
+    pub(super) fn all_entries(&self) -> &[Entry] {
+        &self.page.0[self.rows.clone()]
+    }
+
+    /// Whether it follows another queue in its page. It then has all entries of its own queue in the span.
+    pub(super) fn follows_other_queue(&self) -> bool {
+        self.rows.start > 0
     }
 }
+
+/// Which message of a queue a lookup wants.
+#[derive(Clone, Copy)]
+pub(super) enum Wanted {
+    /// The first one that ends after a queue offset.
+    Offset(i64),
+    /// The first one that was stored at or after a time (ms).
+    Time(i64),
+}
+
+/// A node whose table of queues cannot be read.
+pub(super) struct Unreadable {
+    max_time: i64,
+    error: Error,
+}
+
+/// A part of a queue with its node.
+pub(super) type Located = std::result::Result<(Loaded, Part), Unreadable>;
 
 impl Catalog {
     /// The headers of the nodes that end after a log offset. Those of earlier nodes may be deleted.
@@ -131,17 +160,22 @@ impl Catalog {
         Ok(values)
     }
 
-    /// A block of a span; `None` if its object has expired.
-    pub(crate) fn block(&self, span: &Loaded, number: u32) -> Result<Option<Load<Records>>> {
+    /// Where a block of a span is; `None` if its object has expired.
+    pub(super) fn locate_block(&self, span: &Loaded, number: u32) -> Result<Option<(ObjectId, Extent)>> {
         let block = span.header.blocks.get(number as usize).ok_or_else(|| span.corrupt())?;
         let object = span.header.objects.get(block.object as usize).ok_or_else(|| span.corrupt())?;
-        let is_retained = !self.manifest.has_expired(&span.node, object);
-        Ok(is_retained.then(|| self.cache.load(span.node.data(block.object), block.extent)))
+        Ok((!self.manifest.has_expired(&span.node, object)).then(|| (span.node.data(block.object), block.extent)))
+    }
+
+    /// A block of a span; `None` if its object has expired.
+    pub(crate) fn block(&self, span: &Loaded, number: u32) -> Result<Option<Load<Records>>> {
+        Ok(self.locate_block(span, number)?.map(|(object, extent)| self.cache.load(object, extent)))
     }
 
     /// The blocks of a span that have not expired.
     pub(crate) fn blocks(&self, span: &Loaded) -> Result<Vec<Load<Records>>> {
-        (0..span.header.blocks.len() as u32).filter_map(|number| self.block(span, number).transpose()).collect()
+        let blocks = (0..span.header.blocks.len() as u32).filter_map(|it| self.locate_block(span, it).transpose());
+        Ok(self.cache.load_all(&blocks.collect::<Result<Vec<_>>>()?))
     }
 
     /// The records in those blocks, by log offset.
@@ -155,72 +189,114 @@ impl Catalog {
 
     /// The entries of a queue from the first one that ends after an offset.
     pub(crate) async fn entries(&self, queue: &QueueId, offset: i64) -> Result<Option<Run>> {
-        self.run(queue, |part| part.end > offset, |entry| entry.next_offset() > offset).await
+        let Some((span, part)) = self.find(queue, Wanted::Offset(offset)).await? else { return Ok(None) };
+        self.run(span, part, |entry| entry.next_offset() > offset).await.map(Some)
     }
 
     /// The offset of the first message of a queue that was stored at or after a time (ms).
     pub(crate) async fn first_since(&self, queue: &QueueId, time: i64) -> Result<Option<i64>> {
-        let run = self.run(queue, |part| part.max_time >= time, |entry| entry.store_timestamp >= time).await?;
-        Ok(run.and_then(|run| Some(run.entries().first()?.offset)))
+        let Some((span, part)) = self.find(queue, Wanted::Time(time)).await? else { return Ok(None) };
+        if span.node.min_time >= time {
+            return Ok(Some(part.first));
+        }
+        Ok(Some(self.run(span, part, |entry| entry.store_timestamp >= time).await?.entries()[0].offset))
     }
 
     /// The offset of the first message of a queue that has not expired.
     pub(crate) async fn min_offset(&self, queue: &QueueId) -> Result<Option<i64>> {
-        Ok(self.find(queue, |_| true).await?.map(|(_, part)| part.first))
+        Ok(self.find(queue, Wanted::Offset(0)).await?.map(|(_, part)| part.first))
     }
 
-    async fn run(
-        &self,
-        queue: &QueueId,
-        has_first: impl Fn(&Part) -> bool,
-        is_first: impl Fn(&Entry) -> bool,
-    ) -> Result<Option<Run>> {
-        let Some((span, part)) = self.find(queue, has_first).await? else { return Ok(None) };
+    async fn run(&self, span: Loaded, part: Part, is_first: impl Fn(&Entry) -> bool) -> Result<Run> {
         let extent = span.header.entry_pages.get(part.target as usize).ok_or_else(|| span.corrupt())?;
         let page = self.cache.load::<EntryPage>(span.node.index(), *extent).get().await?;
         let rows = part.first_row as usize..part.end_row as usize;
         let skipped = page.0.get(rows.clone()).and_then(|entries| entries.iter().position(is_first));
         let skipped = skipped.ok_or_else(|| span.corrupt())?;
-        Ok(Some(Run { span, page, rows, skipped }))
+        Ok(Run { span, page, rows, skipped })
     }
 
-    /// The first part of a queue in a span that `is_wanted` accepts, as well as all parts of summaries above it.
-    pub(super) async fn find(
-        &self,
-        queue: &QueueId,
-        is_wanted: impl Fn(&Part) -> bool,
-    ) -> Result<Option<(Loaded, Part)>> {
-        let mut stack = self.parts(&self.manifest.nodes, queue).await?;
+    /// The part of a queue in a span that has a message. It fails only for an unreadable node that may have the message.
+    pub(super) async fn find(&self, queue: &QueueId, wanted: Wanted) -> Result<Option<(Loaded, Part)>> {
+        match self.find_with(queue, wanted, Retries::Skip).await {
+            Err(_) => self.find_with(queue, wanted, Retries::Await).await,
+            found => found,
+        }
+    }
+
+    async fn find_with(&self, queue: &QueueId, wanted: Wanted, retries: Retries) -> Result<Option<(Loaded, Part)>> {
+        let mut stack = self.parts(&self.manifest.nodes, queue, retries).await;
         stack.reverse();
-        while let Some((loaded, part)) = stack.pop() {
-            match (is_wanted(&part), loaded.node.level) {
-                (false, _) => {}
-                (true, 0) => return Ok(Some((loaded, part))),
-                (true, _) => stack.extend(self.parts(&[loaded.child(part.target)?], queue).await?.into_iter().rev()),
+        // The wanted message is at `lowest` or after it.
+        let (mut lowest, mut suspect) = (if let Wanted::Offset(offset) = wanted { offset } else { 0 }, None);
+        while let Some(located) = stack.pop() {
+            let (loaded, part) = match (located, wanted) {
+                (Ok(located), _) => located,
+                (Err(node), Wanted::Time(time)) if node.max_time < time => continue,
+                (Err(node), _) => {
+                    suspect = Some(node.error);
+                    continue;
+                }
+            };
+            if let Some(error) = suspect.take().filter(|_| part.first > lowest) {
+                return Err(error);
+            }
+            let is_wanted = match wanted {
+                Wanted::Offset(offset) => part.end > offset,
+                Wanted::Time(time) => part.max_time >= time,
+            };
+            if !is_wanted {
+                lowest = lowest.max(part.end);
+            } else if loaded.node.level > 0 {
+                lowest = lowest.max(part.first);
+                stack.extend(self.parts(&[loaded.child(part.target)?], queue, retries).await.into_iter().rev());
+            } else {
+                // No commit lists the deletion of a light queue. Only a later node tells that it has begun again.
+                let later = stack.into_iter().find_map(Located::err).filter(|_| is_lmq(&queue.topic));
+                return later.map_or(Ok(Some((loaded, part))), |node| Err(node.error));
             }
         }
-        Ok(None)
+        suspect.map_or(Ok(None), Err)
     }
 
     /// The parts of a queue in consecutive nodes, without those of an earlier queue of the same name.
-    async fn parts(&self, nodes: &[Node], QueueId { topic, id }: &QueueId) -> Result<Vec<(Loaded, Part)>> {
-        let start = self.manifest.start_of(topic);
-        let mut loads = Vec::new();
-        for loaded in self.with_queue_tables(nodes, start).await? {
-            if let Some(extent) = loaded.header.queues.as_ref().and_then(|table| table.page_of(topic, *id)) {
-                loads.push((self.cache.load::<QueuePage>(loaded.node.index(), extent), loaded));
-            }
-        }
-        let mut parts = Vec::<(Loaded, Part)>::new();
-        for (load, loaded) in loads {
-            for part in load.get().await?.parts(topic, *id).iter().filter(|part| part.log_end > start) {
-                if parts.last().is_some_and(|(_, earlier)| part.restarts_after(earlier)) {
+    pub(super) fn parts<'a>(
+        &'a self,
+        nodes: &[Node],
+        queue: &'a QueueId,
+        retries: Retries,
+    ) -> BoxFuture<'a, Vec<Located>> {
+        let start = self.manifest.start_of(&queue.topic);
+        let of_node = |node: Node| {
+            self.parts_in(node, queue, start, retries).map(move |parts| {
+                parts.unwrap_or_else(|error| vec![Err(Unreadable { max_time: node.max_time, error })])
+            })
+        };
+        let nodes = nodes.iter().copied().filter(|node| node.end > start.max(self.manifest.start()));
+        let join = |of_nodes: Vec<Vec<Located>>| {
+            let (mut parts, mut last) = (Vec::new(), None);
+            for located in of_nodes.into_iter().flatten() {
+                if let Ok((_, part)) = &located
+                    && last.replace(*part).is_some_and(|earlier| part.restarts_after(&earlier))
+                {
                     parts.clear();
                 }
-                parts.push((loaded.clone(), *part));
+                parts.push(located);
             }
-        }
-        Ok(parts)
+            parts
+        };
+        join_all(nodes.map(of_node)).map(join).boxed()
+    }
+
+    async fn parts_in(&self, node: Node, queue: &QueueId, start: u64, retries: Retries) -> Result<Vec<Located>> {
+        let loaded = Loaded { node, header: self.cache.load(node.index(), node.header).get_with(retries).await? };
+        let Some(table) = &loaded.header.queues else {
+            return Ok(self.parts(&loaded.children()?, queue, retries).await);
+        };
+        let Some(extent) = table.page_of(&queue.topic, queue.id) else { return Ok(Vec::new()) };
+        let page = self.cache.load::<QueuePage>(node.index(), extent).get_with(retries).await?;
+        let parts = page.parts(&queue.topic, queue.id).iter().filter(|part| part.log_end > start);
+        Ok(parts.map(|part| Ok((loaded.clone(), *part))).collect())
     }
 
     /// As [`Catalog::open`], with the children in place of each summary that has no table of queues.

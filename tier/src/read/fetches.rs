@@ -1,6 +1,6 @@
 //! Turns asynchronous lookups into calls that never block.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -29,6 +29,8 @@ pub(super) struct Fetches {
 struct State {
     last_number: u64,
     pending: HashMap<FetchId, CancellationToken>,
+    /// The pending lookups that have met a lost object. No thread waits for the end of their backoff.
+    hopeless: HashSet<FetchId>,
     warned_at: Option<Instant>,
     is_closed: bool,
 }
@@ -57,7 +59,12 @@ impl Fetches {
             let error = if error.is_none() { lookup.await.err() } else { error };
             if let Some(error) = error {
                 fetches.warn(&error);
+                if error.is_lasting() {
+                    fetches.state.lock().hopeless.insert(id);
+                    fetches.ended.notify_all();
+                }
                 tokio::time::sleep(RETRY_BACKOFF).await;
+                fetches.state.lock().hopeless.remove(&id);
             }
             fetches.state.lock().pending.remove(&id).iter().for_each(CancellationToken::cancel);
             fetches.ended.notify_all();
@@ -99,7 +106,9 @@ impl Fetches {
 
     pub(super) fn wait(&self, id: FetchId, timeout: Duration) -> std::result::Result<(), FetchId> {
         let mut state = self.state.lock();
-        self.ended.wait_while_for(&mut state, |state| state.pending.contains_key(&id) && !state.is_closed, timeout);
+        let is_running =
+            |state: &mut State| state.pending.contains_key(&id) && !state.hopeless.contains(&id) && !state.is_closed;
+        self.ended.wait_while_for(&mut state, is_running, timeout);
         if state.pending.contains_key(&id) { Err(id) } else { Ok(()) }
     }
 

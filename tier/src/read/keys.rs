@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use store::RecordSlice;
 use store::record::RecordView;
 use store::remote::KeySearch;
 
 use super::catalog::{Catalog, Loaded};
-use crate::error::Result;
-use crate::format::Node;
+use crate::error::{Error, Result};
+use crate::format::{Node, Records};
 
 /// A search from one end of its time range opens at most this many nodes and blocks.
 const MAX_VISITS: usize = 1024;
+const PARALLEL_BLOCKS: usize = 32;
 /// The local index keeps times in seconds, and clients rely on that (ms).
 const TIME_TOLERANCE: i64 = 1000;
 
@@ -32,24 +33,35 @@ pub(super) enum Coverage {
 /// A node that may have the key, with the blocks or children that may.
 type Candidate = (Loaded, Vec<u32>);
 
+#[derive(Default)]
+struct Found {
+    records: BTreeMap<u64, RecordSlice>,
+    /// Why an object was skipped.
+    error: Option<Error>,
+}
+
+impl Found {
+    fn readable<T>(&mut self, result: Result<T>) -> Option<T> {
+        result.map_err(|error| self.error = Some(error)).ok()
+    }
+}
+
 impl Catalog {
     /// The newest records with a key. If the range is too wide, its oldest part is searched too: a query by message id
-    /// begins at the message's time.
+    /// begins at the message's time. An unreadable object is an error only if no other one has the key.
     pub(super) async fn search(&self, search: &KeySearch) -> Result<(Vec<RecordSlice>, Coverage)> {
-        let mut found = BTreeMap::new();
+        let mut found = Found::default();
         let coverage = self.search_in(Order::NewestFirst, search, &mut found).await?;
         if coverage == Coverage::Partial {
             self.search_in(Order::OldestFirst, search, &mut found).await?;
         }
-        Ok((found.into_values().collect(), coverage))
+        match found.error {
+            Some(error) if found.records.is_empty() => Err(error),
+            _ => Ok((found.records.into_values().collect(), coverage)),
+        }
     }
 
-    async fn search_in(
-        &self,
-        order: Order,
-        search: &KeySearch,
-        found: &mut BTreeMap<u64, RecordSlice>,
-    ) -> Result<Coverage> {
+    async fn search_in(&self, order: Order, search: &KeySearch, found: &mut Found) -> Result<Coverage> {
         let log = search.log.start.max(self.manifest.start_of(&search.topic))..search.log.end;
         let time = search.time.start().saturating_sub(TIME_TOLERANCE)..search.time.end().saturating_add(TIME_TOLERANCE);
         let is_in_range = |node: &Node| {
@@ -61,27 +73,40 @@ impl Catalog {
                 && search.matches(view.bytes())
         };
         let (mut nodes, mut stack, mut visits) = (self.manifest.nodes.clone(), Vec::new(), 0);
-        while found.len() < search.max {
+        while found.records.len() < search.max {
             nodes.retain(is_in_range);
             visits += nodes.len();
             if let Order::OldestFirst = order {
                 nodes.reverse();
             }
-            stack.extend(self.candidates(&std::mem::take(&mut nodes), search.hash()).await?);
-            let Some((loaded, targets)) = stack.pop() else { break };
-            if visits > MAX_VISITS {
+            let candidates = join_all(nodes.drain(..).map(|node| self.candidate(node, search.hash()))).await;
+            stack.extend(candidates.into_iter().filter_map(|candidate| found.readable(candidate)?));
+            if stack.is_empty() {
+                break;
+            } else if visits > MAX_VISITS {
                 return Ok(Coverage::Partial);
             }
-            for target in targets {
-                if loaded.node.level > 0 {
-                    nodes.push(loaded.child(target)?);
-                } else if let Some(block) = self.block(&loaded, target)? {
-                    visits += 1;
-                    for (offset, record) in block.get().await?.matching(is_wanted) {
+            if let Some((summary, children)) = stack.pop_if(|(loaded, _)| loaded.node.level > 0) {
+                nodes = children.into_iter().map(|number| summary.child(number)).collect::<Result<_>>()?;
+                continue;
+            }
+            let mut blocks = Vec::new();
+            while found.records.len() + blocks.len() < search.max
+                && let Some((span, numbers)) = stack.pop_if(|(loaded, _)| loaded.node.level == 0)
+            {
+                for number in numbers {
+                    blocks.extend(self.locate_block(&span, number)?);
+                }
+            }
+            visits += blocks.len();
+            for blocks in blocks.chunks(PARALLEL_BLOCKS) {
+                for load in self.cache.load_all::<Records>(blocks) {
+                    let Some(block) = found.readable(load.get().await) else { continue };
+                    for (offset, record) in block.matching(is_wanted) {
                         // A copy, so that the result keeps no block alive.
-                        found.insert(offset, RecordSlice::downloaded(record.to_vec().into()));
-                        if found.len() > search.max {
-                            found.pop_first();
+                        found.records.insert(offset, RecordSlice::downloaded(record.to_vec().into()));
+                        if found.records.len() > search.max {
+                            found.records.pop_first();
                         }
                     }
                 }
@@ -90,14 +115,12 @@ impl Catalog {
         Ok(Coverage::Complete)
     }
 
-    async fn candidates(&self, nodes: &[Node], hash: u32) -> Result<Vec<Candidate>> {
-        let candidate = async |loaded: Loaded| {
-            let targets = match &loaded.header.keys {
-                Some(table) => self.values(&loaded.node, table, hash).await?,
-                None => (0..loaded.header.children.len() as u32).collect(),
-            };
-            Ok((loaded, targets))
+    async fn candidate(&self, node: Node, hash: u32) -> Result<Option<Candidate>> {
+        let Some(loaded) = self.open(&[node], 0).await?.pop() else { return Ok(None) };
+        let targets = match &loaded.header.keys {
+            Some(table) => self.values(&node, table, hash).await?,
+            None => (0..loaded.header.children.len() as u32).collect(),
         };
-        try_join_all(self.open(nodes, 0).await?.into_iter().map(candidate)).await
+        Ok(Some((loaded, targets)))
     }
 }

@@ -2,11 +2,14 @@
 
 mod cache;
 mod catalog;
+mod failures;
 mod fetches;
 mod java;
 mod keys;
+mod permits;
 mod read_ahead;
 mod remote_log;
+mod streams;
 #[cfg(test)]
 mod tests;
 

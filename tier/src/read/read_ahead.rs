@@ -1,64 +1,130 @@
-//! Downloads the blocks that consumers will want. A reader meets any error by itself.
+//! Downloads the pages that consumers will want. A reader meets any error by itself.
 
-use store::unit::Entry;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::cache::ReadAhead;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+
+use super::cache::Retries;
 use super::catalog::{Catalog, Loaded, QueueId, Run};
-use crate::format::{Block, Location, Records};
+use super::streams::{self, Access, RUN_OVERHEAD_BYTES, Window};
+use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
 
-/// Of a queue at most this many runs of entries are looked up.
-const MAX_RUNS: usize = 16;
-/// The blocks that begin in such a part of an object take one request.
-const WINDOW_BYTES: u64 = 4 << 20;
-const READ_AHEAD_WINDOWS: usize = 3;
+/// A longer run is worth a request of its own.
+const MAX_SHORT_RUN_BYTES: usize = 512 << 10;
 /// After this many blocks of other queues, a whole topic is taken to be read.
-const MIN_CACHED_BLOCKS: usize = 4;
+const MIN_USED_BLOCKS: u32 = 4;
+const MAX_NEXT_QUEUES_BLOCKS: u32 = 192;
+const MAX_NEXT_QUEUES_BYTES: u32 = 12 << 20;
 
-/// Reads ahead of a queue's entry: up to `bytes` of that queue, or else the next queues.
-pub(super) fn after(catalog: &Catalog, queue: &QueueId, run: &Run, entry: &Entry, bytes: u64) {
-    let Some(blocks) = next_queues(catalog, run, entry).filter(|_| bytes > 0) else {
-        return same_queue(catalog, queue, entry.offset, bytes);
-    };
-    let window = |block: &Block| (block.object, block.extent.position / WINDOW_BYTES);
-    for blocks in blocks.chunk_by(|left, right| window(left) == window(right)).take(READ_AHEAD_WINDOWS) {
-        start(catalog, ReadAhead::NextQueues, &run.span, blocks);
+/// Starts the downloads for a window that begins in a run. All spans of the window are looked up concurrently.
+pub(super) fn same_queue(catalog: &Catalog, queue: &QueueId, run: &Run, window: Window) {
+    let Window { offsets, bytes, access } = window;
+    // The block at each end of the window may reach beyond it.
+    let budget = AtomicUsize::new(2 * bytes);
+    let read_ahead = ReadAhead { catalog: catalog.clone(), queue: queue.clone(), offsets, access, budget };
+    let first = run.entries().first().and_then(|entry| blocks(catalog, &run.span, [Location::of(entry).block]).next());
+    let is_within_run = run.entries().last().is_some_and(|last| read_ahead.offsets.end <= last.next_offset());
+    if is_within_run || first.is_some_and(|block| !catalog.cache.has(block)) {
+        // The block that the reader is about to ask for shares this request.
+        read_ahead.load_records(&run.span, run.entries().iter());
+        read_ahead.budget.store(2 * bytes, Ordering::Relaxed);
+    }
+    if !is_within_run {
+        catalog.cache.runtime.spawn(async move { read_ahead.visit(&read_ahead.catalog.manifest.nodes).await });
     }
 }
 
-fn same_queue(catalog: &Catalog, queue: &QueueId, mut offset: i64, mut bytes: u64) {
-    if !catalog.cache.may_read_ahead(ReadAhead::SameQueue) {
-        return;
+/// Returns the blocks from that of a short run on, if those of the topic's queues before it are being read. Their number
+/// grows with that of the used ones.
+pub(super) fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Option<Vec<(ObjectId, Extent)>> {
+    if queue.id == 0 || !run.follows_other_queue() || streams::cost(run) > MAX_SHORT_RUN_BYTES {
+        return None;
     }
-    let (runtime, catalog, queue) = (&catalog.cache.runtime, catalog.clone(), queue.clone());
-    runtime.spawn(async move {
-        for _ in 0..MAX_RUNS {
-            let run = catalog.entries(&queue, offset).await.ok()??;
-            for entries in run.entries().chunk_by(|left, right| Location::of(left).block == Location::of(right).block) {
-                let block = run.span.header.blocks.get(Location::of(&entries[0]).block as usize)?;
-                bytes = bytes.checked_sub(entries.iter().map(|entry| entry.unit.size.max(0) as u64).sum())?;
-                start(&catalog, ReadAhead::SameQueue, &run.span, &[*block]);
-            }
-            offset = run.entries().last()?.next_offset();
-        }
-        Some(())
+    let first = Location::of(&run.all_entries()[0]).block;
+    let used = |count| catalog.cache.count_used(blocks(catalog, &run.span, first.saturating_sub(count)..first)) as u32;
+    // Concurrent readers are in the middle of the nearest ones.
+    if used(4 * MIN_USED_BLOCKS) < MIN_USED_BLOCKS {
+        return None;
+    }
+    let later = blocks(catalog, &run.span, first..first.saturating_add(2 * used(MAX_NEXT_QUEUES_BLOCKS / 2)));
+    let within_limit = later.scan(MAX_NEXT_QUEUES_BYTES, |bytes, block| {
+        *bytes = bytes.checked_sub(block.1.len)?;
+        Some(block)
     });
+    Some(within_limit.collect())
 }
 
-/// The blocks from that of an entry on, if those of the queues before it are being read.
-fn next_queues<'a>(catalog: &Catalog, run: &'a Run, entry: &Entry) -> Option<&'a [Block]> {
-    let (earlier, later) = run.span.header.blocks.split_at_checked(Location::of(entry).block as usize)?;
-    let (object, earlier) = (run.span.node.data(later.first()?.object), earlier.last_chunk::<MIN_CACHED_BLOCKS>()?);
-    let is_wanted = run.is_from_start()
-        && Location::of(entry).block == Location::of(run.entries().first()?).block
-        && catalog.cache.may_read_ahead(ReadAhead::NextQueues)
-        && catalog.cache.has_all(object, earlier.iter().map(|block| block.extent));
-    is_wanted.then_some(later)
+/// Starts the downloads of [`next_queues`] when half of the blocks are missing, so that each request is large.
+pub(super) fn start_next_queues(catalog: &Catalog, blocks: Vec<(ObjectId, Extent)>) {
+    if blocks.get(blocks.len() / 2).is_some_and(|middle| !catalog.cache.has(*middle)) {
+        // A wrong guess leaves room for the other readers.
+        catalog.cache.read_ahead::<Records>(blocks, catalog.cache.read_ahead_capacity() / 2);
+    }
 }
 
-/// The blocks belong to one object.
-fn start(catalog: &Catalog, kind: ReadAhead, span: &Loaded, blocks: &[Block]) {
-    let number = blocks.first().map_or(0, |block| block.object);
-    if span.header.objects.get(number as usize).is_some_and(|it| !catalog.manifest.has_expired(&span.node, it)) {
-        catalog.cache.read_ahead::<Records>(kind, span.node.data(number), blocks.iter().map(|it| it.extent).collect());
+fn blocks(
+    catalog: &Catalog,
+    span: &Loaded,
+    numbers: impl IntoIterator<Item = u32>,
+) -> impl Iterator<Item = (ObjectId, Extent)> {
+    let existing = numbers.into_iter().filter(|number| (*number as usize) < span.header.blocks.len());
+    existing.filter_map(|number| catalog.locate_block(span, number).ok()?)
+}
+
+struct ReadAhead {
+    catalog: Catalog,
+    queue: QueueId,
+    offsets: Range<i64>,
+    access: Access,
+    budget: AtomicUsize,
+}
+
+impl ReadAhead {
+    fn visit<'a>(&'a self, nodes: &'a [Node]) -> BoxFuture<'a, ()> {
+        let visit = async move {
+            let mut parts =
+                Vec::from_iter(self.catalog.parts(nodes, &self.queue, Retries::Skip).await.into_iter().flatten());
+            parts.retain(|(_, part)| part.first < self.offsets.end && part.end > self.offsets.start);
+            let targets = parts.chunk_by(|(left, _), (right, _)| left.node == right.node && left.node.level == 0);
+            let visits: Vec<_> = targets.map(|parts| self.visit_target(parts)).collect();
+            join_all(visits).await;
+        };
+        visit.boxed()
+    }
+
+    /// Visits the parts of one span, or the child of a summary's part.
+    async fn visit_target(&self, parts: &[(Loaded, Part)]) -> Option<()> {
+        let (loaded, first) = parts.first()?;
+        self.spend(RUN_OVERHEAD_BYTES / 2)?;
+        if loaded.node.level > 0 {
+            self.visit(&[loaded.child(first.target).ok()?]).await;
+            return Some(());
+        }
+        let locate = |part: &Part| Some((loaded.node.index(), *loaded.header.entry_pages.get(part.target as usize)?));
+        let extents: Vec<_> = parts.iter().map_while(|(_, part)| locate(part)).collect();
+        let mut pages = Vec::new();
+        for load in self.catalog.cache.load_all::<EntryPage>(&extents) {
+            pages.push(load.get().await.ok()?);
+        }
+        let rows = parts.iter().map(|(_, part)| part.first_row as usize..part.end_row as usize);
+        self.load_records(loaded, pages.iter().zip(rows).filter_map(|(page, rows)| page.0.get(rows)).flatten());
+        Some(())
+    }
+
+    fn load_records<'e>(&self, span: &Loaded, entries: impl Iterator<Item = &'e store::unit::Entry>) {
+        if self.access == Access::Entries {
+            return;
+        }
+        let wanted = entries.filter(|entry| self.offsets.contains(&entry.offset));
+        let mut numbers: Vec<_> = wanted.map(|entry| Location::of(entry).block).collect();
+        numbers.dedup();
+        let blocks = blocks(&self.catalog, span, numbers).take_while(|(_, it)| self.spend(it.len as usize).is_some());
+        self.catalog.cache.read_ahead::<Records>(blocks.collect(), self.catalog.cache.read_ahead_capacity());
+    }
+
+    fn spend(&self, bytes: usize) -> Option<usize> {
+        self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |budget| budget.checked_sub(bytes)).ok()
     }
 }

@@ -4,10 +4,11 @@ use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use config::{Live, TierConfig};
+use parking_lot::Mutex;
 use store::remote::{FetchId, KeySearch, RemoteEntries, RemoteLog};
 use store::unit::Entry;
 use store::{Queue, ReadError, RecordSlice, Store};
@@ -18,6 +19,7 @@ use super::fetches::Fetches;
 use super::java::{self, JavaEntries};
 use super::keys::Coverage;
 use super::read_ahead;
+use super::streams::{Access, Streams};
 use crate::error::{Error, Result};
 use crate::format::{Location, Manifest, Records};
 use crate::java::{JavaQueue, JavaTier};
@@ -31,6 +33,7 @@ pub(crate) struct Reader {
     pub(crate) java: Arc<JavaTier>,
     config: Arc<Live<TierConfig>>,
     fetches: Arc<Fetches>,
+    streams: Arc<Mutex<Streams>>,
     /// The newest commit that was read.
     pub(crate) manifest: ArcSwapOption<Manifest>,
     /// The end of the newest commit that is known to match the local log.
@@ -41,7 +44,17 @@ pub(crate) struct Reader {
 impl Reader {
     pub(crate) fn new(cache: Arc<Cache>, java: JavaTier, config: Arc<Live<TierConfig>>) -> Reader {
         let (fetches, java) = (Fetches::new(cache.runtime.clone()), Arc::new(java));
-        Reader { cache, java, config, fetches, manifest: None.into(), uploaded_end: 0.into(), store: OnceLock::new() }
+        let streams = Arc::new(Mutex::new(Streams::new(cache.read_ahead_capacity())));
+        Reader {
+            cache,
+            java,
+            config,
+            fetches,
+            streams,
+            manifest: None.into(),
+            uploaded_end: 0.into(),
+            store: OnceLock::new(),
+        }
     }
 
     /// The catalog, if a message that is neither in it nor in the local log has expired.
@@ -91,7 +104,8 @@ impl RemoteLog for Reader {
 
     fn entries(&self, queue: &Queue, offset: i64) -> std::result::Result<Option<Box<dyn RemoteEntries>>, FetchId> {
         let (java, queue, fetches) = (self.java_queue(queue), QueueId::of(queue), self.fetches.clone());
-        let read_ahead_bytes = u64::try_from(self.config.load().read_ahead_bytes).unwrap_or(0);
+        let streams = self.streams.clone();
+        let read_ahead_bytes = usize::try_from(self.config.load().read_ahead_bytes).unwrap_or(0);
         let entries = self.look_up(|catalog| async move {
             let run = catalog.entries(&queue, offset).await?;
             // Ours is preferred: its records have their log offsets.
@@ -101,7 +115,9 @@ impl RemoteLog for Reader {
             {
                 return Ok(Some(Box::new(entries) as Box<dyn RemoteEntries + Send>));
             }
-            let entries = run.map(|run| Entries { catalog, fetches, queue, run, read_ahead_bytes, block: None.into() });
+            let entries =
+                run.map(|run| Entries { catalog, fetches, streams, queue, run, read_ahead_bytes, block: None.into() });
+            let entries = entries.inspect(|entries| entries.read_ahead(Access::Entries));
             Ok(entries.map(|entries| Box::new(entries) as _))
         });
         Ok(entries?.map(|entries| entries as _))
@@ -149,11 +165,12 @@ impl RemoteLog for Reader {
 
     fn wait(&self, fetch: FetchId, timeout: Duration) -> std::result::Result<(), FetchId> {
         let (is_failing, counters) = (self.is_failing(), &self.cache.bucket.counters);
+        let began = Instant::now();
         let downloaded = counters.downloaded_bytes.load(Ordering::Relaxed);
         self.fetches.wait(fetch, if is_failing { Duration::ZERO } else { timeout }).inspect_err(|_| {
             // A request that gets no response fails only much later.
             let is_silent =
-                timeout >= SILENCE_TIMEOUT && counters.downloaded_bytes.load(Ordering::Relaxed) == downloaded;
+                began.elapsed() >= SILENCE_TIMEOUT && counters.downloaded_bytes.load(Ordering::Relaxed) == downloaded;
             self.cache.bucket.is_failing.fetch_or(is_silent && !is_failing, Ordering::Relaxed);
         })
     }
@@ -168,9 +185,10 @@ impl std::fmt::Debug for Reader {
 struct Entries {
     catalog: Catalog,
     fetches: Arc<Fetches>,
+    streams: Arc<Mutex<Streams>>,
     queue: QueueId,
     run: Run,
-    read_ahead_bytes: u64,
+    read_ahead_bytes: usize,
     /// The block of the last record, and its number.
     block: RefCell<Option<(u32, Arc<Records>)>>,
 }
@@ -183,6 +201,9 @@ impl RemoteEntries for Entries {
     fn record(&self, entry: &Entry) -> std::result::Result<Option<RecordSlice>, FetchId> {
         let Location { block: number, position } = Location::of(entry);
         let mut block = self.block.borrow_mut();
+        if block.is_none() {
+            self.read_ahead(Access::Records);
+        }
         if block.as_ref().is_none_or(|(last, _)| *last != number) {
             *block = self.load(entry)?.map(|records| (number, records));
         }
@@ -194,15 +215,26 @@ impl RemoteEntries for Entries {
 
 impl Entries {
     fn load(&self, entry: &Entry) -> std::result::Result<Option<Arc<Records>>, FetchId> {
-        let load = match self.catalog.block(&self.run.span, Location::of(entry).block) {
-            Ok(Some(load)) => load,
-            Ok(None) => return Ok(None),
-            Err(error) => return self.fetches.fail(error),
-        };
-        // A consumer arrives at the start of a block or of a run, and a lookup of one message seldom does.
-        if load.is_first_use && (Location::of(entry).position == 0 || self.run.is_from_start()) {
-            read_ahead::after(&self.catalog, &self.queue, &self.run, entry, self.read_ahead_bytes);
+        match self.catalog.block(&self.run.span, Location::of(entry).block) {
+            Ok(load) => load.map(|load| self.fetches.now_or_later(load.get())).transpose(),
+            Err(error) => self.fetches.fail(error),
         }
-        self.fetches.now_or_later(load.get()).map(Some)
+    }
+
+    fn read_ahead(&self, access: Access) {
+        let Entries { catalog, queue, run, read_ahead_bytes: max_bytes @ 1.., .. } = self else { return };
+        let mut window = self.streams.lock().advance(queue, run, access, *max_bytes);
+        let needs_records = match &window {
+            Some(window) => window.access == Access::Records,
+            None => access == Access::Records && run.entries().len() == run.all_entries().len(),
+        };
+        if needs_records && let Some(blocks) = read_ahead::next_queues(catalog, queue, run) {
+            read_ahead::start_next_queues(catalog, blocks);
+            // The readers of the previous queues fetch this one's later blocks too, with fewer requests.
+            window.iter_mut().for_each(|window| window.access = Access::Entries);
+        }
+        if let Some(window) = window {
+            read_ahead::same_queue(catalog, queue, run, window);
+        }
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use object_store::memory::InMemory;
 
+use super::catalog::Wanted;
 use super::{Cache, Catalog, QueueId};
 use crate::bucket::Bucket;
 use crate::format::{Extent, IndexWriter, Manifest, Node, Part, QueueRow};
@@ -70,7 +71,7 @@ async fn a_lookup_in_a_petabyte_takes_two_requests_for_each_level_and_bounded_me
     for span in wanted {
         let (before, queue) = (bucket.counters.gets.load(Ordering::Relaxed), random.i32(0..QUEUES));
         let offset = span as i64 * MESSAGES_PER_SPAN + 7;
-        let found = catalog.find(&QueueId { topic: "T".into(), id: queue }, |part| part.end > offset).await;
+        let found = catalog.find(&QueueId { topic: "T".into(), id: queue }, Wanted::Offset(offset)).await;
         assert_eq!(found.unwrap().unwrap().0.node.start, span * SPAN_BYTES);
         assert!(bucket.counters.gets.load(Ordering::Relaxed) - before <= max_requests);
         assert!(catalog.cache.bytes() <= CACHE_BYTES);

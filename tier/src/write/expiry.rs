@@ -9,8 +9,10 @@ use store::lmq::is_lmq;
 use store::{RetentionGate, Store};
 
 use crate::error::Result;
-use crate::format::{Horizons, Manifest, Node};
+use crate::format::{Header, Horizons, Manifest, Node, ObjectId};
 use crate::read::Catalog;
+
+const PARALLEL_NODES: usize = 16;
 
 /// The retention times by the present settings.
 pub(crate) struct Retention {
@@ -106,7 +108,12 @@ async fn first_since(catalog: &Catalog, time: i64, released: u64) -> Result<u64>
         if node.level == 0 {
             return Ok(node.start);
         }
-        let Some(summary) = catalog.open(&[node], 0).await?.pop() else { return Ok(node.start) };
+        let summary = match catalog.open(&[node], 0).await {
+            // Its spans expire together with the last one.
+            Err(error) if error.is_lasting() => None,
+            opened => opened?.pop(),
+        };
+        let Some(summary) = summary else { return Ok(node.start) };
         (nodes, end) = (summary.children()?, node.end);
     }
 }
@@ -145,32 +152,36 @@ pub(crate) async fn sweep(catalog: &Catalog) -> Result<()> {
 /// Deletes the objects that have expired by the horizons of `rules`, in the nodes that `is_due` accepts. A node's index
 /// goes last, because it lists the rest.
 pub(crate) async fn delete_where(catalog: &Catalog, is_due: impl Fn(&Node) -> bool, rules: &Manifest) -> Result<()> {
-    enum Step {
-        Open(Node),
-        DeleteIndex(Node),
-    }
-    let bucket = &catalog.cache.bucket;
-    let mut stack: Vec<_> =
-        catalog.manifest.nodes.iter().rev().filter(|it| is_due(it)).map(|it| Step::Open(*it)).collect();
-    while let Some(step) = stack.pop() {
-        let node = match step {
-            Step::Open(node) => node,
-            Step::DeleteIndex(node) => {
-                bucket.delete(&node.index().name()).await?;
-                continue;
-            }
-        };
-        stack.extend((node.end <= rules.start()).then_some(Step::DeleteIndex(node)));
-        let header = match catalog.cache.load::<crate::format::Header>(node.index(), node.header).get().await {
-            // An earlier sweep has deleted it. What a corrupt one lists stays in the bucket.
-            Err(error) if error.is_corruption() => continue,
-            header => header?,
-        };
-        let expired = (0..).zip(&header.objects).filter(|(_, object)| rules.has_expired(&node, object));
-        let names: Vec<_> = expired.map(|(number, _)| node.data(number).name()).collect();
-        try_join_all(names.iter().map(|name| bucket.delete(name))).await?;
-        let children = header.children.iter().rev().filter(|child| child.level < node.level && is_due(child));
-        stack.extend(children.map(|child| Step::Open(*child)));
+    let due = |nodes: &[Node]| nodes.iter().copied().filter(&is_due).collect::<Vec<_>>();
+    // Each entry has nodes whose indexes are deleted when none of their children remains.
+    let mut stack = vec![(Vec::new(), due(&catalog.manifest.nodes))];
+    while let Some((parents, children)) = stack.last_mut() {
+        if children.is_empty() {
+            let expired = parents.iter().filter(|node: &&Node| node.end <= rules.start());
+            delete_all(catalog, expired.map(Node::index).collect()).await?;
+            stack.pop();
+        } else {
+            let nodes: Vec<_> = children.drain(..children.len().min(PARALLEL_NODES)).collect();
+            let children = try_join_all(nodes.iter().map(|node| delete_data(catalog, node, rules))).await?;
+            stack.push((nodes, due(&children.concat())));
+        }
     }
     Ok(())
+}
+
+/// Deletes the expired data objects of a node, and returns its children.
+async fn delete_data(catalog: &Catalog, node: &Node, rules: &Manifest) -> Result<Vec<Node>> {
+    let header = match catalog.cache.load::<Header>(node.index(), node.header).get().await {
+        // An earlier sweep has deleted it. What a corrupt one lists stays in the bucket.
+        Err(error) if error.is_corruption() => return Ok(Vec::new()),
+        header => header?,
+    };
+    let expired = (0..).zip(&header.objects).filter(|(_, object)| rules.has_expired(node, object));
+    delete_all(catalog, expired.map(|(number, _)| node.data(number)).collect()).await?;
+    Ok(header.children.iter().copied().filter(|child| child.level < node.level).collect())
+}
+
+async fn delete_all(catalog: &Catalog, objects: Vec<ObjectId>) -> Result<()> {
+    let delete = |object: ObjectId| async move { catalog.cache.bucket.delete(&object.name()).await };
+    try_join_all(objects.into_iter().map(delete)).await.map(drop)
 }

@@ -32,7 +32,7 @@ pub(crate) async fn build(
         return Ok(None);
     }
     let expected: RowCounts = match catalog.open(spans, 0).await {
-        Err(error) if error.is_corruption() => return Ok(None),
+        Err(error) if error.is_lasting() => return Ok(None),
         opened => opened?.iter().map(|span| span.header.row_counts()).sum(),
     };
     let (store, base) = (store.clone(), Manifest { end: first.start, ..next.clone() });

@@ -16,10 +16,10 @@ use crate::format::{
     QueueRow,
 };
 
-/// A block has one record at least, and ends before the one that would exceed this.
-const MAX_BLOCK_BYTES: usize = 1 << 20;
+/// A block has one record at least, and ends before the one that would exceed this. Each reader keeps one in the cache.
+const MAX_BLOCK_BYTES: usize = 64 << 10;
 /// From this size on a block ends with its queue.
-const MIN_BLOCK_BYTES: usize = 64 << 10;
+const MIN_BLOCK_BYTES: usize = 32 << 10;
 /// A span is split into objects of at least this size, which are uploaded in parallel.
 const MIN_OBJECT_BYTES: u64 = 64 << 20;
 const ENTRIES_PER_PAGE: usize = 1024;

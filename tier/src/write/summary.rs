@@ -29,7 +29,7 @@ pub(crate) async fn build(catalog: &Catalog, next: &Manifest, children: &[Node])
     let mut index = IndexWriter::default();
     match add_tables(catalog, children, &mut index).await {
         // Readers then meet the corrupt child only if they need it.
-        Err(error) if error.is_corruption() => tracing::error!(%error, "a summary is written without its tables"),
+        Err(error) if error.is_lasting() => tracing::error!(%error, "a summary is written without its tables"),
         added => added?,
     }
     index.header.children = children.to_vec();

@@ -3,11 +3,12 @@
 use std::os::unix::fs::FileExt;
 
 use store::index::KeyKind;
+use store::queue::Bound;
 use store::{All, ReadError, ReadRequest, ReadResult};
 use test_support::wait_for;
 use tier::failpoint::Fault;
 
-use crate::rig::{Rig, own_clock};
+use crate::rig::{HOUR, Rig, body, own_clock};
 
 fn read_first(rig: &Rig) -> Result<ReadResult, ReadError> {
     let (queue, mut read) = (rig.store.queue("T", 0).unwrap(), ReadResult::default());
@@ -17,12 +18,66 @@ fn read_first(rig: &Rig) -> Result<ReadResult, ReadError> {
     result.map(|()| read)
 }
 
+fn query(rig: &Rig, key: &str) -> Result<Vec<String>, ReadError> {
+    let found = rig.store.search_key("T", key, KeyKind::Key, 32, 0..i64::MAX)?;
+    Ok(found.records.iter().map(|record| body(record)).collect())
+}
+
+#[test]
+fn a_missing_index_affects_only_its_own_messages() {
+    let _clock = own_clock();
+    // After 16 uploads the lost index is the child of a summary.
+    for (lost, uploads) in [(0, 4), (2, 4), (2, 18)] {
+        let (mut rig, mut times) = (Rig::new(0).serve(), Vec::new());
+        for number in 0..uploads {
+            times.push(rig.send_alone("T", "KEYS=k;", &number.to_string()));
+            if number == lost {
+                rig.bucket.edit(&rig.objects(".index").pop().unwrap(), |_| None);
+                rig = rig.restart(|_| {}).serve();
+            }
+        }
+        rig.send_alone("Other", "", "other");
+        rig.evict();
+        assert_eq!(rig.bodies("Other"), ["other"]);
+        let (store, queue) = (&rig.store, rig.queue("T", 0).unwrap());
+        for (offset, time) in (0..).zip(times) {
+            let record = || store.queue_record_now(&queue, offset).map(|record| body(&record));
+            let search = || store.search_offset(&queue, time - 1, Bound::Lower);
+            if offset == lost {
+                assert!(matches!(
+                    (record(), search()),
+                    (Err(ReadError::Unavailable(_)), Err(ReadError::Unavailable(_)))
+                ));
+            } else {
+                assert_eq!((rig.retry(record), rig.retry(search)), (Ok(offset.to_string()), Ok(offset)));
+            }
+        }
+        assert_eq!(rig.retry(|| query(&rig, "k")).unwrap().len() as i64, uploads - 1);
+        assert_eq!(queue.min_offset(), 0);
+        store::clock::manual::set(store::clock::now_millis() + 101 * HOUR);
+        wait_for("the expiry", || queue.min_offset() == uploads);
+    }
+}
+
+#[test]
+fn a_missing_summary_stops_no_upload() {
+    let _clock = own_clock();
+    let rig = Rig::new(0).serve();
+    (0..17).for_each(|_| _ = rig.send_alone("T", "", "lost"));
+    rig.bucket.edit(&rig.objects(".index")[16], |_| None);
+    let rig = rig.restart(|_| {}).serve();
+    rig.send_alone("Other", "", "other");
+    rig.evict();
+    assert_eq!(rig.bodies("Other"), ["other"]);
+    assert!(matches!(rig.store.with_downloads(|| read_first(&rig)), Err(ReadError::Unavailable(_))));
+}
+
 #[test]
 fn an_outage_deletes_and_skips_nothing() {
     let _clock = own_clock();
     for fault in [Fault::Outage, Fault::Hang] {
         let rig = Rig::new(0).serve();
-        rig.send("T", 0, "KEYS=k;", "remote");
+        rig.send("T", 0, "KEYS=k old;", "remote");
         rig.evict();
         let start = rig.store.log_range().start;
         rig.bucket.set_fault(fault);
@@ -31,8 +86,8 @@ fn an_outage_deletes_and_skips_nothing() {
         (0..3).for_each(|_| _ = rig.roll());
         rig.age_files();
         assert!(matches!(rig.store.with_downloads(|| read_first(&rig)), Err(ReadError::Unavailable(_))));
-        let query = rig.store.search_key("T", "k", KeyKind::Key, 32, 0..i64::MAX);
-        assert!(matches!(query, Err(ReadError::Unavailable(_))), "the local message is not the whole result");
+        assert_eq!(query(&rig, "k").unwrap(), ["local"]);
+        assert!(matches!(query(&rig, "old"), Err(ReadError::Unavailable(_))));
         assert!(matches!(rig.store.record_now(0), Err(ReadError::Unavailable(_))));
         assert_eq!((rig.store.log_range().start, rig.store.min_offset("T", 0)), (start, 0));
         assert_eq!(rig.store.delete_dead_queues(|_| false).unwrap(), 0);

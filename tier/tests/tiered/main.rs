@@ -3,6 +3,7 @@
 
 mod faults;
 mod java;
+mod latency;
 mod model;
 mod rig;
 mod writers;

@@ -142,9 +142,12 @@ impl Model {
         let expected: BTreeMap<_, _> =
             retained.filter(|it| it.key == key).map(|it| (it.log_offset, &*it.body)).collect();
         for max in [2, 64] {
-            let found = rig.retry(|| rig.store.search_key(topic, key, KeyKind::Key, max, 0..i64::MAX)).unwrap();
             let newest = expected.values().copied().skip(expected.len().saturating_sub(max));
-            assert!(found.records.iter().map(|record| body(record)).eq(newest), "{topic} {key}");
+            // A query leaves out an object until the backoff after an injected fault has ended.
+            wait_for(&format!("the messages of {topic} with {key}"), || {
+                let found = rig.store.search_key(topic, key, KeyKind::Key, max, 0..i64::MAX);
+                found.is_ok_and(|found| found.records.iter().map(|record| body(record)).eq(newest.clone()))
+            });
         }
     }
 }
@@ -202,7 +205,7 @@ fn every_read_matches_the_model() {
         rig.evict();
         model.advance(1001 * HOUR);
         wait_for("the deletion of all objects", || rig.objects(".data").is_empty());
-        assert!(rig.objects("").len() < 40, "{:?}", rig.objects(""));
+        wait_for("the deletion of the indexes", || rig.objects("").len() < 40);
     }
 }
 

@@ -11,7 +11,7 @@ use store::record::RecordView;
 use store::{All, NewMessage, ReadError, ReadFilter, ReadRequest, ReadResult, Store, StoreOptions};
 use tempfile::TempDir;
 use test_support::wait_for;
-use tier::failpoint::MemoryBucket;
+use tier::failpoint::{Latency, MemoryBucket};
 use tier::{Mastership, Tier};
 
 /// The sizes of files are those of the store that Java has written.
@@ -34,6 +34,7 @@ pub struct Rig {
     pub bucket: Arc<MemoryBucket>,
     pub role: Arc<Mutex<Option<Mastership>>>,
     pub dir: TempDir,
+    keys: String,
 }
 
 impl Rig {
@@ -50,7 +51,18 @@ impl Rig {
         replica
     }
 
+    /// `keys` has settings of the store or the tier, written as `a=1 b=2`.
+    pub fn with_keys(keys: &str) -> Rig {
+        let dir = tempfile::tempdir().unwrap();
+        Rig::open_with(MemoryBucket::mount(dir.path(), 0), dir, Some(Mastership::fixed()), keys.to_owned())
+    }
+
     pub fn open(bucket: Arc<MemoryBucket>, dir: TempDir, role: Option<Mastership>) -> Rig {
+        Latency::low().inject(dir.path()).unwrap();
+        Rig::open_with(bucket, dir, role, String::new())
+    }
+
+    fn open_with(bucket: Arc<MemoryBucket>, dir: TempDir, role: Option<Mastership>, keys: String) -> Rig {
         let mut tier_config = TierConfig::default();
         for (key, value) in [
             ("tieredStoreFilePath", dir.path().to_str().unwrap()),
@@ -60,7 +72,7 @@ impl Rig {
         ] {
             tier_config.set(key, value).unwrap();
         }
-        let config = Arc::new(Live::new(MessageStoreConfig {
+        let mut config = MessageStoreConfig {
             store_path_root_dir: dir.path().join("store").display().to_string(),
             mapped_file_size_commit_log: FILE_BYTES as i32,
             mapped_file_size_consume_queue: 2000,
@@ -74,7 +86,11 @@ impl Rig {
             delete_consume_queue_files_interval: 0,
             delete_file_batch_max: 1000,
             ..MessageStoreConfig::default()
-        }));
+        };
+        for (key, value) in keys.split(' ').filter_map(|pair| pair.split_once('=')) {
+            tier_config.set(key, value).and(config.set(key, value)).unwrap();
+        }
+        let config = Arc::new(Live::new(config));
         let broker = BrokerConfig {
             broker_name: "broker-a".into(),
             broker_cluster_name: "DefaultCluster".into(),
@@ -88,7 +104,7 @@ impl Rig {
         let store = Store::open_tiered(options, false, tier.remote_log()).unwrap();
         tier.start(&store);
         let role = Arc::new(Mutex::new(role));
-        Rig { tier, store, config, bucket, role, dir }
+        Rig { tier, store, config, bucket, role, dir, keys }
     }
 
     /// Until then the broker acts as a replica.
@@ -104,7 +120,7 @@ impl Rig {
         self.store.close();
         edit(&self.dir.path().join("store"));
         let role = *self.role.lock();
-        Rig::open(self.bucket, self.dir, role)
+        Rig::open_with(self.bucket, self.dir, role, self.keys)
     }
 
     /// Returns the log offset. `properties` is written as `A=1;B=2;`.
@@ -129,6 +145,19 @@ impl Rig {
         wait_for("the upload", || self.tier.status().lag_bytes == 0);
     }
 
+    /// Sends a message in an upload of its own, too long after the previous one to be merged. Returns its time.
+    pub fn send_alone(&self, topic: &str, properties: &str, body: &str) -> i64 {
+        let time = store::clock::now_millis() + HOUR / 10;
+        store::clock::manual::set(time);
+        self.send(topic, 0, properties, body);
+        self.await_upload();
+        time
+    }
+
+    pub fn gets(&self) -> u64 {
+        self.tier.status().requests[1].1
+    }
+
     /// Looks a queue up as a client does, which repeats a rejected request and trusts any other response.
     pub fn queue(&self, topic: &str, id: i32) -> Option<Arc<store::Queue>> {
         self.retry(|| self.store.check_restored(topic, id)).unwrap();
@@ -137,7 +166,7 @@ impl Rig {
 
     /// Begins a new file, and returns its offset.
     pub fn roll(&self) -> u64 {
-        let next = (self.store.log_range().end / FILE_BYTES + 1) * FILE_BYTES;
+        let next = (self.store.log_range().end + 1).next_multiple_of(self.store.source().file_len());
         while self.store.log_range().end <= next {
             self.send("Filler", 0, "", &"x".repeat(FILE_BYTES as usize / 3));
         }
