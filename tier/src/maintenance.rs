@@ -66,7 +66,11 @@ impl Maintenance {
             (catalog.manifest.end..=self.store.dispatched()).contains(&uploaded_end.load(Ordering::Acquire));
         let is_due = !self.has_restored_queues || self.store.awaits_restore();
         if is_due && (1..=catalog.manifest.end).contains(&log_start) && is_aligned {
-            self.restore_queues(&catalog).await?;
+            match self.restore_queues(&catalog).await {
+                // The store has lost no queue, and its minimum offsets must keep moving.
+                Err(error) if error.is_lasting() && !self.store.awaits_restore() => {}
+                restored => restored?,
+            }
             (self.has_restored_queues, self.min_offsets_of) = (true, None);
         }
         let horizons = &catalog.manifest.horizons;
@@ -130,7 +134,7 @@ impl Maintenance {
             let local_min = queue.local_min_offset();
             let min = match self.shared.reader.catalog()?.min_offset(&QueueId::of(queue)).await {
                 Ok(remote_min) => remote_min.unwrap_or(i64::MAX).min(java_min).min(local_min),
-                Err(error) if error.is_corruption() => 0,
+                Err(error) if error.is_lasting() => 0,
                 Err(error) => return Err(error),
             };
             queue.expire_remote_before(min);

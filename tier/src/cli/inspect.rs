@@ -15,7 +15,7 @@ use crate::java::JavaTier;
 use crate::read::{Catalog, Loaded};
 use crate::{commits, probe};
 
-const PARALLEL_DOWNLOADS: usize = 8;
+const BATCH_BYTES: u64 = 32 << 20;
 
 pub(super) async fn probe(bucket: &Bucket, setup: &BrokerSetup, out: &mut dyn Write) -> Result<()> {
     say(out, format_args!("location:           {}", bucket.location))?;
@@ -65,11 +65,10 @@ pub(super) async fn verify(catalog: &Catalog, out: &mut dyn Write) -> Result<Exi
             Ok(Some(loaded)) => {
                 spans += u64::from(node.level == 0);
                 note(loaded.children().map(|children| stack.extend(children.into_iter().rev())))?;
-                for extents in extents_of(catalog, &loaded).chunks(PARALLEL_DOWNLOADS) {
+                let batch = |(object, extent): &(ObjectId, Extent)| (*object, extent.position / BATCH_BYTES);
+                for extents in extents_of(catalog, &loaded).chunk_by(|left, right| batch(left) == batch(right)) {
                     // Only the checksum matters, and any bytes are a block.
-                    let loads: Vec<_> =
-                        extents.iter().map(|(id, it)| catalog.cache.load::<Records>(*id, *it)).collect();
-                    for load in loads {
+                    for load in catalog.cache.load_all::<Records>(extents) {
                         note(load.get().await.map(drop))?;
                     }
                 }
