@@ -112,6 +112,21 @@ tests:
               summary: a at i has messages that are not in tiered storage after 10 minutes
               description: Its disk fills up; mqadmin doctor has the reason. See docs/tiered-storage.md#failures.
 
+  - name: TierDownloadsFailing
+    interval: 1m
+    input_series:
+      - series: rocketmq_tier_downloads_failing{cluster="C", node_id="a", instance="i"}
+        values: 0x10 1x20
+    alert_rule_test:
+      - {alertname: TierDownloadsFailing, eval_time: 20m, exp_alerts: []}
+      - alertname: TierDownloadsFailing
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {cluster: C, node_id: a, instance: i, severity: critical}
+            exp_annotations:
+              summary: a at i cannot download from tiered storage
+              description: Its consumers wait; mqadmin doctor has the error. See docs/tiered-storage.md#failures.
+
   - name: TierObjectCorrupt
     interval: 1m
     input_series:

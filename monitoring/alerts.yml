@@ -64,6 +64,14 @@ groups:
           summary: "{{ $labels.node_id }} at {{ $labels.instance }} has messages that are not in tiered storage after 10 minutes"
           description: Its disk fills up; mqadmin doctor has the reason. See docs/tiered-storage.md#failures.
 
+      - alert: TierDownloadsFailing
+        expr: rocketmq_tier_downloads_failing > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node_id }} at {{ $labels.instance }} cannot download from tiered storage"
+          description: Its consumers wait; mqadmin doctor has the error. See docs/tiered-storage.md#failures.
+
       - alert: TierObjectCorrupt
         expr: increase(rocketmq_tier_corrupt_reads_total[5m]) > 0
         labels: {severity: critical}

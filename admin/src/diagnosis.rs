@@ -318,6 +318,8 @@ causes! {
     ExpiredMessages = "expired-messages", "Expired messages";
     /// Transactions have used up their checks.
     AbandonedTransactions = "abandoned-transactions", "Abandoned transactions";
+    /// A broker cannot download from its tiered storage.
+    FailingDownloads = "failing-downloads", "Failing downloads";
 }
 
 impl Serialize for Cause {

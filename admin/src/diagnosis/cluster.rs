@@ -6,7 +6,7 @@ use remoting::body::diagnostics::{INVALID_ACL_FILE_ENTRY, PANICKED_JOBS_ENTRY};
 use remoting::header::DEAD_REPLICAS;
 
 use super::corruption::corrupt_data;
-use super::tier::{corrupt_objects, stalled_upload};
+use super::tier::{corrupt_objects, failing_downloads, stalled_upload};
 use super::units::{bytes, counted, duration, percent};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
 use crate::CommandLine;
@@ -31,6 +31,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
                 disk(broker, thresholds),
                 corrupt_data(broker),
                 corrupt_objects(broker),
+                failing_downloads(broker),
                 stalled_upload(broker),
                 replicas(broker, members),
                 dead_replicas(broker),

@@ -1,8 +1,10 @@
-//! Tiered storage that has stalled, or has corrupt objects.
+//! Tiered storage that has stalled, or has corrupt or unreadable objects.
 
 use std::time::Duration;
 
-use remoting::body::diagnostics::{TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY};
+use remoting::body::diagnostics::{
+    TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
+};
 
 use super::cluster::about;
 use super::units::counted;
@@ -35,4 +37,12 @@ pub(super) fn corrupt_objects(broker: &BrokerState) -> Option<Finding> {
     let advice = "`ferromq tier verify` names the objects. Restore them in the bucket, or reset the waiting groups past \
          them. The finding ends five minutes after the last such download.";
     Some(about(broker, Cause::CorruptData, Severity::Critical, summary).advice(advice))
+}
+
+pub(super) fn failing_downloads(broker: &BrokerState) -> Option<Finding> {
+    let problem = broker.runtime_entry(TIER_DOWNLOAD_PROBLEM_ENTRY)?.to_owned();
+    let summary = "Its downloads from tiered storage keep failing, so old messages are not delivered.".to_owned();
+    let advice = "Restore the read access to the bucket, and any archived objects. The finding ends at most five minutes \
+         after the last failed download.";
+    Some(about(broker, Cause::FailingDownloads, Severity::Critical, summary).evidence(Some(problem)).advice(advice))
 }

@@ -101,6 +101,7 @@ pub(super) const TABLE: &[Section] = &[
         gauge("rocketmq_tier_log_bytes", &[], "Length of the commit log in tiered storage (not in Java)", tier::retained_bytes),
         counter("rocketmq_tier_requests_total", &["operation"], "Requests to tiered storage: `put`, `get`, `list`, `delete` (not in Java)", tier::requests),
         counter("rocketmq_tier_failed_requests_total", &[], "Requests to tiered storage that failed or timed out (not in Java)", tier::failed_requests),
+        gauge("rocketmq_tier_downloads_failing", &[], "1 while the downloads of an object keep failing, otherwise 0 (not in Java)", tier::downloads_failing),
         counter("rocketmq_tier_corrupt_reads_total", &[], "Downloads that found a corrupt or missing object (not in Java)", tier::corrupt_reads),
         counter("rocketmq_tier_transferred_bytes_total", &["direction"], "Bytes to and from tiered storage: `upload`, `download` (not in Java)", tier::transferred_bytes),
         gauge("rocketmq_tier_cache_bytes", &[], "Memory used by the cache of tiered storage (not in Java)", tier::cache_bytes),

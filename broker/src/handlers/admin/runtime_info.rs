@@ -10,8 +10,8 @@ use remoting::RequestCode;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY,
     CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY,
-    PEER_CHECK_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
-    TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    PEER_CHECK_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY,
+    TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -174,6 +174,7 @@ impl RuntimeInfo {
             table.add("tierUploadLagBytes", tier.lag_bytes);
             table.add(TIER_LAG_ENTRY, tier.lag_time.as_secs());
             table.add(TIER_CORRUPT_READS_ENTRY, tier.recent_corrupt_reads);
+            tier.download_problem.into_iter().for_each(|problem| table.add(TIER_DOWNLOAD_PROBLEM_ENTRY, problem));
             tier.problem.into_iter().for_each(|problem| table.add(TIER_PROBLEM_ENTRY, problem));
         }
         table.add("remainHowManyDataToFlush", human(log.end.saturating_sub(self.store.flushed().get())));

@@ -39,6 +39,10 @@ pub(in crate::metrics) fn failed_requests(scrape: &Scrape, series: &mut Series<'
     add(scrape, series, |status| status.failed_requests);
 }
 
+pub(in crate::metrics) fn downloads_failing(scrape: &Scrape, series: &mut Series<'_>) {
+    add(scrape, series, |status| status.download_problem.is_some().into());
+}
+
 pub(in crate::metrics) fn corrupt_reads(scrape: &Scrape, series: &mut Series<'_>) {
     add(scrape, series, |status| status.corrupt_reads);
 }

@@ -217,6 +217,7 @@ impl Load {
             ("CorruptData", (2, exactly(0))),
             ("CorruptDataFound", (10, exactly(0))),
             ("TierUploadStalled", (2, 0.0..=600.0)),
+            ("TierDownloadsFailing", (2, exactly(0))),
             ("TierObjectCorrupt", (2, exactly(0))),
             ("DiskAlmostFull", (2, self.disk())),
             ("BrokerOverloaded", (2, exactly(0))),
