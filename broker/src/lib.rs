@@ -12,6 +12,7 @@ pub mod clients;
 mod clock_gap;
 pub mod controller_link;
 mod deletion;
+mod downloads;
 pub mod failover;
 pub mod filter;
 pub mod forward;

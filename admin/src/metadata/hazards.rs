@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use remoting::attributes::retention;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::topic::PERM_READ;
 use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;
@@ -13,6 +14,7 @@ use super::{Change, Kind, Plan, Record, Settings};
 use crate::diagnosis::units::counted;
 use crate::groups::is_system_group;
 use crate::messages::QueueRoute;
+use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::topics::unless_missing;
 use crate::{Admin, Error, Replicas, Target, time};
 
@@ -179,18 +181,25 @@ impl Admin {
         for (change, loss) in losses {
             let (address, mut by_queue) = (&change.broker.address, BTreeMap::new());
             for group in consumers.iter().filter(|group| !is_system_group(group)) {
+                let mut hidden_ranges = Vec::new();
                 for row in self.group_progress_at(address, group, Some(topic)).await?.queues {
-                    let (id, first) = (row.queue.queue_id, row.offsets.consumer_offset);
-                    let end = match loss.expires_before {
-                        _ if row.lag() <= 0 => continue,
-                        _ if i64::from(id) >= loss.readable_queues => row.offsets.broker_offset,
-                        Some(time) => {
-                            let (topic, broker, address) = (topic.to_owned(), row.queue.broker, address.clone());
-                            self.search_offset(&QueueRoute { topic, broker, id, address, is_master: true }, time)
-                                .await?
-                        }
-                        None => continue,
-                    };
+                    hidden_ranges.push(async move {
+                        let (id, first) = (row.queue.queue_id, row.offsets.consumer_offset);
+                        let end = match loss.expires_before {
+                            _ if row.lag() <= 0 => first,
+                            _ if i64::from(id) >= loss.readable_queues => row.offsets.broker_offset,
+                            Some(time) => {
+                                let (topic, broker, address) = (topic.to_owned(), row.queue.broker, address.clone());
+                                self.search_offset(&QueueRoute { topic, broker, id, address, is_master: true }, time)
+                                    .await?
+                            }
+                            None => first,
+                        };
+                        Ok::<_, Error>((id, first, end))
+                    });
+                }
+                let mut hidden_ranges = stream::iter(hidden_ranges).buffer_unordered(MAX_CONCURRENT_REQUESTS);
+                while let Some((id, first, end)) = hidden_ranges.try_next().await? {
                     if end > first {
                         let hidden: &mut u64 = by_queue.entry(id).or_default();
                         *hidden = end.abs_diff(first).max(*hidden);

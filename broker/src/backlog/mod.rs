@@ -20,6 +20,7 @@ use crate::clients::Consumers;
 use crate::identity::Identity;
 use crate::lag::ConsumerLag;
 use crate::parts::Parts;
+use crate::queue_search::min_age;
 use crate::schedule::Schedule;
 use crate::stats::Stats;
 use crate::tables::groups::Groups;
@@ -151,7 +152,6 @@ impl BacklogCounter {
 
     /// In ms.
     fn age(&self, queue: &Queue, offset: i64) -> u64 {
-        let stored = Some(self.store.store_time(queue, offset)).filter(|time| *time > 0);
-        stored.and_then(|stored| u64::try_from(now_millis() - stored).ok()).unwrap_or(0)
+        min_age(&self.store, queue, offset).as_millis() as u64
     }
 }

@@ -161,14 +161,8 @@ impl Gate {
             for topic in resources.iter_mut().filter(|resource| resource.kind == ResourceKind::Topic) {
                 topic.name.take_if(|name| is_shared_retry_topic(&self.topics, name));
             }
-        } else if LOOKUPS.contains(&code) {
-            for resource in &mut resources {
-                let get = Need { kind: resource.kind, name: resource.name.as_deref(), actions: &[Action::Get] };
-                if principal.authorize([get]).is_ok() {
-                    resource.actions = &[Action::Get];
-                }
-            }
         }
+        prefer_get(principal, request, &mut resources);
         Ok(resources)
     }
 
@@ -212,6 +206,18 @@ impl Users {
         }
         let user = self.sender(request).unwrap_or_default();
         self.authenticate_request(&user, conn.peer().ip(), request, |current| verify(current, &user, request))
+    }
+}
+
+/// Lets one of the [`LOOKUPS`] need only Get where the sender has that permission.
+pub(super) fn prefer_get(principal: &Principal, request: &Request<'_>, resources: &mut Resources<'_>) {
+    if LOOKUPS.contains(&RequestCode(request.code)) {
+        for resource in resources {
+            let get = Need { kind: resource.kind, name: resource.name.as_deref(), actions: &[Action::Get] };
+            if principal.authorize([get]).is_ok() {
+                resource.actions = &[Action::Get];
+            }
+        }
     }
 }
 

@@ -1,7 +1,7 @@
-//! The permission on the topic of a stored message, for requests that a replica may forward.
+//! The permission on the topic of a stored message, for requests that a replica may forward, and with tiered storage.
 //!
-//! The gate cannot check it, because the message may not have reached this broker yet. So the broker that runs the
-//! handler checks it just before.
+//! The gate cannot check it, because the message may not have reached this broker yet, or needs a download. So the
+//! broker that runs the handler checks it just before.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use store::Store;
 
 use super::access::{Access, Names, needs};
 use super::admission::respond_to_rejection;
+use super::gate::prefer_get;
 use super::route::{OnReplica, Route};
 use crate::authorization::{Authorizer, Operation, Scope, topic_of_message};
 use crate::parts::Parts;
@@ -37,9 +38,13 @@ pub(super) struct MessageRights {
 impl MessageRights {
     /// Whether this row of a route is checked here instead of in the gate.
     pub(super) fn covers(route: &Route, access: &Access, parts: &Parts) -> bool {
-        parts.send_relay.is_some()
-            && !matches!(route.replica, OnReplica::Serve)
+        (parts.store.is_tiered() || MessageRights::depends_on_role(route, parts))
             && matches!(access, Access::Topic(Names::OfMessage(_), _))
+    }
+
+    /// Whether a replica may forward the requests of a route.
+    pub(super) fn depends_on_role(route: &Route, parts: &Parts) -> bool {
+        parts.send_relay.is_some() && !matches!(route.replica, OnReplica::Serve)
     }
 
     pub(super) fn of(route: &Route, parts: &Parts) -> Option<MessageRights> {
@@ -63,7 +68,8 @@ impl MessageRights {
         }
         let is_found = Cell::new(false);
         let topic_at = |position| topic_of_message(&self.store, &self.topics, position).inspect(|_| is_found.set(true));
-        let resources = needs(&self.access, request, &topic_at);
+        let mut resources = needs(&self.access, request, &topic_at);
+        resources.iter_mut().for_each(|resources| prefer_get(&principal, request, resources));
         if !is_found.get() && if_missing == IfMissing::LeaveToMaster {
             return None;
         }

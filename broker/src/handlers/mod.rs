@@ -4,6 +4,7 @@
 pub mod access;
 mod admin;
 mod admission;
+mod after_download;
 mod answers;
 mod by_role;
 mod clients;

@@ -4,7 +4,7 @@ use remoting::server::{ConnHandle, Router};
 
 use super::admission::Admission;
 use super::route::Route;
-use super::{admin, by_role, clients, lite, messages, topic_route};
+use super::{admin, after_download, by_role, clients, lite, messages, topic_route};
 use crate::parts::Parts;
 use crate::{authorization, metrics, send};
 
@@ -29,7 +29,7 @@ pub fn router(parts: &Parts) -> Router {
         router.reset_connections_on_crash();
     }
     for route in routes() {
-        router.on(route.code, route.lane, by_role::create(route, parts));
+        router.on(route.code, route.lane, after_download::wrap(route, parts, by_role::create(route, parts)));
     }
     authorization::resolve_owners(&parts.users, &parts.topics);
     parts.clients.follow_revocations(&parts.users);

@@ -9,6 +9,7 @@ use store::{Queue, ReadFilter};
 
 use super::ConsumerLag;
 use crate::filter::Filter;
+use crate::queue_search::min_age;
 use crate::tables::topics::Topic;
 
 /// The sample for an SQL92 filter, which has to read each message.
@@ -110,8 +111,7 @@ impl ConsumerLag {
     }
 
     fn age(&self, queue: &Queue, offset: i64) -> Duration {
-        let stored = Some(self.store.store_time(queue, offset.max(queue.min_offset()))).filter(|time| *time > 0);
-        Duration::from_millis(stored.and_then(|stored| u64::try_from(now_millis() - stored).ok()).unwrap_or(0))
+        min_age(&self.store, queue, offset.max(queue.min_offset()))
     }
 
     /// Counts the matching messages. A long range is extrapolated from its beginning (`maxConsumeQueueScan`,

@@ -179,8 +179,24 @@ impl ConsumerLag {
         Some(Progress { consumed, fetched: pulled.unwrap_or(consumed).max(consumed), oldest_popped: None })
     }
 
-    /// The offsets of a queue as admin tools show them. Their differences are the lag without the group's filter.
-    pub(crate) fn offsets(&self, group: &str, topic: &str, queue_id: i32) -> OffsetWrapper {
+    /// The offsets of a topic's readable queues as admin tools show them. Their differences are the lag without the group's
+    /// filter. A queue has no time if tiered storage is unavailable, because operators need the offsets then too.
+    pub(crate) fn offsets(&self, group: &str, topic: &Topic) -> Vec<OffsetWrapper> {
+        let (mut offsets, delivered): (Vec<_>, Vec<_>) =
+            (0..topic.read_queue_nums).map(|id| self.queue_offsets(group, &topic.topic_name, id)).unzip();
+        let times = self.store.map_with_downloads(delivered, |last| {
+            last.as_ref().map_or(Ok(None), |(queue, offset)| self.store.try_store_time(queue, *offset))
+        });
+        for (offsets, time) in offsets.iter_mut().zip(times) {
+            if let Ok(Some(time)) = time {
+                offsets.last_timestamp = time;
+            }
+        }
+        offsets
+    }
+
+    /// Also returns the last delivered message.
+    fn queue_offsets(&self, group: &str, topic: &str, queue_id: i32) -> (OffsetWrapper, Option<(Arc<Queue>, i64)>) {
         let queue = self.store.queue(topic, queue_id);
         let progress = queue.as_ref().and_then(|queue| self.progress(group, queue));
         let (consumer_offset, pull_offset) = match progress {
@@ -194,12 +210,8 @@ impl ConsumerLag {
         // As in Java the time is that of the last popped message: `brokerConsumeStats` hides a queue without a time.
         let delivered =
             if progress.is_some_and(|it| it.oldest_popped.is_some()) { pull_offset } else { consumer_offset };
-        let last = queue.as_ref().filter(|_| delivered > 0);
-        OffsetWrapper {
-            broker_offset: queue.as_ref().map_or(0, |queue| queue.max_offset().max(0)),
-            consumer_offset,
-            last_timestamp: last.map_or(0, |queue| self.store.store_time(queue, delivered - 1).max(0)),
-            pull_offset,
-        }
+        let broker_offset = queue.as_ref().map_or(0, |queue| queue.max_offset().max(0));
+        let last = queue.filter(|_| delivered > 0).map(|queue| (queue, delivered - 1));
+        (OffsetWrapper { broker_offset, consumer_offset, last_timestamp: 0, pull_offset }, last)
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use remoting::body::heartbeat::MessageModel;
-use store::Queue;
+use store::queue::Bound;
+use store::{Queue, ReadError};
 
 use super::{ConsumerLag, Progress};
 use crate::tables::topics::Topic;
@@ -28,8 +29,8 @@ impl ConsumerLag {
         let has_begun = self.offsets.positions(group, name).is_some_and(|positions| !positions.is_empty());
         let is_broadcast =
             self.consumers.find(group, name).and_then(|it| it.message_model) == Some(MessageModel::Broadcasting);
-        let of_queue = |queue: Arc<Queue>| {
-            let (progress, end) = (self.progress(group, &queue), queue.max_offset());
+        let of_queue = |queue: &Arc<Queue>, since| {
+            let (progress, end) = (self.progress(group, queue), queue.max_offset());
             let has_offset = self.offsets.query(group, name, queue.id()).is_some();
             // A pull says nothing about consumption before the first commit.
             let is_known = has_offset || is_broadcast || has_begun && queue.id() < topic.read_queue_nums;
@@ -39,30 +40,33 @@ impl ConsumerLag {
                 }
                 Some(Progress { consumed, .. }) => (consumed, 0, consumed),
                 None => {
-                    let first = self.first_offset_since(&queue, since);
+                    let first = self.first_offset_since(queue, since)?;
                     (first, 0, first)
                 }
             };
             let [ready, in_flight] = [end - next, popped].map(|count| u64::try_from(count).unwrap_or(0));
-            (ready + in_flight > 0).then_some(Unread {
-                queue,
+            Ok((ready + in_flight > 0).then(|| Unread {
+                queue: queue.clone(),
                 ready,
                 in_flight,
                 oldest,
                 has_position: progress.is_some(),
-            })
+            }))
         };
-        self.store.queues_of(name).into_iter().filter_map(of_queue).collect()
+        let queues = self.store.queues_of(name);
+        let unread = self.store.map_with_downloads(&queues, |queue| of_queue(queue, since));
+        // Messages of unknown age count as unread, so that no broker is taken to be drained.
+        queues.iter().zip(unread).filter_map(|(queue, unread)| unread.or_else(|_| of_queue(queue, 0)).ok()?).collect()
     }
 
-    fn first_offset_since(&self, queue: &Queue, since: i64) -> i64 {
+    fn first_offset_since(&self, queue: &Queue, since: i64) -> Result<i64, ReadError> {
         let (first, end) = (queue.reported_min_offset().max(0), queue.max_offset());
         if since <= 0 || end <= first {
-            return first;
+            return Ok(first);
         }
-        match self.store.store_time(queue, end - 1) {
-            newest if (1..since).contains(&newest) => end,
-            _ => self.store.offset_by_time(queue, since, false).clamp(first, end),
+        match self.store.try_store_time(queue, end - 1)? {
+            Some(newest) if (1..since).contains(&newest) => Ok(end),
+            _ => Ok(self.store.try_search_offset(queue, since, Bound::Lower)?.clamp(first, end)),
         }
     }
 }

@@ -8,6 +8,7 @@ use super::subscriptions::queue_name;
 use crate::message::refusal::Refusal;
 use crate::pop::order::Acked;
 use crate::pop::{AckError, Redelivery};
+use crate::queue_search::was_stored_by;
 use crate::send::Durable;
 use crate::tables::offsets::Position;
 
@@ -31,8 +32,7 @@ impl LiteTopics {
         let acked = self.with_unconsumed(handle, |state, name, position, _| {
             let (since, queue) = (state.since, state.queue(name));
             let Some(cursor) = state.cursor(name, group) else { return Ok(()) };
-            let was_stored =
-                || queue.is_some_and(|queue| (0..=pop_time).contains(&self.parts.store.store_time(&queue, offset)));
+            let was_stored = || queue.is_some_and(|queue| was_stored_by(&self.parts.store, &queue, offset, pop_time));
             let next = match &mut cursor.delivery {
                 Some(delivery) => match delivery.batch.ack(offset, pop_time) {
                     Acked::Commit(next) => next,

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::binding::expiration;
 use super::{LiteTopics, Name};
+use crate::queue_search::was_stored_by;
 use crate::tables::deletions::Targets;
 
 /// The number of lite topics that are deleted between two checks for a shutdown.
@@ -134,7 +135,10 @@ impl LiteTopics {
             Expiry::Changed
         } else if *log_end <= store.retained_start_of(name)
             || stored_before > 0
-                && store.store_time_now(&queue, end - 1).is_ok_and(|time| (0..stored_before).contains(&time))
+                && (was_stored_by(store, &queue, end - 1, stored_before - 1)
+                    || store
+                        .with_downloads(|| store.try_store_time(&queue, end - 1))
+                        .is_ok_and(|time| time.is_some_and(|time| time < stored_before)))
         {
             Expiry::Due((queue, end))
         } else {

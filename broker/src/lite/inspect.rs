@@ -13,7 +13,9 @@ use super::binding::{Binding, expiration_minutes};
 use super::state::{State, unconsumed};
 use super::subscriptions::queue_name;
 use super::{LiteParts, LiteTopics, Name};
+use crate::downloads;
 use crate::message::refusal::Refusal;
+use crate::queue_search::stored_by;
 
 /// The longest list of lite topics in a response.
 const MAX_LISTED: usize = 10_000;
@@ -43,7 +45,7 @@ impl LiteTopics {
         let LiteParts { store, offsets, .. } = &self.parts;
         let queue = store.queue(name, QUEUE_ID);
         let range = queue.as_ref().map_or(0..0, |queue| unconsumed(queue, offsets.position(group, name, QUEUE_ID)));
-        let stored = queue.filter(|_| !range.is_empty()).map(|queue| store.store_time(&queue, range.start));
+        let stored = queue.filter(|_| !range.is_empty()).and_then(|queue| stored_by(store, &queue, range.start));
         LiteLagInfo {
             earliest_unconsumed_timestamp: stored.unwrap_or(-1),
             lag_count: (range.end - range.start).max(0),
@@ -93,8 +95,11 @@ impl LiteTopics {
         self.parent(parent)?;
         let (store, name) = (&self.parts.store, queue_name(parent, lite_topic)?);
         let sharding_to_broker = self.sharding(parent).await.routes_to(lite_topic, &self.parts.identity.name);
-        let topic_offset = store.queue(&name, QUEUE_ID).map(|queue| TopicOffset {
-            last_update_timestamp: store.store_time(&queue, queue.max_offset() - 1).max(0),
+        let queue = store.queue(&name, QUEUE_ID);
+        let last_time = || queue.as_ref().map_or(Ok(None), |queue| store.try_store_time(queue, queue.max_offset() - 1));
+        let last_time = downloads::retry(store, last_time).await?;
+        let topic_offset = queue.map(|queue| TopicOffset {
+            last_update_timestamp: last_time.unwrap_or(0),
             max_offset: queue.max_offset(),
             min_offset: queue.min_offset(),
         });
@@ -150,7 +155,7 @@ impl LiteTopics {
     ) -> Result<LiteGroupInfo, Refusal> {
         let binding = self.binding(group)?;
         let info = match lite_topic.filter(|name| !name.is_empty()) {
-            Some(lite_topic) => self.progress(group, &queue_name(binding.parent(), lite_topic)?),
+            Some(lite_topic) => self.progress(group, &queue_name(binding.parent(), lite_topic)?)?,
             None => self.worst_lags(&binding, top.min(MAX_LISTED)),
         };
         let (group, parent_topic) = (group.to_owned(), binding.parent().to_owned());
@@ -175,24 +180,25 @@ impl LiteTopics {
         }
     }
 
-    fn progress(&self, group: &str, name: &str) -> LiteGroupInfo {
+    fn progress(&self, group: &str, name: &str) -> Result<LiteGroupInfo, Refusal> {
         let (store, mut info) = (&self.parts.store, LiteGroupInfo::default());
         (info.earliest_unconsumed_timestamp, info.total_lag_count) = (-1, -1);
-        let Some(queue) = store.queue(name, QUEUE_ID).filter(|queue| queue.max_offset() > 0) else { return info };
+        let Some(queue) = store.queue(name, QUEUE_ID).filter(|queue| queue.max_offset() > 0) else { return Ok(info) };
         let Some(committed) = self.parts.offsets.query(group, name, QUEUE_ID) else {
-            return LiteGroupInfo { total_lag_count: 0, ..info };
+            return Ok(LiteGroupInfo { total_lag_count: 0, ..info });
         };
-        LiteGroupInfo {
-            earliest_unconsumed_timestamp: store.store_time(&queue, committed),
+        let time = |offset| store.with_downloads(|| store.try_store_time(&queue, offset));
+        Ok(LiteGroupInfo {
+            earliest_unconsumed_timestamp: time(committed)?.unwrap_or(-1),
             total_lag_count: queue.max_offset().saturating_sub(committed),
             lite_topic_offset_wrapper: Some(OffsetWrapper {
                 broker_offset: queue.max_offset(),
                 consumer_offset: committed,
-                last_timestamp: if committed > 0 { store.store_time(&queue, committed - 1) } else { 0 },
+                last_timestamp: if committed > 0 { time(committed - 1)?.unwrap_or(-1) } else { 0 },
                 pull_offset: 0,
             }),
             ..info
-        }
+        })
     }
 
     /// Derives the ready lists of a group or of one client again, after its offsets were changed by other means.

@@ -10,7 +10,8 @@ use remoting::header::{
 };
 use remoting::server::Outcome;
 use remoting::{BoundaryType, Command, Reply, RequestCode, ResponseCode};
-use store::Store;
+use store::queue::Bound;
+use store::{ReadError, Store};
 
 use crate::message::refusal::Refusal;
 use crate::namesrv_link::other_masters::{OtherMasters, PeerError, number};
@@ -90,11 +91,10 @@ impl LogicalOffsets {
     ) -> Outcome {
         let topic = led.mapping().topic();
         if led.mapping().is_ours(&item) {
-            if let Err(error) = self.store.check_restored(topic, item.queue_id) {
-                return Refusal::from(error).into();
-            }
-            let found = asked.here(&self.store, topic, item.queue_id);
-            return Reply::ok().header(&answer(&item, found)).into();
+            return match asked.here(&self.store, topic, item.queue_id) {
+                Ok(found) => Reply::ok().header(&answer(&item, found)).into(),
+                Err(error) => Refusal::from(error).into(),
+            };
         }
         let command = of_item(asked.code(), topic, &item);
         let other_masters = self.other_masters.clone();
@@ -127,11 +127,16 @@ impl LogicalOffsets {
                     let (store, topic, queue_id) = (store.clone(), topic.clone(), item.queue_id);
                     let search = move || {
                         let queue = store.queue(&topic, queue_id);
-                        queue.map_or((0, 0), |queue| {
-                            (store.offset_by_time(&queue, timestamp, upper), queue.max_offset())
+                        queue.map_or(Ok((0, 0)), |queue| {
+                            let bound = if upper { Bound::Upper } else { Bound::Lower };
+                            store.search_offset(&queue, timestamp, bound).map(|offset| (offset, queue.max_offset()))
                         })
                     };
-                    tokio::task::spawn_blocking(search).await.unwrap_or((-1, 0))
+                    match tokio::task::spawn_blocking(search).await {
+                        Ok(Ok(found)) => found,
+                        Ok(Err(error)) => return Ok(Refusal::from(error).into()),
+                        Err(error) => return Ok(Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string())),
+                    }
                 } else {
                     let mut command =
                         of_item(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, &topic, item).field("timestamp", timestamp);
@@ -242,12 +247,13 @@ impl Asked {
         }
     }
 
-    fn here(self, store: &Store, topic: &str, queue_id: i32) -> i64 {
+    fn here(self, store: &Store, topic: &str, queue_id: i32) -> Result<i64, ReadError> {
+        store.check_restored(topic, queue_id)?;
         let queue = store.queue(topic, queue_id);
         match self {
-            Asked::Max => queue.map_or(0, |queue| queue.max_offset()),
-            Asked::Min => store.min_offset(topic, queue_id),
-            Asked::Earliest => queue.map_or(-1, |queue| store.store_time_now(&queue, queue.min_offset()).unwrap_or(-1)),
+            Asked::Max => Ok(queue.map_or(0, |queue| queue.max_offset())),
+            Asked::Min => Ok(store.min_offset(topic, queue_id)),
+            Asked::Earliest => queue.map_or(Ok(-1), |queue| store.store_time_now(&queue, queue.min_offset())),
         }
     }
 }

@@ -81,13 +81,10 @@ impl BrokerConsumeStats {
 
     fn topic(&self, group: &str, topic: &Topic) -> ConsumeStats {
         let name = topic.topic_name.as_str();
-        let queues = (0..topic.read_queue_nums)
-            .map(|id| (ObjectKey(MessageQueue::new(name, &self.identity.name, id)), self.queue(group, name, id)));
-        ConsumeStats { offset_table: queues.collect(), consume_tps: self.stats.group_rate(group, name) }
-    }
-
-    fn queue(&self, group: &str, topic: &str, id: i32) -> OffsetWrapper {
         // Java omits the pull offset here, unlike for a single group.
-        OffsetWrapper { pull_offset: 0, ..self.lag.offsets(group, topic, id) }
+        let queues = (0..).zip(self.lag.offsets(group, topic)).map(|(id, offsets)| {
+            (ObjectKey(MessageQueue::new(name, &self.identity.name, id)), OffsetWrapper { pull_offset: 0, ..offsets })
+        });
+        ConsumeStats { offset_table: queues.collect(), consume_tps: self.stats.group_rate(group, name) }
     }
 }

@@ -82,8 +82,7 @@ impl Handler for GroupStats {
             // For a static topic the tool must distinguish a missing offset from 0, because the offset of the
             // logical queue may belong to another item.
             let is_static = self.static_topics.find(name, None).is_some();
-            for id in 0..topic.read_queue_nums {
-                let mut offsets = self.lag.offsets(group, name, id);
+            for (id, mut offsets) in (0..).zip(self.lag.offsets(group, &topic)) {
                 if is_static && self.offsets.query(group, name, id).is_none_or(|offset| offset < 0) {
                     offsets.consumer_offset = -1;
                     offsets.pull_offset = self.offsets.query_pull(group, name, id).unwrap_or(-1);

@@ -3,6 +3,7 @@
 //! With `useServerSideResetOffset` (the default) the group's next pull of each queue gets the new offset.
 //! Otherwise the connected members are notified (220) and reset themselves.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
@@ -113,10 +114,10 @@ impl ResetOffset {
                 _ => Err(Reply::error(ResponseCode::TOPIC_NOT_EXIST, format!("Topic {topic} does not exist"))),
             };
         }
-        let by_time = |id: i32| self.by_time(topic, id, request.timestamp).map(|offset| (id, offset));
+        let by_time = |ids| self.by_time(topic, ids, request.timestamp);
         let mut moved: Vec<(i32, i64)> = match request.offset.filter(|offset| *offset != -1) {
-            _ if request.queue_id < 0 => (0..settings.read_queue_nums).map(by_time).collect::<Result<_, _>>()?,
-            None => vec![by_time(request.queue_id)?],
+            _ if request.queue_id < 0 => by_time(0..settings.read_queue_nums)?,
+            None => by_time(request.queue_id..request.queue_id.saturating_add(1))?,
             Some(offset) => {
                 let queue = self.store.queue(topic, request.queue_id);
                 let (min, max) = queue.map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()));
@@ -172,28 +173,28 @@ impl ResetOffset {
     /// The new offsets of the members.
     fn wanted(&self, topic: &Topic, request: &header::ResetOffset<'_>) -> Result<Vec<(i32, i64)>, Reply> {
         let (name, group) = (topic.topic_name.as_str(), request.group.as_ref());
-        let place = |id: i32| {
+        let place = |(id, wanted): (i32, i64)| {
             let Some(consumed) = self.offsets.query(group, name, id) else {
                 let remark = format!("THe consumer group <{group}> not exist");
                 return Err(Reply::error(ResponseCode::SYSTEM_ERROR, remark));
             };
-            let wanted = match request.timestamp {
-                -1 => self.end(name, id),
-                timestamp => self.by_time(name, id, timestamp.max(0))?,
-            };
             let wanted = wanted.max(0);
             Ok((id, if request.is_force { wanted } else { wanted.min(consumed) }))
         };
-        (0..topic.write_queue_nums).map(place).collect()
+        let timestamp = if request.timestamp == -1 { -1 } else { request.timestamp.max(0) };
+        self.by_time(name, 0..topic.write_queue_nums, timestamp)?.into_iter().map(place).collect()
     }
 
-    /// The offset of a queue for a time; the maximum offset for a negative time.
-    fn by_time(&self, topic: &str, id: i32, timestamp: i64) -> Result<i64, Reply> {
-        self.store.check_restored(topic, id).map_err(Refusal::from)?;
-        let Some(queue) = self.store.queue(topic, id).filter(|_| timestamp >= 0) else {
-            return Ok(self.end(topic, id));
-        };
-        self.store.search_offset(&queue, timestamp, Bound::Lower).map_err(|error| Refusal::from(error).into())
+    /// The offset of each queue for a time; the maximum offset for a negative time.
+    fn by_time(&self, topic: &str, ids: Range<i32>, timestamp: i64) -> Result<Vec<(i32, i64)>, Reply> {
+        let offsets = self.store.map_with_downloads(ids, |&id| {
+            self.store.check_restored(topic, id)?;
+            match self.store.queue(topic, id).filter(|_| timestamp >= 0) {
+                Some(queue) => Ok((id, self.store.try_search_offset(&queue, timestamp, Bound::Lower)?)),
+                None => Ok((id, self.end(topic, id))),
+            }
+        });
+        offsets.into_iter().collect::<Result<_, _>>().map_err(|error| Refusal::from(error).into())
     }
 
     fn end(&self, topic: &str, id: i32) -> i64 {

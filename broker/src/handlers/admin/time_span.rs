@@ -55,8 +55,9 @@ impl Handler for TimeSpan {
             return Reply::error(ResponseCode::TOPIC_NOT_EXIST, remark).into();
         };
         let group = request.group.unwrap_or_default();
-        let spans = (0..topic.write_queue_nums).map(|id| self.span(&group, &topic.topic_name, id));
-        match spans.collect() {
+        let spans =
+            self.store.map_with_downloads(0..topic.write_queue_nums, |id| self.span(&group, &topic.topic_name, *id));
+        match spans.into_iter().collect() {
             Ok(consume_time_span_set) => json(&ConsumeTimeSpans { consume_time_span_set }).into(),
             Err(error) => Refusal::from(error).into(),
         }
@@ -67,15 +68,21 @@ impl TimeSpan {
     fn span(&self, group: &str, topic: &str, id: i32) -> Result<QueueTimeSpan, ReadError> {
         self.store.check_restored(topic, id)?;
         let queue = self.store.queue(topic, id);
-        let time = |offset: i64| queue.as_ref().map_or(Ok(-1), |queue| self.store.store_time_now(queue, offset));
+        let time = |offset: i64| {
+            queue
+                .as_ref()
+                .map_or(Ok(-1), |queue| self.store.try_store_time(queue, offset).map(|time| time.unwrap_or(-1)))
+        };
         let (min, max) = queue.as_ref().map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()));
         let consumed = self.offsets.query(group, topic, id).unwrap_or(-1);
-        let (min_time_stamp, max_time_stamp) = (time(min)?, time(max - 1)?);
-        let consume_time_stamp = if consumed > 0 { time(consumed - 1)? } else { min_time_stamp };
+        // All lookups start before the first one returns its error.
+        let [first, last, previous, next] = [min, max - 1, consumed.saturating_sub(1), consumed].map(time);
+        let (min_time_stamp, max_time_stamp) = (first?, last?);
+        let consume_time_stamp = if consumed > 0 { previous? } else { min_time_stamp };
         Ok(QueueTimeSpan {
             consume_time_stamp,
             consume_time_stamp_str: local(consume_time_stamp),
-            delay_time: if consumed < max { now_millis() - time(consumed)? } else { 0 },
+            delay_time: if consumed < max { now_millis() - next? } else { 0 },
             max_time_stamp,
             max_time_stamp_str: local(max_time_stamp),
             message_queue: MessageQueue::new(topic, &self.identity.name, id),

@@ -43,18 +43,19 @@ struct TopicStatsInfo {
 }
 
 impl TopicStatsInfo {
-    fn queue(&self, topic: &str, id: i32) -> TopicOffset {
-        let Some(queue) = self.store.queue(topic, id) else { return TopicOffset::default() };
-        let max_offset = queue.max_offset().max(0);
-        TopicOffset {
-            last_update_timestamp: if max_offset > 0 {
-                self.store.store_time_now(&queue, max_offset - 1).unwrap_or(-1)
-            } else {
-                0
-            },
-            max_offset,
-            min_offset: queue.min_offset().max(0),
-        }
+    /// A queue has no time (0) if tiered storage is unavailable, because operators need the offsets then too.
+    fn queues(&self, topic: &str, count: i32) -> Vec<TopicOffset> {
+        let mut all: Vec<_> = (0..count).map(|_| TopicOffset::default()).collect();
+        let queues = (0..count).filter_map(|id| self.store.queue(topic, id));
+        self.store.map_with_downloads(queues, |queue| {
+            let offsets = &mut all[queue.id() as usize];
+            (offsets.max_offset, offsets.min_offset) = (queue.max_offset().max(0), queue.min_offset().max(0));
+            if offsets.max_offset > 0 {
+                offsets.last_update_timestamp = self.store.try_store_time(queue, offsets.max_offset - 1)?.unwrap_or(-1);
+            }
+            Ok(())
+        });
+        all
     }
 }
 
@@ -70,9 +71,9 @@ impl Handler for TopicStatsInfo {
         if let Err(error) = (0..queues).try_for_each(|id| self.store.check_restored(&topic.topic_name, id)) {
             return Refusal::from(error).into();
         }
-        let offsets = (0..queues).map(|id| {
+        let offsets = (0..).zip(self.queues(&topic.topic_name, queues)).map(|(id, offsets)| {
             let queue = MessageQueue::new(&topic.topic_name, &self.identity.name, id);
-            (ObjectKey(queue), self.queue(&topic.topic_name, id))
+            (ObjectKey(queue), offsets)
         });
         json(&TopicStatsTable { offset_table: offsets.collect(), topic_put_tps: self.stats.topic_rate(&topic.stats) })
             .into()

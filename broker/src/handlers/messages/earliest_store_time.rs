@@ -7,6 +7,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 use store::Store;
 
+use crate::downloads;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::refusal::Refusal;
@@ -38,9 +39,9 @@ impl Handler for EarliestStoreTime {
             return Refusal::from(error).into();
         }
         let queue = self.store.queue(&request.topic, request.queue_id);
-        match queue.map_or(Ok(-1), |queue| self.store.store_time_now(&queue, queue.min_offset())) {
-            Ok(timestamp) => Reply::ok().header(&GetEarliestMsgStoretimeResponse { timestamp }).into(),
-            Err(error) => Refusal::from(error).into(),
-        }
+        downloads::respond(&self.store, move |store| {
+            let time = queue.as_ref().map_or(Ok(None), |queue| store.try_store_time(queue, queue.min_offset()))?;
+            Ok(Reply::ok().header(&GetEarliestMsgStoretimeResponse { timestamp: time.unwrap_or(-1) }))
+        })
     }
 }

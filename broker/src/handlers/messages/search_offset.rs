@@ -8,6 +8,7 @@ use remoting::{BoundaryType, Reply, RequestCode};
 use store::Store;
 use store::queue::Bound;
 
+use crate::downloads;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::message::refusal::Refusal;
@@ -44,9 +45,10 @@ impl Handler for SearchOffset {
             None => self.store.queue(&request.topic, request.queue_id),
             Some(_) => None,
         };
-        match queue.map_or(Ok(0), |queue| self.store.search_offset(&queue, request.timestamp, bound)) {
-            Ok(offset) => Reply::ok().header(&SearchOffsetResponse { offset }).into(),
-            Err(error) => Refusal::from(error).into(),
-        }
+        let timestamp = request.timestamp;
+        downloads::respond(&self.store, move |store| {
+            let offset = queue.as_ref().map_or(Ok(0), |queue| store.try_search_offset(queue, timestamp, bound))?;
+            Ok(Reply::ok().header(&SearchOffsetResponse { offset }))
+        })
     }
 }
