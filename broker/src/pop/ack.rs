@@ -14,6 +14,7 @@ use super::{
     Event, GroupQueue, Handle, InvisibleTime, Popper, QueueState, ReceiptHandle, Subscription, TopicKind, origin,
 };
 use crate::message::refusal::Refusal;
+use crate::queue_search::was_stored_by;
 use crate::send::Durable;
 
 type SubscribedQueue = (Arc<Subscription>, Arc<GroupQueue>);
@@ -230,7 +231,7 @@ impl Popper {
     fn is_from_last_run(&self, place: Place<'_>, handle: &Handle<'_>, offset: i64) -> bool {
         let store = &self.parts.store;
         let is_older = |queue: Arc<store::Queue>| {
-            offset < queue.max_offset() && (0..=handle.pop_time).contains(&store.store_time(&queue, offset))
+            offset < queue.max_offset() && was_stored_by(store, &queue, offset, handle.pop_time)
         };
         Timestamp(handle.pop_time) < *self.serving_since.lock()
             && store.queue(place.topic, place.queue_id).is_some_and(is_older)

@@ -9,6 +9,7 @@ use super::Popper;
 use super::clock::Timestamp;
 use super::order::Place;
 use super::revive_log::REVIVE_GROUP;
+use crate::queue_search::min_age;
 use crate::stats::now_millis;
 
 /// The bounds of Java's exporter, recorded in microseconds and exported in milliseconds.
@@ -94,8 +95,7 @@ impl Popper {
             let next = done.map_or(0, |done| done.saturating_add(1)).max(queue.min_offset());
             let next = self.revive_progress.lock().get(&queue.id()).map_or(next, |progress| next.max(*progress));
             let records = (queue.max_offset() - next).max(0);
-            let oldest = if records > 0 { self.parts.store.store_time(&queue, next) } else { 0 };
-            let millis = if oldest > 0 { (now_millis() - oldest).max(0) } else { 0 };
+            let millis = if records > 0 { min_age(&self.parts.store, &queue, next).as_millis() as i64 } else { 0 };
             Behind { queue_id: queue.id(), records, millis }
         })
     }

@@ -317,9 +317,9 @@ fn first_unsaved(store: &Store, offsets: &Offsets, revive_topics: &[&str]) -> u6
     offsets.saved_log_offset().unwrap_or_else(|| {
         let Some(saved_at) = offsets.saved_at() else { return 0 };
         let first = queues(store, revive_topics).filter_map(|queue| {
-            let is_newer = |offset| match store.store_time(&queue, offset) {
-                ..0 => true,
-                time => Timestamp(time) + SAVE_MARGIN >= Timestamp(saved_at),
+            let is_newer = |offset| match store.try_store_time(&queue, offset) {
+                Ok(None) | Err(_) => true,
+                Ok(Some(time)) => Timestamp(time) + SAVE_MARGIN >= Timestamp(saved_at),
             };
             newest(&queue).take_while(|(offset, _)| is_newer(*offset)).last().map(|(_, phys)| phys)
         });

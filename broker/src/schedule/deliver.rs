@@ -107,7 +107,9 @@ impl<'p> Delivery<'p> {
                         // The level has become shorter since the message was stored.
                         Some(time)
                             if time.saturating_sub(delay) > now.max(now_millis())
-                                && time.saturating_sub(delay) > store.store_time(queue, before) =>
+                                && store
+                                    .try_store_time(queue, before)
+                                    .is_ok_and(|stored| Some(time.saturating_sub(delay)) > stored) =>
                         {
                             due_before = before + 1;
                             continue;

@@ -20,8 +20,8 @@ impl DelayProgress {
     pub(super) fn rewind(&mut self, parts: &ScheduleParts, queues: &[Arc<Queue>]) -> Option<()> {
         let store = &parts.store;
         let due_time = |level: i32, queue: &Queue, offset: i64| {
-            let stored = (offset >= queue.local_min_offset()).then(|| store.store_time(queue, offset));
-            Some(stored.filter(|time| *time >= 0)?.saturating_add(parts.levels.millis(level)?))
+            let stored = (offset >= queue.local_min_offset()).then(|| store.try_store_time(queue, offset).ok()?);
+            Some(stored??.saturating_add(parts.levels.millis(level)?))
         };
         let last_passed = |(level, queue): (i32, &Arc<Queue>)| due_time(level, queue, self.offsets.get(&level)? - 1);
         let last_due = (1..).zip(queues).filter_map(last_passed).max()?;

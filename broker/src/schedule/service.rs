@@ -357,7 +357,7 @@ impl Schedule {
         let ScheduleParts { levels, store, .. } = &self.parts;
         let of_last_message = || {
             let last = queue.max_offset() - 1;
-            let (due, stored) = (queue.entry(last)?.unit.tags_code, store.store_time(queue, last));
+            let (due, stored) = (queue.entry(last)?.unit.tags_code, store.try_store_time(queue, last).ok()??);
             (1..due).contains(&stored).then(|| due - stored)
         };
         levels.millis(queue.id() + 1).or_else(of_last_message).or(levels.millis(levels.max())).unwrap_or(0)
