@@ -4,6 +4,7 @@
 //! that the master has delivered. Deliveries after the last checkpoint of the master are found in the log,
 //! which contains them as well.
 
+use store::queue::Bound;
 use store::record::RecordView;
 use store::timer::{Since, Taken, slot_of};
 
@@ -33,7 +34,8 @@ impl TimerJob<'_> {
         if begin < timer.queue.local_min_offset() {
             // A new replica need not download the history: what was stored before has been delivered or has rolled.
             let oldest = read_time - (i64::from(timer.window) + 1) * wheel.precision();
-            begin = begin.max(timer.parts.store.offset_by_time(&timer.queue, oldest, false).min(master.queue_offset));
+            let Ok(first) = timer.parts.store.search_offset(&timer.queue, oldest, Bound::Lower) else { return false };
+            begin = begin.max(first.min(master.queue_offset));
         }
         let end = master.queue_offset.min(timer.queue.max_offset());
         self.progress.queue_offset = begin;

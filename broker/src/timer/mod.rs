@@ -14,9 +14,11 @@
 mod checkpoint;
 mod copy;
 mod deliver;
+mod fetch;
 mod follow;
 mod handle;
 mod import;
+mod postponement;
 mod rebuild;
 mod redelivery;
 mod relocate;

@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 
 use store::Store;
 use store::record::RecordView;
-use store::timer::Since;
+use store::timer::{Since, TimerRecord};
 
+use super::postponement::Postponement;
 use super::property;
 use crate::names;
 
@@ -74,6 +75,9 @@ pub(super) fn rolls(view: &RecordView<'_>) -> i32 {
 #[derive(Debug, Default)]
 pub(super) struct DeliveredMessages {
     times: HashMap<Identity, usize>,
+    /// Maps the log offset of a postponed message to the attempt of its newest postponement.
+    attempts: HashMap<i64, u32>,
+    is_kept: bool,
 }
 
 impl DeliveredMessages {
@@ -91,21 +95,48 @@ impl DeliveredMessages {
             since.offset.is_some_and(|offset| phys >= offset)
                 || since.time.is_some_and(|time| view.store_timestamp() >= time - CLOCK_MARGIN)
         };
-        let mut times: HashMap<Identity, usize> = HashMap::new();
+        let mut found = DeliveredMessages::default();
         store.scan(from..to, |phys, view| {
             if counts(phys, view)
                 && let Some(identity) = Identity::of_delivered(view)
             {
-                *times.entry(identity).or_default() += 1;
+                *found.times.entry(identity).or_default() += 1;
+            } else if let Some(postponement) = Postponement::parse(view) {
+                found.note_attempt(&postponement.messages, postponement.attempt);
             }
         });
         tracing::info!(
             from,
             to,
-            found = times.len(),
+            found = found.times.len(),
             "searched the log for timed messages that were already delivered"
         );
-        DeliveredMessages { times }
+        found
+    }
+
+    /// Notes that all earlier attempts at some messages are over.
+    pub(super) fn note_attempt(&mut self, messages: &[TimerRecord], attempt: u32) {
+        for message in messages {
+            self.attempts.entry(message.phys).and_modify(|newest| *newest = attempt.max(*newest)).or_insert(attempt);
+        }
+    }
+
+    /// Whether an attempt at a message is over. That of its own slot has the number 0.
+    pub(super) fn has_left(&self, message: &TimerRecord, attempt: u32) -> bool {
+        self.attempts.get(&message.phys).is_some_and(|newest| *newest > attempt)
+    }
+
+    /// Makes the deliveries outlast [`DeliveredMessages::release`], because an unreadable message may be among them.
+    pub(super) fn keep(&mut self) {
+        self.is_kept = true;
+    }
+
+    /// Frees the memory once the timer has caught up.
+    pub(super) fn release(&mut self) {
+        self.attempts = HashMap::new();
+        if !self.is_kept {
+            self.times = HashMap::new();
+        }
     }
 
     /// Whether this delivery or roll happened before. Each found copy counts once.

@@ -12,6 +12,7 @@ use store::{ReadError, StoreError};
 
 use super::copy::Copier;
 use super::deliver::real_topic;
+use super::postponement::Postponement;
 use super::service::Timer;
 use super::take::stored_tick;
 use crate::forward::{Forwarded, wait_until_durable};
@@ -152,7 +153,7 @@ impl Relocator {
             Err(error) => return timer.parts.forwarder.unreadable(None, log_offset.cast_signed(), error),
         };
         match RecordView::parse(&record) {
-            Ok(view) if view.topic() == names::TIMER_TOPIC => {
+            Ok(view) if view.topic() == names::TIMER_TOPIC && Postponement::parse(&view).is_none() => {
                 self.copier.relocate(&timer.parts, &view, stored_tick(&timer.files.wheel, &view))
             }
             _ => Forwarded::Later,
@@ -163,6 +164,9 @@ impl Relocator {
 impl Timer {
     /// Adds a message of the timer's topic to its slot.
     pub(super) fn add_to_slot(&self, view: &RecordView<'_>, message: &Taken) -> Result<(), StoreError> {
+        if let Some(postponement) = Postponement::parse(view) {
+            self.retain_postponed(&postponement, message.due);
+        }
         match relocated_from(view) {
             Some(_) => self.files.take_relocated(message, self.window),
             None => self.files.take(message, self.window),

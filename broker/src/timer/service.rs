@@ -1,6 +1,6 @@
 //! The interface of the timer to the rest of the broker: start and stop, notices of new messages, and numbers.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,6 +18,7 @@ use super::checkpoint::{CheckpointJob, CheckpointWriter, Followed, Progress};
 use super::worker::TimerJob;
 use crate::forward::{Forwarder, destination_was_deleted};
 use crate::names;
+use crate::queue_search::min_age;
 use crate::stats::{Recorded, now_millis};
 use crate::tables::timer_counts::TimerCounts;
 use crate::tables::topics::TopicTable;
@@ -51,6 +52,8 @@ pub struct Timer {
     pub(super) window: i32,
     pub(super) progress: Mutex<Progress>,
     pub(super) lead: Mutex<Lead>,
+    /// Maps the time of each slot with a postponement to the first log offset that it needs.
+    pub(super) postponed: Mutex<BTreeMap<i64, u64>>,
     pub(super) taken: AtomicU64,
     pub(super) delivered: AtomicU64,
     rates: Mutex<Rates>,
@@ -94,6 +97,7 @@ impl Timer {
             window,
             progress: Mutex::new(Progress::of(&found, &parts.store, files.wheel.total())),
             lead: Mutex::new(Lead::Ours),
+            postponed: Mutex::default(),
             taken: AtomicU64::new(0),
             delivered: AtomicU64::new(0),
             rates: Mutex::default(),
@@ -110,6 +114,9 @@ impl Timer {
         }
         if !found.stopped || timer.files.was_corrupt() {
             timer.count_anew(&found);
+        }
+        if timer.parts.store.is_tiered() {
+            timer.find_postponed(now_millis());
         }
         *timer.found.lock() = Some(found);
         Ok(timer)
@@ -300,8 +307,7 @@ impl Timer {
         if offset >= self.queue.max_offset() {
             return 0;
         }
-        let stored = self.parts.store.store_time(&self.queue, offset);
-        if stored > 0 { (now_millis() - stored).max(0) } else { 0 }
+        min_age(&self.parts.store, &self.queue, offset).as_millis() as i64
     }
 
     /// The delay of the delivery in milliseconds; up to one tick when no message waits.
@@ -317,7 +323,11 @@ impl Timer {
     pub fn done_until(&self) -> i64 {
         let progress = self.progress.lock().now(self);
         match self.queue.max_offset() > progress.queue_offset {
-            true => self.parts.store.store_time(&self.queue, progress.queue_offset).min(progress.read_time),
+            true => match self.parts.store.try_store_time(&self.queue, progress.queue_offset) {
+                Ok(Some(stored)) => stored.min(progress.read_time),
+                // Nothing is known to be finished.
+                Ok(None) | Err(_) => 0,
+            },
             false => progress.read_time,
         }
     }

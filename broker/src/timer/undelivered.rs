@@ -11,6 +11,7 @@ use super::property;
 use super::service::Timer;
 use crate::forward::destination_was_deleted;
 use crate::names;
+use crate::queue_search::stored_by;
 
 impl Timer {
     /// The queue of the timer's topic, and the offset of its first message that is in no slot yet.
@@ -21,10 +22,10 @@ impl Timer {
     /// Since when (ms since the epoch) the untaken messages and the first slot are due, each with its number.
     pub(crate) fn next_work(&self) -> impl Iterator<Item = (i64, u64)> {
         let (wheel, (queue, next)) = (&self.files.wheel, self.untaken_queue());
-        let untaken = (self.parts.store.store_time(queue, next), queue.max_offset() - next);
+        let untaken = stored_by(&self.parts.store, queue, next).map(|time| (time, queue.max_offset() - next));
         let slot = wheel.next(self.progress.lock().read_time);
         let slot = slot.map(|slot| (slot.time + wheel.precision(), wheel.number(slot.time).into()));
-        let work = std::iter::once(untaken).chain(slot).filter(|(time, messages)| *time > 0 && *messages > 0);
+        let work = untaken.into_iter().chain(slot).filter(|(time, messages)| *time > 0 && *messages > 0);
         work.map(|(time, messages)| (time, messages.unsigned_abs()))
     }
 

@@ -14,6 +14,7 @@ use workers::{Job, NextRun, Now, Runner};
 use super::checkpoint::Progress;
 use super::copy::Copier;
 use super::deliver::Run;
+use super::fetch::Fetcher;
 use super::redelivery::{DeliveredMessages, Identity};
 use super::service::{Lead, Timer};
 use crate::queue_search::replayed_record;
@@ -45,6 +46,9 @@ pub(super) struct TimerJob<'t> {
     pub(super) progress: Progress,
     pub(super) run: Option<Run>,
     pub(super) copier: Copier,
+    pub(super) fetcher: Fetcher,
+    /// The number of postponements that are being resumed.
+    pub(super) nesting: u32,
     /// Messages in the timer log whose queue offset is not below `progress.queue_offset`.
     pub(super) logged: HashSet<i64>,
     /// Messages that were delivered after the last checkpoint.
@@ -69,6 +73,8 @@ impl<'t> TimerJob<'t> {
             progress,
             run: None,
             copier: Copier::default(),
+            fetcher: Fetcher::default(),
+            nesting: 0,
             logged: found.logged,
             delivered_before,
             rolled: HashSet::new(),
@@ -168,7 +174,7 @@ impl<'t> TimerJob<'t> {
         let untaken = self.progress.queue_offset < self.timer.queue.max_offset();
         if !delivered && !taken && !untaken && !self.progress.caught_up {
             self.progress.caught_up = true;
-            self.delivered_before = DeliveredMessages::default();
+            self.delivered_before.release();
             self.logged = HashSet::new();
             self.rolled = HashSet::new();
         }

@@ -1,0 +1,150 @@
+//! A postponement takes the place of due messages that tiered storage cannot serve, so that their slot can end.
+//!
+//! It is a scheduled message in the timer's topic, and is therefore as durable as one. When it is due, the timer tries its
+//! messages again. Its `preparedTransactionOffset` is -1, which clients cannot set. Its body is big-endian: the attempt (4),
+//! the number of messages (4), their rows, and the rows of their slot's recalls and relocated copies. A row has the fields
+//! of a [`TimerRecord`]: magic (4), write time (8), delay (4), log offset (8), size (4), topic hash (4).
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut};
+use store::record::RecordView;
+use store::timer::TimerRecord;
+use store::{AppendError, NewMessage};
+
+use super::property;
+use super::service::{Timer, topic_hash};
+use super::worker::BATCH;
+use crate::names;
+
+/// The real topic of a postponement. Nothing is delivered to it.
+const TOPIC: &str = "rmq_sys_wheel_timer_postponed";
+const MARK: i64 = -1;
+const ROW_BYTES: usize = 32;
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// See the module documentation.
+pub(super) struct Postponement {
+    /// How often the messages have been postponed.
+    pub(super) attempt: u32,
+    pub(super) messages: Vec<TimerRecord>,
+    pub(super) overrides: Vec<TimerRecord>,
+}
+
+impl Postponement {
+    /// Returns `None` for any other message.
+    pub(super) fn parse(view: &RecordView<'_>) -> Option<Postponement> {
+        if view.prepared_transaction_offset() != MARK || view.topic() != names::TIMER_TOPIC {
+            return None;
+        }
+        let mut body = view.body();
+        let (attempt, count) = (body.try_get_u32().ok()?, body.try_get_u32().ok()?);
+        let mut rows = body.chunks_exact(ROW_BYTES).map(|mut row| TimerRecord {
+            prev: -1,
+            magic: row.get_i32(),
+            write_time: row.get_i64(),
+            delay: row.get_i32(),
+            phys: row.get_i64(),
+            size: row.get_i32(),
+            topic_hash: row.get_i32(),
+        });
+        Some(Postponement {
+            attempt,
+            messages: rows.by_ref().take(count as usize).collect(),
+            overrides: rows.collect(),
+        })
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = &TimerRecord> {
+        self.messages.iter().chain(&self.overrides)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut body = [self.attempt, self.messages.len() as u32].map(u32::to_be_bytes).concat();
+        for record in self.records() {
+            body.put_i32(record.magic);
+            body.put_i64(record.write_time);
+            body.put_i32(record.delay);
+            body.put_i64(record.phys);
+            body.put_i32(record.size);
+            body.put_i32(record.topic_hash);
+        }
+        body
+    }
+
+    fn lateness(&self, now: i64) -> Duration {
+        let due = self.messages.first().map_or(now, TimerRecord::slot_time);
+        Duration::from_millis(now.saturating_sub(due).try_into().unwrap_or(0))
+    }
+}
+
+impl Timer {
+    /// Whether messages of a slot with so many recalls and relocated copies can be postponed. Otherwise the slot waits.
+    pub(super) fn may_postpone(&self, overrides: usize) -> bool {
+        let max_bytes = usize::try_from(self.parts.store_config.load().max_message_size).unwrap_or(0);
+        (overrides + BATCH) * ROW_BYTES < max_bytes && !self.parts.forwarder.goes_elsewhere()
+    }
+
+    /// Schedules the next attempt with exponential backoff. The caller dispatches afterwards.
+    pub(super) fn postpone(&self, postponement: &Postponement, now: i64) -> Result<(), AppendError> {
+        let backoff = (postponement.lateness(now) / 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
+        let due = self.files.wheel.floor(now + backoff.as_millis() as i64);
+        let properties =
+            [(property::OUT_MS, &*due.to_string()), (property::REAL_TOPIC, TOPIC), (property::REAL_QUEUE, "0")]
+                .map(|(name, value)| format!("{name}\x01{value}\x02"))
+                .concat();
+        let message = NewMessage {
+            flag: 0,
+            sys_flag: 0,
+            born_timestamp: now,
+            born_host: ([0, 0, 0, 0], 0).into(),
+            reconsume_times: 0,
+            prepared_transaction_offset: MARK,
+            properties: properties.as_bytes(),
+            body: &postponement.encode(),
+        };
+        self.parts.store.append(&self.queue, &message)?;
+        self.retain_postponed(postponement, due);
+        Ok(())
+    }
+
+    /// Keeps retention from deleting the messages before the slot at `due` is delivered. A lost object would stop retention
+    /// for ever, so this ends when they would have expired after a punctual delivery.
+    pub(super) fn retain_postponed(&self, postponement: &Postponement, due: i64) {
+        if postponement.lateness(due) < self.parts.store.retention_time() {
+            let first = postponement.records().map(|record| record.phys.cast_unsigned()).min();
+            self.retain_until(due, first.unwrap_or(u64::MAX));
+        }
+    }
+
+    fn retain_until(&self, due: i64, log_offset: u64) {
+        let (read_time, mut postponed) = (self.read_time(), self.postponed.lock());
+        *postponed = postponed.split_off(&read_time);
+        postponed.entry(due).and_modify(|first| *first = log_offset.min(*first)).or_insert(log_offset);
+    }
+
+    /// Returns the log offset of the oldest postponed message.
+    pub(crate) fn oldest_postponed(&self) -> Option<u64> {
+        let read_time = self.read_time();
+        self.postponed.lock().range(read_time..).map(|(_, first)| *first).min()
+    }
+
+    /// Finds the postponements in the wheel at startup.
+    pub(super) fn find_postponed(&self, now: i64) {
+        let (hash, end, mut log) = (topic_hash(TOPIC), now + MAX_BACKOFF.as_millis() as i64, self.files.log.reader());
+        for slot in self.files.wheel.live_slots().filter(|slot| slot.time <= end) {
+            if self.files.chain(&slot).into_iter().any(|at| log.record(at).is_some_and(|it| it.topic_hash == hash)) {
+                // The postponement may be unreadable itself.
+                self.retain_until(slot.time, 0);
+            }
+        }
+    }
+
+    /// Returns the postponement of a record, if it has one that needs no download.
+    pub(super) fn postponement_of(&self, record: &TimerRecord) -> Option<Postponement> {
+        let message =
+            (record.topic_hash == topic_hash(TOPIC)).then(|| self.parts.store.record(record.phys.cast_unsigned()));
+        Postponement::parse(&RecordView::parse(&message?.ok()?).ok()?)
+    }
+}
