@@ -72,6 +72,7 @@ impl RetentionGuard {
         needed = needed.min(self.backlog.first_in_queues(request.end));
         if let Some(timer) = timer {
             needed = needed.min(self.relocator.release(timer, request.end, &self.revive_hashes));
+            needed = needed.min(timer.oldest_postponed().unwrap_or(u64::MAX));
             // A rebuild of the timer's files moves messages back into its queue.
             needed = needed.min(self.backlog.first_in_queues(request.end));
         }

@@ -15,6 +15,7 @@ use store::timer::TimerFiles;
 use crate::error::{Error, Result};
 
 const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+const POSTPONED_TOPIC: &str = "rmq_sys_wheel_timer_postponed";
 const DELAY_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
 const TRANSACTION_TOPICS: [&str; 2] = ["RMQ_SYS_TRANS_HALF_TOPIC", "RMQ_SYS_TRANS_OP_HALF_TOPIC"];
 const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
@@ -64,6 +65,9 @@ impl Pending<'_> {
         if root.join("timerlog").exists() {
             let (files, found) = TimerFiles::of_store(store, config).map_err(Error::local)?;
             timer = (files.oldest_waiting().unwrap_or(u64::MAX), found.resume);
+            // The wheel does not tell where postponed messages are.
+            let postponed = store::index::KeyHash::new().push(POSTPONED_TOPIC.as_bytes()).value();
+            timer.0 = if files.count_by_topic(0, 0).contains_key(&postponed) { 0 } else { timer.0 };
         }
         let delay_levels = offset_table(&root.join("config/delayOffset.json"))?;
         Ok(Pending {
