@@ -4,8 +4,9 @@ use std::path::Path;
 
 use config::{BrokerSetup, Config};
 
-/// For a tier in a directory that uploads at once.
+/// For a tier in a directory that uploads at once. Its requests get a little latency.
 pub fn directory_keys(dir: &Path) -> String {
+    tier::failpoint::Latency::low().inject(dir).unwrap();
     format!(
         "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore\n\
          tieredBackendServiceProvider=org.apache.rocketmq.tieredstore.provider.PosixFileSegment\n\

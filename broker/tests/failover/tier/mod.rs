@@ -1,6 +1,7 @@
 //! Tiered storage with real processes. The tier is a directory, and in `s3.rs` and `providers.rs` a bucket.
 
 mod new_groups;
+mod latency;
 mod outages;
 mod ownership;
 mod providers;
@@ -8,6 +9,7 @@ mod reads;
 mod remedies;
 mod replicas;
 mod s3;
+mod unreadable;
 
 use std::ops::Range;
 use std::process::Output;

@@ -1,0 +1,158 @@
+//! Objects that cannot be read while the rest of the tier works.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use remoting::{Command, RequestCode, ResponseCode};
+use tempfile::TempDir;
+use test_cluster::requests::{pull, recall};
+use test_cluster::{Builder, Cluster, Fault};
+
+use super::{await_upload, queue_request, send, tiered};
+use crate::clocks::restart_with_trusted_offset;
+
+const DELAY_MILLIS: i64 = 300_000;
+const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+
+/// Renames the present objects with an extension, and returns their old paths.
+fn hide(tier: &Path, extension: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(tier).into_iter().flatten().flatten().map(|entry| entry.path());
+    let hide = |path: PathBuf| match path.extension().is_some_and(|it| it == extension) {
+        true => Vec::from_iter(fs::rename(&path, path.with_extension("hidden")).map(|()| path)),
+        false => hide(&path, extension),
+    };
+    paths.collect::<Vec<_>>().into_iter().flat_map(hide).collect()
+}
+
+fn restore(hidden: &[PathBuf]) {
+    hidden.iter().for_each(|path| fs::rename(path.with_extension("hidden"), path).unwrap());
+}
+
+fn set_clocks(cluster: &mut Cluster, millis: i64) {
+    for broker in cluster.members(0) {
+        cluster.broker(broker).set_clock_offset(millis);
+    }
+}
+
+/// Lets a remote message and a recalled one come due without their object, and awaits a later message.
+async fn postponed(builder: Builder) -> (TempDir, Cluster, Vec<PathBuf>) {
+    let (tier, builder) = tiered(builder.key("recallMessageEnable", true));
+    let mut cluster = builder.without_starting_brokers().await;
+    set_clocks(&mut cluster, 0);
+    cluster.start_brokers().await;
+    let client = cluster.master_client().await;
+    let due = store::clock::now_millis() + DELAY_MILLIS;
+    let scheduled = |key: &str| format!("TIMER_DELIVER_MS={due};UNIQ_KEY={key};");
+    client.send("T", 0, &scheduled("A"), "remote").await;
+    let early = client.send("T", 0, &scheduled("B"), "recalled in the tier").await;
+    let late = client.send("T", 0, &scheduled("C"), "recalled locally").await;
+    client.ok(recall("T", early.get("recallHandle").unwrap())).await;
+    cluster.evict_log(0).await;
+    let hidden = hide(tier.path(), "data");
+    client.ok(recall("T", late.get("recallHandle").unwrap())).await;
+    client.send("T", 0, &scheduled("D"), "same slot").await;
+    set_clocks(&mut cluster, DELAY_MILLIS);
+    client.send("T", 0, "TIMER_DELAY_MS=300;", "later").await;
+    client.wait_for_offset("T", 0, 2).await;
+    (tier, cluster, hidden)
+}
+
+async fn assert_delivered_once(cluster: &mut Cluster, hidden: &[PathBuf]) {
+    let client = cluster.master_client().await;
+    restore(hidden);
+    // An attempt may still meet the cached failure, and each step is the longest backoff.
+    for step in 2..20 {
+        set_clocks(cluster, step * DELAY_MILLIS);
+        client.send("Step", 0, "TIMER_DELAY_MS=600;", "step").await;
+        client.wait_for_offset("Step", 0, step - 1).await;
+        if client.max_offset("T", 0).await > 2 {
+            break;
+        }
+    }
+    set_clocks(cluster, 20 * DELAY_MILLIS);
+    client.send("T", 0, "TIMER_DELAY_MS=300;", "last").await;
+    client.wait_for_offset("T", 0, 4).await;
+    assert_eq!(client.bodies("T", 0).await, ["same slot", "later", "remote", "last"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_scheduled_message_delays_no_other_and_survives_a_crash() {
+    // With the long interval, the restart delivers the slot again.
+    for interval in [10, 600_000] {
+        let (_tier, mut cluster, hidden) = postponed(Cluster::builder().key("timerFlushIntervalMs", interval)).await;
+        let client = cluster.client(0);
+        client.wait_for_offset(TIMER_TOPIC, 0, client.max_offset(TIMER_TOPIC, 0).await + 1).await;
+        cluster.broker(0).kill();
+        cluster.broker(0).start().await;
+        assert_delivered_once(&mut cluster, &hidden).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_postponed_message_survives_a_failover() {
+    let (_tier, mut cluster, hidden) = postponed(Cluster::replica_group()).await;
+    cluster.fail_over(Fault::Kill).await;
+    assert_delivered_once(&mut cluster, &hidden).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn retention_spares_a_postponed_message() {
+    const MINUTE: i64 = 60_000;
+    let keys = "tieredStoreFileReservedTime=1\ntieredStoreDeleteFileInterval=200\ntimerRollWindowSlot=100000";
+    let (tier, builder) = tiered(Cluster::builder().keys(keys));
+    let mut cluster = builder.start().await;
+    cluster.client(0).send("Plain", 0, "", "expires").await;
+    await_upload(&cluster, 0).await;
+    cluster.client(0).send("T", 0, &format!("TIMER_DELAY_MS={};", 40 * MINUTE), "postponed").await;
+    cluster.evict_log(0).await;
+    let hidden = hide(tier.path(), "data");
+    cluster.broker(0).set_key("fileReservedTime", 1);
+    restart_with_trusted_offset(&mut cluster, 0, 45 * MINUTE).await;
+    cluster.client(0).wait_for_offset(TIMER_TOPIC, 0, 2).await;
+    restart_with_trusted_offset(&mut cluster, 0, 70 * MINUTE).await;
+
+    let client = cluster.client(0);
+    let min_offset = || client.call(queue_request(RequestCode::GET_MIN_OFFSET, "Plain"));
+    test_support::eventually(async || min_offset().await.get("offset") == Some("1")).await;
+    restore(&hidden);
+    test_support::eventually(async || client.call(pull("G", TIMER_TOPIC, 0, 0, "*")).await.code == 0).await;
+    set_clocks(&mut cluster, 80 * MINUTE);
+    client.wait_for_offset("T", 0, 1).await;
+    assert_eq!(client.bodies("T", 0).await, ["postponed"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_downloads_are_reported_and_yield_no_offset_time_or_denial() {
+    let (tier, builder) = tiered(Cluster::builder().user(("app", "secret"), &[("Topic:T", "Sub")]));
+    let mut cluster = builder.start().await;
+    send(&cluster.client(0), "T", 0..2).await;
+    cluster.client(0).create_group("G").await;
+    cluster.client(0).commit_offset("G", "T", 0, 1).await;
+    let log_offset = cluster.client(0).messages("T", 0).await[0].phys_offset;
+    cluster.evict_log(0).await;
+    cluster.broker(0).stop().await;
+    let hidden = hide(tier.path(), "index");
+    // A loop of links cannot be opened, but is not missing.
+    hidden.iter().for_each(|path| std::os::unix::fs::symlink(path, path).unwrap());
+    cluster.broker(0).start().await;
+
+    let (admin, app) = (cluster.client(0), cluster.client(0).as_user("app", "secret"));
+    let reset = queue_request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET, "T").field("isForce", true);
+    let calls = [
+        app.call(Command::request(RequestCode::VIEW_MESSAGE_BY_ID).field("topic", "T").field("offset", log_offset)),
+        app.call(queue_request(RequestCode::SEARCH_OFFSET_BY_TIMESTAMP, "T").field("timestamp", 1)),
+        app.call(queue_request(RequestCode::GET_EARLIEST_MSG_STORETIME, "T")),
+        admin.call(queue_request(RequestCode::QUERY_CONSUME_TIME_SPAN, "T").field("group", "G")),
+        admin.call(reset.field("group", "G").field("timestamp", 1)),
+        admin.call(pull("G", "T", 0, 1, "*")),
+    ];
+    for response in futures_util::future::join_all(calls).await {
+        assert_eq!(response.code, ResponseCode::SYSTEM_BUSY.0, "{response:?}");
+    }
+    cluster.wait("the report", async || cluster.runtime_entry(0, "tierDownloadProblem").await).await;
+    let doctor = cluster.mqadmin().run("doctor --quick --json").await.stdout;
+    assert!(doctor.contains("failing-downloads") && doctor.contains("symbolic links"), "{doctor}");
+    assert_eq!(admin.offset("G", "T", 0).await, Some(1));
+}
