@@ -67,6 +67,7 @@ impl Loaded {
 pub(crate) struct Run {
     pub(crate) span: Loaded,
     page: Arc<EntryPage>,
+    pub(super) page_number: usize,
     rows: Range<usize>,
     /// The number of earlier entries of the queue in the page.
     skipped: usize,
@@ -213,7 +214,7 @@ impl Catalog {
         let rows = part.first_row as usize..part.end_row as usize;
         let skipped = page.0.get(rows.clone()).and_then(|entries| entries.iter().position(is_first));
         let skipped = skipped.ok_or_else(|| span.corrupt())?;
-        Ok(Run { span, page, rows, skipped })
+        Ok(Run { span, page, page_number: part.target as usize, rows, skipped })
     }
 
     /// The part of a queue in a span that has a message. It fails only for an unreadable node that may have the message.

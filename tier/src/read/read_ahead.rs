@@ -12,11 +12,12 @@ use super::streams::{self, Access, RUN_OVERHEAD_BYTES, Window};
 use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
 
 /// A longer run is worth a request of its own.
-const MAX_SHORT_RUN_BYTES: usize = 512 << 10;
+const MAX_SHORT_RUN_BYTES: usize = 1 << 20;
 /// After this many blocks of other queues, a whole topic is taken to be read.
 const MIN_USED_BLOCKS: u32 = 4;
 const MAX_NEXT_QUEUES_BLOCKS: u32 = 192;
 const MAX_NEXT_QUEUES_BYTES: u32 = 12 << 20;
+const NEXT_QUEUES_ENTRY_PAGES: usize = 16;
 
 /// Starts the downloads for a window that begins in a run. All spans of the window are looked up concurrently.
 pub(super) fn same_queue(catalog: &Catalog, queue: &QueueId, run: &Run, window: Window) {
@@ -57,10 +58,13 @@ pub(super) fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Opti
 }
 
 /// Starts the downloads of [`next_queues`] when half of the blocks are missing, so that each request is large.
-pub(super) fn start_next_queues(catalog: &Catalog, blocks: Vec<(ObjectId, Extent)>) {
+pub(super) fn start_next_queues(catalog: &Catalog, run: &Run, blocks: Vec<(ObjectId, Extent)>) {
     if blocks.get(blocks.len() / 2).is_some_and(|middle| !catalog.cache.has(*middle)) {
         // A wrong guess leaves room for the other readers.
-        catalog.cache.read_ahead::<Records>(blocks, catalog.cache.read_ahead_capacity() / 2);
+        let limit = catalog.cache.read_ahead_capacity() / 2;
+        let pages = run.span.header.entry_pages.iter().skip(run.page_number).take(NEXT_QUEUES_ENTRY_PAGES);
+        catalog.cache.read_ahead::<EntryPage>(pages.map(|page| (run.span.node.index(), *page)).collect(), limit);
+        catalog.cache.read_ahead::<Records>(blocks, limit);
     }
 }
 

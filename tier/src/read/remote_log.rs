@@ -229,7 +229,7 @@ impl Entries {
             None => access == Access::Records && run.entries().len() == run.all_entries().len(),
         };
         if needs_records && let Some(blocks) = read_ahead::next_queues(catalog, queue, run) {
-            read_ahead::start_next_queues(catalog, blocks);
+            read_ahead::start_next_queues(catalog, run, blocks);
             // The readers of the previous queues fetch this one's later blocks too, with fewer requests.
             window.iter_mut().for_each(|window| window.access = Access::Entries);
         }

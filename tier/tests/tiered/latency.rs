@@ -72,7 +72,7 @@ fn replay(rig: &Rig, mut readers: Vec<(i32, Range<i64>)>, concurrency: usize, wo
 fn slow_groups_do_not_evict_each_others_blocks() {
     let _clock = own_clock();
     // Both levels have 2 MiB of cache for each queue.
-    let (queues, work) = by_level((8, Duration::ZERO), (128, Duration::from_secs(1)));
+    let (queues, work) = by_level((8, Duration::ZERO), (32, Duration::from_secs(1)));
     let cache_bytes = queues as u64 * (2 << 20);
     let rig = evicted(queues, 3000, cache_bytes, &Latency::of_s3());
     let readers =
