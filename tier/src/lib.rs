@@ -31,9 +31,9 @@ mod error;
 pub mod failpoint;
 mod format;
 mod java;
-mod local_log;
 #[cfg(feature = "failpoints")]
 mod latency;
+mod local_log;
 mod maintenance;
 mod ownership;
 mod probe;

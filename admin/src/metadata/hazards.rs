@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use remoting::attributes::retention;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use remoting::attributes::retention;
 use remoting::body::topic::PERM_READ;
 use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;

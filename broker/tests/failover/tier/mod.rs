@@ -1,7 +1,7 @@
 //! Tiered storage with real processes. The tier is a directory, and in `s3.rs` and `providers.rs` a bucket.
 
-mod new_groups;
 mod latency;
+mod new_groups;
 mod outages;
 mod ownership;
 mod providers;
