@@ -43,6 +43,9 @@ enum Command {
         /// Replaces the commit log with its last file. Older messages are then read from the tier
         #[structopt(long)]
         last_file: bool,
+        /// The id of the tier, which status shows. Required for a new store if another host or directory wrote the tier
+        #[structopt(long, value_name = "ID")]
+        tier: Option<String>,
     },
     /// Deletes the messages from the tier that the commit log of a stopped broker does not have
     Truncate(Loss),
@@ -140,10 +143,12 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
             Command::Probe(_) => {}
             Command::Status(_) => inspect::status(&catalog, out).await?,
             Command::Verify(_) => return inspect::verify(&catalog, out).await,
-            Command::RollForward { last_file: true, .. } => {
-                remedies::restore_last_file(&catalog, &takeover(None).await?, out).await?
+            Command::RollForward { last_file: true, tier, .. } => {
+                remedies::restore_last_file(&catalog, &takeover(tier.as_deref()).await?, out).await?
             }
-            Command::RollForward { .. } => remedies::roll_forward(&catalog, &takeover(None).await?, out).await?,
+            Command::RollForward { tier, .. } => {
+                remedies::roll_forward(&catalog, &takeover(tier.as_deref()).await?, out).await?
+            }
             Command::Truncate(loss) => {
                 remedies::truncate(&catalog, &takeover(loss.tier.as_deref()).await?, loss.mode(), out).await?
             }

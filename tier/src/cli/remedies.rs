@@ -51,6 +51,10 @@ async fn open_behind(catalog: &Catalog, takeover: &Takeover<'_>, out: &mut dyn W
     if !takeover.ownership.is_proven {
         takeover.check_stopped(out).await?;
     }
+    // Another cluster may only be restarting.
+    if takeover.was_written_elsewhere() || takeover.named_id.is_some() {
+        takeover.check_id()?;
+    }
     Ok(Some(store))
 }
 

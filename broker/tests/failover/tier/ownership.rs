@@ -91,6 +91,7 @@ async fn no_command_of_a_new_cluster_harms_a_running_one() {
     assert_unharmed(&live, 50).await;
 
     live.broker(0).kill();
+    fail(&mut staging, "roll-forward --last-file", "add --tier");
     succeed(&mut staging, &truncate, "deleted ");
     staging.broker(0).start().await;
     assert_unharmed(&staging, 0).await;
