@@ -105,7 +105,7 @@ impl Error {
                 "if the cluster requires a user, set ROCKETMQ_ACCESS_KEY and ROCKETMQ_SECRET_KEY"
             }
             Error::Rejected { address, .. } if self.is_unsupported() && settings.name_servers.contains(address) => {
-                "check that this address is a name server (usually port 9876), and not a broker"
+                "this may be the wrong kind of server: a name server usually has port 9876, and a broker 10911"
             }
             _ => return None,
         })

@@ -74,11 +74,16 @@ pub fn parse(text: &str) -> Option<i64> {
     Some(Local.from_local_datetime(&local).latest()?.timestamp_millis() + i64::from(extra))
 }
 
-/// Checks that a number is meant as milliseconds since the epoch. Other text passes.
+/// Checks that a time is not a typing mistake. Text that is no time passes.
 ///
 /// # Errors
-/// The number is neither a time from the year 2001 to 2286, nor a usual stand-in for the start or the end.
+/// A number is not in milliseconds, or the time is in the next two years. The usual stand-ins for the start and the end
+/// pass, such as 0 and the year 2099.
 pub fn check_plausible(text: &str) -> Result<(), Error> {
+    let near_future = Duration::from_hours(25)..Duration::from_hours(2 * 366 * 24);
+    if parse(text).is_some_and(|timestamp| near_future.contains(&between(now(), timestamp))) {
+        return Err(Error::InvalidInput(format!("{text} is in the future; write `now` for the end of the queues")));
+    }
     match text.parse::<i64>() {
         Ok(-1..=1000 | 1_000_000_000_000..10_000_000_000_000 | i64::MAX) | Err(_) => Ok(()),
         Ok(_) if text.len() > 13 && text.bytes().all(|digit| digit == b'9') => Ok(()),

@@ -80,7 +80,9 @@ async fn diff(context: &Context) -> Result<(), Failure> {
 const APPLY: Command =
     Command::new("apply", "Makes every master match a metadata file", |context| Box::pin(apply(context)))
         .options(&[CLUSTER.required(), FILE, DRY_RUN, FORCE])
-        .details("It deletes no record, and keeps the settings that the file omits. It can be repeated.");
+        .details(
+            "It deletes no record, and keeps the settings that the file omits, but `attributes` is the whole set.",
+        );
 
 async fn apply(context: &Context) -> Result<(), Failure> {
     carry_out(context, &plan(context).await?, Guard::of(context)).await

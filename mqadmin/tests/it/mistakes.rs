@@ -12,7 +12,9 @@ async fn implausible_values_are_rejected_and_lists_add_up() {
     for time in ["20261229120000", "202612291200", "20261229", "1798545600", "1798545600000000", "-3600"] {
         assert_has(&mqadmin.exits(2, &format!("{reset} {time}")).await.stderr, &["counts as milliseconds"]);
     }
-    for time in ["0", "-1", "1798545600000"] {
+    let next_year = admin::time::as_option(admin::time::now() + 365 * 86_400_000);
+    assert_has(&mqadmin.exits(2, &format!("{reset} {next_year}")).await.stderr, &["in the future"]);
+    for time in ["0", "-1", "1700000000000"] {
         mqadmin.ok(&format!("{reset} {time}")).await;
     }
     for resource in ["Topic:payroll，Topic:orders", "Group:a;Group:b", "Topic:a*，Topic:b*", "Topic:*-eu", "Topic:"] {
@@ -39,7 +41,7 @@ async fn errors_name_the_mistake_in_the_connection_settings() {
     let mut cluster = Cluster::builder().user(("app", "secret"), &[("Topic:*", "Pub")]).keys(&keys).start().await;
     let (mqadmin, broker) = (cluster.mqadmin(), cluster.addr(0));
     for (line, hint) in [
-        (format!("topicList -n {broker}"), "is a name server"),
+        (format!("topicList -n {broker}"), "kind of server"),
         ("topicList -n 127.0.0.1".to_owned(), "HOST:PORT"),
         ("topicList -n 127.0.0.1,127.0.0.1".to_owned(), "semicolons"),
         ("brokerStatus -b bk1".to_owned(), "HOST:PORT"),

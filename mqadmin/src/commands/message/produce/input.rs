@@ -91,6 +91,9 @@ fn parse(line: Vec<u8>, format: Format, template: &NewMessage) -> Result<NewMess
     message.message_group =
         json.message_group.or(json.properties.remove(property::SHARDING_KEY)).or(message.message_group);
     message.delay = json.delay_millis.map(Duration::from_millis).or(message.delay);
+    if message.delay.is_some() && json.properties.get("DELAY").is_some_and(|level| level != "0") {
+        return Err("the property DELAY would override its delay".to_owned());
+    }
     (message.flag, message.properties) = (json.flag, json.properties);
     Ok(message)
 }
@@ -112,6 +115,7 @@ mod tests {
             (r#"{"body":{"a":1}}"#, "invalid JSON: body: invalid type"),
             (r#"{"body":"x","properties":{"n":1}}"#, "invalid JSON: properties.n: invalid type"),
             (r#"{"body":"x"} {"body":"y"}"#, "invalid JSON: trailing"),
+            (r#"{"body":"x","delayMillis":5,"properties":{"DELAY":"1"}}"#, "the property DELAY"),
             ("hello", "invalid JSON"),
         ] {
             assert!(parse(line).unwrap_err().starts_with(error), "{line}");
