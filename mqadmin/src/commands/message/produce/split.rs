@@ -44,7 +44,14 @@ pub(super) fn split(input: impl BufRead, format: Format, sink: Sink<'_>) {
 
 fn try_split(input: impl BufRead, format: Format, number: &mut u64, sink: Sink<'_>) -> io::Result<()> {
     let mut input = decoded(input, format)?;
-    if format == Format::Json && input.fill_buf()?.trim_ascii_start().starts_with(b"[") {
+    while format == Format::Json
+        && let Some(&space) = input.fill_buf()?.first().filter(|byte| byte.is_ascii_whitespace())
+    {
+        *number += u64::from(space == b'\n');
+        input.consume(1);
+    }
+    if format == Format::Json && input.fill_buf()?.starts_with(b"[") {
+        *number = 1;
         let budget = &Cell::new(MAX_LINE_BYTES);
         let mut reader = serde_json::Deserializer::from_reader(BoundedReader { input, budget });
         let mut array = ArrayVisitor { budget, number, sink, is_stopped: false };
