@@ -44,6 +44,8 @@ fn two_secured_groups_survive_the_other_faults_of_a_half_alive_host() {
 #[test]
 #[ignore = "slow"]
 fn java_clients_leave_a_half_alive_host_of_two_secured_groups() {
+    // The network namespaces of the test reach no Maven repository.
+    compat_tests::harness::maven::grpc_client();
     let faults = "--fault CutFromMachines,SlowDisk,Deaf --hit master --rounds 3 --longest 100 --seed 1";
     run(&format!("failover --production --second-group --java mqproxy --rate 100 {faults}"));
 }
