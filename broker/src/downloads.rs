@@ -10,11 +10,11 @@ use store::{ReadError, Store};
 use crate::message::refusal::Refusal;
 
 /// Clients wait 3 s for a response.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The asynchronous form of [`Store::with_downloads`].
 pub(crate) async fn retry<T>(store: &Store, mut read: impl FnMut() -> Result<T, ReadError>) -> Result<T, ReadError> {
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + DOWNLOAD_TIMEOUT;
     loop {
         match read() {
             Err(ReadError::Unavailable(missing)) if missing.is_remote() && tokio::time::Instant::now() < deadline => {

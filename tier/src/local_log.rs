@@ -20,9 +20,9 @@ const OFFSET_FIELD: std::ops::Range<usize> = 28..36;
 pub(crate) trait LocalLog {
     fn start(&self) -> u64;
     fn is_empty(&self) -> bool;
-    /// Whether it is shorter than a log with this end and this last record.
+    /// Whether the log is shorter than a log with this end and this last record.
     fn ends_before(&self, end: u64, last: Option<LastRecord>) -> bool;
-    /// Whether it has something else in the place of a record.
+    /// Whether the log has something else in the place of a record.
     fn contradicts(&self, record: LastRecord) -> bool;
 }
 
@@ -77,7 +77,7 @@ impl LogFiles {
         (header.get(OFFSET_FIELD)? == offset.to_be_bytes()).then(|| self.bytes(offset, len))?
     }
 
-    /// Fewer at the end of a file.
+    /// Reads `len` bytes, or fewer at the end of a file.
     fn bytes(&self, offset: u64, len: usize) -> Option<Vec<u8>> {
         let (start, path) = self.0.range(..=offset).next_back()?;
         let (file, position) = (File::open(path).ok()?, offset - start);

@@ -28,13 +28,13 @@ pub(crate) struct Writer {
     /// `brokerIP1`.
     host: String,
     store: String,
-    /// Differs on a cloned machine that has the same address.
+    /// The boot id differs on a cloned machine that has the same address.
     boot_id: Option<String>,
     /// The sorted entries of `controllerAddr`.
     controllers: Vec<String>,
-    /// Of the commit (ms since the epoch).
+    /// The time of the commit (ms since the epoch).
     time: i64,
-    /// How often it looks for challenges.
+    /// How often the writer looks for challenges.
     poll_millis: u64,
 }
 
@@ -53,7 +53,7 @@ impl Writer {
         }
     }
 
-    /// For a commit that is written now.
+    /// Returns the writer of a commit that is written now.
     pub(crate) fn stamped(&self, poll_interval: Duration) -> Writer {
         Writer { time: store::clock::now_millis(), poll_millis: poll_interval.as_millis() as u64, ..self.clone() }
     }

@@ -19,7 +19,7 @@ use crate::names;
 
 /// The real topic of a postponement. Nothing is delivered to it.
 const TOPIC: &str = "rmq_sys_wheel_timer_postponed";
-const MARK: i64 = -1;
+const PREPARED_OFFSET_MARKER: i64 = -1;
 const ROW_BYTES: usize = 32;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
@@ -35,7 +35,7 @@ pub(super) struct Postponement {
 impl Postponement {
     /// Returns `None` for any other message.
     pub(super) fn parse(view: &RecordView<'_>) -> Option<Postponement> {
-        if view.prepared_transaction_offset() != MARK || view.topic() != names::TIMER_TOPIC {
+        if view.prepared_transaction_offset() != PREPARED_OFFSET_MARKER || view.topic() != names::TIMER_TOPIC {
             return None;
         }
         let mut body = view.body();
@@ -100,7 +100,7 @@ impl Timer {
             born_timestamp: now,
             born_host: ([0, 0, 0, 0], 0).into(),
             reconsume_times: 0,
-            prepared_transaction_offset: MARK,
+            prepared_transaction_offset: PREPARED_OFFSET_MARKER,
             properties: properties.as_bytes(),
             body: &postponement.encode(),
         };

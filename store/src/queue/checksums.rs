@@ -25,8 +25,8 @@ impl Checksum {
     /// Adds the next unit. Each step is a bijection, so one changed field always changes the result.
     #[inline]
     pub(crate) fn with(self, unit: Unit) -> Checksum {
-        const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
-        let mixed = (self.0.rotate_left(29) ^ !unit.tags_code.cast_unsigned()).wrapping_mul(ODD);
+        const ODD_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mixed = (self.0.rotate_left(29) ^ !unit.tags_code.cast_unsigned()).wrapping_mul(ODD_MULTIPLIER);
         Checksum(mixed.wrapping_add(unit.phys.cast_unsigned()))
     }
 }

@@ -79,16 +79,18 @@ async fn a_failure_is_not_taken_for_a_dialect() {
 
 #[tokio::test]
 async fn no_listing_visits_the_delete_markers_of_old_commits() {
-    const AGE: u64 = 1000;
+    const OLD_COMMIT_COUNT: u64 = 1000;
     let server = FakeS3::start(Provider::Amazon);
     server.bucket().is_versioned = true;
-    let markers = (1..AGE).map(|sequence| (format!("ferromq/DefaultCluster/a/commits/{sequence:020}"), None));
+    let markers =
+        (1..OLD_COMMIT_COUNT).map(|sequence| (format!("ferromq/DefaultCluster/a/commits/{sequence:020}"), None));
     server.bucket().objects.extend(markers);
     // The first pruning after an upgrade lists them once.
     let bucket = open(&server, "").unwrap();
-    let mut newest = commits::commit(&bucket, Manifest { sequence: AGE, ..Manifest::empty() }).await.unwrap();
+    let mut newest =
+        commits::commit(&bucket, Manifest { sequence: OLD_COMMIT_COUNT, ..Manifest::empty() }).await.unwrap();
     commits::prune(&bucket, &newest).await.unwrap();
-    assert_eq!(std::mem::take(&mut server.bucket().longest_listing), AGE as usize);
+    assert_eq!(std::mem::take(&mut server.bucket().longest_listing), OLD_COMMIT_COUNT as usize);
 
     for _ in 0..400 {
         newest = commits::commit(&bucket, newest.successor()).await.unwrap();

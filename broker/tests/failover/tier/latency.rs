@@ -55,14 +55,14 @@ async fn a_send_overtakes_the_downloads_of_its_connection() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn scheduled_messages_from_many_uploads_are_delivered_once() {
-    const MESSAGES: usize = 200;
+    const MESSAGE_COUNT: usize = 200;
     const DELAY_MILLIS: i64 = 550_000;
     // The messages are in one slot, or each has its own.
     for step in [0, 100] {
         let (tier, builder) = tiered(Cluster::builder());
         let mut cluster = builder.key("tieredStoreGroupCommitTimeout", 0).start().await;
         let (client, due) = (cluster.client(0), store::clock::now_millis() + DELAY_MILLIS);
-        for (number, body) in (0..).zip(bodies(0..MESSAGES)) {
+        for (number, body) in (0..).zip(bodies(0..MESSAGE_COUNT)) {
             client.send("T", 0, &format!("TIMER_DELIVER_MS={};", due + number * step), &body).await;
             await_upload(&cluster, 0).await;
             // Uploads without their local file are not merged.
@@ -76,12 +76,12 @@ async fn scheduled_messages_from_many_uploads_are_delivered_once() {
         let (client, began) = (cluster.client(0), Instant::now());
         cluster.broker(0).set_clock_offset(DELAY_MILLIS + 30_000);
         client.send("Local", 0, "TIMER_DELAY_MS=100;", "local").await;
-        client.wait_for_offset("T", 0, MESSAGES as i64).await;
-        println!("{MESSAGES} messages, {step} ms apart: {:?}", began.elapsed());
+        client.wait_for_offset("T", 0, MESSAGE_COUNT as i64).await;
+        println!("{MESSAGE_COUNT} messages, {step} ms apart: {:?}", began.elapsed());
         client.wait_for_offset("Local", 0, 1).await;
         let mut delivered = client.bodies("T", 0).await;
         delivered.sort_by_key(|body| body.parse::<usize>().unwrap());
-        assert_eq!(delivered, bodies(0..MESSAGES));
+        assert_eq!(delivered, bodies(0..MESSAGE_COUNT));
     }
 }
 

@@ -99,26 +99,26 @@ async fn a_postponed_message_survives_a_failover() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn retention_spares_a_postponed_message() {
-    const MINUTE: i64 = 60_000;
+    const MINUTE_MILLIS: i64 = 60_000;
     let keys = "tieredStoreFileReservedTime=1\ntieredStoreDeleteFileInterval=200\ntimerRollWindowSlot=100000";
     let (tier, builder) = tiered(Cluster::builder().keys(keys));
     let mut cluster = builder.start().await;
     cluster.client(0).send("Plain", 0, "", "expires").await;
     await_upload(&cluster, 0).await;
-    cluster.client(0).send("T", 0, &format!("TIMER_DELAY_MS={};", 40 * MINUTE), "postponed").await;
+    cluster.client(0).send("T", 0, &format!("TIMER_DELAY_MS={};", 40 * MINUTE_MILLIS), "postponed").await;
     cluster.evict_log(0).await;
     let hidden = hide(tier.path(), "data");
     cluster.broker(0).set_key("fileReservedTime", 1);
-    restart_with_trusted_offset(&mut cluster, 0, 45 * MINUTE).await;
+    restart_with_trusted_offset(&mut cluster, 0, 45 * MINUTE_MILLIS).await;
     cluster.client(0).wait_for_offset(TIMER_TOPIC, 0, 2).await;
-    restart_with_trusted_offset(&mut cluster, 0, 70 * MINUTE).await;
+    restart_with_trusted_offset(&mut cluster, 0, 70 * MINUTE_MILLIS).await;
 
     let client = cluster.client(0);
     let min_offset = || client.call(queue_request(RequestCode::GET_MIN_OFFSET, "Plain"));
     test_support::eventually(async || min_offset().await.get("offset") == Some("1")).await;
     restore(&hidden);
     test_support::eventually(async || client.call(pull("G", TIMER_TOPIC, 0, 0, "*")).await.code == 0).await;
-    set_clocks(&mut cluster, 80 * MINUTE);
+    set_clocks(&mut cluster, 80 * MINUTE_MILLIS);
     client.wait_for_offset("T", 0, 1).await;
     assert_eq!(client.bodies("T", 0).await, ["postponed"]);
 }
