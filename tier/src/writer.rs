@@ -41,7 +41,7 @@ pub(crate) struct Writer {
 impl Writer {
     pub(crate) fn new(broker: &BrokerConfig, store: &MessageStoreConfig) -> Writer {
         let root = std::path::absolute(store.root_dir()).unwrap_or_else(|_| store.root_dir());
-        let controllers = broker.controller_addr.split(';').map(str::trim).filter(|addr| !addr.is_empty());
+        let controllers = config::setup::addresses(Some(&broker.controller_addr));
         let mut controllers: Vec<_> = controllers.map(str::to_owned).collect();
         controllers.sort_unstable();
         Writer {

@@ -10,9 +10,8 @@ use super::Change;
 use super::schema::{READ_QUEUES, WRITE_QUEUES};
 use crate::configuration::Server;
 use crate::messages::QueueRoute;
+use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::{Admin, Error, time};
-
-const MAX_CONCURRENT_QUEUES: usize = 32;
 
 impl Admin {
     pub(super) async fn expired_in_tier(&self, changes: &[&Change]) -> Result<u64, Error> {
@@ -34,7 +33,7 @@ impl Admin {
                 let cutoff = time::now().saturating_sub(time::millis(after)).max(0);
                 let queues = i32::try_from(old.number(READ_QUEUES).max(old.number(WRITE_QUEUES))).unwrap_or(0);
                 let counts = stream::iter(0..queues).map(|id| self.messages_before(change, id, cutoff));
-                let counts: Vec<u64> = counts.buffer_unordered(MAX_CONCURRENT_QUEUES).try_collect().await?;
+                let counts: Vec<u64> = counts.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
                 messages += counts.iter().sum::<u64>();
             }
         }
