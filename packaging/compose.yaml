@@ -3,10 +3,10 @@
 #   docker compose -f packaging/compose.yaml up --wait
 #
 # Clients on the host use the name server 127.0.0.1:9876, or the gRPC endpoint 127.0.0.1:8081.
+# FERROMQ_ADVERTISE replaces 127.0.0.1 in the broker's address for these clients.
 #
-# Clients in other containers join the network ferromq_default, and use namesrv:9876 or broker:8081. Remoting clients
-# then connect to the address that the broker advertises, so start it with FERROMQ_ADVERTISE=broker for them. Remoting
-# clients on the host then need `127.0.0.1 broker` in its hosts file.
+# Clients in other containers join the network ferromq_default. They use the name server namesrv:19876, or the gRPC
+# endpoint broker:8081.
 #
 # There is no authentication, so the ports are published on loopback only.
 name: ferromq
@@ -24,7 +24,10 @@ x-server: &server
 services:
   namesrv:
     <<: *server
-    command: [sh, mqnamesrv]
+    command:
+      - sh
+      - -c
+      - echo listenerPorts=containers:19876 >/tmp/namesrv.conf && exec sh mqnamesrv -c /tmp/namesrv.conf
     environment:
       # Log to standard error only.
       FERROMQ_LOG_FILE: ""
@@ -47,6 +50,7 @@ services:
       BROKER_CONF: |
         brokerName=broker-a
         brokerIP1=${FERROMQ_ADVERTISE:-127.0.0.1}
+        advertisedListeners=containers://broker:10911
         metricsExporterType=PROM
     ports:
       - 127.0.0.1:10911:10911

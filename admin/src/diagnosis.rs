@@ -5,6 +5,7 @@ mod cluster;
 mod corruption;
 mod group;
 mod hosts;
+mod listeners;
 mod production;
 #[cfg(test)]
 mod tests;
@@ -320,6 +321,8 @@ causes! {
     AbandonedTransactions = "abandoned-transactions", "Abandoned transactions";
     /// A broker cannot download from its tiered storage.
     FailingDownloads = "failing-downloads", "Failing downloads";
+    /// An advertised address is missing, belongs to several brokers, or is a load balancer that does not respond.
+    WrongAdvertisedAddress = "wrong-advertised-address", "Wrong advertised address";
 }
 
 impl Serialize for Cause {

@@ -176,6 +176,7 @@ impl Parts {
         let levels = Arc::new(DelayLevels::parse(&setup.store.message_delay_level)?);
         let tier_config = setup.tier().map(|config| Arc::new(Live::new(config)));
         let (address_server, group_address) = (setup.address_server(), setup.replica_group_address());
+        let listeners = Arc::new(Live::new(setup.listeners()));
         let config = Arc::new(Live::new(setup.broker));
         let store_config = Arc::new(Live::new(setup.store));
         let quotas = Arc::new(Live::new(setup.quotas));
@@ -184,6 +185,7 @@ impl Parts {
             .with(Arc::new(Live::new(setup.netty_server)))
             .with(Arc::new(Live::new(setup.netty_client)))
             .with(store_config.clone())
+            .with(listeners.clone())
             .with(quotas.clone());
         let settings = tier_config.iter().cloned().fold(settings, LiveFile::with);
         let tier = tier_config.map(|tier| tier::open(tier, &config.load(), &store_config)).transpose()?;
@@ -207,6 +209,7 @@ impl Parts {
             static_topics.clone(),
         ));
         group_address.iter().for_each(|address| link.set_group_address(address));
+        link.set_listeners(listeners);
         let other_masters = Arc::new(OtherMasters::new(&identity, config.clone(), link.clone()));
         let told = Arc::downgrade(&link);
         topics.set_listener(Box::new(move |changed| {

@@ -26,6 +26,7 @@ pub mod environment;
 pub mod history;
 mod java_version;
 mod jraft;
+mod listeners;
 pub mod live;
 pub mod live_file;
 pub mod load;
@@ -63,6 +64,7 @@ pub use console::ConsoleConfig;
 pub use controller::ControllerConfig;
 pub use java_version::JavaVersion;
 pub use jraft::JraftConfig;
+pub use listeners::{ListenerAddresses, ListenerConfig, ListenerPortConfig, ListenerPorts};
 pub use live::Live;
 pub use live_file::LiveFile;
 pub use load::{LoadError, Warning};
@@ -98,6 +100,8 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         QuotaConfig::keys(),
         ConsoleConfig::keys(),
         ReplicaGroupConfig::keys(),
+        ListenerConfig::keys(),
+        ListenerPortConfig::keys(),
         NamespaceConfig::keys(),
         PeerConfig::keys(),
         PlainAclConfig::keys(),

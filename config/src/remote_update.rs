@@ -108,6 +108,8 @@ fn is_protection(key: &str, value: &str) -> bool {
         crate::PeerConfig::key(key),
         ConsoleConfig::key(key),
         ReplicaGroupConfig::key(key),
+        crate::ListenerConfig::key(key),
+        crate::ListenerPortConfig::key(key),
         TierConfig::key(key),
     ];
     matches!(key, "aclEnable" | "aclAllowlistEnabled" | "useTLS" | "enableResourceNamespace")
@@ -120,7 +122,7 @@ fn is_protection(key: &str, value: &str) -> bool {
 /// sends its signed requests to these servers.
 pub fn changes_trust(body: &[u8]) -> bool {
     let decides = |key: &str| {
-        let known = [BrokerConfig::key(key), MessageStoreConfig::key(key)];
+        let known = [BrokerConfig::key(key), MessageStoreConfig::key(key), crate::ListenerConfig::key(key)];
         ADDRESS_SERVER.contains(&key) || known.into_iter().flatten().any(|key| key.trust)
     };
     Properties::parse(body).is_ok_and(|properties| properties.entries().any(|entry| decides(&entry.key)))

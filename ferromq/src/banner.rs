@@ -8,6 +8,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) namesrv: &'a str,
     /// Address of the broker, as clients reach it.
     pub(crate) broker: &'a str,
+    /// One line for each further network.
+    pub(crate) listeners: &'a [String],
     /// The gRPC and the remoting address of the embedded proxy, as this machine reaches them.
     pub(crate) proxy: Option<[String; 2]>,
     /// The URL of the web console.
@@ -22,11 +24,12 @@ pub(crate) struct Banner<'a> {
 
 impl std::fmt::Display for Banner<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { namesrv, broker, proxy, console, name, cluster, store } = self;
+        let Self { namesrv, broker, listeners, proxy, console, name, cluster, store } = self;
         writeln!(f, "FerroMQ {}\n", env!("CARGO_PKG_VERSION"))?;
         writeln!(f, "  name server  {namesrv}")?;
         writeln!(f, "  broker       {broker} ({name} in {cluster})")?;
         writeln!(f, "  gRPC         {broker} (the endpoint for the 5.x SDKs)")?;
+        listeners.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
         if let Some([grpc, remoting]) = proxy {
             writeln!(f, "  proxy        {grpc} (gRPC), {remoting} (remoting)")?;
         }
@@ -52,6 +55,7 @@ mod tests {
         let banner = Banner {
             namesrv: "127.0.0.1:9876",
             broker: "10.0.0.9:10911",
+            listeners: &[],
             proxy: None,
             console: Some("http://127.0.0.1:8180/"),
             name: "b",

@@ -3,6 +3,7 @@
 
 mod banner;
 mod cluster;
+mod external;
 mod options;
 mod programs;
 mod topics;
@@ -51,6 +52,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
     let mut signals = Signals::listen()?;
     let namesrv = namesrv::start(setups.namesrv.clone()).await?;
     setups.link(namesrv.addr());
+    let listeners = external::describe(&setups.broker, &setups.namesrv);
     let store = setups.broker.store.root_dir();
     let console = setups.console.map(|plan| plan.settings(&setups.broker).map(|settings| (plan, settings)));
     let console = match console.transpose() {
@@ -85,6 +87,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
     let banner = Banner {
         namesrv: &reachable(namesrv.addr()),
         broker: &identity.addr,
+        listeners: &listeners,
         proxy: broker.proxy_addresses().map(|bound| [bound.grpc, bound.remoting].map(reachable)),
         console: console.as_ref().map(web_console::Console::url),
         name: &identity.name,

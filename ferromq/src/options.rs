@@ -11,6 +11,7 @@ use program::check::Report;
 use structopt::StructOpt;
 use thiserror::Error;
 
+use crate::external::ExternalFlags;
 use crate::topics::StartupTopic;
 use crate::web::{ConsoleFlags, ConsolePlan};
 
@@ -49,6 +50,9 @@ pub(crate) struct Options {
     #[structopt(long, value_name = "ADDRESS")]
     advertise: Option<String>,
 
+    #[structopt(flatten)]
+    external: ExternalFlags,
+
     /// Create a topic at startup if it is missing; repeatable. TYPE is NORMAL (the default), FIFO, DELAY, TRANSACTION,
     /// PRIORITY or LITE
     #[structopt(long = "topic", value_name = "NAME[:TYPE]", number_of_values = 1)]
@@ -84,6 +88,9 @@ pub(crate) enum OptionsError {
     /// A value of `--set`.
     #[error("--set {0}")]
     Value(#[from] BadValue),
+    /// A value of `--external`.
+    #[error("--external results in {0}")]
+    External(BadValue),
     /// A `--set` that is no `KEY=VALUE` of a known key.
     #[error("--set {0}: expected KEY=VALUE with a key of the broker configuration")]
     Set(String),
@@ -150,6 +157,7 @@ impl Options {
             broker.broker.broker_ip1.clone_from(address);
             broker.broker.broker_ip2.clone_from(address);
         }
+        self.external.apply(&mut broker, &mut namesrv).map_err(OptionsError::External)?;
         let is_loopback =
             |host: &&String| *host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         if let Some(address) = self.bind.as_ref().filter(is_loopback) {
@@ -292,6 +300,18 @@ mod tests {
         assert_eq!(setups(&["--bind", "127.0.0.1"]).unwrap().broker.broker.broker_ip1, "127.0.0.1");
         let any = setups(&["--bind", "0.0.0.0"]).unwrap();
         assert_eq!(any.broker.broker.broker_ip1, setups(&[]).unwrap().broker.broker.broker_ip1);
+    }
+
+    #[test]
+    fn one_flag_adds_a_listener_to_both_servers() {
+        let described = |flags: &[&str]| setups(flags).map(|it| crate::external::describe(&it.broker, &it.namesrv));
+        assert!(described(&[]).unwrap().is_empty());
+        assert_eq!(described(&["--external", "mq"]).unwrap(), ["external     name server port 19876, broker mq:10911"]);
+        let both = described(&["--external", "[::1]:5", "--external-namesrv-port", "6"]);
+        assert_eq!(both.unwrap(), ["external     name server port 6, broker [::1]:5"]);
+        for invalid in ["", "0.0.0.0", "tcp://mq", "mq:x"] {
+            assert!(described(&["--external", invalid]).unwrap_err().starts_with("--external"), "{invalid}");
+        }
     }
 
     #[test]

@@ -26,13 +26,15 @@ import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.remoting.RPCHook;
 
 /**
- * A mixed load that compiles with every client from 4.4 to 5.3. Its arguments are NAMESRV USER PASSWORD FLOW...
+ * A mixed load that compiles with every client from 4.4 to 5.5. Its arguments are NAMESRV USER PASSWORD FLOW...
  *
  * <p>Each flow has a topic, a consumer group and a file of events with its name. An event is a line {@code KIND NUMBER
  * MILLIS}. The producers stop when the file {@code stop-sending} exists in the working directory.
  */
 public final class MigrationLoad implements TransactionListener {
     private static final long SEND_INTERVAL_MILLIS = 200;
+    /** The names of topics and groups begin with this text, so that several loads can share a cluster. */
+    private static final String PREFIX = System.getProperty("prefix", "");
 
     private final String flow;
     private final PrintStream events;
@@ -58,13 +60,13 @@ public final class MigrationLoad implements TransactionListener {
 
     private static void configure(ClientConfig client, String nameServer) {
         client.setNamesrvAddr(nameServer);
-        client.setInstanceName("load");
+        client.setInstanceName(PREFIX + "load");
         client.setPollNameServerInterval(1000);
         client.setHeartbeatBrokerInterval(1000);
     }
 
     private void startProducer(String nameServer, RPCHook signer) throws Exception {
-        TransactionMQProducer producer = new TransactionMQProducer(flow, signer);
+        TransactionMQProducer producer = new TransactionMQProducer(PREFIX + flow, signer);
         configure(producer, nameServer);
         // A retry of the client could store a message twice, which the test must not blame on a broker.
         producer.setRetryTimesWhenSendFailed(0);
@@ -85,7 +87,8 @@ public final class MigrationLoad implements TransactionListener {
     }
 
     private SendResult send(TransactionMQProducer producer, long number) throws Exception {
-        Message message = new Message(flow, "tag", "k" + number, Long.toString(number).getBytes(StandardCharsets.UTF_8));
+        byte[] body = Long.toString(number).getBytes(StandardCharsets.UTF_8);
+        Message message = new Message(PREFIX + flow, "tag", "k" + number, body);
         switch (flow) {
             case "ordered":
                 return producer.send(message, (queues, unused, argument) -> queues.get(0), null);
@@ -113,11 +116,11 @@ public final class MigrationLoad implements TransactionListener {
     }
 
     private void startConsumer(String nameServer, RPCHook signer) throws Exception {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(flow, signer, new AllocateMessageQueueAveragely());
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(PREFIX + flow, signer, new AllocateMessageQueueAveragely());
         configure(consumer, nameServer);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setConsumeThreadMin(2);
-        consumer.subscribe(flow, "tag");
+        consumer.subscribe(PREFIX + flow, "tag");
         if (flow.equals("popped")) {
             // The clients of RocketMQ 4 lack these methods.
             consumer.getClass().getMethod("setClientRebalance", boolean.class).invoke(consumer, false);

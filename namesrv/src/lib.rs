@@ -128,6 +128,14 @@ impl Inputs {
         unsupported::check_start(asked, None)?;
         setup.controller().as_ref().map(controller::check).transpose()?;
         let address = listen::address(&setup.netty_server)?;
+        if let Some((name, port)) = setup.listener_ports().iter().find(|(_, port)| *port == address.port()) {
+            return Err(StartError::Unsupported(Unsupported::Value {
+                key: "listenerPorts",
+                value: format!("{name}:{port}"),
+                reason: "that port is listenPort, on which brokers register",
+                remedy: "give the listener another port, such as 19876",
+            }));
+        }
         let kv = Arc::new(KvStore::load(setup.namesrv.kv_config_path.as_ref())?);
         if setup.namesrv.cluster_test {
             tracing::warn!("clusterTest has no effect");
@@ -140,7 +148,10 @@ impl Inputs {
 /// Reports whether a name server, and its controller if it has one, would start. Nothing is changed.
 pub async fn check(setup: &NamesrvSetup, report: &mut Report) {
     let Some(Inputs { address, .. }) = report.step(Inputs::read(setup)) else { return };
-    report.port(address, |source| StartError::Listen { address, source });
+    for port in std::iter::once(address.port()).chain(setup.listener_ports().iter().map(|(_, port)| port)) {
+        let address = SocketAddr::new(address.ip(), port);
+        report.port(address, |source| StartError::Listen { address, source });
+    }
     if let Some(dir) = Path::new(&setup.namesrv.kv_config_path).parent()
         && let Err(error) = check_directory(dir, "kvConfigPath")
     {
@@ -163,14 +174,15 @@ pub fn start(setup: NamesrvSetup) -> program::Startup<Running, StartError> {
 
 async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let Inputs { serialize, address, tls, kv } = Inputs::read(&setup)?;
-    let controller = setup.controller();
+    let (controller, listeners) = (setup.controller(), setup.listener_ports());
     let (changes, received) = notify::queue();
     let limits = Limits::of_memory(config::memory::heap_limit());
-    let routes = Arc::new(Routes::new(kv.clone(), limits, move |change| {
+    let routes = Routes::new(kv.clone(), limits, move |change| {
         if let Err(error) = changes.try_send(change) {
             tracing::warn!(%error, "notification about the minimum broker id dropped: the queue is full or closed");
         }
-    }));
+    });
+    let routes = Arc::new(routes.with_listeners(listeners.clone()));
     let options = ServerOptions { serialize, tls: Some(tls.clone()), ..listen::options(&setup.netty_server, address) };
     let scan = Duration::from_millis(u64::try_from(setup.namesrv.scan_not_active_broker_interval).unwrap_or(0).max(1));
     let file = setup.namesrv.config_store_path.clone();
@@ -185,11 +197,20 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let mut router = handlers::router_with_tls(&services, &setup.protection, Some(&tls));
     unregister_with_connection(&mut router, &services);
     let go_away = router.go_away();
-    let server = Server::bind(options, Arc::new(router)).map_err(|source| StartError::Listen { address, source })?;
+    let router = Arc::new(router);
+    let bind = |port| {
+        let address = SocketAddr::new(address.ip(), port);
+        Server::bind(ServerOptions { listen: address, ..options.clone() }, router.clone())
+            .map_err(|source| StartError::Listen { address, source })
+    };
+    let listeners = listeners.iter().map(|(_, port)| bind(port)).collect::<Result<Vec<_>, _>>()?;
+    let server = bind(address.port())?;
     let addr = server.local_addr();
     let client = Client::with(ClientOptions { serialize, tls: Some(tls.clone()), ..ClientOptions::default() });
     let tasks = Tasks::default();
-    tasks.spawn("listener", server.run(tasks.stop_token()));
+    for server in listeners.into_iter().chain([server]) {
+        tasks.spawn("listener", server.run(tasks.stop_token()));
+    }
     tasks.spawn_until_stop("broker-expiry", expire(services.clone(), scan));
     tasks.spawn_until_stop("broker-notifications", notify::run(received, client));
     tasks.spawn("tls-reload", tls.watch(tasks.stop_token()));

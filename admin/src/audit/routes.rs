@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::route::TopicRouteData;
 use remoting::body::topic::PERM_WRITE;
+use remoting::header::{REPLICA_GROUP_ADDRESS, REPLICA_GROUP_LISTENERS};
 use remoting::{Command, RequestCode, ResponseCode};
 
 use crate::metadata::{Kind, Metadata};
 use crate::partial::MAX_CONCURRENT_REQUESTS;
-use crate::snapshot::{Snapshot, TopicKind};
+use crate::snapshot::{BrokerState, Snapshot, TopicKind};
 use crate::topics::LIGHT_QUEUE_PREFIX;
 use crate::{Admin, Broker, Error, Replicas};
 
@@ -27,6 +29,8 @@ pub(crate) struct Routes {
     pub(crate) excess_write_queues: BTreeMap<(String, Broker), i64>,
     /// The brokers that each name server lacks and another one has.
     pub(crate) unlisted: BTreeMap<String, BTreeSet<Broker>>,
+    /// The addresses of replica groups that do not respond, each with its error.
+    pub(crate) unreachable_groups: Vec<(Broker, String)>,
 }
 
 impl Admin {
@@ -34,6 +38,8 @@ impl Admin {
         let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
         let name_servers: &Vec<_> = &name_servers.map(|server| server.address.clone()).collect();
         let mut routes = Routes { unlisted: self.unlisted_brokers(name_servers).await, ..Routes::default() };
+        let probes = snapshot.brokers.iter().filter(|it| it.is_master()).map(|master| self.probe_group_address(master));
+        routes.unreachable_groups.extend(join_all(probes).await.into_iter().flatten());
         // A broker whose `brokerPermission` forbids writes has its own finding.
         let is_open = |name: &str| {
             snapshot.brokers.iter().any(|it| it.name == name && it.is_master() && it.writable != Some(false))
@@ -83,6 +89,18 @@ impl Admin {
             |topic: String| async move { matches!(self.route(&topic).await, Err(Error::NotFound(_))).then_some(topic) };
         let results: Vec<_> = stream::iter(topics).map(check).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
         results.into_iter().flatten().collect()
+    }
+
+    /// Returns the address that clients get in place of this master's, with the error, if it does not respond.
+    async fn probe_group_address(&self, master: &BrokerState) -> Option<(Broker, String)> {
+        master.runtime_entry(REPLICA_GROUP_ADDRESS).or(master.runtime_entry(REPLICA_GROUP_LISTENERS))?;
+        // A broker has a topic with its own name.
+        let route = self.client_route(&master.name).await.ok()?;
+        let mut groups = Broker::list(&route.broker_datas, Replicas::Masters).into_iter();
+        let group = groups.find(|it| it.name == master.name && it.address != master.address)?;
+        let request = Command::request(RequestCode::GET_BROKER_RUNTIME_INFO);
+        let error = self.call(group.reachable_address().ok()?, request).await.err().filter(Error::is_unreachable)?;
+        Some((group, error.to_string()))
     }
 
     async fn lacks_writable_route(&self, name_servers: &[String], topic: &str) -> bool {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use remoting::body::backlog::{Backlog, Blocked, Obstacle, Undelivered};
 
 use super::cluster::panicked_jobs;
+use super::listeners::unreachable_group;
 use super::units::{counted, duration};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
 use crate::audit::{Audit, Disagreement};
@@ -35,6 +36,7 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     audit.disagreements.iter().for_each(|it| by_record.entry(&it.record).or_default().push(it));
     findings.extend(by_record.into_iter().map(|(record, settings)| disagreement(record, &settings)));
     findings.extend(audit.routes.unlisted.iter().map(|(address, brokers)| unlisted_brokers(address, brokers)));
+    findings.extend(audit.routes.unreachable_groups.iter().map(|(group, error)| unreachable_group(group, error)));
     findings.extend(audit.drains.iter().map(draining));
     findings.extend(audit.conflicts.iter().map(|conflict| {
         Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(

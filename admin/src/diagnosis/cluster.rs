@@ -16,6 +16,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
     let mut findings = name_servers(snapshot);
     findings.extend(missing_brokers(snapshot, thresholds));
     findings.extend(super::hosts::findings(snapshot));
+    findings.extend(super::listeners::findings(snapshot));
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for broker in &snapshot.brokers {
         groups.entry(&broker.name).or_default().push(broker);
@@ -127,7 +128,7 @@ fn unreachable(broker: &BrokerState, members: &[&BrokerState]) -> Option<Finding
         false => (Severity::Critical, "It does not respond; its topics and their consumer lag are unknown."),
     };
     let finding = about(broker, Cause::BrokerUnreachable, severity, summary).evidence([error]);
-    Some(finding.advice("Check that the broker runs and can be reached at this address, and read its log."))
+    Some(finding.advice(super::listeners::UNREACHABLE_ADVICE))
 }
 
 fn no_master(members: &[&BrokerState]) -> Option<Finding> {

@@ -4,13 +4,14 @@
 //! registration with the controllers keep the address of the startup, [`Identity::addr`].
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use config::{BrokerConfig, LiveFile, NettyServerConfig};
+use config::value::Value;
+use config::{BrokerConfig, ListenerConfig, Live, LiveFile, NettyServerConfig};
 use parking_lot::Mutex;
 use remoting::Command;
 use remoting::body::topic::{PERM_WRITE, TopicConfig};
-use remoting::header::REPLICA_GROUP_ADDRESS;
+use remoting::header::{ADVERTISED_LISTENERS, REPLICA_GROUP_ADDRESS, REPLICA_GROUP_LISTENERS};
 
 use super::servers::SHORT_TIMEOUT;
 use super::{NamesrvLink, requests};
@@ -29,6 +30,7 @@ pub(super) struct Advertised {
     proxy_port: OnceLock<u16>,
     /// `replicaGroupAddress`.
     of_group: OnceLock<String>,
+    listeners: OnceLock<Arc<Live<ListenerConfig>>>,
 }
 
 impl Advertised {
@@ -38,6 +40,7 @@ impl Advertised {
             registered: Mutex::default(),
             proxy_port: OnceLock::new(),
             of_group: OnceLock::new(),
+            listeners: OnceLock::new(),
         }
     }
 }
@@ -58,12 +61,33 @@ impl NamesrvLink {
         self.advertised.of_group.get_or_init(|| address.to_owned());
     }
 
+    /// Sets the addresses in other networks before the first registration; later calls have no effect.
+    pub(crate) fn set_listeners(&self, listeners: Arc<Live<ListenerConfig>>) {
+        self.advertised.listeners.get_or_init(|| listeners);
+    }
+
+    /// Returns the keys with further addresses that are set, each with its value.
+    pub(crate) fn extra_addresses(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let listeners = self.advertised.listeners.get().map(|live| live.load_full()).unwrap_or_default();
+        let keys = [
+            (REPLICA_GROUP_ADDRESS, self.group_address().map(str::to_owned)),
+            (ADVERTISED_LISTENERS, listeners.advertised_listeners.print()),
+            (REPLICA_GROUP_LISTENERS, listeners.replica_group_listeners.print()),
+        ];
+        keys.into_iter().filter_map(|(key, value)| Some((key, value?)))
+    }
+
+    /// Returns whether the clients in any network reach the replica group through a load balancer.
+    pub(crate) fn has_group_address(&self) -> bool {
+        self.extra_addresses().any(|(key, _)| matches!(key, REPLICA_GROUP_ADDRESS | REPLICA_GROUP_LISTENERS))
+    }
+
     /// REGISTER_BROKER with these topics, for the advertised `address`.
     pub(super) fn registration(&self, address: &str, config: &BrokerConfig, topics: requests::Topics) -> Command {
         let configs = topics.configs.into_iter().map(|topic| self.as_routed(topic)).collect();
         let id = self.fenced_id.lock().unwrap_or_else(|| self.who.role.id());
         let request = requests::register(&self.who, id, address, config, requests::Topics { configs, ..topics });
-        self.group_address().into_iter().fold(request, |request, address| request.field(REPLICA_GROUP_ADDRESS, address))
+        self.extra_addresses().fold(request, |request, (key, value)| request.field(key, value))
     }
 
     /// A draining broker is in no producer's route.

@@ -113,7 +113,7 @@ pub(super) fn create(
     let slave =
         Arc::new(Slave::new(identity.clone(), Arc::new(MetadataSync::new(sync).with_state_log(state_log)), ha.clone()));
     ha.set_prerequisite(Arc::<MetadataSync>::downgrade(&slave.sync));
-    let has_group_address = link.group_address().is_some();
+    let has_group_address = link.has_group_address();
     let weak_slave = Arc::downgrade(&slave);
     link.set_registered(Box::new(move |master| {
         if let Some(slave) = weak_slave.upgrade() {

@@ -28,6 +28,7 @@ mod jvms;
 pub mod load;
 pub mod maven;
 pub mod mqadmin;
+pub mod namespaces;
 pub mod ports;
 pub mod process;
 pub mod proxy;

@@ -21,6 +21,7 @@ mod mixed_versions;
 mod monitoring;
 mod mqadmin_all;
 mod native_admin;
+mod networks;
 mod old_kernel;
 mod pop;
 mod released;

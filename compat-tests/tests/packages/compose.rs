@@ -38,14 +38,24 @@ fn clients_on_the_host_keep_their_messages_through_down_and_up() {
     });
 }
 
-/// No port is published here, so the clients have only the network's names, as in a container.
 #[test]
 #[ignore = "cargo xtask packages"]
 fn clients_in_the_network_reach_the_advertised_name() {
+    run_clients_in_the_network("broker", "namesrv:9876");
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn clients_in_the_network_have_their_own_listener() {
+    run_clients_in_the_network("", "namesrv:19876");
+}
+
+/// No port is published here, so the clients have only the network's names, as in a container.
+fn run_clients_in_the_network(advertise: &str, namesrv: &str) {
     isolated(|| {
-        let project = Project::new("broker");
+        let project = Project::new(advertise);
         let _containers = project.up();
-        let mut traffic = Traffic::new("namesrv:9876", "broker:8081", "DefaultCluster");
+        let mut traffic = Traffic::new(namesrv, "broker:8081", "DefaultCluster");
         traffic.send();
         traffic.receive();
     });

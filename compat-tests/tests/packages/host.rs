@@ -1,34 +1,16 @@
 //! The machine of a test: its namespaces, the artifacts, and commands.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 
 use compat_tests::harness::binaries::workspace;
+use compat_tests::harness::namespaces;
+pub use compat_tests::harness::namespaces::{ADDRESS, output};
 
 use crate::traffic;
 
-/// The address of the only interface besides loopback in [`isolated`]. Brokers advertise it by default.
-pub const ADDRESS: &str = "192.0.2.1";
-/// Set in the test program that runs in the namespaces.
-const INSIDE: &str = "FERROMQ_TEST_IS_ISOLATED";
-
-/// Runs the body of the current test in new network, PID and mount namespaces, by starting the test program again.
-///
-/// Servers can use their default ports there, nothing outside can be reached or signalled, and all processes and mounts
-/// end with the test. `/etc/hosts` is a private copy that the test may append to.
+/// Downloads the clients, and runs the body of the current test in [`namespaces::isolated`].
 pub fn isolated(body: impl FnOnce()) {
-    if std::env::var_os(INSIDE).is_some() {
-        return body();
-    }
-    traffic::download_clients();
-    let thread = std::thread::current();
-    let test = thread.name().expect("the name of the test");
-    let mut command = Command::new("unshare");
-    command.args(["--net", "--pid", "--mount-proc", "--kill-child", "sh"]).arg(script("namespaces.sh")).arg(ADDRESS);
-    command.arg(std::env::current_exe().expect("the test program"));
-    let printed = output(command.args(["--exact", test, "--include-ignored", "--nocapture"]).env(INSIDE, "1"));
-    println!("{printed}");
-    assert!(printed.contains("test result: ok. 1 passed"), "{test} did not run");
+    namespaces::isolated(traffic::download_clients, body);
 }
 
 /// Returns the path of a script beside this file.
@@ -48,13 +30,4 @@ pub fn artifact(part: &str) -> PathBuf {
     let mut found: Vec<_> = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part)).collect();
     assert_eq!(found.len(), 1, "artifacts with {part} in their name: {found:?}");
     found.remove(0).path()
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-#[track_caller]
-pub fn output(command: &mut Command) -> String {
-    let ended = command.stdin(Stdio::null()).output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let (stdout, stderr) = (String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr));
-    assert!(ended.status.success(), "{command:?}: {}\n{stdout}{stderr}", ended.status);
-    stdout.into_owned()
 }

@@ -11,10 +11,11 @@ use crate::load::{self, ADDRESS_SERVER, LoadError, Target, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
 use crate::unsupported::{self, Unsupported};
+use crate::value::Value;
 use crate::{
-    AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, MessageStoreConfig, NamespaceConfig, NettyClientConfig,
-    NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig,
-    TlsConfig,
+    AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, ListenerConfig, MessageStoreConfig, NamespaceConfig,
+    NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
+    ReplicaGroupConfig, TierConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -82,7 +83,7 @@ impl BrokerSetup {
             // Only validated here; their `from_properties` return the values.
             let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
             let (mut namespaces, mut tier) = (NamespaceConfig::default(), TierConfig::default());
-            let mut targets: [&mut dyn Target; 14] = [
+            let mut targets: [&mut dyn Target; 15] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -94,6 +95,7 @@ impl BrokerSetup {
                 &mut PeerConfig::default(),
                 &mut console,
                 &mut replica_group,
+                &mut ListenerConfig::default(),
                 &mut namespaces,
                 &mut tier,
                 &mut PlainAclConfig::default(),
@@ -210,9 +212,11 @@ impl BrokerSetup {
         let mut asked = listed(&self.properties);
         let structs: [&dyn Target; 4] = [&self.broker, &self.netty_client, &self.store, &self.auth];
         structs.into_iter().for_each(|values| values.merge_into(&mut asked));
-        if let Some(value) = self.replica_group_address().filter(|_| !self.broker.enable_controller_mode) {
+        let group_address = self.replica_group_address().map(|value| (crate::replica_group::ADDRESS_KEY, value));
+        let group_listeners = self.listeners().replica_group_listeners.print().map(|it| ("replicaGroupListeners", it));
+        if let Some((key, value)) = group_address.or(group_listeners).filter(|_| !self.broker.enable_controller_mode) {
             return Err(Unsupported::Value {
-                key: crate::replica_group::ADDRESS_KEY,
+                key,
                 value,
                 reason: "without controllers, replicas do not forward requests to their master",
                 remedy: "set enableControllerMode=true, or remove the key",
@@ -230,6 +234,11 @@ impl BrokerSetup {
     /// `replicaGroupAddress`, if the file sets it.
     pub fn replica_group_address(&self) -> Option<String> {
         ReplicaGroupConfig::from_properties(&self.properties).ok()?.address().map(str::to_owned)
+    }
+
+    /// Returns the broker's addresses in other networks.
+    pub fn listeners(&self) -> ListenerConfig {
+        ListenerConfig::from_properties(&self.properties).unwrap_or_default()
     }
 
     /// Returns what `-p` prints, or with only the important keys what `-m` prints. Both have Java's lists; `-p`

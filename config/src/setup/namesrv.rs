@@ -7,8 +7,8 @@ use crate::load::{self, LoadError, Target, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
 use crate::{
-    ControllerConfig, ControllerSetup, JraftConfig, NamesrvConfig, NettyClientConfig, NettyServerConfig, PeerConfig,
-    ProtectionConfig, TlsConfig,
+    ControllerConfig, ControllerSetup, JraftConfig, ListenerPortConfig, ListenerPorts, NamesrvConfig,
+    NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, TlsConfig,
 };
 
 /// The port of a name server that does not set `listenPort`.
@@ -61,7 +61,7 @@ impl NamesrvSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 8] = [
+            let mut targets: [&mut dyn Target; 9] = [
                 &mut setup.namesrv,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -70,6 +70,7 @@ impl NamesrvSetup {
                 &mut setup.protection,
                 &mut setup.tls,
                 &mut PeerConfig::default(),
+                &mut ListenerPortConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
             setup.namesrv.config_store_path = path.to_string_lossy().into_owned();
@@ -93,6 +94,11 @@ impl NamesrvSetup {
             file: self.file.clone(),
             properties: self.properties.clone(),
         })
+    }
+
+    /// Returns the ports for clients in other networks.
+    pub fn listener_ports(&self) -> ListenerPorts {
+        ListenerPortConfig::from_properties(&self.properties).unwrap_or_default().listener_ports
     }
 
     /// Returns warnings about values that are not used as they stand.

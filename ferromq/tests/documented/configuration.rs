@@ -2,8 +2,9 @@
 
 use config::history::{self, Adoption, Rule};
 use config::{
-    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, NamespaceConfig, NamesrvSetup, PlainAclConfig,
-    ProxyConfig, ReplicaGroupConfig, TierConfig, environment, unsupported,
+    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, ListenerConfig, ListenerPortConfig,
+    NamespaceConfig, NamesrvSetup, PlainAclConfig, ProxyConfig, ReplicaGroupConfig, TierConfig, environment,
+    unsupported,
 };
 
 use crate::page;
@@ -133,11 +134,17 @@ fn history_table() -> String {
 fn the_configuration_reference_is_current() {
     let (setup, controller_setup) = (BrokerSetup::default(), ControllerSetup::default());
     let namespaces = rows(&NamespaceConfig::default());
-    let broker = [rows(&setup.broker), rows(&ReplicaGroupConfig::default()), namespaces.clone()].concat();
+    let broker = [
+        rows(&setup.broker),
+        rows(&ReplicaGroupConfig::default()),
+        rows(&ListenerConfig::default()),
+        namespaces.clone(),
+    ]
+    .concat();
     let (store, auth) = (rows(&setup.store), [rows(&setup.auth), rows(&PlainAclConfig::default())].concat());
     let tier = rows(&TierConfig::default());
     let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
-    let namesrv = rows(&NamesrvSetup::default().namesrv);
+    let namesrv = [rows(&NamesrvSetup::default().namesrv), rows(&ListenerPortConfig::default())].concat();
     let controller = [rows(&controller_setup.controller), rows(&controller_setup.jraft)].concat();
     let proxy = [rows(&ProxyConfig::default()), namespaces].concat();
     let ignored = [

@@ -5,6 +5,7 @@ mod compare;
 mod doctor;
 mod drain;
 mod file;
+mod listeners;
 mod mistakes;
 mod old_versions;
 mod plain_acl;

@@ -32,7 +32,7 @@ impl Handler for GetBrokerClusterInfo {
             let status = status.field(CONFLICTS_ENTRY, self.routes.conflicts().join("\n"));
             return status.field(PANICKED_JOBS_ENTRY, workers::panicked_jobs().join(",")).into();
         }
-        match self.routes.brokers().cluster_info() {
+        match self.routes.brokers().cluster_info_for(self.routes.listener_of(cx.conn())) {
             Ok(body) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
             Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),
         }

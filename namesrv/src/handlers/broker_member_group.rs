@@ -25,8 +25,9 @@ struct GetBrokerMemberGroup {
 impl Handler for GetBrokerMemberGroup {
     type Request<'a> = header::GetBrokerMemberGroup<'a>;
 
-    fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let group = self.routes.member_group(Some(&request.cluster_name), Some(&request.broker_name));
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        let listener = self.routes.listener_of(cx.conn());
+        let group = self.routes.member_group_for(Some(&request.cluster_name), Some(&request.broker_name), listener);
         json(&BrokerMemberGroupBody { broker_member_group: group }).into()
     }
 

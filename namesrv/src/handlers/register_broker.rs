@@ -4,12 +4,14 @@
 //! parsing the body. A small body is parsed in place. A large body, or one that has to wait for another
 //! registration, is parsed and applied on a blocking thread, so that it does not delay route queries.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use config::{Live, NamesrvConfig};
+use config::value::Value;
+use config::{HostPort, ListenerAddresses, Live, NamesrvConfig};
 use remoting::body::register::{self, RegisterBrokerBody};
-use remoting::header::{self, REPLICA_GROUP_ADDRESS, RegisterBrokerResponse};
+use remoting::header::{
+    self, ADVERTISED_LISTENERS, REPLICA_GROUP_ADDRESS, REPLICA_GROUP_LISTENERS, RegisterBrokerResponse,
+};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 use tokio::sync::Semaphore;
@@ -17,7 +19,7 @@ use tokio::sync::Semaphore;
 use super::{Route, Sender, Services};
 use crate::kv::{KvStore, ORDER_TOPIC_CONFIG};
 use crate::routes::live::{Claim, Fingerprint, Link, checksum};
-use crate::routes::{Registered, Registration, Routes};
+use crate::routes::{ExtraAddresses, Registered, Registration, Routes};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::REGISTER_BROKER,
@@ -68,6 +70,16 @@ impl Handler for RegisterBroker {
     type Request<'a> = header::RegisterBroker<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        let routes = &self.registrar.routes;
+        if let Some(listener) = routes.listener_of(cx.conn()) {
+            // The broker would take its own address in that network for the address of a replica.
+            let remark =
+                format!("this port is for clients of the listener {listener}: namesrvAddr must name listenPort");
+            return Reply::error(ResponseCode::NO_PERMISSION, remark).into();
+        }
+        let Some(extra) = extra_addresses(cx) else {
+            return Reply::error(ResponseCode::SYSTEM_ERROR, "an advertised address is invalid").into();
+        };
         let body = cx.body();
         let version = cx.request().version;
         let peek = register::peek(body, request.compressed, version);
@@ -84,13 +96,12 @@ impl Handler for RegisterBroker {
             acting_master: request.enable_acting_master,
             link: Link::new(cx.conn()),
         };
-        let group_address = cx.request().fields.get(REPLICA_GROUP_ADDRESS).map(|address| address.to_cow());
-        let routes = &self.registrar.routes;
+        let peek = peek.filter(|_| routes.has_addresses(&registration, &extra));
         let claim = Claim::of(body, volatile.clone(), request.body_crc32);
         if let (Some(peek), Some(claim)) = (&peek, &claim)
             && let Some(registered) = routes.refresh_claimed(&registration, &peek.version, claim)
         {
-            return self.registrar.accept(&registration, group_address.as_deref(), registered).into();
+            return self.registrar.accept(registered).into();
         }
         let (fingerprint, crc) = Fingerprint::of(body, volatile);
         // 0 means that the broker computed no checksum.
@@ -106,23 +117,23 @@ impl Handler for RegisterBroker {
         if let (Some(peek), None) = (&peek, &claim)
             && let Some(registered) = routes.refresh(&registration, &peek.version, fingerprint)
         {
-            return self.registrar.accept(&registration, group_address.as_deref(), registered).into();
+            return self.registrar.accept(registered).into();
         }
         let format = Format { compressed: request.compressed, version, fingerprint };
         let small = if request.compressed { SMALL_COMPRESSED } else { SMALL };
         if body.len() <= small && !routes.is_busy() {
-            return self.registrar.apply(&registration, group_address.as_deref(), body, format).into();
+            return self.registrar.apply(&registration, &extra, body, format).into();
         }
         let Some(held) = cx.hold(body.len()) else {
             return Reply::error(ResponseCode::SYSTEM_BUSY, "too many registrations wait").into();
         };
         let body = body.to_vec();
-        let (owned, group_address) = (OwnedRegistration::of(&registration), group_address.map(Cow::into_owned));
+        let owned = OwnedRegistration::of(&registration);
         let (registrar, permits) = (self.registrar.clone(), self.permits.clone());
         Outcome::Later(Box::pin(async move {
             let _permit = permits.acquire().await;
             let task = tokio::task::spawn_blocking(move || {
-                let reply = registrar.apply(&owned.borrow(), group_address.as_deref(), &body, format);
+                let reply = registrar.apply(&owned.borrow(), &extra, &body, format);
                 drop((body, held));
                 reply
             });
@@ -131,14 +142,18 @@ impl Handler for RegisterBroker {
     }
 }
 
+/// Returns `None` if one of the fields is invalid.
+fn extra_addresses(cx: &Cx<'_>) -> Option<ExtraAddresses> {
+    let field = |name| cx.request().fields.get(name).map(|value| value.to_cow()).unwrap_or_default();
+    Some(ExtraAddresses {
+        listeners: ListenerAddresses::parse(&field(ADVERTISED_LISTENERS))?,
+        group: HostPort::parse(&field(REPLICA_GROUP_ADDRESS))?.print().filter(|address| !address.is_empty()),
+        group_listeners: ListenerAddresses::parse(&field(REPLICA_GROUP_LISTENERS))?,
+    })
+}
+
 impl Registrar {
-    fn apply(
-        &self,
-        registration: &Registration<'_>,
-        group_address: Option<&str>,
-        body: &[u8],
-        format: Format,
-    ) -> Reply {
+    fn apply(&self, registration: &Registration<'_>, extra: &ExtraAddresses, body: &[u8], format: Format) -> Reply {
         let body = match RegisterBrokerBody::read(body, format.compressed, format.version) {
             Ok(body) => body,
             Err(error) => {
@@ -157,14 +172,13 @@ impl Registrar {
         let config = self.config.load();
         let delete_missing = config.delete_topic_with_broker_registration;
         let notify = config.notify_min_broker_id_changed;
-        match self.routes.register(registration, body, format.fingerprint, delete_missing, notify) {
-            Ok(registered) => self.accept(registration, group_address, registered),
+        match self.routes.register_with(registration, extra, body, format.fingerprint, delete_missing, notify) {
+            Ok(registered) => self.accept(registered),
             Err(refused) => Reply::error(ResponseCode::SYSTEM_ERROR, refused.to_string()),
         }
     }
 
-    fn accept(&self, registration: &Registration<'_>, group_address: Option<&str>, registered: Registered) -> Reply {
-        self.routes.set_group_address(registration, group_address);
+    fn accept(&self, registered: Registered) -> Reply {
         let header = RegisterBrokerResponse {
             ha_server_addr: registered.ha_addr.map(Into::into),
             master_addr: registered.master_addr.map(Into::into),

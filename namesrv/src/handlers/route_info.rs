@@ -14,7 +14,7 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::register_broker::ZONE_NAME;
 use super::{Route, Sender};
-use crate::routes::{RouteRules, Routes, in_zone};
+use crate::routes::{MasterAddress, RouteRules, Routes, in_zone};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ROUTEINFO_BY_TOPIC,
@@ -57,7 +57,7 @@ impl GetRouteInfo {
         tokio::spawn(async move {
             tokio::time::sleep(CLOSE_DELAY).await;
             // A broker would lose its registration.
-            if routes.lacks_elected_master(&topic) && !routes.has_registered(conn.id()) {
+            if routes.lacks_elected_master(&topic, routes.listener_of(&conn)) && !routes.has_registered(conn.id()) {
                 conn.close();
             }
             closing.lock().remove(&conn.id());
@@ -77,12 +77,15 @@ impl Handler for GetRouteInfo {
             }
         }
         let wants_real = cx.request().fields.get(REAL_ADDRESSES).is_some_and(|value| value.to_cow() == "true");
-        if !wants_real && self.routes.lacks_elected_master(&request.topic) {
+        let listener = self.routes.listener_of(cx.conn());
+        if !wants_real && self.routes.lacks_elected_master(&request.topic, listener) {
             self.close_later(cx.conn(), &request.topic);
         }
         let rules = RouteRules { acting_master: config.support_acting_master, order: config.order_message_enable };
         if let Some(zone) = wanted_zone(cx) {
-            let Some(route) = self.routes.route(&request.topic, rules) else { return no_route(&request.topic).into() };
+            let Some(route) = self.routes.route_for(&request.topic, rules, MasterAddress::OfGroup, listener) else {
+                return no_route(&request.topic).into();
+            };
             // Java filters the encoded answer and encodes it again, always in fastjson's dialect.
             return match fastjson::to_vec(&in_zone(route, &zone)) {
                 Ok(body) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
@@ -90,8 +93,9 @@ impl Handler for GetRouteInfo {
             };
         }
         let standard = cx.request().version >= V4_9_4 || request.accept_standard_json_only.unwrap_or(false);
-        if wants_real {
-            let route = self.routes.route_with_real_addresses(&request.topic, rules);
+        if wants_real || listener.is_some() {
+            let master = if wants_real { MasterAddress::Real } else { MasterAddress::OfGroup };
+            let route = self.routes.route_for(&request.topic, rules, master, listener);
             return match route.map(|it| if standard { fastjson::to_vec_standard(&it) } else { fastjson::to_vec(&it) }) {
                 Some(Ok(body)) => cx.write(ResponseCode::SUCCESS, None, &Empty, &body),
                 Some(Err(error)) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),

@@ -87,7 +87,7 @@ impl ListTopics {
 impl Handler for ListTopics {
     type Request<'a> = Empty;
 
-    fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
+    fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         let config = self.config.load();
         let enabled = match self.selection {
             TopicSelection::All => config.enable_all_topic_list,
@@ -99,7 +99,7 @@ impl Handler for ListTopics {
         }
         let list = match self.selection {
             TopicSelection::All => self.routes.all_topics(),
-            TopicSelection::System => self.routes.system_topics(),
+            TopicSelection::System => self.routes.system_topics_for(self.routes.listener_of(cx.conn())),
             TopicSelection::Unit => self.routes.unit_topics(),
             TopicSelection::UnitSub => self.routes.unit_sub_topics(),
             TopicSelection::UnitSubUnunit => self.routes.unit_sub_ununit_topics(),

@@ -8,7 +8,7 @@ use remoting::body::topic::{FLAG_UNIT, FLAG_UNIT_SUB, PERM_READ, PERM_WRITE};
 use remoting::body::topic_list::TopicList;
 
 use super::topics::Topic;
-use super::{Refused, Routes};
+use super::{Listener, Refused, Routes};
 
 impl Routes {
     /// Removes write permission from all topics of a broker until it registers a higher version; returns the
@@ -99,10 +99,16 @@ impl Routes {
     /// Returns the names of clusters and brokers, because a broker has a topic with each of these names, and
     /// the address of one broker.
     pub fn system_topics(&self) -> TopicList {
+        self.system_topics_for(None)
+    }
+
+    pub(crate) fn system_topics_for(&self, listener: Listener<'_>) -> TopicList {
         let brokers = self.brokers.load();
         let names: BTreeSet<&String> =
             brokers.clusters.iter().flat_map(|(cluster, names)| std::iter::once(cluster).chain(names)).collect();
-        let broker_addr = brokers.by_name.values().find_map(|broker| broker.addrs.values().next().cloned());
+        let broker_addr = brokers.by_name.values().find_map(|broker| {
+            Some(brokers.member_address(broker, broker.addrs.values().next()?, listener).to_owned())
+        });
         TopicList { broker_addr, topic_list: names.into_iter().cloned().collect() }
     }
 
@@ -123,10 +129,19 @@ impl Routes {
 
     /// Returns the members of a broker name; the list is empty if the name is unknown.
     pub fn member_group(&self, cluster: Option<&str>, name: Option<&str>) -> BrokerMemberGroup {
+        self.member_group_for(cluster, name, None)
+    }
+
+    pub(crate) fn member_group_for(
+        &self,
+        cluster: Option<&str>,
+        name: Option<&str>,
+        listener: Listener<'_>,
+    ) -> BrokerMemberGroup {
         let brokers = self.brokers.load();
-        let broker = name.and_then(|name| brokers.by_name.get(name));
+        let data = name.and_then(|name| Some(brokers.broker_data(name, brokers.by_name.get(name)?, listener)));
         BrokerMemberGroup {
-            broker_addrs: broker.map(|broker| broker.addrs.clone()).unwrap_or_default(),
+            broker_addrs: data.map(|data| data.broker_addrs).unwrap_or_default(),
             broker_name: name.map(str::to_owned),
             cluster: cluster.map(str::to_owned),
         }

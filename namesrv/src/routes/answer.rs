@@ -8,9 +8,9 @@ use remoting::body::fastjson;
 use remoting::body::route::{BrokerData, TopicRouteData};
 use remoting::body::topic::PERM_WRITE;
 
-use super::Routes;
 use super::brokers::{Instance, MASTER_ID};
 use super::topics::{AnswerKey, Answers, Topic};
+use super::{Listener, Routes};
 use crate::kv::ORDER_TOPIC_CONFIG;
 
 /// Topics with this prefix show the members of a broker name without an acting master.
@@ -27,7 +27,7 @@ pub struct RouteRules {
 
 /// What a route has as id 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum MasterAddress {
+pub(crate) enum MasterAddress {
     /// `replicaGroupAddress` if the group has one, even while there is no master.
     OfGroup,
     Real,
@@ -58,32 +58,45 @@ impl Routes {
 
     /// Returns the route of a topic; `None` if there is none.
     pub fn route(&self, topic: &str, rules: RouteRules) -> Option<TopicRouteData> {
-        self.build(&*self.topics.find(topic)?, topic, rules, MasterAddress::OfGroup)
+        self.route_for(topic, rules, MasterAddress::OfGroup, None)
     }
 
-    /// As [`Routes::route`], without `replicaGroupAddress`.
-    pub(crate) fn route_with_real_addresses(&self, topic: &str, rules: RouteRules) -> Option<TopicRouteData> {
-        self.build(&*self.topics.find(topic)?, topic, rules, MasterAddress::Real)
+    /// As [`Routes::route`], for the clients of a listener.
+    pub(crate) fn route_for(
+        &self,
+        topic: &str,
+        rules: RouteRules,
+        master: MasterAddress,
+        listener: Listener<'_>,
+    ) -> Option<TopicRouteData> {
+        self.build(&*self.topics.find(topic)?, topic, rules, master, listener)
     }
 
     /// Returns whether the topic's route lacks the master of a group that elects one. Such a group has an epoch.
-    pub(crate) fn lacks_elected_master(&self, topic: &str) -> bool {
+    pub(crate) fn lacks_elected_master(&self, topic: &str, listener: Listener<'_>) -> bool {
         let brokers = self.brokers.load();
         let has_topic = |name: &&String| self.topics.find(topic).is_some_and(|entry| entry.queue(name).is_some());
         brokers.masterless().iter().filter(has_topic).filter_map(|name| brokers.by_name.get(name)).any(|group| {
             let mut members =
                 group.addrs.values().filter_map(|addr| self.live.find(&Instance::new(&group.cluster, addr)));
-            members.any(|member| member.version.state_version > 0)
+            brokers.group_address(group, listener).is_none() && members.any(|member| member.version.state_version > 0)
         })
     }
 
     fn encode(&self, entry: &Topic, topic: &str, rules: RouteRules, standard: bool) -> Option<Bytes> {
-        let route = self.build(entry, topic, rules, MasterAddress::OfGroup)?;
+        let route = self.build(entry, topic, rules, MasterAddress::OfGroup, None)?;
         let encoded = if standard { fastjson::to_vec_standard(&route) } else { fastjson::to_vec(&route) };
         encoded.inspect_err(|error| tracing::error!(topic, %error, "a route cannot be encoded")).ok().map(Bytes::from)
     }
 
-    fn build(&self, entry: &Topic, topic: &str, rules: RouteRules, master: MasterAddress) -> Option<TopicRouteData> {
+    fn build(
+        &self,
+        entry: &Topic,
+        topic: &str,
+        rules: RouteRules,
+        master: MasterAddress,
+        listener: Listener<'_>,
+    ) -> Option<TopicRouteData> {
         let shows_groups = master == MasterAddress::OfGroup && !topic.starts_with(SYNC_MEMBER_PREFIX);
         let brokers = self.brokers.load();
         let mut route = TopicRouteData::default();
@@ -94,9 +107,9 @@ impl Routes {
                     route.filter_server_table.insert(addr.clone(), filters.clone());
                 }
             }
-            let mut data = broker.data(&queue.broker_name);
-            if let Some(address) = brokers.group_address(broker).filter(|_| shows_groups) {
-                data.broker_addrs.insert(MASTER_ID, address.clone());
+            let mut data = brokers.broker_data(&queue.broker_name, broker, listener);
+            if let Some(address) = brokers.group_address(broker, listener).filter(|_| shows_groups) {
+                data.broker_addrs.insert(MASTER_ID, address.to_owned());
             }
             route.queue_datas.push(queue.clone());
             route.broker_datas.push(data);

@@ -11,6 +11,8 @@ use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson::{self, JsonError};
 use remoting::body::route::BrokerData;
 
+use super::{ExtraAddresses, Listener};
+
 /// The id of a master.
 pub const MASTER_ID: i64 = 0;
 
@@ -71,8 +73,8 @@ pub struct Brokers {
     pub clusters: BTreeMap<String, BTreeSet<String>>,
     /// Filter servers of the instances that have some.
     pub filters: HashMap<Instance, Vec<String>>,
-    /// `replicaGroupAddress` of the instances that have one.
-    pub(super) group_addresses: HashMap<Instance, String>,
+    /// Only the instances that have such addresses are listed.
+    pub(super) extra_addresses: HashMap<Instance, Arc<ExtraAddresses>>,
     /// The cached answer to GET_BROKER_CLUSTER_INFO.
     cluster_info: OnceLock<Bytes>,
     masterless: OnceLock<Vec<String>>,
@@ -89,22 +91,12 @@ impl Brokers {
         self.by_name == other.by_name
             && self.clusters == other.clusters
             && self.filters == other.filters
-            && self.group_addresses == other.group_addresses
+            && self.extra_addresses == other.extra_addresses
     }
 
-    /// The address that clients use for the master of a group. The master decides; without one, any replica that has one.
-    pub(super) fn group_address(&self, broker: &Broker) -> Option<&String> {
-        let of = |addr: &String| self.group_addresses.get(&Instance::new(&broker.cluster, addr));
-        match broker.addrs.get(&MASTER_ID) {
-            _ if self.group_addresses.is_empty() => None,
-            Some(master) => of(master),
-            None => broker.addrs.values().find_map(of),
-        }
-    }
-
-    /// Returns the names of the groups whose routes have no address for writes.
+    /// Returns the names of the groups that have no master.
     pub(super) fn masterless(&self) -> &[String] {
-        let lacks_master = |it: &Broker| !it.addrs.contains_key(&MASTER_ID) && self.group_address(it).is_none();
+        let lacks_master = |it: &Broker| !it.addrs.contains_key(&MASTER_ID);
         self.masterless.get_or_init(|| {
             self.by_name.iter().filter(|(_, it)| lacks_master(it)).map(|(name, _)| name.clone()).collect()
         })
@@ -120,14 +112,17 @@ impl Brokers {
     /// # Errors
     /// The encoding fails, which registered values never cause.
     pub fn cluster_info(&self) -> Result<Bytes, JsonError> {
-        if let Some(bytes) = self.cluster_info.get() {
+        self.cluster_info_for(None)
+    }
+
+    /// As [`Brokers::cluster_info`], for the clients of a listener. Only the response for `listenPort` is cached.
+    pub(crate) fn cluster_info_for(&self, listener: Listener<'_>) -> Result<Bytes, JsonError> {
+        if let (Some(bytes), None) = (self.cluster_info.get(), listener) {
             return Ok(bytes.clone());
         }
-        let info = ClusterInfo {
-            broker_addr_table: self.by_name.iter().map(|(name, broker)| (name.clone(), broker.data(name))).collect(),
-            cluster_addr_table: self.clusters.clone(),
-        };
+        let groups = self.by_name.iter().map(|(name, it)| (name.clone(), self.broker_data(name, it, listener)));
+        let info = ClusterInfo { broker_addr_table: groups.collect(), cluster_addr_table: self.clusters.clone() };
         let bytes = Bytes::from(fastjson::to_vec(&info)?);
-        Ok(self.cluster_info.get_or_init(|| bytes).clone())
+        Ok(if listener.is_some() { bytes } else { self.cluster_info.get_or_init(|| bytes).clone() })
     }
 }

@@ -13,6 +13,7 @@
 //! A registration publishes a broker after its topics, and a removal withdraws the broker first. Readers ignore the
 //! queues of a broker that is not listed, so a broker and its routes appear and vanish together.
 
+mod addresses;
 mod admin;
 mod answer;
 pub mod brokers;
@@ -32,9 +33,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use config::ListenerPorts;
 use parking_lot::{Mutex, RwLock};
 use remoting::body::topic_queue_mapping::TopicQueueMappingInfo;
+use remoting::server::ConnHandle;
 
+pub(crate) use addresses::{ExtraAddresses, Listener};
+pub(crate) use answer::MasterAddress;
 pub use answer::RouteRules;
 pub use limits::Limits;
 pub use register::{Refused, Registered, Registration};
@@ -57,6 +62,7 @@ pub struct Routes {
     conflicts: Mutex<conflicts::Conflicts>,
     mappings: RwLock<HashMap<String, Arc<Mapping>>>,
     limits: Limits,
+    listeners: ListenerPorts,
     cached: Arc<Cached>,
     kv: Arc<KvStore>,
     epoch: AtomicU64,
@@ -89,12 +95,21 @@ impl Routes {
             conflicts: Mutex::default(),
             mappings: RwLock::default(),
             limits,
+            listeners: ListenerPorts::default(),
             cached: Arc::new(Cached::new(limits.answers)),
             kv,
             epoch: AtomicU64::new(0),
             writer: Mutex::new(Members::new(limits.topics)),
             min_id_changed: Box::new(min_id_changed),
         }
+    }
+
+    pub(crate) fn with_listeners(self, listeners: ListenerPorts) -> Routes {
+        Routes { listeners, ..self }
+    }
+
+    pub(crate) fn listener_of(&self, conn: &ConnHandle) -> Listener<'_> {
+        self.listeners.iter().find(|(_, port)| *port == conn.local().port()).map(|(name, _)| name)
     }
 
     /// Returns the current brokers.

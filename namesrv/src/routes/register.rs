@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::brokers::{Broker, Brokers, Instance, MASTER_ID};
 use super::live::{Claim, DEFAULT_TIMEOUT_MILLIS, Fingerprint, Link, LiveBroker};
 use super::members::{Members, mapping_bytes, topic_bytes};
-use super::{MinIdChange, Routes};
+use super::{ExtraAddresses, MinIdChange, Routes};
 
 /// The header of a registration.
 #[derive(Clone)]
@@ -151,6 +151,20 @@ impl Routes {
         delete_missing: bool,
         notify: bool,
     ) -> Result<Registered, Refused> {
+        self.register_with(registration, &ExtraAddresses::default(), body, fingerprint, delete_missing, notify)
+    }
+
+    /// As [`Routes::register`]. The extra addresses are published together with the broker, so that no client caches a
+    /// route with an address of another network.
+    pub(crate) fn register_with(
+        &self,
+        registration: &Registration<'_>,
+        extra: &ExtraAddresses,
+        body: RegisterBrokerBody,
+        fingerprint: Fingerprint,
+        delete_missing: bool,
+        notify: bool,
+    ) -> Result<Registered, Refused> {
         let mut members = self.writer.lock();
         let mut brokers = self.brokers.load().edit();
         let wrapper = &body.topic_config_serialize_wrapper;
@@ -217,6 +231,8 @@ impl Routes {
                 brokers.filters.insert(instance.clone(), filters);
             }
         }
+        brokers.extra_addresses.retain(|other, _| *other != instance && self.live.find(other).is_some());
+        brokers.extra_addresses.extend(extra.non_empty().map(|extra| (instance.clone(), Arc::new(extra.clone()))));
         if registration.acting_master == Some(true) && members.of(registration.name).next().is_some() {
             // A writable topic has no acting master, so its route needs the address of the real one first.
             self.publish(brokers.edit());
@@ -277,18 +293,9 @@ impl Routes {
         if left_out == 0 { Ok(registered) } else { Err(Refused::Topics(left_out)) }
     }
 
-    /// Sets the `replicaGroupAddress` of an instance whose registration was accepted.
-    pub(crate) fn set_group_address(&self, registration: &Registration<'_>, address: Option<&str>) {
-        let (instance, address) = (registration.instance(), address.filter(|address| address.len() <= MAX_TEXT));
-        if self.brokers.load().group_addresses.get(&instance).map(String::as_str) == address {
-            return;
-        }
-        let _members = self.writer.lock();
-        let mut brokers = self.brokers.load().edit();
-        brokers.group_addresses.remove(&instance);
-        brokers.group_addresses.extend(address.map(|address| (instance, address.to_owned())));
-        brokers.group_addresses.retain(|instance, _| self.live.find(instance).is_some());
-        self.publish(brokers);
+    /// Returns whether the tables have exactly these extra addresses for the instance.
+    pub(crate) fn has_addresses(&self, registration: &Registration<'_>, extra: &ExtraAddresses) -> bool {
+        self.brokers.load().extra_addresses.get(&registration.instance()).map(AsRef::as_ref) == extra.non_empty()
     }
 
     /// Whether a registration needs a place and there is none.

@@ -95,7 +95,7 @@ impl Routes {
     fn drop_filters(&self, instance: &Instance) {
         let mut brokers = self.brokers.load().edit();
         brokers.filters.remove(instance);
-        brokers.group_addresses.remove(instance);
+        brokers.extra_addresses.remove(instance);
         self.publish(brokers);
     }
 
@@ -103,7 +103,7 @@ impl Routes {
     fn leave(&self, members: &mut Members, instance: &Instance, name: &str, id: i64, notify: bool) {
         let mut brokers = self.brokers.load().edit();
         brokers.filters.remove(instance);
-        brokers.group_addresses.remove(instance);
+        brokers.extra_addresses.remove(instance);
         let Some(broker) = brokers.broker_mut(name) else {
             self.publish(brokers);
             return;

@@ -31,6 +31,14 @@ tieredStorage:
   # The Secret has the keys access-key and secret-key.
   existingSecret: ""
 
+# Lets remoting clients outside the cluster connect, through Services of the type NodePort.
+external:
+  # The host name or IPv4 address at which these clients reach any node. A value turns the Services on.
+  host: ""
+  # The node port of the name servers, and the first node port of each of broker.names. A replica group has that port,
+  # and its pods have the following ones. The defaults are {namesrv: 30876, broker-a: 30910, broker-b: 30920}.
+  ports: {}
+
 broker:
   # brokerName of each broker or replica group. The messages of a name that you remove become unreachable.
   names: [broker-a]

@@ -7,6 +7,11 @@ use crate::header;
 /// A field of [`RegisterBroker`] that Java does not have: the address that topic routes show in place of the master's.
 /// GET_BROKER_RUNTIME_INFO has an entry of the same name.
 pub const REPLICA_GROUP_ADDRESS: &str = "replicaGroupAddress";
+/// A field of [`RegisterBroker`] that Java does not have: the value of the broker's key of this name.
+/// GET_BROKER_RUNTIME_INFO has an entry of the same name.
+pub const ADVERTISED_LISTENERS: &str = "advertisedListeners";
+/// As [`ADVERTISED_LISTENERS`], for the addresses of the replica group.
+pub const REPLICA_GROUP_LISTENERS: &str = "replicaGroupListeners";
 /// A field of [`GetRouteInfo`] that Java does not have: `true` asks for the master's own address.
 pub const REAL_ADDRESSES: &str = "realAddresses";
 /// A field of GET_BROKER_CLUSTER_INFO that Java does not have. If the request has it, the response has the name server's

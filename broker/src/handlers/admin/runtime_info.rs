@@ -15,7 +15,7 @@ use remoting::body::diagnostics::{
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
-use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty, REPLICA_GROUP_ADDRESS};
+use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::tls::Tls;
 use rustix::process::{Resource, getrlimit};
@@ -103,8 +103,8 @@ impl Handler for RuntimeInfo {
         self.host(&mut table);
         // Other brokers name this port in their routes for gRPC clients.
         table.add("grpcPort", self.link.grpc_port());
-        if let Some(address) = self.link.group_address() {
-            table.add(REPLICA_GROUP_ADDRESS, address);
+        for (key, value) in self.link.extra_addresses() {
+            table.add(key, value);
         }
         if let Some(dead) = self.controllers.as_ref().and_then(|controllers| controllers.dead_replicas()) {
             table.add(DEAD_REPLICAS, dead);

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use config::properties::Properties;
 use config::remote_update;
 use config::setup::is_host;
 use config::{BrokerConfig, Live, LiveFile};
 use program::settings;
 use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
-use remoting::header::{Empty, WARNING};
+use remoting::header::{ADVERTISED_LISTENERS, Empty, WARNING};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -76,6 +77,18 @@ struct UpdateSettings {
 }
 
 impl UpdateSettings {
+    /// A new `listenPort` is either a move that waits for a restart, or a mapped port that the restart would break.
+    fn port_warning(&self, body: &[u8]) -> Option<String> {
+        let (port, current) =
+            (Properties::parse(body).ok()?.get("listenPort")?.trim().parse::<u16>().ok()?, self.identity.port);
+        (port != 0 && port != current).then(|| {
+            format!(
+                "listenPort: the broker advertises {port} at once, and listens on {current} until a restart. If {port} is \
+                 mapped to {current}, a restart with the saved file breaks that mapping: use {ADVERTISED_LISTENERS} instead"
+            )
+        })
+    }
+
     /// Rejects a value that the running broker cannot take.
     fn check(&self, key: &str, value: &str) -> Result<(), Reply> {
         let remark = match key {
@@ -98,13 +111,14 @@ impl Handler for UpdateSettings {
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         let check =
             |pairs: &[(String, String)]| pairs.iter().try_for_each(|(key, value)| self.check(key, value.trim()));
-        let warning = settings::range_warning(cx.body());
+        let warnings = [settings::range_warning(cx.body()), self.port_warning(cx.body())];
+        let warning = warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
         let reply = warning.into_iter().fold(Reply::ok(), |reply, warning| reply.field(WARNING, warning));
         match settings::change(cx, &self.settings, &self.config.load().config_black_list, check) {
             Ok(keys) if keys.contains(&"brokerIP1") || keys.contains(&"listenPort") => {
                 self.link.update_address(&self.settings);
             }
-            Ok(keys) if keys.contains(&"brokerPermission") => {}
+            Ok(keys) if keys.contains(&"brokerPermission") || keys.contains(&ADVERTISED_LISTENERS) => {}
             Ok(_) => return reply.into(),
             Err(refusal) => return refusal.into(),
         }

@@ -1,8 +1,9 @@
 //! Runs `java-clients/migration/MigrationLoad.java` with the client of an old server's own version.
 
+use std::process::Command;
 use std::time::Instant;
 
-use test_support::java::Java;
+use test_support::java::{ClassPath, Java};
 use test_support::{LoggedProcess, maven::rocketmq_servers};
 
 use super::events::{Events, now};
@@ -29,16 +30,36 @@ impl MigrationLoad {
         ["plain", "ordered", "delayed", "transactional", "retried"].into_iter().chain(newer).collect()
     }
 
+    /// Downloads the client of a version, and compiles the load with it.
+    pub fn compile(version: &str) -> ClassPath {
+        let jars = rocketmq_servers(version);
+        maven::program("migration/MigrationLoad", &format!("java-migration-{version}"), &jars, &jars)
+    }
+
     /// Starts the clients, and waits until every flow delivers.
-    pub fn start(version: &'static str, namesrv: &str, (user, password): (&str, &str)) -> MigrationLoad {
-        let (scratch, flows, jars) = (Scratch::new(), MigrationLoad::flows(version), rocketmq_servers(version));
-        let classes = maven::program("migration/MigrationLoad", &format!("java-migration-{version}"), &jars, &jars);
+    pub fn start(version: &'static str, namesrv: &str, user: (&str, &str)) -> MigrationLoad {
+        MigrationLoad::start_with(version, namesrv, user, "", std::convert::identity)
+    }
+
+    /// As [`MigrationLoad::start`]. The names of topics and groups begin with `prefix`, and `wrap` may replace the command.
+    pub fn start_with(
+        version: &'static str,
+        namesrv: &str,
+        (user, password): (&str, &str),
+        prefix: &str,
+        wrap: fn(Command) -> Command,
+    ) -> MigrationLoad {
+        let (scratch, flows, classes) =
+            (Scratch::new(), MigrationLoad::flows(version), MigrationLoad::compile(version));
         let mut options = Java::options_for(version, scratch.path());
+        options.push(format!("-Dprefix={prefix}"));
         let periods = ["waitInterval", "lockInterval"].map(|name| format!("-Drocketmq.client.rebalance.{name}=1000"));
         options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned).into_iter().chain(periods));
         let java =
             Java::long(&classes, "MigrationLoad", &options).arguments([namesrv, user, password]).arguments(&flows);
-        let process = LoggedProcess::start_java("MigrationLoad", java.directory(scratch.path()), &scratch.join("log"));
+        let mut command = wrap(java.into_command());
+        command.current_dir(scratch.path());
+        let process = LoggedProcess::start("MigrationLoad", command, &scratch.join("log"));
         let load = MigrationLoad { version, flows, since: 0, _process: process, scratch };
         load.await_progress();
         MigrationLoad { since: now(), ..load }

@@ -10,9 +10,9 @@ use super::api;
 use super::cluster::{Cluster, put_secret};
 use super::release::{
     BROKER, JVM_DNS_TIME, SECRET, TEXT, USERS, assert_authentication, await_jvm_dns, broker_config, grpc_endpoint,
-    namesrv, pod_ids,
+    namesrv, pod_ids, replicated,
 };
-use crate::host::isolated;
+use crate::host::{ADDRESS, isolated};
 use crate::traffic::Traffic;
 
 const STALE_DNS_TIME: Duration = Duration::from_secs(10);
@@ -24,6 +24,24 @@ fn install(values: &Value) -> Cluster {
     put_secret(SECRET, &USERS);
     cluster.deploy(values);
     cluster
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn one_value_adds_a_listener_on_the_node_ports() {
+    isolated(|| {
+        let mut values = replicated(json!({}));
+        values["external"] = json!({"host": ADDRESS});
+        let (_cluster, external) = (install(&values), format!("{ADDRESS}:30876"));
+        let mut traffic = Traffic::new(&external, &grpc_endpoint(), "DefaultCluster");
+        traffic.send();
+        traffic.receive();
+        let outside = Mqadmin::new(&external);
+        outside.text("doctor --min-brokers 3 --max-disk 100 --wait 1m");
+        let listed = outside.text("clusterList") + &outside.text("topicRoute -t broker-a");
+        assert!((30910..=30913).all(|port| listed.contains(&format!("{ADDRESS}:{port}"))), "{listed}");
+        assert!(!listed.contains(".svc.") && !Mqadmin::new(&namesrv()).text("clusterList").contains(ADDRESS));
+    });
 }
 
 #[test]

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::api;
 use super::helm::{NAMESPACE, selects};
 use crate::bridge::{Bridge, forward};
+use crate::host::ADDRESS;
 use crate::json::{items, named, number, text};
 
 #[derive(Default)]
@@ -72,18 +73,21 @@ impl Services {
     }
 }
 
-/// Gives a Service an address, whose ports forward connections to their endpoints in turn.
+/// Gives a Service an address, whose ports forward connections to their endpoints in turn. The node is [`ADDRESS`].
 fn serve(service: &Value, bridge: &mut Bridge) -> BTreeMap<String, Endpoints> {
     let address = bridge.add_address();
     bridge.publish(&service_name(text(&service["metadata"]["name"])), address);
     let listen = |port: &Value| {
         let endpoints = Endpoints::default();
-        let (shared, mut connections) = (endpoints.clone(), 0_usize);
-        forward((address, number(&port["port"])).into(), move || {
-            let endpoints = shared.lock().unwrap();
-            connections += 1;
-            Some(endpoints[connections.checked_rem(endpoints.len())?])
-        });
+        let on_node = port.get("nodePort").map(|port| (ADDRESS.parse().unwrap(), number(port)));
+        for from in on_node.into_iter().chain([(address, number(&port["port"]))]) {
+            let (shared, mut connections) = (endpoints.clone(), 0_usize);
+            forward(from.into(), move || {
+                let endpoints = shared.lock().unwrap();
+                connections += 1;
+                Some(endpoints[connections.checked_rem(endpoints.len())?])
+            });
+        }
         (text(&port["name"]).to_owned(), endpoints)
     };
     items(&service["spec"]["ports"]).map(listen).collect()

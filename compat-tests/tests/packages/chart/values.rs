@@ -15,6 +15,7 @@ image: {repository: "localhost:5000/team/ferromq", tag: "1.10", pullPolicy: Alwa
 clusterName: "007"
 auth: {existingSecret: "true"}
 tieredStorage: {bucket: "123", endpoint: "http://127.0.0.1:1", existingSecret: "no"}
+external: {host: "10.1", ports: {"no": 31000}}
 broker:
   names: ["no", broker-b]
   replicas: 5
@@ -92,6 +93,10 @@ fn unsafe_and_misspelt_values_are_rejected_by_name() {
         ("tieredStorage: {bucket: b, existingSecret: s}", "tieredStorage.endpoint"),
         ("tieredStorage: {bucket: b, endpoint: 'https://s3.example'}", "tieredStorage.existingSecret"),
         ("tieredStorage: {endpoint: 'https://id:key@s3.example'}", "endpoint"),
+        ("external: {host: 'mq:30911'}", "host"),
+        ("external: {host: mq, ports: {broker-x: 31000}}", "external.ports.broker-x"),
+        ("{external: {host: mq}, broker: {names: [x]}}", "external.ports.x"),
+        ("external: {host: mq, ports: {namesrv: 30911}}", "both have the port 30911"),
         ("image: {tag: 1.10}", "tag"),
         ("broker: {replicas: 2}", "replicas"),
         ("controller: {replicas: 4}", "replicas"),

@@ -50,6 +50,9 @@ bucket_keys() {
             broker) printf 'brokerIP1=%s\nbrokerIP2=%s\n' "$POD_HOST" "$POD_HOST" ;;
             controller) echo "controllerDLegerSelfId=n${POD_NAME##*-}" ;;
         esac
+        if [ -n "${EXTERNAL_FIRST_PORT+set}" ]; then
+            echo "advertisedListeners=external://$EXTERNAL_HOST:$((EXTERNAL_FIRST_PORT + 1 + ${POD_NAME##*-}))"
+        fi
         if [ -n "${BROKER_ACCESS_KEY+set}" ]; then
             credentials
         fi

@@ -56,3 +56,12 @@ labels:
 {{- define "ferromq.namesrvAddr" -}}
 {{ include "ferromq.addresses" (dict "root" . "set" "namesrv" "replicas" (include "ferromq.nameServerReplicas" .) "port" 9876) }}
 {{- end -}}
+
+{{/*
+The first node port of a set. Takes the root and the set. A port does not depend on the order of broker.names, because
+it must never lead to another broker than the one that advertises it.
+*/}}
+{{- define "ferromq.nodePort" -}}
+{{- $ports := merge (dict) ((first .).Values.external.ports | default dict) (dict "namesrv" 30876 "broker-a" 30910 "broker-b" 30920) -}}
+{{- get $ports (last .) | required (printf "external.ports.%s must be the first node port of that broker" (last .)) | int -}}
+{{- end -}}

@@ -58,6 +58,12 @@ spec:
         {{- $keys := dict "TIER_ACCESS_KEY" "access-key" "TIER_SECRET_KEY" "secret-key" }}
         {{- include "ferromq.credentials" (list $all.tieredStorage.existingSecret $keys) | trim | nindent 8 }}
         {{- end }}
+        {{- if and (eq .server "broker") ($all.external).host }}
+        - name: EXTERNAL_HOST
+          value: {{ quote $all.external.host }}
+        - name: EXTERNAL_FIRST_PORT
+          value: {{ include "ferromq.nodePort" (list .root .set) | quote }}
+        {{- end }}
         {{- with .values.env }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

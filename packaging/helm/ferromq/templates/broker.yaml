@@ -10,7 +10,7 @@
   "metricsExporterType" "PROM"
   "metricsPromExporterPort" 5557
 }}
-{{- $reserved := "brokerIP[12]|brokerId|brokerRole|storePath.*|asyncLearner|fetchNameSrvAddrByDnsLookup|aclEnable|auth(entic|oriz)ationEnabled|initAuthenticationUser|innerClientAuthenticationCredentials" }}
+{{- $reserved := "brokerIP[12]|advertisedListeners|brokerId|brokerRole|storePath.*|asyncLearner|fetchNameSrvAddrByDnsLookup|aclEnable|auth(entic|oriz)ationEnabled|initAuthenticationUser|innerClientAuthenticationCredentials" }}
 
 {{- if $isReplicated }}
 {{- $keys = merge $keys (dict
@@ -61,6 +61,9 @@
 {{- $own := dict "brokerName" $name }}
 {{- if and $isReplicated $values.groupService }}
 {{- $_ := set $own "replicaGroupAddress" (printf "%s-%s-group.%s:10911" (include "ferromq.name" $) $name (include "ferromq.domain" $)) }}
+{{- with ($.Values.external).host }}
+{{- $_ := set $own "replicaGroupListeners" (printf "external://%s:%s" . (include "ferromq.nodePort" (list $ $name))) }}
+{{- end }}
 {{- end }}
 {{- $conf := include "ferromq.properties" (dict "path" "broker.config" "user" $config "chart" (merge $own $keys) "reserved" $reserved) }}
 {{- /*

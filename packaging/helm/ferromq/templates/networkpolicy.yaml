@@ -14,7 +14,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "ferromq.selector" . | nindent 14 }}
-    - ports: [{port: 9876}, {port: 10909}, {port: 10911}]
+    - ports: [{port: 9876}, {port: 10909}, {port: 10911}{{ if (.Values.external).host }}, {port: 19876}{{ end }}]
       {{- with .Values.networkPolicy.clients }}
       from:
         {{- toYaml . | nindent 8 }}

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use config::properties::Properties;
 use config::{
-    AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, LiveFile, MessageStoreConfig, NamespaceConfig,
-    NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
+    AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, ListenerConfig, LiveFile, MessageStoreConfig,
+    NamespaceConfig, NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
     ReplicaGroupConfig, TierConfig, TlsConfig, secret,
 };
 use remoting::body::diagnostics::KeyReport;
@@ -79,6 +79,7 @@ fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
         settings::<TlsConfig>(live, &file),
         settings::<ConsoleConfig>(live, &file),
         settings::<ReplicaGroupConfig>(live, &file),
+        settings::<ListenerConfig>(live, &file),
         settings::<NamespaceConfig>(live, &file),
         settings::<PeerConfig>(live, &file),
         settings::<PlainAclConfig>(live, &file),
