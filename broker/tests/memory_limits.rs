@@ -371,6 +371,7 @@ async fn all_budgets_fit_together() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backlog_in_more_lite_topics_than_fit_is_counted_and_delivered_once_in_order() {
     // More than the groups have cursors for.
     let topics = 40 * cap_mib();

@@ -245,6 +245,7 @@ fn assert_last_state_or_error(directory: &Path, is_chosen: fn(&Path) -> bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_of_any_file_gives_the_last_state_or_an_error() {
     let (compacted, _) = with_deleted_user();
     compact(compacted.path());

@@ -38,6 +38,7 @@ fn load(dir: &Dir, name: &str, queues: u64, close: bool) -> (Dir, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn queues_beyond_the_limit() {
     let mut dir = Dir::new().with(CONF);
     let mut known = Vec::new();

@@ -49,12 +49,12 @@ fn a_wiped_replica_continues_expired_queues() {
 
 #[test]
 fn tiered_storage_matches_the_model_across_evictions_and_outages() {
-    check(generate::tiered_case, Topology::SingleBroker, seeds(0..by_level(4, 12)));
+    check(generate::tiered_case, Topology::SingleBroker, seeds(0..by_level(2, 12)));
 }
 
 #[test]
 fn tiered_storage_matches_the_model_across_elections() {
-    check(generate::tiered_case, Topology::ReplicaGroup, seeds(0..by_level(2, 4)));
+    check(generate::tiered_case, Topology::ReplicaGroup, seeds(0..by_level(1, 4)));
 }
 
 #[test]

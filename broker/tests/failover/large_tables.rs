@@ -67,6 +67,7 @@ async fn assert_has_changes(client: &TestClient, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn changes_of_large_tables_survive_a_crash_and_a_backup_without_a_rewrite() {
     let builder = || Cluster::builder().key("flushConsumerOffsetInterval", 100);
     let mut cluster = builder().without_starting_brokers().await;

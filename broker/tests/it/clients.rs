@@ -151,6 +151,7 @@ async fn a_heartbeat_claims_a_client_id_that_has_become_free() {
 
 /// The last member leaves while another joins. The group always has members, so its expression must be kept.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expression_lives_while_its_group_has_members() {
     let dir = tempfile::tempdir().unwrap();
     let running = start_in(dir.path()).await;

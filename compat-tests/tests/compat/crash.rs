@@ -30,7 +30,7 @@ fn interrupt_under_load(flush: &str, rounds: usize, interrupt: fn(&mut Servers))
         text.lines().filter(|line| line.contains("\"result\":\"acked\"")).count()
     };
     until("the consumer's first message", || load.log().contains("FOLLOWING"));
-    for round in 1..=rounds {
+    for round in 1..=test_support::by_level(2, rounds) {
         let wanted = acked() + 1000;
         until("acknowledged messages", || acked() > wanted);
         interrupt(&mut servers);

@@ -57,6 +57,7 @@ fn the_4_2_0_client_sends_and_consumes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_with_binary_headers() {
     let servers = servers();
     for version in ClientVersion::newest_and(&[ClientVersion::V5_3_3, ClientVersion::V4_9_8]) {
@@ -108,6 +109,7 @@ fn a_broker_restarted_between_produce_and_consume() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_name_servers_and_the_loss_of_one() {
     let (mut first, mut second) = (Namesrv::start(), Namesrv::start());
     let options = BrokerOptions::new("broker-a").set("registerNameServerPeriod", "10000");

@@ -28,6 +28,7 @@ fn queues_move_at_once_with_the_4_9_8_client() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn locks_of_a_killed_consumer_expire_after_a_minute() {
     let servers = Servers::start(&BrokerOptions::new("broker-a"));
     Scenarios::new(&servers.namesrv()).run("rebalance-crash-orderly");

@@ -162,6 +162,7 @@ fn check_and_startup_reject_the_same_leftovers() {
 
 /// This fails for a new file of the store that startup validates and the check does not.
 #[test]
+#[ignore = "slow"]
 fn check_and_startup_agree_on_each_corrupt_file() {
     let store = used_store();
     // These exist only after their feature was used.

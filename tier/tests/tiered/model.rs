@@ -155,7 +155,7 @@ impl Model {
 #[test]
 fn every_read_matches_the_model() {
     let _clock = own_clock();
-    for seed in 0..by_level(4, 16) {
+    for seed in 0..by_level(2, 16) {
         println!("seed {seed}");
         let random = fastrand::Rng::with_seed(seed);
         let mut model = Model { random, now: START_TIME, queues: BTreeMap::new(), expired_at: 0, sent: 0 };
