@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.io.PrintStream;
+import java.lang.reflect.Method;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -58,11 +59,17 @@ public final class MigrationLoad implements TransactionListener {
         }
     }
 
-    private static void configure(ClientConfig client, String nameServer) {
+    private static void configure(ClientConfig client, String nameServer) throws ReflectiveOperationException {
         client.setNamesrvAddr(nameServer);
         client.setInstanceName(PREFIX + "load");
         client.setPollNameServerInterval(1000);
         client.setHeartbeatBrokerInterval(1000);
+        // A cold JVM on a busy machine can need over 3 s for its first request. The oldest clients lack this method.
+        for (Method method : ClientConfig.class.getMethods()) {
+            if (method.getName().equals("setMqClientApiTimeout")) {
+                method.invoke(client, 20_000);
+            }
+        }
     }
 
     private void startProducer(String nameServer, RPCHook signer) throws Exception {

@@ -99,11 +99,12 @@ async fn run_clients_on_both_sides() {
     create_nat(&cluster);
     use_tools_from_outside(&cluster).await;
 
-    let (mut loads, internal) = (Vec::new(), cluster.name_server_addr().to_string());
+    let internal = cluster.name_server_addr().to_string();
     let inside: fn(Command) -> Command = std::convert::identity;
     for version in VERSIONS {
+        let mut loads = Vec::new();
         for (namesrv, place) in [(&*internal, inside), (EXTERNAL_NAMESRV, outside)] {
-            let prefix = format!("load{}-", loads.len());
+            let prefix = format!("v{}-side{}-", &version[..1], loads.len());
             for flow in MigrationLoad::flows(version) {
                 cluster.create_topic(create_topic(&format!("{prefix}{flow}"), 2), [0]).await;
                 if flow == "popped" {
@@ -115,10 +116,11 @@ async fn run_clients_on_both_sides() {
             }
             loads.push(MigrationLoad::start_with(version, namesrv, ("nobody", "unused"), &prefix, place));
         }
+        let failover = cluster.fail_over(Fault::Kill).await;
+        loads.iter().for_each(MigrationLoad::await_progress);
+        std::thread::scope(|scope| loads.iter().for_each(|load| _ = scope.spawn(|| load.verify())));
+        cluster.recover(failover.old).await;
     }
-    cluster.fail_over(Fault::Kill).await;
-    loads.iter().for_each(MigrationLoad::await_progress);
-    std::thread::scope(|scope| loads.iter().for_each(|load| _ = scope.spawn(|| load.verify())));
 }
 
 #[test]

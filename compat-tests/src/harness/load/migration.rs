@@ -52,7 +52,8 @@ impl MigrationLoad {
         let (scratch, flows, classes) =
             (Scratch::new(), MigrationLoad::flows(version), MigrationLoad::compile(version));
         let mut options = Java::options_for(version, scratch.path());
-        options.push(format!("-Dprefix={prefix}"));
+        options
+            .extend([format!("-Dprefix={prefix}"), "-Dcom.rocketmq.remoting.client.connect.timeout=20000".to_owned()]);
         let periods = ["waitInterval", "lockInterval"].map(|name| format!("-Drocketmq.client.rebalance.{name}=1000"));
         options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned).into_iter().chain(periods));
         let java =
