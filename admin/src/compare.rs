@@ -4,6 +4,7 @@
 //! the messages up to that end must be the same.
 
 mod read;
+mod shadow;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -46,6 +47,12 @@ struct BrokerState {
     offsets: BTreeMap<String, i64>,
     /// The queues that have had a message, by a text that names the topic and the queue id.
     queues: BTreeMap<String, QueueState>,
+    /// The names of the records that are users and ACLs.
+    #[serde(skip)]
+    access_records: BTreeSet<String>,
+    /// A shadow does not copy the accounts of ACL 1.0.
+    #[serde(skip)]
+    is_shadow_without_users: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -72,6 +79,9 @@ pub struct Comparison {
     pub unreadable: BTreeSet<String>,
     /// The requests that have failed.
     pub errors: BTreeSet<String>,
+    /// The shadows that store no users, although their sources have some. These users were not compared.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub without_users: BTreeSet<String>,
     /// The number of compared topics, groups, users and ACLs.
     pub records: u64,
     /// The number of compared consumer offsets.
@@ -137,6 +147,9 @@ impl Comparison {
         for (name, expected) in &before.brokers {
             let differences = match found.brokers.get(name) {
                 Some(actual) => {
+                    if actual.is_shadow_without_users && !expected.access_records.is_empty() {
+                        result.without_users.insert(name.clone());
+                    }
                     let surplus = after.and_then(|after| Some(surplus(after.brokers.get(name)?, actual)));
                     [result.missing(expected, actual), surplus.unwrap_or_default()].concat()
                 }
@@ -152,6 +165,9 @@ impl Comparison {
     fn missing(&mut self, expected: &BrokerState, actual: &BrokerState) -> Vec<String> {
         let mut found = Vec::new();
         for (record, settings) in &expected.records {
+            if actual.is_shadow_without_users && expected.access_records.contains(record) {
+                continue;
+            }
             self.records += 1;
             let Some(other) = actual.records.get(record) else {
                 found.push(format!("{record} is missing"));

@@ -7,6 +7,7 @@ mod group;
 mod hosts;
 mod listeners;
 mod production;
+mod shadow;
 #[cfg(test)]
 mod tests;
 mod tier;
@@ -323,6 +324,8 @@ causes! {
     FailingDownloads = "failing-downloads", "Failing downloads";
     /// An advertised address is missing, belongs to several brokers, or is a load balancer that does not respond.
     WrongAdvertisedAddress = "wrong-advertised-address", "Wrong advertised address";
+    /// The broker is a read-only shadow. That is a warning only while it lags.
+    Shadow = "shadow", "Shadow";
 }
 
 impl Serialize for Cause {

@@ -109,7 +109,7 @@ impl NamesrvLink {
         const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
         let client = Client::with_user_timeout(who.client_options(), TCP_USER_TIMEOUT);
         NamesrvLink {
-            servers: NameServers::new(client, config.clone(), address_server),
+            servers: NameServers::new(client, config.clone(), address_server, &who.role),
             advertised: Advertised::new(&who),
             who,
             config,
@@ -280,7 +280,7 @@ impl NamesrvLink {
         let _turn = tokio::time::timeout(SHORT_TIMEOUT, self.turn.lock()).await;
         self.await_successor(&self.servers.reachable()).await;
         let addresses = self.servers.addresses();
-        let command = requests::unregister(&self.who, &self.address(), self.who.role.id());
+        let command = requests::unregister(&self.who, &self.address(), self.who.role.registered_id());
         for (addr, answer) in self.servers.send(&addresses, &command, SHORT_TIMEOUT).await {
             match answer {
                 Ok(_) => tracing::info!(namesrv = addr, "unregistered"),

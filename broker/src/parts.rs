@@ -41,8 +41,10 @@ use crate::pull::cold_limits::ColdControl;
 use crate::pull::{Puller, PullerParts};
 use crate::quotas::Quotas;
 use crate::replication::{ControllerMode, Ha, HaParts};
+use crate::role::Role;
 use crate::schedule::{Schedule, ScheduleParts};
 use crate::send::{Sender, SenderParts};
+use crate::shadow::{Access, Shadow};
 use crate::start_error::StartError;
 use crate::state_log::StateLog;
 use crate::static_topics::{Cleaner, LogicalOffsets};
@@ -171,7 +173,16 @@ impl Parts {
         let identity = Identity::new(&setup.broker, listen.port(), ha_port, serialize);
         let brokers = setup.protection.ha_addresses.clone();
         let tls = program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
-        let identity = Arc::new(Identity { signer, brokers, tls: Some(tls), ..identity });
+        let mut identity = Identity { signer, brokers, tls: Some(tls), ..identity };
+        let access = if users.checks.are_on() || listen.ip().is_loopback() { Access::Restricted } else { Access::Open };
+        let shadow = setup.shadow().map(|config| Shadow::new(&config, &setup, &identity, access));
+        let members = Arc::new(Members::default());
+        if shadow.is_some() {
+            identity.role = Role::shadow(identity.role.id());
+            // Its consumers have no master to return to.
+            members.set_min_id(identity.role.id());
+        }
+        let identity = Arc::new(identity);
         let dir = Path::new(&setup.store.store_path_root_dir).join("config");
         let levels = Arc::new(DelayLevels::parse(&setup.store.message_delay_level)?);
         let tier_config = setup.tier().map(|config| Arc::new(Live::new(config)));
@@ -235,12 +246,13 @@ impl Parts {
             true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
             false => None,
         };
-        let ha = Arc::new(Ha::new(HaParts {
+        let ha = Ha::new(HaParts {
             identity: identity.clone(),
             store_config: store_config.clone(),
             store: store.clone(),
             controller_mode,
-        }));
+        });
+        let ha = Arc::new(ha.with_shadow(shadow));
         let (weak_ha, connected) = (Arc::downgrade(&ha), ha.connected());
         store.on_growth(move || {
             if connected.load(Ordering::Relaxed) > 0
@@ -293,7 +305,6 @@ impl Parts {
             failover::replicate_locks(&dir, &clients, state_log)?;
         }
         let cold = Arc::new(ColdControl::new(config.clone(), store_config.clone()));
-        let members = Arc::new(Members::default());
         let puller = Puller::new(PullerParts {
             identity: identity.clone(),
             config: config.clone(),

@@ -93,6 +93,11 @@ impl TaskSpawner<'_> {
         tasks.spawn("log-repair", log_repair.run(tasks.stop_token()));
         self.run("replication-client", |parts, stop| parts.ha.clone().follow(stop));
         self.run("metadata-replication", async |parts, stop| parts.slave.run(stop).await);
+        if parts.identity.role.is_shadow() {
+            self.run("shadow", async |parts, stop| {
+                _ = stop.run_until_cancelled(parts.slave.follow_source(&parts.link)).await
+            });
+        }
         self.run("retention-replication", async |parts, stop| {
             _ = stop.run_until_cancelled(follow_retention(&parts)).await
         });

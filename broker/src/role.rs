@@ -14,12 +14,27 @@ pub struct Role {
     id: AtomicI64,
     epoch: AtomicI32,
     writes: WriteGate,
+    is_shadow: bool,
 }
 
 impl Role {
     /// The role at the start, in epoch 0.
     pub fn new(id: i64) -> Role {
-        Role { id: AtomicI64::new(id), epoch: AtomicI32::new(0), writes: WriteGate::new() }
+        Role { id: AtomicI64::new(id), epoch: AtomicI32::new(0), writes: WriteGate::new(), is_shadow: false }
+    }
+
+    /// Returns the role of a slave with `shadowOf`.
+    pub(crate) fn shadow(id: i64) -> Role {
+        Role { is_shadow: true, ..Role::new(id) }
+    }
+
+    pub(crate) fn is_shadow(&self) -> bool {
+        self.is_shadow
+    }
+
+    /// Returns the id for name servers. A shadow is listed as a master, because clients query offsets only there.
+    pub(crate) fn registered_id(&self) -> i64 {
+        if self.is_shadow { 0 } else { self.id() }
     }
 
     /// The broker's id (`brokerId`): 0 for the master, above 0 for slaves, and -1 until a controller has given a role.

@@ -49,6 +49,7 @@ pub mod replace;
 mod replica_group;
 pub mod secret;
 pub mod setup;
+mod shadow;
 pub mod spelling;
 pub mod text;
 mod tier;
@@ -80,6 +81,7 @@ pub use proxy::{ProxyConfig, ProxyMode, ProxySetup};
 pub use registry::{BadValue, Config, Effect, Key, dump};
 pub use replica_group::{HostPort, ReplicaGroupConfig};
 pub use setup::{BrokerSetup, ControllerSetup, NamesrvSetup, SetupError};
+pub use shadow::{ShadowConfig, ShadowNamesrvConfig};
 pub use tier::TierConfig;
 pub use tls::TlsConfig;
 pub use unsupported::Unsupported;
@@ -105,6 +107,8 @@ pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
         NamespaceConfig::keys(),
         PeerConfig::keys(),
         PlainAclConfig::keys(),
+        ShadowConfig::keys(),
+        ShadowNamesrvConfig::keys(),
         TierConfig::keys(),
         TlsConfig::keys(),
     ];

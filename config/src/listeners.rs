@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
 
 use crate::properties::Properties;
-use crate::registry::{BadValue, Config};
+use crate::registry::{BadValue, from_properties};
 use crate::value::{Value, trim};
 use crate::{HostPort, config_keys};
 
@@ -38,7 +38,7 @@ impl ListenerConfig {
     /// # Errors
     /// A key has an invalid value.
     pub fn from_properties(properties: &Properties) -> Result<Self, BadValue> {
-        read(properties)
+        from_properties(properties)
     }
 }
 
@@ -48,16 +48,8 @@ impl ListenerPortConfig {
     /// # Errors
     /// The key has an invalid value.
     pub fn from_properties(properties: &Properties) -> Result<Self, BadValue> {
-        read(properties)
+        from_properties(properties)
     }
-}
-
-fn read<C: Config>(properties: &Properties) -> Result<C, BadValue> {
-    let mut config = C::default();
-    for key in C::keys() {
-        properties.get(key.name).map(|value| config.set(key.name, value)).transpose()?;
-    }
-    Ok(config)
 }
 
 /// Maps the name of a listener, in lower case, to `HOST:PORT`.

@@ -110,6 +110,8 @@ fn is_protection(key: &str, value: &str) -> bool {
         ReplicaGroupConfig::key(key),
         crate::ListenerConfig::key(key),
         crate::ListenerPortConfig::key(key),
+        crate::ShadowConfig::key(key),
+        crate::ShadowNamesrvConfig::key(key),
         TierConfig::key(key),
     ];
     matches!(key, "aclEnable" | "aclAllowlistEnabled" | "useTLS" | "enableResourceNamespace")

@@ -10,6 +10,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) broker: &'a str,
     /// One line for each further network.
     pub(crate) listeners: &'a [String],
+    /// The name servers of the source, if the broker is a shadow.
+    pub(crate) source: Option<&'a str>,
     /// The gRPC and the remoting address of the embedded proxy, as this machine reaches them.
     pub(crate) proxy: Option<[String; 2]>,
     /// The URL of the web console.
@@ -24,11 +26,14 @@ pub(crate) struct Banner<'a> {
 
 impl std::fmt::Display for Banner<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { namesrv, broker, listeners, proxy, console, name, cluster, store } = self;
+        let Self { namesrv, broker, listeners, source, proxy, console, name, cluster, store } = self;
         writeln!(f, "FerroMQ {}\n", env!("CARGO_PKG_VERSION"))?;
         writeln!(f, "  name server  {namesrv}")?;
         writeln!(f, "  broker       {broker} ({name} in {cluster})")?;
-        writeln!(f, "  gRPC         {broker} (the endpoint for the 5.x SDKs)")?;
+        match source {
+            Some(source) => writeln!(f, "  shadow of    {name} at {source}")?,
+            None => writeln!(f, "  gRPC         {broker} (the endpoint for the 5.x SDKs)")?,
+        }
         listeners.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
         if let Some([grpc, remoting]) = proxy {
             writeln!(f, "  proxy        {grpc} (gRPC), {remoting} (remoting)")?;
@@ -38,8 +43,13 @@ impl std::fmt::Display for Banner<'_> {
         }
         writeln!(f, "  store        {}\n", store.display())?;
         writeln!(f, "Three things to try:")?;
-        writeln!(f, "  echo hello | ferromq admin produce -n {namesrv} -t Greetings")?;
-        writeln!(f, "  ferromq admin tail -n {namesrv} -t Greetings")?;
+        if let Some(source) = source {
+            writeln!(f, "  ferromq admin compare -n '{source}' -b {name} --with {namesrv}")?;
+            writeln!(f, "  ferromq admin tail -n {namesrv} -t TOPIC")?;
+        } else {
+            writeln!(f, "  echo hello | ferromq admin produce -n {namesrv} -t Greetings")?;
+            writeln!(f, "  ferromq admin tail -n {namesrv} -t Greetings")?;
+        }
         writeln!(f, "  ferromq admin doctor -n {namesrv}\n")?;
         writeln!(f, "Ctrl-C stops it.")
     }
@@ -56,6 +66,7 @@ mod tests {
             namesrv: "127.0.0.1:9876",
             broker: "10.0.0.9:10911",
             listeners: &[],
+            source: None,
             proxy: None,
             console: Some("http://127.0.0.1:8180/"),
             name: "b",

@@ -6,6 +6,7 @@ mod cluster;
 mod external;
 mod options;
 mod programs;
+mod shadow;
 mod topics;
 mod web;
 
@@ -39,12 +40,15 @@ fn run(options: Options, output: &Lines) -> Result<(), Box<dyn Error>> {
             }
         });
     }
-    let setups = options.setups()?;
+    start(options.setups()?, &options.topics, output)
+}
+
+fn start(setups: Setups, topics: &[StartupTopic], output: &Lines) -> Result<(), Box<dyn Error>> {
     setups.log_warnings();
     // These checks come before the name server uses the store's directory.
     setups.broker.check_supported()?;
     store::check::directories(&setups.broker.store).map_err(broker::StartError::from)?;
-    program::runtime()?.block_on(serve(setups, &options.topics, output))
+    program::runtime()?.block_on(serve(setups, topics, output))
 }
 
 async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> Result<(), Box<dyn Error>> {
@@ -53,6 +57,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
     let namesrv = namesrv::start(setups.namesrv.clone()).await?;
     setups.link(namesrv.addr());
     let listeners = external::describe(&setups.broker, &setups.namesrv);
+    let source = setups.broker.shadow().and_then(|shadow| shadow.shadow_of);
     let store = setups.broker.store.root_dir();
     let console = setups.console.map(|plan| plan.settings(&setups.broker).map(|settings| (plan, settings)));
     let console = match console.transpose() {
@@ -88,6 +93,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
         namesrv: &reachable(namesrv.addr()),
         broker: &identity.addr,
         listeners: &listeners,
+        source: source.as_deref(),
         proxy: broker.proxy_addresses().map(|bound| [bound.grpc, bound.remoting].map(reachable)),
         console: console.as_ref().map(web_console::Console::url),
         name: &identity.name,

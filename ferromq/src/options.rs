@@ -158,6 +158,11 @@ impl Options {
             broker.broker.broker_ip2.clone_from(address);
         }
         self.external.apply(&mut broker, &mut namesrv).map_err(OptionsError::External)?;
+        if broker.shadow().is_some() {
+            namesrv.properties.set("acceptShadows", "true");
+            // The variable NAMESRV_ADDR usually names the source.
+            broker.broker.namesrv_addr = broker.properties.get("namesrvAddr").map(str::to_owned);
+        }
         let is_loopback =
             |host: &&String| *host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
         if let Some(address) = self.bind.as_ref().filter(is_loopback) {

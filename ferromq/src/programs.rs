@@ -59,6 +59,12 @@ const SUBPROGRAMS: &[Subprogram] = &[
         about: "Runs three replicas with automatic failover on this machine, to try it",
         main: crate::cluster::main,
     },
+    Subprogram {
+        subcommand: "shadow",
+        executable: None,
+        about: "Copies a running master for a trial, without affecting its cluster",
+        main: crate::shadow::main,
+    },
 ];
 
 /// Returns the program that a command line selects, with its arguments. `None` selects the all-in-one server.

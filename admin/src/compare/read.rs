@@ -5,6 +5,7 @@ use std::ops::Range;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::topic::{PERM_READ, TopicConfig};
 
+use super::shadow::BrokerKind;
 use super::{BrokerState, ClusterState, Coverage, Digest, FORMAT, QueueState};
 use crate::messages::{PullRequest, PullStatus, QueueRoute};
 use crate::metadata::{Kind, Record};
@@ -85,16 +86,27 @@ impl Admin {
         selection: Selection<'_>,
         state: &mut ClusterState,
     ) -> Result<(), Error> {
+        let source = match selection {
+            Selection::As(other) if self.await_shadow(broker).await? == BrokerKind::Shadow => {
+                other.brokers.get(&broker.name)
+            }
+            _ => None,
+        };
+        // The groups and offsets that only a shadow has belong to its trial consumers.
         let (metadata, mut found) = (self.metadata(broker).await?, BrokerState::default());
-        found
-            .records
-            .extend(metadata.iter().map(|(record, settings)| (record.to_string(), settings.without_password())));
+        let is_trial = |record: &Record| {
+            record.kind == Kind::Group && source.is_some_and(|it| !it.records.contains_key(&record.to_string()))
+        };
+        let records = metadata.iter().filter(|(record, _)| !is_trial(record));
+        found.records.extend(records.map(|(record, settings)| (record.to_string(), settings.without_password())));
+        let access = metadata.keys().filter(|record| matches!(record.kind, Kind::User | Kind::Acl | Kind::DefaultAcl));
+        found.access_records.extend(access.map(Record::to_string));
+        found.is_shadow_without_users = source.is_some() && found.access_records.is_empty();
         for ((topic, group), offsets) in self.committed_offsets(&broker.address).await? {
-            found.offsets.extend(
-                offsets
-                    .into_iter()
-                    .map(|(id, offset)| (format!("group {group} in {}", queue_name(&topic, id)), offset)),
-            );
+            let offsets = offsets
+                .into_iter()
+                .map(|(id, offset)| (format!("group {group} in {}", queue_name(&topic, id)), offset));
+            found.offsets.extend(offsets.filter(|(name, _)| source.is_none_or(|it| it.offsets.contains_key(name))));
         }
         let mut topics = self.topic_configs(&broker.address).await?;
         topics.retain(|name, _| {

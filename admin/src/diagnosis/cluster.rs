@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use remoting::body::diagnostics::{INVALID_ACL_FILE_ENTRY, PANICKED_JOBS_ENTRY};
+use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use remoting::header::DEAD_REPLICAS;
 
 use super::corruption::corrupt_data;
@@ -26,7 +27,9 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
         for broker in members {
             let checks = [
                 unreachable(broker, members),
-                not_writable(broker).or_else(|| too_few_in_sync(broker)),
+                super::shadow::progress(broker, thresholds)
+                    .or_else(|| not_writable(broker))
+                    .or_else(|| too_few_in_sync(broker)),
                 broker_panics(broker),
                 invalid_acl_file(broker),
                 disk(broker, thresholds),
@@ -195,7 +198,8 @@ fn disk(broker: &BrokerState, thresholds: &Thresholds) -> Option<Finding> {
 
 fn replicas(broker: &BrokerState, members: &[&BrokerState]) -> Option<Finding> {
     let replication = broker.replication.as_ref().filter(|_| broker.is_master())?;
-    let connections = &replication.ha_connection_info;
+    let connections =
+        Vec::from_iter(replication.ha_connection_info.iter().filter(|it| it.slave_ack_offset != SHADOW_ACK_OFFSET));
     let registered = members.iter().filter(|member| !member.is_master() && member.unreachable.is_none()).count();
     // The SyncStateSet can list a replica that the name servers have forgotten.
     let slaves = registered.max(usize::try_from(replication.in_sync_slave_nums).unwrap_or(0));

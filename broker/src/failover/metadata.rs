@@ -7,7 +7,7 @@
 //! not hold up the others.
 //!
 //! With a controller a slave may become the master at any time. So it copies the offsets every [`CANDIDATE_PERIOD`],
-//! and topics and groups as soon as they have changed.
+//! and topics and groups as soon as they have changed. A shadow does the same.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -177,7 +177,8 @@ impl MetadataSync {
     /// Copies until `stop`. Calls `known` once the topics of a new master are copied, or cannot be copied soon, and
     /// again while its log is not copied.
     pub async fn run(&self, stop: CancellationToken, known: impl Fn()) {
-        let is_candidate = self.parts.config.load().enable_controller_mode;
+        let shadow = self.parts.ha.shadow();
+        let is_candidate = self.parts.config.load().enable_controller_mode || shadow.is_some();
         let period = if is_candidate { CANDIDATE_PERIOD } else { PERIOD };
         let mut pause = period;
         let mut all_at: Option<Instant> = None;
@@ -199,9 +200,18 @@ impl MetadataSync {
                 if self.master().as_ref() != Some(&from) || !self.polls() {
                     return Ok(());
                 }
+                if let Some(shadow) = shadow {
+                    shadow.progress.begin_poll();
+                }
                 if changed {
                     *self.offsets_ahead.lock() = None;
                     *self.versions.lock() = None;
+                }
+                // A source that has lost its store must not take the shadow's topics and offsets with it.
+                if shadow.is_some() && self.parts.store.wrote().get() > 0 && !self.is_log_of(&from).await? {
+                    all_at = None;
+                    known();
+                    return Ok(());
                 }
                 if changed && let Ok(topics) = tokio::time::timeout(PERIOD, self.copy_topics()).await {
                     self.report(topics);
@@ -232,9 +242,17 @@ impl MetadataSync {
                 result = work => self.report(result),
             }
             if is_candidate {
-                pause = period.max(start.elapsed() * PAUSE_FACTOR).min(ALL_PERIOD);
+                // A shadow is often far away, so it mostly waits for the network and for the log.
+                let factor = if shadow.is_some() { 1 } else { PAUSE_FACTOR };
+                pause = period.max(start.elapsed() * factor).min(ALL_PERIOD);
             }
         }
+    }
+
+    /// Returns whether the own log is known to be a part of the master's.
+    async fn is_log_of(&self, master: &str) -> Result<bool, SyncError> {
+        let own_end = self.parts.store.wrote().get();
+        Ok(self.parts.ha.is_compared() && self.client.log_end(master).await? >= own_end)
     }
 
     /// Copies the offsets, and topics and groups if they have changed.
@@ -371,12 +389,15 @@ impl MetadataSync {
         let horizon = self.parts.store.wrote().get();
         let (of_master, lite) = self.client.offsets_with_lite(master).await?;
         let end = self.client.log_end(master).await?;
+        let progress = self.parts.ha.shadow().map(|shadow| &shadow.progress);
+        progress.inspect(|progress| progress.set_source_end(end));
         let is_there = tokio::time::timeout(PERIOD, self.parts.store.wrote().reached(end)).await.is_ok();
         {
             let mut ahead = self.offsets_ahead.lock();
             // A slave that stays behind reaches the older ones first.
             if is_there || ahead.is_none() {
                 *ahead = Some((horizon..end, of_master, lite));
+                progress.inspect(|progress| progress.hold_offsets());
             }
         }
         self.apply_offsets()
@@ -391,7 +412,8 @@ impl MetadataSync {
         };
         let recreated = self.to_compare.lock().take_offsets();
         self.parts.offsets.set_copied_at(taken.end);
-        for (group, topic) in self.parts.offsets.pairs() {
+        // On a shadow, the groups that the master lacks are those of trial consumers.
+        for (group, topic) in self.parts.offsets.pairs().into_iter().filter(|_| !self.parts.identity.role.is_shadow()) {
             let needs_no_entry =
                 crate::names::is_system_group(&group) || [&group, &topic].iter().any(|it| store::lmq::is_lmq(it));
             // The master has deleted the group with its offsets.
@@ -404,6 +426,7 @@ impl MetadataSync {
         }
         let saved = program::off_worker(|| self.parts.offsets.take_over_with_lite(of_master, &lite, &recreated));
         self.parts.offsets.set_lite_horizon(taken.start);
+        self.parts.ha.shadow().inspect(|shadow| shadow.progress.apply_offsets());
         Ok(saved?)
     }
 

@@ -15,6 +15,7 @@ mod prerequisite;
 mod relay;
 mod role_switch;
 pub(crate) mod sections;
+mod shadow_link;
 mod users;
 
 use std::sync::Arc;
@@ -66,8 +67,8 @@ impl Slave {
     /// has: that master may only have lost its connection to the name server.
     pub fn registered(&self, master: &MasterInfo) {
         // A log is cut where it differs from the master's. Anybody can register as the master at a name server, so only
-        // the controllers are asked.
-        if self.ha.controller_mode().is_some() {
+        // the controllers are asked. The name servers of a shadow do not know its source.
+        if self.ha.controller_mode().is_some() || self.identity.role.is_shadow() {
             return;
         }
         let role = &self.identity.role;

@@ -70,9 +70,9 @@ impl Master {
         }
     }
 
-    /// `None` on the master itself, and while there is none.
+    /// `None` on the master itself, while there is none, and on a shadow, which forwards nothing.
     pub(super) fn address(&self) -> Option<String> {
-        self.identity.role.is_slave().then(|| self.slave.sync.master())?
+        (self.identity.role.is_slave() && !self.identity.role.is_shadow()).then(|| self.slave.sync.master())?
     }
 
     /// `None` also while an elected master has not taken its role.

@@ -85,7 +85,7 @@ impl NamesrvLink {
     /// REGISTER_BROKER with these topics, for the advertised `address`.
     pub(super) fn registration(&self, address: &str, config: &BrokerConfig, topics: requests::Topics) -> Command {
         let configs = topics.configs.into_iter().map(|topic| self.as_routed(topic)).collect();
-        let id = self.fenced_id.lock().unwrap_or_else(|| self.who.role.id());
+        let id = self.fenced_id.lock().unwrap_or_else(|| self.who.role.registered_id());
         let request = requests::register(&self.who, id, address, config, requests::Topics { configs, ..topics });
         self.extra_addresses().fold(request, |request, (key, value)| request.field(key, value))
     }

@@ -54,7 +54,7 @@ impl NamesrvLink {
 
     /// The name servers of `addresses` with which the broker registers now. At its start that is all of them.
     pub(super) async fn after_master<'a>(&self, addresses: &'a [String]) -> Cow<'a, [String]> {
-        if !self.who.role.is_slave() || !self.was_registered.load(Ordering::SeqCst) {
+        if self.who.role.registered_id() == 0 || !self.was_registered.load(Ordering::SeqCst) {
             return addresses.into();
         }
         self.await_successor(addresses).await;

@@ -7,13 +7,16 @@ use std::time::Duration;
 use config::setup::AddressServer;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
-use remoting::Command;
+use remoting::body::shadow::ACCEPTS_SHADOWS;
 use remoting::client::{Client, ClientError};
+use remoting::header::UPTIME_MILLIS;
+use remoting::{Command, RequestCode};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use super::lookup::Lookup;
+use crate::role::Role;
 
 /// Time limit of a short request.
 pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -26,6 +29,8 @@ pub struct NameServers {
     behind: Mutex<BTreeMap<String, Behind>>,
     /// Notified when an outage begins.
     outage: Notify,
+    /// On a shadow, this says for each name server that has responded whether it has `acceptShadows`.
+    screened: Option<Mutex<BTreeMap<String, bool>>>,
 }
 
 /// Why a name server is not up to date.
@@ -37,8 +42,19 @@ enum Behind {
 }
 
 impl NameServers {
-    pub(super) fn new(client: Client, config: Arc<Live<BrokerConfig>>, server: AddressServer) -> NameServers {
-        NameServers { client, lookup: Lookup::new(config, server), behind: Mutex::default(), outage: Notify::new() }
+    pub(super) fn new(
+        client: Client,
+        config: Arc<Live<BrokerConfig>>,
+        server: AddressServer,
+        role: &Role,
+    ) -> NameServers {
+        NameServers {
+            client,
+            lookup: Lookup::new(config, server),
+            behind: Mutex::default(),
+            outage: Notify::new(),
+            screened: role.is_shadow().then(Mutex::default),
+        }
     }
 
     /// Sends a request to the name servers in turn until one answers.
@@ -77,12 +93,34 @@ impl NameServers {
 
     /// The addresses, from the configuration or the last lookup.
     pub fn addresses(&self) -> Vec<String> {
-        self.lookup.addresses()
+        let mut addresses = self.lookup.addresses();
+        if let Some(screened) = &self.screened {
+            addresses.retain(|addr| screened.lock().get(addr) == Some(&true));
+        }
+        addresses
+    }
+
+    /// On a shadow, asks which name servers accept shadows. In any other one the shadow could replace its source.
+    pub(crate) async fn screen(&self) {
+        let Some(screened) = &self.screened else { return };
+        let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(UPTIME_MILLIS, true);
+        for (addr, response) in self.send(&self.lookup.addresses(), &request, SHORT_TIMEOUT).await {
+            let Ok(response) = response else {
+                // Another name server may start at this address.
+                screened.lock().remove(&addr);
+                continue;
+            };
+            let accepts = response.get(ACCEPTS_SHADOWS).is_some();
+            if screened.lock().insert(addr.clone(), accepts) != Some(false) && !accepts {
+                tracing::error!(namesrv = addr, "the shadow ignores this name server, which is not one for shadows");
+            }
+        }
     }
 
     /// Looks up the addresses if the configuration asks for it.
     pub async fn look_up(&self) {
         self.lookup.refresh().await;
+        self.screen().await;
     }
 
     /// Repeats the lookup.

@@ -24,10 +24,13 @@ use super::controller_mode::ControllerMode;
 use super::divergence::{Apart, Begin};
 use super::flow::Flow;
 use super::follower::{self, Close, Follower};
+use super::handshake::Hello;
 use super::master_corruption::MasterCorruption;
 use super::prerequisite::Gated;
+use super::unconfirmed::Unconfirmed;
 use super::wire::Format;
 use super::{Ha, clock, encryption, handshake};
+use crate::shadow::Source;
 use crate::stats::now_millis;
 use program::off_worker;
 
@@ -68,6 +71,27 @@ struct OwnLog<'a> {
     sink: Sink,
     controller_mode: Option<&'a ControllerMode>,
     corruption: &'a mut MasterCorruption,
+    /// Only the shadow of a master with controllers has this.
+    unconfirmed: Option<Unconfirmed>,
+}
+
+impl OwnLog<'_> {
+    fn write(&mut self, offset: u64, records: &[u8]) -> Result<(), String> {
+        let malformed = Sink::first_malformed(records);
+        let records = &records[..malformed.unwrap_or(records.len())];
+        if !records.is_empty() {
+            self.sink.append(offset, records).map_err(|error| error.to_string())?;
+        }
+        self.corruption.malformed = malformed.map(|at| offset + at as u64);
+        self.corruption.malformed.map_or(Ok(()), |at| Err(Close::NotARecord(at).to_string()))
+    }
+
+    fn write_confirmed(&mut self, confirm_offset: Option<u64>) -> Result<(), Close> {
+        while let Some((offset, records)) = self.unconfirmed.as_mut().and_then(|held| held.pop(confirm_offset?)) {
+            self.write(offset, &records).map_err(|why| Close::Refused(offset, why))?;
+        }
+        Ok(())
+    }
 }
 
 impl follower::Log for OwnLog<'_> {
@@ -80,13 +104,10 @@ impl follower::Log for OwnLog<'_> {
     }
 
     fn append(&mut self, offset: u64, records: &[u8]) -> Result<(), String> {
-        let malformed = Sink::first_malformed(records);
-        let records = &records[..malformed.unwrap_or(records.len())];
-        if !records.is_empty() {
-            self.sink.append(offset, records).map_err(|error| error.to_string())?;
+        match &mut self.unconfirmed {
+            Some(unconfirmed) => unconfirmed.push(offset, records),
+            None => self.write(offset, records),
         }
-        self.corruption.malformed = malformed.map(|at| offset + at as u64);
-        self.corruption.malformed.map_or(Ok(()), |at| Err(Close::NotARecord(at).to_string()))
     }
 
     fn set_epochs(&mut self, master: &Epochs, end: u64) -> Result<(), String> {
@@ -133,6 +154,7 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
                 pause = FIRST_PAUSE;
             }
             let text = error.to_string();
+            ha.shadow().inspect(|shadow| shadow.progress.set_error(Some(text.clone())));
             if text == last {
                 tracing::debug!(master, error = text, "still not connected to the master");
             } else if matches!(error, Ended::Close(_) | Ended::Blocked(_)) {
@@ -169,6 +191,13 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
 /// Runs one connection until it ends. `begin` is for this connection, and then for the next one. It changes in
 /// controller mode only.
 async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterCorruption) -> Ended {
+    let source = match ha.shadow() {
+        Some(shadow) => match shadow.await_pending_sends(master, ha.parts.store.log_range().end).await {
+            Ok(source) => Some(source),
+            Err(error) => return error.into(),
+        },
+        None => None,
+    };
     let connected = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(master)).await;
     let stream = match connected {
         Ok(Ok(stream)) => stream,
@@ -180,7 +209,8 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
     }
     let _ = stream.set_nodelay(true);
     let controller_mode = ha.controller_mode().map(|controller_mode| &**controller_mode);
-    let format = if controller_mode.is_some() { Format::Epochs } else { Format::Plain };
+    let unconfirmed = source.as_ref().is_some_and(Source::has_controllers).then(Unconfirmed::default);
+    let format = if controller_mode.is_some() || unconfirmed.is_some() { Format::Epochs } else { Format::Plain };
     let tls = ha.parts.identity.tls.as_deref();
     let mut stream = match encryption::connect(stream, tls, format, CONNECT_LIMIT, &ha.encrypted).await {
         Ok(stream) => stream,
@@ -207,9 +237,22 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
         master_end = master.end;
         follower = begin.apply(follower.with_epochs(master.epochs), &controller_mode.epochs());
     }
+    if let Some((shadow, source)) = ha.shadow().zip(source) {
+        (follower, master_end) = (follower.for_shadow(source.log.start), source.log.end);
+        if source.has_controllers() {
+            match handshake::exchange(&mut stream, Hello::SHADOW, HANDSHAKE_LIMIT).await {
+                Ok(master) => follower = follower.with_epochs(master.epochs),
+                Err(error) => return error.into(),
+            }
+        }
+        if let Err(error) = shadow.confirm(&source).await {
+            return error.into();
+        }
+        shadow.progress.set_error(None);
+    }
     tracing::info!(master, ?begin, from = follower.start(), end = sink.range().end, "connected to the master");
     ha.client.lock().last_read_timestamp = now_millis();
-    let mut log = OwnLog { sink, controller_mode, corruption };
+    let mut log = OwnLog { sink, controller_mode, corruption, unconfirmed };
     let Err(ended) = run(ha, stream, &mut follower, master_end, &mut log).await;
     ha.client.lock().transferred_byte_in_second = 0;
     if let (Ended::Close(close), Some(master_log)) = (&ended, ha.master_log.get().and_then(Weak::upgrade)) {
@@ -232,7 +275,7 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
     ended
 }
 
-/// `master_end`: in controller mode, the end of the master's log at the handshake.
+/// `master_end`: in controller mode and on a shadow, the end of the master's log at the handshake.
 async fn run(
     ha: &Ha,
     mut stream: TcpStream,
@@ -292,7 +335,7 @@ async fn run(
         let mut gated = Gated::new(log, prerequisite.as_ref(), range);
         let received = follower.received(buffer.get(..len).unwrap_or_default(), &mut gated, now);
         let released = gated.release().await.map_err(|why| Close::Refused(log.sink.range().end, why));
-        let received = released.and(received);
+        let received = released.and(log.write_confirmed(follower.confirm_offset())).and(received);
         if received.is_err() {
             log.sink.dispatch();
         }
@@ -313,7 +356,10 @@ async fn run(
                 "the master's log is shorter than the log of this slave: the master has lost messages"
             );
         }
-        if len == READ_SIZE {
+        if let Some(pause) = ha.shadow().filter(|_| follower.position() < master_end).and_then(|it| it.pause_after(len))
+        {
+            tokio::time::sleep(pause).await;
+        } else if len == READ_SIZE {
             // The slave is far behind: clients of this process get a turn.
             tokio::task::yield_now().await;
         }

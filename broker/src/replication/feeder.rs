@@ -18,6 +18,7 @@
 
 use std::sync::Arc;
 
+use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use store::epochs::{Epoch, Epochs};
 use thiserror::Error;
 
@@ -259,7 +260,8 @@ impl Feeder {
 
     /// Whether the slave has all that was sent, and does not know that it is confirmed.
     fn awaits_confirm_offset(&self) -> bool {
-        self.info.is_some() && self.next == Some(self.copied) && self.sent_confirm_offset < self.copied
+        let has_all = self.next == Some(self.copied) || self.acked == SHADOW_ACK_OFFSET;
+        self.info.is_some() && has_all && Some(self.sent_confirm_offset) < self.next
     }
 
     /// Whether the offset has another epoch than the last frame. The first frame has messages if there are any: the

@@ -24,6 +24,7 @@
 
 use std::ops::Range;
 
+use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use store::epochs::{Epoch, Epochs};
 use store::record::{BLANK_MAGIC, BLANK_MIN, MIN_RECORD, PHYS_OFFSET, Version};
 use thiserror::Error;
@@ -143,6 +144,9 @@ pub struct Follower {
     behind: bool,
     /// Reports do not go beyond this offset.
     durable: u64,
+    /// A shadow reports no offset after the first one.
+    is_shadow: bool,
+    has_received: bool,
     reported: Option<u64>,
     last_read: u64,
     last_write: u64,
@@ -167,6 +171,8 @@ impl Follower {
             pending: Vec::new(),
             behind: false,
             durable: u64::MAX,
+            is_shadow: false,
+            has_received: false,
             reported: None,
             last_read: now,
             last_write: now,
@@ -177,6 +183,17 @@ impl Follower {
     pub fn with_epochs(self, epochs: Epochs) -> Follower {
         let master = Master { epochs, confirm_offset: 0, epoch: None, is_new: true };
         Follower { headers: Headers::new(Format::Epochs), master: Some(master), ..self }
+    }
+
+    /// Makes this the connection of a shadow, whose master's log begins at `master_start`.
+    pub(super) fn for_shadow(self, master_start: u64) -> Follower {
+        let shadow = Follower { is_shadow: true, ..self };
+        match (shadow.own_end, master_start) {
+            // The offset 0 would request the newest file. The first byte is the highest one of a record's size.
+            (0, 0) => Follower { start: 1, at: Some(1), begins: Some(0), pending: vec![0], ..shadow },
+            (0, start) => Follower { start, ..shadow },
+            _ => shadow,
+        }
     }
 
     /// Compares the log from an earlier offset on.
@@ -246,7 +263,7 @@ impl Follower {
     /// # Errors
     /// The connection must be closed.
     pub fn received(&mut self, mut bytes: &[u8], log: &mut impl Log, now: u64) -> Result<(), Close> {
-        self.last_read = now;
+        (self.last_read, self.has_received) = (now, true);
         while !bytes.is_empty() {
             if self.left == 0 {
                 if let Some(header) = self.headers.take(&mut bytes) {
@@ -273,6 +290,11 @@ impl Follower {
         let position = match self.reported {
             None if self.from_oldest_file => 0,
             None => self.start,
+            Some(reported) if self.is_shadow => {
+                // Of several reports in one read a Java master takes the last, so the second one waits for a frame.
+                let offset = SHADOW_ACK_OFFSET.cast_unsigned();
+                (beat || self.has_received && reported != offset).then_some(offset)?
+            }
             Some(reported) => {
                 let position = self.durable_position();
                 // The requested offset counts as reported, but confirms nothing.
@@ -308,6 +330,7 @@ impl Follower {
             // A master with more log would have sent it before the heartbeat.
             Some(at) if header.len == 0 && at == self.start && at < self.own_end => return Err(Close::NotThere(at)),
             Some(at) if header.len == 0 => self.behind |= at < self.own_end,
+            None if header.len == 0 && self.is_shadow => return Err(Close::NotThere(self.start)),
             None if header.len == 0 && self.from_oldest_file && header.offset < self.own_end => {
                 return Err(Close::NotThere(self.start));
             }

@@ -40,6 +40,9 @@ pub struct Hello {
 }
 
 impl Hello {
+    /// A shadow has an id that no controller assigns.
+    pub(super) const SHADOW: Hello = Hello { id: i64::MAX, from_last_file: false, learner: true };
+
     /// Encodes the message.
     pub fn encode(self) -> [u8; HELLO_LEN] {
         let mut bytes = [0; HELLO_LEN];

@@ -26,6 +26,7 @@ mod pump;
 mod server;
 mod snapshots;
 pub mod sync_set;
+mod unconfirmed;
 pub mod wire;
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
@@ -48,6 +49,7 @@ pub(crate) use snapshots::Snapshots;
 pub(crate) use self::master_corruption::{Lookup, MasterLog};
 use crate::identity::Identity;
 use crate::monotonic_clock as clock;
+use crate::shadow::Shadow;
 
 /// A shorter `haMasterAddress` is treated as empty.
 const SHORTEST_ADDRESS: usize = 6;
@@ -82,6 +84,7 @@ pub struct Ha {
     encrypted: Encrypted,
     prerequisite: OnceLock<Weak<dyn Prerequisite>>,
     master_log: OnceLock<Weak<dyn MasterLog>>,
+    shadow: Option<Shadow>,
 }
 
 impl Ha {
@@ -105,8 +108,18 @@ impl Ha {
             encrypted: Encrypted::default(),
             prerequisite: OnceLock::new(),
             master_log: OnceLock::new(),
+            shadow: None,
             parts,
         }
+    }
+
+    pub(crate) fn with_shadow(self, shadow: Option<Shadow>) -> Ha {
+        Ha { shadow, ..self }
+    }
+
+    /// Returns `None` without `shadowOf`.
+    pub(crate) fn shadow(&self) -> Option<&Shadow> {
+        self.shadow.as_ref()
     }
 
     /// Accepts slaves on `listener` and sends them the log, until `stop`. As in Java a slave has slaves, too: while

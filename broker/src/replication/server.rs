@@ -19,6 +19,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
+use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use remoting::server::{Listener, Priority, accept, unmapped};
 use store::replicate::Source;
 use tokio::io::AsyncWriteExt;
@@ -175,7 +176,9 @@ impl Slaves {
     /// In controller mode: once the slave's id is confirmed, it replaces its older connections. Unless it is a learner,
     /// it counts as a replica from then on.
     async fn confirm(&self, connection: &Arc<Connection>, is_learner: bool) -> Ended {
-        if let Some(controller_mode) = &self.log.controller_mode {
+        if let Some(controller_mode) =
+            self.log.controller_mode.as_ref().filter(|_| connection.slave.id != Hello::SHADOW.id)
+        {
             let (slave, log_end) = (&connection.slave, self.log.source.range().end);
             controller_mode.claims().counts(slave.id, slave.addr).await;
             self.close_older(connection);
@@ -365,6 +368,10 @@ impl Connection {
 
     /// Handles the last report, see [`Feeder::acked`] and [`Feeder::copied`].
     fn reported(&self, slaves: &Slaves, acked: i64, copied: u64) {
+        if acked == SHADOW_ACK_OFFSET {
+            // A shadow is no replica, so it is in no status, metric or alert of its source.
+            return slaves.acks.left(&self.slave);
+        }
         let counts = self.counts.load(Ordering::Relaxed);
         slaves.acks.reported(&self.slave, acked, if counts { copied } else { 0 });
         let has_snapshot = copied >= self.snapshot_end.load(Ordering::Relaxed);

@@ -15,7 +15,7 @@ use crate::value::Value;
 use crate::{
     AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, ListenerConfig, MessageStoreConfig, NamespaceConfig,
     NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
-    ReplicaGroupConfig, TierConfig, TlsConfig,
+    ReplicaGroupConfig, ShadowConfig, TierConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -83,7 +83,7 @@ impl BrokerSetup {
             // Only validated here; their `from_properties` return the values.
             let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
             let (mut namespaces, mut tier) = (NamespaceConfig::default(), TierConfig::default());
-            let mut targets: [&mut dyn Target; 15] = [
+            let mut targets: [&mut dyn Target; 16] = [
                 &mut setup.broker,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -96,6 +96,7 @@ impl BrokerSetup {
                 &mut console,
                 &mut replica_group,
                 &mut ListenerConfig::default(),
+                &mut ShadowConfig::default(),
                 &mut namespaces,
                 &mut tier,
                 &mut PlainAclConfig::default(),
@@ -148,6 +149,7 @@ impl BrokerSetup {
     pub fn complete(&mut self) -> Result<(), SetupError> {
         check_addresses(self.broker.namesrv_addr.as_deref())?;
         check_port(self.netty_server.listen_port)?;
+        self.complete_shadow();
         if self.store.enable_d_leger_commit_log && self.broker.enable_controller_mode {
             return Err(SetupError::TwoElections);
         }
@@ -209,6 +211,7 @@ impl BrokerSetup {
 
     /// Refuses what this version does not support; see [`unsupported`].
     pub fn check_supported(&self) -> Result<(), Unsupported> {
+        self.check_shadow()?;
         let mut asked = listed(&self.properties);
         let structs: [&dyn Target; 4] = [&self.broker, &self.netty_client, &self.store, &self.auth];
         structs.into_iter().for_each(|values| values.merge_into(&mut asked));

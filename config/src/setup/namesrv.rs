@@ -8,7 +8,7 @@ use crate::properties::Properties;
 use crate::registry::Config;
 use crate::{
     ControllerConfig, ControllerSetup, JraftConfig, ListenerPortConfig, ListenerPorts, NamesrvConfig,
-    NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, TlsConfig,
+    NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, ShadowNamesrvConfig, TlsConfig,
 };
 
 /// The port of a name server that does not set `listenPort`.
@@ -61,7 +61,7 @@ impl NamesrvSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 9] = [
+            let mut targets: [&mut dyn Target; 10] = [
                 &mut setup.namesrv,
                 &mut setup.netty_server,
                 &mut setup.netty_client,
@@ -70,6 +70,7 @@ impl NamesrvSetup {
                 &mut setup.protection,
                 &mut setup.tls,
                 &mut PeerConfig::default(),
+                &mut ShadowNamesrvConfig::default(),
                 &mut ListenerPortConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;

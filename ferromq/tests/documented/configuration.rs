@@ -3,8 +3,8 @@
 use config::history::{self, Adoption, Rule};
 use config::{
     BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, ListenerConfig, ListenerPortConfig,
-    NamespaceConfig, NamesrvSetup, PlainAclConfig, ProxyConfig, ReplicaGroupConfig, TierConfig, environment,
-    unsupported,
+    NamespaceConfig, NamesrvSetup, PlainAclConfig, ProxyConfig, ReplicaGroupConfig, ShadowConfig, ShadowNamesrvConfig,
+    TierConfig, environment, unsupported,
 };
 
 use crate::page;
@@ -138,13 +138,19 @@ fn the_configuration_reference_is_current() {
         rows(&setup.broker),
         rows(&ReplicaGroupConfig::default()),
         rows(&ListenerConfig::default()),
+        rows(&ShadowConfig::default()),
         namespaces.clone(),
     ]
     .concat();
     let (store, auth) = (rows(&setup.store), [rows(&setup.auth), rows(&PlainAclConfig::default())].concat());
     let tier = rows(&TierConfig::default());
     let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
-    let namesrv = [rows(&NamesrvSetup::default().namesrv), rows(&ListenerPortConfig::default())].concat();
+    let namesrv = [
+        rows(&NamesrvSetup::default().namesrv),
+        rows(&ListenerPortConfig::default()),
+        rows(&ShadowNamesrvConfig::default()),
+    ]
+    .concat();
     let controller = [rows(&controller_setup.controller), rows(&controller_setup.jraft)].concat();
     let proxy = [rows(&ProxyConfig::default()), namespaces].concat();
     let ignored = [

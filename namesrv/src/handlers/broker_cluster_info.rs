@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use config::ShadowNamesrvConfig;
 use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
+use remoting::body::shadow::ACCEPTS_SHADOWS;
 use remoting::header::{Empty, UPTIME_MILLIS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
@@ -15,12 +17,19 @@ pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_BROKER_CLUSTER_INFO,
     sender: Sender::Anybody,
     lane: Lane::Inline,
-    create: |services| Arc::new(GetBrokerClusterInfo { routes: services.routes.clone(), started: services.started }),
+    create: |services| {
+        Arc::new(GetBrokerClusterInfo {
+            routes: services.routes.clone(),
+            started: services.started,
+            accepts_shadows: ShadowNamesrvConfig::from_properties(&services.settings.content()).accept_shadows,
+        })
+    },
 };
 
 struct GetBrokerClusterInfo {
     routes: Arc<Routes>,
     started: Instant,
+    accepts_shadows: bool,
 }
 
 impl Handler for GetBrokerClusterInfo {
@@ -30,6 +39,7 @@ impl Handler for GetBrokerClusterInfo {
         if cx.request().fields.get(UPTIME_MILLIS).is_some() {
             let status = Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis());
             let status = status.field(CONFLICTS_ENTRY, self.routes.conflicts().join("\n"));
+            let status = if self.accepts_shadows { status.field(ACCEPTS_SHADOWS, true) } else { status };
             return status.field(PANICKED_JOBS_ENTRY, workers::panicked_jobs().join(",")).into();
         }
         match self.routes.brokers().cluster_info_for(self.routes.listener_of(cx.conn())) {

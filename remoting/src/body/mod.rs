@@ -30,6 +30,7 @@ pub mod replica_report;
 pub mod replicas_info;
 pub mod request_mode;
 pub mod route;
+pub mod shadow;
 pub mod subscription_group;
 pub mod sync_state;
 pub mod topic;

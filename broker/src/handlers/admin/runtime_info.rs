@@ -15,6 +15,7 @@ use remoting::body::diagnostics::{
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
+use remoting::body::shadow::{SHADOW_LAG_ENTRY, SHADOW_STATUS_ENTRY};
 use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::tls::Tls;
@@ -105,6 +106,10 @@ impl Handler for RuntimeInfo {
         table.add("grpcPort", self.link.grpc_port());
         for (key, value) in self.link.extra_addresses() {
             table.add(key, value);
+        }
+        if let Some(shadow) = self.ha.shadow() {
+            table.add(SHADOW_STATUS_ENTRY, shadow.progress.describe(self.store.log_range()));
+            shadow.progress.lag().inspect(|lag| table.add(SHADOW_LAG_ENTRY, lag.as_millis()));
         }
         if let Some(dead) = self.controllers.as_ref().and_then(|controllers| controllers.dead_replicas()) {
             table.add(DEAD_REPLICAS, dead);

@@ -1,6 +1,7 @@
 //! The procedures of `docs/migration.md`, there and back, with old Java servers under a load of their own clients.
 
 mod dledger;
+mod shadow;
 mod tools;
 
 use std::process::Command;

@@ -99,7 +99,9 @@ impl Network {
         let mut command = format!("exec {}", script.lines().last().unwrap());
         let is_server = command.starts_with("exec ferromq");
         if is_server {
-            let [namesrv, broker, replication] = [9876, 10911, 10912].map(|port| &self.ports[&(1, port)]);
+            // A shadow runs beside the servers of the first machine.
+            let machine = if command.starts_with("exec ferromq shadow") { 2 } else { 1 };
+            let [namesrv, broker, replication] = [9876, 10911, 10912].map(|port| &self.ports[&(machine, port)]);
             write!(command, " --bind 127.0.0.1 --namesrv-port {namesrv} --listen-port {broker}").unwrap();
             write!(command, " --set haListenPort={replication} --set {}", BROKER_KEYS.join(" --set ")).unwrap();
         }

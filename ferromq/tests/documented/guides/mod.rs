@@ -29,6 +29,8 @@ const SINGLE_SERVER_GUIDES: [&str; 2] = ["install.md", "lite-topics.md"];
 const TUTORIAL: &str = "tutorial.md";
 /// It begins with a single broker and a bucket.
 const TIER_GUIDE: &str = "tiered-storage.md";
+/// It begins with a single broker.
+const SHADOW_GUIDE: &str = "shadow.md";
 
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -125,9 +127,24 @@ mqadmin sendMessage -t Audit -p second",
 }
 
 #[test]
+fn the_guide_to_a_shadow_works() {
+    let mut network = Network::new();
+    let setup = "export NAMESRV_ADDR=10.0.0.1:9876
+printf '%s\\n' brokerName=broker-a brokerIP1=127.0.0.1 brokerIP2=127.0.0.1 namesrvAddr=10.0.0.1:9876 \
+    storePathRootDir=/var/lib/ferromq/store > /etc/ferromq/broker.conf
+systemctl start ferromq-namesrv ferromq-broker
+mqadmin doctor --min-brokers 1 --wait 1m
+until mqadmin sendMessage -t orders -p first; do sleep 0.2; done";
+    let (code, printed) = network.run(1, setup);
+    assert_eq!(code, Some(0), "{printed}");
+    let text = page::read(SHADOW_GUIDE).replace("127.0.0.1:29876", "10.0.0.2:9876");
+    follow_text(&mut network, SHADOW_GUIDE, &text);
+}
+
+#[test]
 fn every_other_block_says_why_it_is_not_run() {
     let pages = [page::listed_under("Start"), page::listed_under("Guides")].concat();
-    let others = [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE]].concat();
+    let others = [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE]].concat();
     assert!(others.iter().all(|page| pages.iter().any(|listed| listed == page)), "the index has only {pages:?}");
     for page in pages.iter().filter(|page| !others.contains(&page.as_str())) {
         for block in blocks::read(&page::read(page)) {

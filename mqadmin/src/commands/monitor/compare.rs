@@ -62,6 +62,9 @@ fn conclude(context: &Context, result: &Comparison) -> Result<(), Failure> {
         for queue in &result.unreadable {
             outln!(out, "SKIPPED    {}: the topic's settings allow no reads, so only offsets count", one_line(queue));
         }
+        for broker in &result.without_users {
+            outln!(out, "SKIPPED    {}: the shadow has no users, so users and ACLs are not compared", one_line(broker));
+        }
         let verdict = match (context.has("save"), result.errors.is_empty()) {
             (true, true) => "Saved: read",
             (true, false) => "Not saved: read",

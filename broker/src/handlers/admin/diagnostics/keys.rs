@@ -7,7 +7,7 @@ use config::properties::Properties;
 use config::{
     AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, ListenerConfig, LiveFile, MessageStoreConfig,
     NamespaceConfig, NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
-    ReplicaGroupConfig, TierConfig, TlsConfig, secret,
+    ReplicaGroupConfig, ShadowConfig, TierConfig, TlsConfig, secret,
 };
 use remoting::body::diagnostics::KeyReport;
 
@@ -83,6 +83,7 @@ fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
         settings::<NamespaceConfig>(live, &file),
         settings::<PeerConfig>(live, &file),
         settings::<PlainAclConfig>(live, &file),
+        settings::<ShadowConfig>(live, &file),
         settings::<TierConfig>(live, &file),
     ];
     let mut by_name = BTreeMap::<_, Setting>::new();

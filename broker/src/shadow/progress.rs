@@ -1,0 +1,72 @@
+//! Tracks how far a shadow is behind its source. The lag uses only the shadow's monotonic clock.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use admin::diagnosis::units::bytes;
+use parking_lot::Mutex;
+
+/// A shadow with less lag counts as caught up. An idle Java master confirms its last messages only every 5 s.
+const MAX_CURRENT_LAG: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Progress(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    source_end: u64,
+    /// The start of the current poll of the source's metadata.
+    polled_at: Option<Instant>,
+    /// The start of the poll whose consumer offsets wait for the log.
+    pending: Option<Instant>,
+    /// The shadow has all that the source had at this time.
+    complete_at: Option<Instant>,
+    error: Option<String>,
+}
+
+impl Progress {
+    pub(crate) fn begin_poll(&self) {
+        self.0.lock().polled_at = Some(Instant::now());
+    }
+
+    pub(crate) fn set_source_end(&self, end: u64) {
+        self.0.lock().source_end = end;
+    }
+
+    /// Notes that the offsets of the current poll are the next ones to apply.
+    pub(crate) fn hold_offsets(&self) {
+        let mut state = self.0.lock();
+        state.pending = state.polled_at;
+    }
+
+    /// Notes that the log has reached the held offsets, and that they are applied.
+    pub(crate) fn apply_offsets(&self) {
+        let mut state = self.0.lock();
+        state.complete_at = state.pending;
+    }
+
+    /// Sets or clears the reason why nothing is copied.
+    pub(crate) fn set_error(&self, error: Option<String>) {
+        self.0.lock().error = error;
+    }
+
+    /// Returns `None` until the shadow has caught up once.
+    pub(crate) fn lag(&self) -> Option<Duration> {
+        self.0.lock().complete_at.map(|time| time.elapsed())
+    }
+
+    /// Returns a sentence for the operator. `log` is the range of the shadow's log.
+    pub(crate) fn describe(&self, log: Range<u64>) -> String {
+        let (lag, state) = (self.lag(), self.0.lock());
+        match &state.error {
+            _ if lag.is_some_and(|lag| lag < MAX_CURRENT_LAG) => "The shadow has caught up with its source.".to_owned(),
+            Some(error) => format!("The shadow does not copy: {error}."),
+            None if log.is_empty() || state.source_end <= log.end => "The shadow waits for its source.".to_owned(),
+            None => format!(
+                "The shadow has copied {} of {}.",
+                bytes(log.end - log.start),
+                bytes(state.source_end - log.start)
+            ),
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The keys of a shadow, which is a slave that its master's cluster does not know, and of its name servers.
+
+use crate::properties::Properties;
+use crate::registry::from_properties;
+use crate::setup::{addresses, is_address};
+use crate::{BrokerSetup, Unsupported, config_keys};
+
+config_keys! {
+/// The source of a shadow. Java's servers do not have these keys.
+#[non_exhaustive]
+pub struct ShadowConfig {
+    "shadowOf" shadow_of: Option<String> = None, static,
+        "The name servers of another cluster. This broker is then a read-only shadow of the master with its brokerName there.";
+    "shadowCopyMegabytesPerSecond" shadow_copy_megabytes_per_second: i32 = 50, static,
+        "Rate limit of a shadow that catches up, in MiB per second. 0 is no limit.";
+}}
+
+config_keys! {
+/// Marks the name servers of shadows. Java's servers do not have this key.
+#[non_exhaustive]
+pub struct ShadowNamesrvConfig {
+    "acceptShadows" accept_shadows: bool = false, static,
+        "Shadows may register here, under the names of their sources. Never set it in the cluster of the sources.";
+}}
+
+impl BrokerSetup {
+    /// Returns the keys of the shadow, if this broker is one.
+    pub fn shadow(&self) -> Option<ShadowConfig> {
+        let config: ShadowConfig = from_properties(&self.properties).ok()?;
+        config.shadow_of.as_ref().is_some_and(|servers| !servers.trim().is_empty()).then_some(config)
+    }
+
+    /// Rejects the keys with which a shadow could affect its source.
+    pub(crate) fn check_shadow(&self) -> Result<(), Unsupported> {
+        let Some(value) = self.shadow().and_then(|shadow| shadow.shadow_of) else { return Ok(()) };
+        let (sources, own) = (|| addresses(Some(&value)), || addresses(self.broker.namesrv_addr.as_deref()));
+        let (reason, remedy) = if !sources().all(is_address) {
+            ("that is no list of name servers", "write HOST:PORT, separated by semicolons")
+        } else if own().any(|own| sources().any(|source| source == own)) {
+            ("a shadow must not be in the routes of its source", "give it its own name server in namesrvAddr")
+        } else if self.broker.enable_controller_mode || self.broker.enable_slave_acting_master {
+            ("a shadow must never be elected", "remove enableControllerMode and enableSlaveActingMaster")
+        } else if self.store.ha_master_address.as_ref().is_some_and(|address| !address.is_empty()) {
+            ("a shadow finds its source through these name servers", "remove haMasterAddress")
+        } else if self.tier().is_some() {
+            ("a shadow must not use the tier of its source", "remove messageStorePlugIn")
+        } else {
+            return Ok(());
+        };
+        Err(Unsupported::Value { key: "shadowOf", value, reason, remedy })
+    }
+
+    /// Makes a shadow a slave that serves consumers by itself.
+    pub(crate) fn complete_shadow(&mut self) {
+        const READ_ONLY: i32 = 4;
+        if self.shadow().is_some() {
+            (self.store.broker_role, self.broker.broker_id) = (crate::BrokerRole::Slave, 1);
+            (self.broker.slave_read_enable, self.store.offset_check_in_slave) = (true, true);
+            self.broker.broker_permission = READ_ONLY;
+        }
+    }
+}
+
+impl ShadowNamesrvConfig {
+    /// Reads the entries of a configuration file. An invalid value counts as `false`.
+    pub fn from_properties(properties: &Properties) -> Self {
+        from_properties(properties).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote_update::{self, Refusal};
+
+    #[test]
+    fn a_shadow_does_not_start_with_keys_that_could_harm_its_source() {
+        let complete = |lines: &str| {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(file.path(), format!("shadowOf=a:1;b:1\n{lines}")).unwrap();
+            let mut setup = BrokerSetup::read(Some(file.path())).unwrap().0;
+            setup.complete().map(|()| setup.broker.broker_id).map_err(|error| error.to_string())
+        };
+        assert_eq!(complete("namesrvAddr=c:1\nbrokerId=0\nbrokerRole=SYNC_MASTER"), Ok(1));
+        for lines in [
+            "namesrvAddr=c:1;b:1",
+            "enableControllerMode=true\ncontrollerAddr=c:2",
+            "enableSlaveActingMaster=true",
+            "haMasterAddress=master:10912",
+            "messageStorePlugIn=org.apache.rocketmq.tieredstore.TieredMessageStore",
+        ] {
+            let error = complete(lines).unwrap_err();
+            assert!(error.contains("shadowOf") && error.contains(lines.split('=').next().unwrap()), "{error}");
+        }
+        for body in ["shadowOf=", "acceptShadows=true"] {
+            assert!(matches!(remote_update::read(body.as_bytes(), ""), Err(Refusal::Protection { .. })), "{body}");
+        }
+    }
+}
