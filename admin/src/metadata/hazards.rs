@@ -10,6 +10,7 @@ use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;
 
 use super::schema::{PERM, READ_QUEUES, WRITE_QUEUES};
+use super::tier_expiry::TierRetentions;
 use super::{Change, Kind, Plan, Record, Settings};
 use crate::diagnosis::units::counted;
 use crate::groups::is_system_group;
@@ -137,13 +138,14 @@ impl Admin {
         for change in plan.changes.iter().filter(|change| change.record.kind == Kind::Topic) {
             by_topic.entry(&change.record.name).or_default().push(change);
         }
+        let mut retentions = TierRetentions::new();
         for (name, changes) in by_topic {
             let topic = || name.clone();
             match self.hidden_messages(name, &changes).await {
                 Ok(hazard) => plan.hazards.extend(hazard),
                 Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
             }
-            match self.expired_in_tier(&changes).await {
+            match self.expired_in_tier(&changes, &mut retentions).await {
                 Ok(0) => {}
                 Ok(messages) => plan.hazards.push(Hazard::DeletesMessages { topic: topic(), messages }),
                 Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),

@@ -1,43 +1,53 @@
 //! Counts the messages that a change of a topic's retention time deletes from tiered storage.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use config::{BrokerConfig, Config, MessageStoreConfig, TierConfig};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::attributes::retention;
 
-use super::Change;
 use super::schema::{READ_QUEUES, WRITE_QUEUES};
+use super::{Change, Settings};
 use crate::configuration::Server;
 use crate::messages::QueueRoute;
 use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::{Admin, Error, time};
 
+/// The results of [`Admin::tier_retention`] by address, so that a plan asks each broker once.
+pub(super) type TierRetentions = BTreeMap<String, Result<Option<Duration>, Error>>;
+
 impl Admin {
-    pub(super) async fn expired_in_tier(&self, changes: &[&Change]) -> Result<u64, Error> {
+    pub(super) async fn expired_in_tier(&self, changes: &[&Change], known: &mut TierRetentions) -> Result<u64, Error> {
         let mut messages = 0;
         for (change, old) in changes.iter().filter_map(|change| Some((change, change.old.as_ref()?))) {
             let [before, after] = [old, &change.new].map(|it| retention(&it.attributes(), true));
             if before == after || before.is_some() && after > before {
                 continue;
             }
-            let default = match self.tier_retention(&change.broker.address).await {
-                Ok(Some(default)) => default,
-                Ok(None) => continue,
-                // A user who may not read the configuration can still set a topic's first retention time.
-                Err(error) if error.is_denied() && before.is_none() => continue,
-                Err(error) => return Err(error),
-            };
-            let after = after.unwrap_or(default);
-            if after < before.unwrap_or(default) {
-                let cutoff = time::now().saturating_sub(time::millis(after)).max(0);
-                let queues = i32::try_from(old.number(READ_QUEUES).max(old.number(WRITE_QUEUES))).unwrap_or(0);
-                let counts = stream::iter(0..queues).map(|id| self.messages_before(change, id, cutoff));
-                let counts: Vec<u64> = counts.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-                messages += counts.iter().sum::<u64>();
+            let address = &change.broker.address;
+            if !known.contains_key(address) {
+                known.insert(address.clone(), self.tier_retention(address).await);
+            }
+            match (known[address].clone(), after) {
+                (Ok(Some(default)), _) if after.unwrap_or(default) < before.unwrap_or(default) => {
+                    messages += self.messages_older_than(change, old, after.unwrap_or(default)).await?;
+                }
+                (Ok(_), _) => {}
+                // Without messages of that age the broker's configuration does not matter.
+                (Err(_), Some(after)) if self.messages_older_than(change, old, after).await? == 0 => {}
+                (Err(error), _) => return Err(error),
             }
         }
         Ok(messages)
+    }
+
+    async fn messages_older_than(&self, change: &Change, old: &Settings, age: Duration) -> Result<u64, Error> {
+        let cutoff = time::now().saturating_sub(time::millis(age)).max(0);
+        let queues = i32::try_from(old.number(READ_QUEUES).max(old.number(WRITE_QUEUES))).unwrap_or(0);
+        let counts = stream::iter(0..queues).map(|id| self.messages_before(change, id, cutoff));
+        let counts: Vec<u64> = counts.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
+        Ok(counts.iter().sum())
     }
 
     /// Returns the retention time of topics without their own, if the broker has tiered storage.

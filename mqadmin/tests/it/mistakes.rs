@@ -65,6 +65,7 @@ async fn a_partial_file_expires_no_archive_and_removes_no_message_type() {
     let tier = tempfile::tempdir().unwrap();
     let builder = Cluster::builder()
         .masters(2)
+        .authentication()
         .key("messageStorePlugIn", "org.apache.rocketmq.tieredstore.TieredMessageStore")
         .key("tieredBackendServiceProvider", "org.apache.rocketmq.tieredstore.provider.PosixFileSegment")
         .key("tieredStoreFilePath", tier.path().display());
@@ -86,6 +87,16 @@ async fn a_partial_file_expires_no_archive_and_removes_no_message_type() {
     mqadmin.ok("alterTopic -c C1 -t orders -a +reserve.time=110").await;
     mqadmin.ok("updateBrokerConfig -c C1 -k tieredStoreFileReservedTime -v 105").await;
     mqadmin.ok("alterTopic -c C1 -t orders -a=-reserve.time").await;
+
+    // This user may not read the brokers' configuration.
+    mqadmin.ok("createUser -c C1 -u owner -p secret").await;
+    mqadmin.ok("createAcl -c C1 -s User:owner -r Topic:orders -a Create,Update,Get -d Allow").await;
+    let owner = mqadmin.as_user(("owner", "secret"));
+    for attribute in ["reserve.time", "retention.hours"] {
+        let rejected = owner.exits(1, &format!("alterTopic -c C1 -t orders -a +{attribute}=90")).await;
+        assert_has(&rejected.stderr, &["Cluster:C1", "--force"]);
+    }
+    owner.ok("alterTopic -c C1 -t orders -a +reserve.time=103").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
