@@ -158,7 +158,24 @@ impl MetadataFile {
             };
             Some(Hazard::Invalid { reason: change.describe(needed.iter().find_map(problem)?) })
         });
-        invalid.chain(unknown.into_iter().map(note)).chain(self.omitted_records(masters)).collect()
+        let spread: BTreeSet<_> =
+            changes.iter().filter(|it| self.spreads_topic(masters, it)).map(|it| &it.record.name).collect();
+        let spread = spread.into_iter().map(|topic| Hazard::SpreadsTopic { topic: topic.clone() });
+        invalid.chain(spread).chain(unknown.into_iter().map(note)).chain(self.omitted_records(masters)).collect()
+    }
+
+    /// Whether a partial entry creates a topic that other brokers have with other settings. A complete entry, as in an
+    /// export, and one that gives an exact copy are the ways to add a broker.
+    fn spreads_topic(&self, masters: &[(Broker, Metadata)], change: &Change) -> bool {
+        let is_partial = |entry: &Entry| {
+            entry.brokers.is_none() && change.new.0.keys().any(|name| entry.settings.get(name).is_none())
+        };
+        let mut existing = masters.iter().filter_map(|(_, metadata)| metadata.get(&change.record)).peekable();
+        change.record.kind == Kind::Topic
+            && change.is_creation()
+            && self.entries.get(&change.record).is_some_and(is_partial)
+            && existing.peek().is_some()
+            && existing.all(|settings| *settings != change.new)
     }
 
     /// Names the records that only the cluster has, for the kinds in this file. Removing a line deletes nothing.

@@ -72,6 +72,11 @@ pub enum Hazard {
         /// The topic.
         topic: String,
     },
+    /// A file changes some settings of a topic, and would also create it with defaults on the brokers that lack it.
+    SpreadsTopic {
+        /// The topic.
+        topic: String,
+    },
 }
 
 impl Hazard {
@@ -83,6 +88,7 @@ impl Hazard {
                 | Hazard::Unchecked { .. }
                 | Hazard::DeletesMessages { .. }
                 | Hazard::RemovesMessageType { .. }
+                | Hazard::SpreadsTopic { .. }
         )
     }
 
@@ -114,6 +120,10 @@ impl fmt::Display for Hazard {
             Hazard::RemovesMessageType { topic } => {
                 write!(f, "the change removes the message.type of topic {topic}, because `attributes` is the whole set")
             }
+            Hazard::SpreadsTopic { topic } => write!(
+                f,
+                "the change also creates topic {topic} on the brokers that lack it, because its entry has no `brokers`"
+            ),
             Hazard::MovesKeys { topic } => write!(
                 f,
                 "the number of queues of the ordered topic {topic} changes: keys move to other queues, and may overtake \

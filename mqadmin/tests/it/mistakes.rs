@@ -111,3 +111,20 @@ async fn a_key_of_the_cluster_survives_a_failover() {
     let keys = mqadmin.ok(&format!("getBrokerConfig -b {} --json", cluster.addr(master))).await.stdout;
     assert_has(&keys, &[r#""fileReservedTime": "321""#]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partial_file_leaves_a_topic_on_its_broker() {
+    let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
+    cluster.create_topic(create_topic("one", 2), [0]).await;
+    let write = |text: &str| std::fs::write(mqadmin.file("m.yaml"), text).unwrap();
+    for settings in ["attributes: {retention.hours: 48}", "readQueueNums: 4, writeQueueNums: 4"] {
+        write(&format!("topics: {{one: {{{settings}}}}}"));
+        assert_has(&mqadmin.exits(1, "apply -c C1 -f m.yaml").await.stderr, &["topic one", "`brokers`", "--force"]);
+        write(&format!("topics: {{one: {{{settings}, brokers: {{bk1: {{}}}}}}}}"));
+        assert!(!mqadmin.ok("apply -c C1 -f m.yaml").await.stdout.contains("bk2"));
+    }
+    mqadmin.ok("export -c C1 -f m.json").await;
+    let export = std::fs::read_to_string(mqadmin.file("m.json")).unwrap();
+    write(&export.replace("\"one\"", "\"other\"").replace("\"orders\"", "\"one\""));
+    assert_has(&mqadmin.ok("apply -c C1 -f m.yaml").await.stdout, &["bk2: topic one: missing"]);
+}
