@@ -1,5 +1,7 @@
 //! Retires a replica group: no new messages reach it, and consumers finish those that it has.
 
+use std::time::Duration;
+
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::backlog::{DRAINING, Part, Subscription};
 pub use remoting::body::backlog::{Pending, State};
@@ -11,7 +13,7 @@ use serde::Serialize;
 use crate::backlog::elsewhere;
 use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::topics::{is_group_topic, unless_missing};
-use crate::{Admin, Broker, Error, Replicas, Target};
+use crate::{Admin, Broker, Error, Replicas, Target, time};
 
 /// What a drain means for the topics that the broker accepts messages for.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -39,7 +41,7 @@ pub struct DrainStatus {
     pub pending: Vec<Pending>,
     /// Those of the ignored groups, which are given up.
     pub ignored: Vec<Pending>,
-    /// Whether messages have moved during the count.
+    /// Whether messages have moved during the count, or the grace period has not ended.
     pub is_changing: bool,
     /// The topics that have messages there and no consumer group. They do not delay the drain.
     pub unconsumed_topics: Vec<String>,
@@ -113,12 +115,20 @@ impl Admin {
         Ok(Some(impact))
     }
 
-    /// Takes the replica group `name` out of the producers' routes.
+    /// Takes the replica group `name` out of the producers' routes. It rejects sends at once.
     ///
     /// # Errors
     /// Its master is unknown, does not respond or cannot drain.
     pub async fn start_drain(&self, name: &str) -> Result<(), Error> {
-        self.set_draining(name, true).await
+        self.start_drain_with_grace(name, Duration::ZERO).await
+    }
+
+    /// As [`Admin::start_drain`], but producers have the time `grace` to refresh their routes. A running drain keeps its own.
+    ///
+    /// # Errors
+    /// As [`Admin::start_drain`].
+    pub async fn start_drain_with_grace(&self, name: &str, grace: Duration) -> Result<(), Error> {
+        self.set_draining(name, true, grace).await
     }
 
     /// Puts the replica group `name` back into the producers' routes.
@@ -126,13 +136,13 @@ impl Admin {
     /// # Errors
     /// As [`Admin::start_drain`].
     pub async fn cancel_drain(&self, name: &str) -> Result<(), Error> {
-        self.set_draining(name, false).await
+        self.set_draining(name, false, Duration::ZERO).await
     }
 
-    async fn set_draining(&self, name: &str, is_draining: bool) -> Result<(), Error> {
+    async fn set_draining(&self, name: &str, is_draining: bool, grace: Duration) -> Result<(), Error> {
         let master = self.master_of(name).await?;
-        match self.call(&master.address, Command::request(RequestCode::SET_DRAINING).field(DRAINING, is_draining)).await
-        {
+        let request = Command::request(RequestCode::SET_DRAINING).field(DRAINING, is_draining);
+        match self.call(&master.address, request.field("graceMillis", time::millis(grace))).await {
             Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Err(unsupported(name)),
             result => result.map(drop),
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use remoting::body::backlog::{Backlog, Pending, State, Subscription};
 use store::Queue;
-use store::clock::now_millis;
 use store::lmq::is_lmq;
 use store::record::RecordView;
 
@@ -18,7 +17,7 @@ use crate::tables::topics::Topic;
 use crate::timer::property;
 use crate::{lite, names};
 
-/// A send that was admitted before the drain began is in the log after this time.
+/// A send that was admitted before the end of the grace period is in the log after this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// So many waiting messages of a queue are read to learn their topics.
 const MAX_READS: usize = 10_000;
@@ -38,8 +37,9 @@ impl Counts {
 impl BacklogCounter {
     /// Sets the fields of [`Part::Pending`](remoting::body::backlog::Part::Pending). It may block for a second.
     pub(crate) fn count_pending(&self, own: Vec<Subscription>, others: Vec<Subscription>, backlog: &mut Backlog) {
-        if let Some(since) = backlog.draining_since {
-            let elapsed = Duration::from_millis(now_millis().abs_diff(since));
+        let since_grace = self.topics.time_since_drain_grace();
+        let is_in_grace = backlog.draining_since.is_some() && since_grace.is_none();
+        if let Some(elapsed) = since_grace {
             std::thread::sleep(SETTLE_TIME.saturating_sub(elapsed));
         }
         let (subscriptions, mut counts) = (self.merge(own, others), Counts::default());
@@ -47,7 +47,7 @@ impl BacklogCounter {
         self.count_waiting(&mut counts);
         self.count_unread(&subscriptions, &mut counts);
         self.count_dead_letters(&mut counts);
-        backlog.is_changing = appended.is_none() || appended != self.appended_messages();
+        backlog.is_changing = is_in_grace || appended.is_none() || appended != self.appended_messages();
         let entries = counts.0.into_iter();
         backlog.pending =
             entries.map(|((state, group, topic), count)| Pending::new(state, group, topic, count)).collect();

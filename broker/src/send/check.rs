@@ -5,10 +5,12 @@ use std::sync::Arc;
 use config::BrokerConfig;
 use remoting::ResponseCode;
 use remoting::body::backlog::TOOLS_PRODUCER_GROUP;
+use store::record::Properties;
 
 use super::targets::Targets;
 use super::{Request, Sender};
 use crate::limits;
+use crate::message::properties::Known;
 use crate::message::refusal::{FAQ, Refusal};
 use crate::names;
 use crate::stats::now_millis;
@@ -98,7 +100,7 @@ impl Sender {
             .map_err(|error| crate::message::append_error::refusal(&error, &self.parts.store_config.load()))?;
         // Saving the topic may have taken long.
         self.check_not_draining(request)?;
-        // No other send may find the entry of a redrive.
+        // No other send may find the entry of one that a drain admits.
         Ok(self.keep(targets, topic, if topics.draining_since().is_some() { u64::MAX } else { generation }))
     }
 
@@ -107,6 +109,17 @@ impl Sender {
         let is_redrive = fields.topic.starts_with(names::RETRY_PREFIX) && fields.producer_group == TOOLS_PRODUCER_GROUP;
         if is_redrive || self.parts.topics.draining_since().is_none() {
             return Ok(());
+        }
+        if self.parts.topics.time_since_drain_grace().is_none() {
+            // Message groups and lite topics have moved already. The rejection makes their senders follow at once.
+            let mut bytes = Vec::new();
+            fields.properties.into_iter().for_each(|text| text.write_to(&mut bytes));
+            if [Known::ShardingKey, Known::LiteTopic]
+                .iter()
+                .all(|key| Properties::new(&bytes).get(key.name()).is_none())
+            {
+                return Ok(());
+            }
         }
         let remark = format!("the broker {} is draining and accepts no new messages", self.parts.identity.name);
         Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark))

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use remoting::ResponseCode;
 use remoting::body::topic::PERM_WRITE;
+use remoting::wire::FLAG_ONEWAY;
+use remoting::{Command, ResponseCode};
 use serde_json::Value;
 use store::record::sys_flag::{TRANSACTION_COMMIT, TRANSACTION_ROLLBACK};
 use test_cluster::requests::{self, create_topic, half_message, message, pop, recall, send_back, set};
@@ -69,7 +70,10 @@ async fn messages_in_every_state_delay_the_end() {
     mqadmin.exits(3, "drain -b bk2 --status").await;
     assert!(is_routed(&cluster, "orders").await);
 
-    assert_has(&mqadmin.exits(3, "drain -b bk2").await.stdout, &["3 scheduled: topic orders", "2 open transactions"]);
+    assert_has(
+        &mqadmin.exits(3, "drain -b bk2 --grace 0").await.stdout,
+        &["3 scheduled: topic orders", "2 open transactions"],
+    );
     assert!(!is_routed(&cluster, "orders").await);
     for topic in ["orders", "%RETRY%billing", "new"] {
         await_rejection(&cluster, &client, topic).await;
@@ -138,7 +142,7 @@ async fn a_drain_counts_the_groups_of_other_brokers_and_keeps_topics_writable() 
 async fn a_drain_survives_new_topics_and_failovers() {
     let (mut cluster, mqadmin) = start(Cluster::replica_group(), 1).await;
     fill(&cluster, cluster.master_of(1).await, "orders", 1, 3).await;
-    mqadmin.exits(3, "drain -b bk2").await;
+    mqadmin.exits(3, "drain -b bk2 --grace 0").await;
     for fault in [Fault::Kill, Fault::Elect] {
         let failover = cluster.fail_over_group(1, fault).await;
         cluster.recover(failover.old).await;
@@ -152,4 +156,29 @@ async fn a_drain_survives_new_topics_and_failovers() {
     }
     cluster.client(cluster.master_of(1).await).commit_offset("billing", "orders", 0, 3).await;
     mqadmin.ok("drain -b bk2 --wait 60s").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn producers_with_old_routes_lose_no_one_way_send() {
+    let (mut cluster, mqadmin) = start(Cluster::builder(), 1).await;
+    // The command waits for the end of the grace period if nothing else is left.
+    mqadmin.ok("drain -b bk2 --grace 1s").await;
+    mqadmin.ok("drain -b bk2 --cancel").await;
+    fill(&cluster, 1, "orders", 1, 1).await;
+    mqadmin.exits(3, "drain -b bk2 --grace 10m").await;
+    cluster.broker(1).kill();
+    cluster.broker(1).set_clock_offset(0);
+    cluster.broker(1).start().await;
+    let client = cluster.client(cluster.master_of(1).await);
+    assert!(!is_routed(&cluster, "orders").await);
+    client.write(Command { flag: FLAG_ONEWAY, ..message("orders", 0, "", "one-way") }).await;
+    await_pending(&cluster, &[("unread", 2)]).await;
+    let ordered = client.call(message("orders", 0, "__SHARDINGKEY=k;", "moved")).await;
+    assert_eq!(ordered.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
+    client.commit_offset("billing", "orders", 0, 2).await;
+    assert_has(&mqadmin.exits(3, "drain -b bk2 --status").await.stdout, &["0 messages", "old routes"]);
+
+    cluster.broker(1).set_clock_offset(660_000);
+    mqadmin.ok("drain -b bk2 --status --wait 60s").await;
+    await_rejection(&cluster, &client, "orders").await;
 }

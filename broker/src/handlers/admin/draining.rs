@@ -1,6 +1,7 @@
 //! SET_DRAINING (900010): takes the replica group out of the producers' routes, or puts it back.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
@@ -28,6 +29,7 @@ header! {
     /// See [`remoting::body::backlog::DRAINING`].
     pub struct DrainingRequest {
         "draining" draining: bool,
+        "graceMillis" grace_millis: Option<i64>,
     }
 }
 
@@ -40,12 +42,13 @@ struct SetDraining {
 impl Handler for SetDraining {
     type Request<'a> = DrainingRequest;
 
-    fn handle(&self, cx: &mut Cx<'_>, DrainingRequest { draining }: DrainingRequest) -> Outcome {
+    fn handle(&self, cx: &mut Cx<'_>, DrainingRequest { draining, grace_millis }: DrainingRequest) -> Outcome {
         if self.identity.role.is_slave() {
             return Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "only a master starts or cancels a drain").into();
         }
         tracing::info!(draining, peer = %cx.conn().client(), "an administrator starts or cancels a drain");
-        let (saved, link) = (self.topics.set_draining_since(draining.then(now_millis)), self.link.clone());
+        let grace = Duration::from_millis(grace_millis.unwrap_or(0).try_into().unwrap_or(0));
+        let (saved, link) = (self.topics.set_draining_since(draining.then(now_millis), grace), self.link.clone());
         Outcome::Later(Box::pin(async move {
             link.register_all(true).await;
             saved.map_or_else(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()), |()| Reply::ok())

@@ -17,6 +17,7 @@ pub(super) const DRAIN: Command =
     .options(&[
         Opt::value("b", "brokerName", "the name of the broker or replica group").required(),
         Opt::added("wait", "checks again until it is drained, for at most this time, such as 30m"),
+        Opt::added("grace", "how long a new drain accepts sends from producers with old routes; default: 60s"),
         Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas").list(','),
         Opt::added_flag("force", "drains it although a topic has no other writable broker"),
         Opt::added_flag("status", "only reports"),
@@ -26,6 +27,8 @@ pub(super) const DRAIN: Command =
     .at_most_one_of(&["cancel", "wait"])
     .details("Exit code: 0 if the broker can be stopped for good, 3 if not yet, 1 if the drain is rejected or fails.");
 
+/// Clients refresh their routes every 30 s, possibly from a proxy that caches them for 20 s.
+const DEFAULT_GRACE: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Messages that move during a count are counted again so often, also without `--wait`.
 const MAX_RECOUNTS: usize = 3;
@@ -46,10 +49,12 @@ async fn drain(context: &Context) -> Result<(), Failure> {
         return context
             .emit(&json!({"broker": name, "draining": false}), |out| outln!(out, "{name} accepts messages."));
     }
+    let mut grace = Duration::ZERO;
     if !context.has("status") {
-        start(context, name).await?;
+        grace = context.duration("grace")?.unwrap_or(DEFAULT_GRACE);
+        start(context, name, grace).await?;
     }
-    let status = await_end(context, name, wait).await?;
+    let status = await_end(context, name, wait, grace).await?;
     if !status.unconsumed_topics.is_empty() {
         context
             .warn(format_args!("{name} has messages that no group consumes, in {}", names(&status.unconsumed_topics)));
@@ -61,7 +66,7 @@ async fn drain(context: &Context) -> Result<(), Failure> {
     if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{name} is not drained"))) }
 }
 
-async fn start(context: &Context, name: &str) -> Result<(), Failure> {
+async fn start(context: &Context, name: &str, grace: Duration) -> Result<(), Failure> {
     let admin = context.admin()?;
     if let Some(impact) = admin.drain_impact(name).await? {
         if !impact.unwritable_topics.is_empty() {
@@ -85,11 +90,11 @@ async fn start(context: &Context, name: &str) -> Result<(), Failure> {
         }
     }
     // It is repeated for a running drain, whose start may not have reached the disk or the replicas.
-    Ok(admin.start_drain(name).await?)
+    Ok(admin.start_drain_with_grace(name, grace).await?)
 }
 
 /// Until the end of the wait, a failure is taken for a restart or a failover.
-async fn await_end(context: &Context, name: &str, wait: Duration) -> Result<DrainStatus, Failure> {
+async fn await_end(context: &Context, name: &str, wait: Duration, grace: Duration) -> Result<DrainStatus, Failure> {
     let ignored: Vec<_> =
         context.get("ignore-group").into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
     let (started, mut recounts, mut shown) = (Instant::now(), 0, String::new());
@@ -97,6 +102,9 @@ async fn await_end(context: &Context, name: &str, wait: Duration) -> Result<Drai
         let result = context.admin()?.drain_status(name, &ignored).await;
         let progress = match &result {
             Ok(status) if status.is_drained() || status.draining_since.is_none() => return Ok(result?),
+            Ok(status) if status.pending.is_empty() && status.is_changing && started.elapsed() < grace => {
+                format!("{name} holds no message; waiting until producers have refreshed their routes")
+            }
             Ok(status) if status.pending.is_empty() && recounts < MAX_RECOUNTS => {
                 recounts += 1;
                 continue;
@@ -134,7 +142,7 @@ fn print(out: &mut Out, status: &DrainStatus) {
         outln!(out, "Redrive the dead letters, or give up all of the group's messages with --ignore-group.");
     }
     if status.is_changing && status.pending.is_empty() {
-        outln!(out, "Messages have moved during the count.");
+        outln!(out, "Messages have moved during the count, or producers may still have old routes.");
     }
     if !status.unconfirmed_layouts.is_empty() {
         outln!(out, "Another broker has not stored the new queue layout of {}.", names(&status.unconfirmed_layouts));

@@ -338,7 +338,7 @@ async fn nothing_is_lost_and_only_the_retired_brokers_keys_move(layout: Layout) 
         let has_dead_letter =
             async || mqadmin.run("drain -b bk1 --status").await.stdout.contains("dead letters").then_some(());
         site.wait("the dead letter", has_dead_letter).await;
-        assert!(mqadmin.exits(3, "drain -b bk1").await.stderr.contains("topics fifo, lite"));
+        assert!(mqadmin.exits(3, "drain -b bk1 --grace 1s").await.stderr.contains("topics fifo, lite"));
         mqadmin.ok("redrive -g normal").await;
         mqadmin.ok("drain -b bk1 --wait 60s").await;
         site.broker(0).kill();

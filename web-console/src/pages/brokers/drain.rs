@@ -42,7 +42,7 @@ pub(super) fn progress(request: &Request, sample: &Sample, broker: &BrokerState)
         } @else {
             (ui::notice(
                 Tone::Info,
-                html! { "It has accepted no sends for " (age) ", and still holds " (format::plural(status.messages(), "message")) "." },
+                html! { "It has been draining for " (age) ", and still holds " (format::plural(status.messages(), "message")) "." },
             ))
             @if !status.pending.is_empty() { (table.render(request)) }
         }
