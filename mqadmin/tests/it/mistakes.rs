@@ -128,3 +128,20 @@ async fn a_partial_file_leaves_a_topic_on_its_broker() {
     write(&export.replace("\"one\"", "\"other\"").replace("\"orders\"", "\"one\""));
     assert_has(&mqadmin.ok("apply -c C1 -f m.yaml").await.stdout, &["bk2: topic one: missing"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_group_keeps_its_pending_dead_letters() {
+    let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
+    for topic in ["%DLQ%billing", "%DLQ%redriven"] {
+        cluster.create_topic(create_topic(topic, 1), cluster.groups()).await;
+        fill(&cluster, 1, topic, 1, 2).await;
+    }
+    cluster.client(1).commit_offset("TOOLS_CONSUMER", "%DLQ%redriven", 0, 2).await;
+    let kept = mqadmin.ok("deleteSubGroup -c C1 -g billing -r true").await;
+    assert_has(&kept.stderr, &["2 pending dead letters", "--force"]);
+    assert_eq!(cluster.client(1).bodies("%DLQ%billing", 0).await, ["m", "m"]);
+    for (group, flag) in [("billing", "--force"), ("redriven", ""), ("unused", "")] {
+        assert_eq!(mqadmin.ok(&format!("deleteSubGroup -c C1 -g {group} {flag}")).await.stderr, "");
+        assert_eq!(cluster.client(1).max_offset(&format!("%DLQ%{group}"), 0).await, 0);
+    }
+}

@@ -1,9 +1,10 @@
 //! Creates, changes and deletes consumer groups.
 
+use admin::diagnosis::units::counted;
 use admin::groups::{GroupOffsets, SubscriptionGroupConfig};
 use admin::metadata::{Kind, Patch, Record};
 use admin::topics::{dead_letter_topic, retry_topic};
-use admin::{Broker, Replicas};
+use admin::{Admin, Broker, Replicas};
 use remoting::body::fastjson;
 use remoting::body::request_mode::{MessageRequestMode, RequestMode};
 use remoting::body::subscription_group::GroupRetryPolicy;
@@ -203,8 +204,17 @@ async fn set_mode(context: &Context) -> Result<(), Failure> {
 
 pub(super) const DELETE_SUB_GROUP: Command =
     Command::new("deleteSubGroup", "Deletes a consumer group", |context| Box::pin(delete(context)))
-        .options(&[BROKER, CLUSTER, GROUP, Opt::value("r", "removeOffset", "true also deletes its offsets")])
-        .details("With -c, the group's retry and dead-letter topics are deleted too, with their messages.");
+        .options(&[
+            BROKER,
+            CLUSTER,
+            GROUP,
+            Opt::value("r", "removeOffset", "true also deletes its offsets"),
+            Opt::added_flag("force", "with -c, also deletes dead letters that were not redriven"),
+        ])
+        .details(
+            "With -c, the group's retry and dead-letter topics are deleted too, with their messages. \
+             The dead-letter topic stays if it has messages that were not redriven.",
+        );
 
 async fn delete(context: &Context) -> Result<(), Failure> {
     let (admin, group) = (context.admin()?, context.required("g")?);
@@ -217,10 +227,24 @@ async fn delete(context: &Context) -> Result<(), Failure> {
         outln!(out, "delete subscription group [{group}] from broker [{}]{place} success.", broker.address);
     });
     if let Some(cluster) = cluster.filter(|_| outcomes.is_complete()) {
-        for topic in [retry_topic(group), dead_letter_topic(group)] {
+        let mut topics = vec![retry_topic(group)];
+        let dead_letters = dead_letter_topic(group);
+        match if context.has("force") { None } else { reason_to_keep_dead_letters(admin, group).await } {
+            Some(reason) => context.warn(format_args!("{dead_letters} is kept, unless you pass --force: {reason}")),
+            None => topics.push(dead_letters),
+        }
+        for topic in topics {
             let deleted = admin.delete_topic(cluster, &topic).await.and_then(|outcomes| outcomes.into_values());
             deleted.map_err(|error| Failure::new(format!("the group is deleted, but not {topic}: {error}")))?;
         }
     }
     printed
+}
+
+async fn reason_to_keep_dead_letters(admin: &Admin, group: &str) -> Option<String> {
+    match admin.dead_letters(group).await.and_then(|mut it| it.failures.pop().map_or(Ok(it.pending()), Err)) {
+        Ok(0) => None,
+        Ok(pending) => Some(format!("it has {}", counted(pending, "pending dead letter"))),
+        Err(error) => Some(format!("its messages cannot be counted: {error}")),
+    }
 }
