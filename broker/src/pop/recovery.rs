@@ -86,6 +86,9 @@ impl Popper {
             // Nothing expires until the redelivery has looked at it.
             self.set_revived(0);
             let replayed_from = self.restore_pops();
+            if replayed_from.is_some() {
+                self.owners.limit_recovered_pops(Timestamp::now());
+            }
             self.restore_ordered_batches(replayed_from);
         }
         // Once a queue has new messages, a crash would leave no sign that the saved offset is stale.

@@ -25,6 +25,8 @@ use crate::message::refusal::Refusal;
 
 /// How long after a startup or a promotion owners have to send a heartbeat. Clients refresh routes every 30 s.
 const STARTUP_GRACE: Duration = Duration::from_secs(60);
+/// How long after a crash or a promotion earlier pops are renewed. Their acks may be lost, and owners do not repeat them.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(300);
 /// How long an owner has to send a heartbeat after its connection has closed.
 const RECONNECT_GRACE: Duration = Duration::from_secs(30);
 /// How long the messages of an owner that has unregistered or expired stay invisible, as with Java's proxy.
@@ -89,6 +91,8 @@ struct Departures {
 struct Membership {
     consumers: OnceLock<Arc<Consumers>>,
     serving_since: AtomicI64,
+    /// The time of the last recovery that may have lost acknowledgements.
+    recovered_at: AtomicI64,
     generation: AtomicU64,
 }
 
@@ -115,7 +119,13 @@ impl Renewal {
         let serving_since = Timestamp(membership.serving_since.load(Ordering::SeqCst));
         let pop_time = Timestamp(pop_time);
         let deadline = |start: Timestamp, end: Timestamp| Timestamp(workers::clock::deadline(start.0, end.0));
-        let limit = deadline(pop_time, pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time });
+        let mut limit =
+            deadline(pop_time, pop_time + if self.is_confirmed() { self.limit } else { self.invisible_time });
+        let recovered_at = Timestamp(membership.recovered_at.load(Ordering::SeqCst));
+        if pop_time < recovered_at {
+            let timeout = deadline(pop_time, pop_time + self.invisible_time);
+            limit = limit.min(timeout.max(deadline(recovered_at, recovered_at + RECOVERY_LIMIT)));
+        }
         // A pop from before a step back of the clock has preceded the owner's departure.
         let pop_time = if !is_member && pop_time.is_ahead_of(Timestamp::now()) { Timestamp(0) } else { pop_time };
         let end = match (unregistered, removed) {
@@ -219,6 +229,12 @@ impl Owners {
     pub(super) fn start_serving(&self, now: Timestamp) {
         self.membership.serving_since.store(now.0, Ordering::SeqCst);
         self.groups.read().values().flat_map(Clients::values).for_each(|owner| owner.departures.lock().removed = None);
+    }
+
+    /// Applies [`RECOVERY_LIMIT`] to the pops before `now`.
+    pub(super) fn limit_recovered_pops(&self, now: Timestamp) {
+        self.membership.recovered_at.store(now.0, Ordering::SeqCst);
+        self.membership.generation.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Drops the owners without requests and messages.

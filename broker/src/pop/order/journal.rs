@@ -11,7 +11,7 @@
 //!
 //! The last record of a queue counts. [`Scope`] says which batches are written. From its first record on, each change of
 //! a batch is written before the response: an owner does not repeat an acknowledgement, so a lost one would block the
-//! queue up to the limit.
+//! queue for minutes.
 //!
 //! Threads: [`Journal::note`] is called under the lock of the batch, which orders the changes. It only takes a lock that
 //! is never held during an append.
