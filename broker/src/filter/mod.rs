@@ -1,11 +1,13 @@
 //! Filters of subscriptions: by tag, or by an expression over the properties.
 
+mod batches;
 pub mod bloom;
 mod consumer_filters;
 mod reader;
 pub mod sql;
 pub mod tags;
 
+pub(crate) use batches::BatchTagFilter;
 pub use consumer_filters::{ConsumerFilter, ConsumerFilters};
 pub use reader::{Filter, SqlFilter};
 pub use tags::TagFilter;

@@ -13,6 +13,7 @@ use store::{Deferred, Missing, Queue, ReadError, ReadRequest, ReadResult, ReadSt
 use super::check::Checked;
 use super::page::{Page, Status};
 use super::{Puller, Request};
+use crate::filter::BatchTagFilter;
 use crate::forward::SharedRetryFilter;
 use crate::message::properties::Known;
 use crate::names;
@@ -138,7 +139,10 @@ impl Puller {
             let found =
                 match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, request.topic, &checked.filter) {
                     Some(filter) => self.parts.store.read_queue_or_defer(queue, &range, &filter, read),
-                    None => self.parts.store.read_queue_or_defer(queue, &range, &checked.filter, read),
+                    None => match BatchTagFilter::of(&checked.filter).filter(|_| queue.is_batch()) {
+                        Some(filter) => self.parts.store.read_queue_or_defer(queue, &range, &filter, read),
+                        None => self.parts.store.read_queue_or_defer(queue, &range, &checked.filter, read),
+                    },
                 };
             match found {
                 Ok(found) => *deferred = found,

@@ -91,6 +91,28 @@ async fn a_batch_stays_one_record_in_a_batch_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pull_with_tags_gets_the_batches_that_contain_one() {
+    let broker = TestBroker::start().await;
+    let peer = broker.connect().await;
+    create_batch_topic(&peer, "TB").await;
+    for tags in [["TAGS=A;", "TAGS=A;"], ["TAGS=B;", "TAGS=A;"], ["", "TAGS=C;"]] {
+        peer.ok(batch("TB", 0, "UNIQ_KEY=U;", &tags.map(|tag| (tag, "m")))).await;
+    }
+    peer.send("TB", 0, "", "untagged").await;
+    peer.send("TB", 0, "TAGS=B;", "single").await;
+    for (tags, expected) in [("A", &[0, 2][..]), ("B || C", &[2, 4, 7]), ("D", &[])] {
+        let found = peer.call(pull("G1", "TB", 0, 0, tags)).await;
+        assert_eq!(Vec::from_iter(shapes(&found.body).iter().map(|shape| shape.0)), expected, "{tags}");
+        assert_eq!(number(&found, "nextBeginOffset"), 8);
+    }
+    let waiting =
+        peer.write(set(set(pull("G1", "TB", 0, 8, "D"), "sysFlag", 6), "suspendTimeoutMillis", 600_000)).await;
+    peer.ok(batch("TB", 0, "UNIQ_KEY=U;", &[("", "m"), ("TAGS=D;", "m")])).await;
+    assert_eq!(shapes(&peer.response(waiting).await.body)[0].0, 8);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_batch_topic_refuses_other_messages() {
     let broker = TestBroker::start().await;
     let peer = broker.connect().await;
