@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use remoting::server::Listener;
 use tracing::Level;
 
-use crate::metrics::{Export, Exported, Port, Settings};
+use crate::metrics::{Exported, Port, Settings};
 use crate::{Lines, listen};
 
 /// The findings of a check.
@@ -60,12 +60,12 @@ impl Report {
         self.step(bound.map_err(error));
     }
 
-    /// Checks what [`Export::open`] would do. Nothing is exported.
+    /// Checks what [`Export::open`](crate::metrics::Export::open) would do. Nothing is exported.
     pub fn metrics<S: Exported>(&mut self, settings: &Settings<'_>) {
         if settings.kind == MetricsExporterType::Prometheus {
             self.metrics_port::<S>(settings.kind, settings.prometheus_host, settings.prometheus_port);
         } else {
-            self.step(Export::<S>::open(settings));
+            settings.check_push();
         }
     }
 

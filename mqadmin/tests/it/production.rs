@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use test_cluster::Cluster;
+use test_support::{eventually, http_get};
 
 use crate::{assert_has, fill, start};
 
@@ -82,4 +83,25 @@ async fn a_secured_cluster_passes_for_a_user_with_get_on_the_cluster() {
     let passed = mqadmin.as_user(("monitor", "secret")).ok(&format!("{doctor} --wait 60s")).await;
     assert_has(&passed.stdout, &["Healthy: 0 critical, 0 warnings; checked 4 brokers"]);
     assert_has(&mqadmin.as_user(("app", "secret")).exits(1, &doctor).await.stderr, &["the check is incomplete"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_pushes_its_metrics_has_health_probes() {
+    let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = collector.local_addr().unwrap();
+    let mut cluster = Cluster::builder().masters(2).without_starting_brokers().await;
+    let port = cluster.metrics_port(0);
+    // The second broker starts although its port is taken.
+    for (broker, port) in [(0, port), (1, address.port())] {
+        let broker = cluster.broker(broker);
+        broker.set_key("metricsExporterType", "OTLP_GRPC");
+        broker.set_key("metricsGrpcExporterTarget", format!("http://{address}"));
+        broker.set_key("metricsPromExporterPort", port);
+    }
+    cluster.start_brokers().await;
+    for path in ["/health", "/ready", "/master"] {
+        eventually(async || http_get(port, path).await.0 == 200).await;
+    }
+    assert_has(&http_get(port, "/metrics").await.1, &["only with metricsExporterType=PROM"]);
+    eventually(async || cluster.log(1).contains("no health probes")).await;
 }

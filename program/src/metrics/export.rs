@@ -68,44 +68,56 @@ pub struct Settings<'a> {
 }
 
 /// The exporter of a server that is starting.
-pub struct Export<S>(Exporter<S>);
-
-enum Exporter<S> {
-    Port(Port<S>),
-    Push(Box<Push>),
+pub struct Export<S> {
+    port: Option<Port<S>>,
+    push: Option<Box<Push>>,
 }
 
 impl<S: Exported> Export<S> {
-    /// Opens the port for Prometheus, or prepares pushes. As in Java, a server whose pushes lack a usable target starts
-    /// without metrics; that is logged as a warning.
+    /// Opens the port for Prometheus, or prepares pushes and opens that port for the health probes alone. As in Java, a
+    /// server that pushes starts without a usable target or a free port; that is logged as a warning.
     ///
     /// # Errors
     /// Those of [`Port::open`].
     pub fn open(settings: &Settings<'_>) -> Result<Option<Export<S>>, BadPort> {
         LazyLock::force(&process::STARTED);
-        let push = match settings.kind {
-            MetricsExporterType::OtlpGrpc => Push::to_collector(settings),
-            MetricsExporterType::Log => Push::to_log(settings),
-            MetricsExporterType::Prometheus | MetricsExporterType::Disable => {
-                let port = Port::open(settings.kind, settings.prometheus_host, settings.prometheus_port)?;
-                return Ok(port.map(|port| Export(Exporter::Port(port))));
-            }
+        let (host, port) = (settings.prometheus_host, settings.prometheus_port);
+        let port = match settings.kind {
+            MetricsExporterType::OtlpGrpc | MetricsExporterType::Log => Port::open_for_probes(host, port),
+            MetricsExporterType::Prometheus | MetricsExporterType::Disable => Port::open(settings.kind, host, port)?,
         };
-        let push = push.inspect_err(|error| tracing::warn!("metrics are not exported: {error}"));
-        Ok(push.ok().map(|push| Export(Exporter::Push(Box::new(push)))))
+        let push = settings.push().map(Box::new);
+        Ok((port.is_some() || push.is_some()).then_some(Export { port, push }))
     }
 
     /// Exports a server that has started. Returns the task that does so until `stop`.
     pub fn start(self, server: S, stop: CancellationToken) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        match self.0 {
-            Exporter::Port(port) => {
-                port.export(server);
-                Box::pin(port.run(stop))
+        let server = Arc::new(server);
+        let port = self.port.inspect(|port| port.export_shared(server.clone()));
+        let push = self.push.map(|push| push.run(Arc::new(move |out| server.clone().collect(out)), stop.clone()));
+        Box::pin(async move {
+            if let Some(push) = push {
+                push.await;
             }
-            Exporter::Push(push) => {
-                let server = Arc::new(server);
-                push.run(Arc::new(move |out| server.clone().collect(out)), stop)
+            if let Some(port) = port {
+                port.run(stop).await;
             }
-        }
+        })
+    }
+}
+
+impl Settings<'_> {
+    /// Logs a warning if pushes lack a usable target.
+    pub(crate) fn check_push(&self) {
+        self.push();
+    }
+
+    fn push(&self) -> Option<Push> {
+        let push = match self.kind {
+            MetricsExporterType::OtlpGrpc => Push::to_collector(self),
+            MetricsExporterType::Log => Push::to_log(self),
+            MetricsExporterType::Prometheus | MetricsExporterType::Disable => return None,
+        };
+        push.inspect_err(|error| tracing::warn!("metrics are not exported: {error}")).ok()
     }
 }

@@ -63,20 +63,36 @@ impl<S: Exported> Port<S> {
         if kind != MetricsExporterType::Prometheus {
             return Ok(None);
         }
+        Port::bind(host, port, Some(Arc::new(Semaphore::new(MAX_SCRAPES)))).map(Some)
+    }
+
+    /// Opens a port that serves no metrics. A failure is only logged, because servers that push may share a host and the key.
+    pub(super) fn open_for_probes(host: &str, port: i32) -> Option<Port<S>> {
+        Port::bind(host, port, None)
+            .inspect_err(|BadPort(cause)| tracing::warn!("the server has no health probes: {cause}"))
+            .ok()
+    }
+
+    /// Without permits for `scrapes`, the port serves only the probes.
+    fn bind(host: &str, port: i32, scrapes: Option<Arc<Semaphore>>) -> Result<Port<S>, BadPort> {
         let keys = NettyServerConfig { bind_address: host.to_owned(), listen_port: port, ..Default::default() };
         let wrong = |_| BadPort(format!("metricsPromExporterHost={host}, metricsPromExporterPort={port}: no address"));
         let addr = listen::address(&keys).map_err(wrong)?;
         let listener =
             Listener::open(addr).map_err(|error| BadPort(format!("metricsPromExporterPort: {addr}: {error}")))?;
-        tracing::info!(%addr, "metrics are exported");
+        tracing::info!(%addr, "{}", if scrapes.is_some() { "metrics are exported" } else { "health probes are served" });
         let exported = Arc::default();
-        let task = tokio::spawn(serve(listener, Arc::clone(&exported)));
-        Ok(Some(Port { exported, task: AbortOnDropHandle::new(task) }))
+        let task = tokio::spawn(serve(listener, Arc::clone(&exported), scrapes));
+        Ok(Port { exported, task: AbortOnDropHandle::new(task) })
     }
 
     /// Exports a server that has started.
     pub fn export(&self, server: S) {
-        let _ = self.exported.set(Arc::new(server));
+        self.export_shared(Arc::new(server));
+    }
+
+    pub(super) fn export_shared(&self, server: Arc<S>) {
+        let _ = self.exported.set(server);
     }
 
     /// Keeps the port open until `stop`.
@@ -87,13 +103,13 @@ impl<S: Exported> Port<S> {
     }
 }
 
-async fn serve<S: Exported>(listener: Listener, exported: Arc<OnceLock<Arc<S>>>) {
-    let (mut connections, scrapes) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_SCRAPES)));
+async fn serve<S: Exported>(listener: Listener, exported: Arc<OnceLock<Arc<S>>>, scrapes: Option<Arc<Semaphore>>) {
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
             (stream, _) = accept(&listener, Priority::High), if connections.len() < MAX_CONNECTIONS => {
-                let answer = answer(stream, exported.get().cloned(), Arc::clone(&scrapes));
+                let answer = answer(stream, exported.get().cloned(), scrapes.clone());
                 connections.spawn(tokio::time::timeout(TIME_LIMIT, answer));
             }
         }
@@ -101,9 +117,9 @@ async fn serve<S: Exported>(listener: Listener, exported: Arc<OnceLock<Arc<S>>>)
 }
 
 /// Answers one request and closes the connection.
-async fn answer<S: Exported>(stream: TcpStream, server: Option<Arc<S>>, scrapes: Arc<Semaphore>) {
+async fn answer<S: Exported>(stream: TcpStream, server: Option<Arc<S>>, scrapes: Option<Arc<Semaphore>>) {
     let service = service_fn(move |request: hyper::Request<_>| {
-        let response = respond(request.uri().path(), server.clone(), &scrapes);
+        let response = respond(request.uri().path(), server.clone(), scrapes.as_ref());
         async move { Ok::<_, Infallible>(response) }
     });
     let mut server = http1::Builder::new();
@@ -115,16 +131,17 @@ async fn answer<S: Exported>(stream: TcpStream, server: Option<Arc<S>>, scrapes:
 
 type Body = Either<Full<Bytes>, Channel<Bytes, fmt::Error>>;
 
-fn respond<S: Exported>(path: &str, server: Option<Arc<S>>, scrapes: &Arc<Semaphore>) -> Response<Body> {
+fn respond<S: Exported>(path: &str, server: Option<Arc<S>>, scrapes: Option<&Arc<Semaphore>>) -> Response<Body> {
     let reasons = match (path, server) {
         ("/health", None) => Vec::new(),
         ("/health", Some(server)) => server.why_unhealthy(),
         (_, None) => vec![S::STARTING],
         ("/ready", Some(server)) => server.why_not_ready(),
         ("/master", Some(server)) => server.why_not_master(),
-        (_, Some(server)) => match Arc::clone(scrapes).try_acquire_owned() {
-            Ok(permit) => return metrics(server, permit),
-            Err(_) => vec!["too many clients read the metrics"],
+        (_, Some(server)) => match scrapes.cloned().map(Semaphore::try_acquire_owned) {
+            Some(Ok(permit)) => return metrics(server, permit),
+            Some(Err(_)) => vec!["too many clients read the metrics"],
+            None => vec!["this port serves metrics only with metricsExporterType=PROM"],
         },
     };
     let mut text: String = reasons.iter().flat_map(|reason| [reason, "\n"]).collect();
@@ -192,7 +209,7 @@ mod tests {
     #[tokio::test]
     async fn a_server_is_healthy_until_it_fails_and_ready_once_it_has_started() {
         let scrapes = Arc::new(Semaphore::new(1));
-        let status = |path, server| respond::<Failed>(path, server, &scrapes).status().as_u16();
+        let status = |path, server| respond::<Failed>(path, server, Some(&scrapes)).status().as_u16();
         assert_eq!([status("/health", None), status("/ready", None), status("/metrics", None)], [200, 503, 503]);
         let failed = || Some(Arc::new(Failed));
         assert_eq!([status("/health", failed()), status("/ready", failed())], [503, 503]);
