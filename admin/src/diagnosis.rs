@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-pub use self::production::{MIN_OPEN_FILES, missed_items};
+pub use self::production::{MIN_OPEN_FILES, missed_items, replica_differences};
 use crate::CommandLine;
 use crate::audit::Audit;
 use crate::snapshot::{GroupState, Snapshot};

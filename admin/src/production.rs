@@ -8,7 +8,7 @@ use remoting::body::diagnostics::PEER_CHECK_ENTRY;
 use remoting::{Command, RequestCode};
 
 use crate::configuration::Server;
-use crate::snapshot::{Gap, Missing, Snapshot};
+use crate::snapshot::{BrokerState, Gap, Missing, Snapshot};
 use crate::{Admin, Entries};
 
 /// The configurations of a cluster's brokers.
@@ -26,7 +26,31 @@ pub struct BrokerSettings {
 impl Admin {
     /// Returns the configuration of each broker that has responded to `snapshot`. This needs `Get` on the cluster.
     pub async fn broker_settings(&self, snapshot: &Snapshot) -> BrokerSettings {
-        let brokers: Vec<_> = snapshot.brokers.iter().filter(|broker| broker.unreachable.is_none()).collect();
+        let mut settings = self.configurations(snapshot.brokers.iter().collect()).await;
+        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
+        settings.name_servers = self.peer_checks(name_servers.map(|server| server.address.clone()).collect()).await;
+        let controlled =
+            settings.by_address.values().filter(|it| it.get("enableControllerMode").is_some_and(|on| on == "true"));
+        let controllers =
+            controlled.flat_map(|keys| config::setup::addresses(keys.get("controllerAddr").map(String::as_str)));
+        let controllers = controllers.map(str::to_owned).collect();
+        settings.controllers = self.peer_checks(controllers).await;
+        settings
+    }
+
+    /// Returns the readable configurations of the brokers that have replicas, and reports no gaps.
+    pub async fn replica_settings(&self, snapshot: &Snapshot) -> BrokerSettings {
+        // Requests that are sure to be denied would fill the audit logs.
+        if snapshot.restricted || snapshot.gaps.iter().any(|gap| gap.denied) {
+            return BrokerSettings::default();
+        }
+        let replicated: BTreeSet<_> = snapshot.brokers.iter().filter(|it| !it.is_master()).map(|it| &it.name).collect();
+        let brokers = snapshot.brokers.iter().filter(|it| replicated.contains(&it.name)).collect();
+        BrokerSettings { gaps: Vec::new(), ..self.configurations(brokers).await }
+    }
+
+    async fn configurations(&self, mut brokers: Vec<&BrokerState>) -> BrokerSettings {
+        brokers.retain(|broker| broker.unreachable.is_none());
         let results = join_all(brokers.iter().map(|broker| self.configuration(Server::Broker, &broker.address))).await;
         let mut settings = BrokerSettings::default();
         for (broker, result) in brokers.into_iter().zip(results) {
@@ -39,14 +63,6 @@ impl Admin {
                 }
             }
         }
-        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
-        settings.name_servers = self.peer_checks(name_servers.map(|server| server.address.clone()).collect()).await;
-        let controlled =
-            settings.by_address.values().filter(|it| it.get("enableControllerMode").is_some_and(|on| on == "true"));
-        let controllers =
-            controlled.flat_map(|keys| config::setup::addresses(keys.get("controllerAddr").map(String::as_str)));
-        let controllers = controllers.map(str::to_owned).collect();
-        settings.controllers = self.peer_checks(controllers).await;
         settings
     }
 

@@ -29,15 +29,12 @@ pub fn missed_items(
     min_open_files: u64,
 ) -> Vec<Finding> {
     let mut findings = security::name_servers_and_controllers(settings);
+    findings.extend(replica_differences(snapshot, settings, Severity::Warning));
     for state in &snapshot.brokers {
         let Some(keys) = settings.by_address.get(&state.address) else { continue };
         let broker = Configured { state, keys };
         let replicas = snapshot.brokers.iter().filter(|it| it.name == state.name && it.missing_since.is_none());
-        let configured = replicas
-            .clone()
-            .filter_map(|state| Some(Configured { state, keys: settings.by_address.get(&state.address)? }));
         let missed = [
-            replicas::different_keys(&broker, configured),
             durability::flush(&broker),
             durability::acknowledgements(&broker),
             durability::replicas(&broker, replicas.count()),
@@ -51,6 +48,16 @@ pub fn missed_items(
     }
     findings.sort_by_key(|finding| (Reverse(finding.severity), finding.cause));
     findings
+}
+
+/// Returns a finding for each replica whose retention, durability or security keys differ from its master's.
+pub fn replica_differences(snapshot: &Snapshot, settings: &BrokerSettings, severity: Severity) -> Vec<Finding> {
+    let present = snapshot.brokers.iter().filter(|it| it.missing_since.is_none());
+    let all = present.filter_map(|state| Some(Configured { state, keys: settings.by_address.get(&state.address)? }));
+    let compare = |replica: Configured<'_>| {
+        replicas::different_keys(&replica, all.clone().filter(|it| it.state.name == replica.state.name))
+    };
+    all.clone().filter_map(compare).map(|finding| Finding { severity, ..finding }).collect()
 }
 
 /// A broker with its configuration.

@@ -105,6 +105,7 @@ async fn a_key_of_the_cluster_survives_a_failover() {
     let (master, mqadmin) = (cluster.wait_until_all_in_sync().await, cluster.mqadmin());
     cluster.client(master).update_config("fileReservedTime", 200).await;
     assert_has(&mqadmin.exits(3, "doctor --quick --production").await.stdout, &["from its master in fileReservedTime"]);
+    assert_has(&mqadmin.ok("doctor --quick --wait 60s").await.stdout, &["INFO", "from its master in fileReservedTime"]);
     mqadmin.ok("updateBrokerConfig -c C1 -k fileReservedTime -v 321").await;
     assert!(!mqadmin.run("doctor --quick --production").await.stdout.contains("from its master"));
     let master = cluster.fail_over(Fault::Kill).await.new;

@@ -9,7 +9,7 @@ use admin::audit::Audit;
 use admin::diagnosis::units::{self, counted};
 use admin::diagnosis::{
     Cause, Finding, MIN_OPEN_FILES, OBSERVATION_TIME, Severity, Subject, Thresholds, diagnose_audited, missed_items,
-    needs_rates,
+    needs_rates, replica_differences,
 };
 use admin::production::BrokerSettings;
 use admin::snapshot::{BrokerState, Gap, GroupState, Missing, Scope, Snapshot};
@@ -75,6 +75,7 @@ struct Check<'a> {
     thresholds: Thresholds,
     fail_on: Severity,
     min_open_files: u64,
+    is_production: bool,
 }
 
 async fn doctor(context: &Context) -> Result<(), Failure> {
@@ -91,8 +92,9 @@ async fn doctor(context: &Context) -> Result<(), Failure> {
         let observed = time::between(*first_timestamp.get_or_insert(snapshot.timestamp), snapshot.timestamp);
         let mut audit = sampler.admin.audit(&snapshot, &sampler.scope).await;
         check.topic.into_iter().for_each(|topic| audit.retain_topic(topic));
-        let settings = match context.has("production") {
+        let settings = match check.is_production {
             true => sampler.admin.broker_settings(&snapshot).await,
+            false if check.group.or(check.topic).is_none() => sampler.admin.replica_settings(&snapshot).await,
             false => BrokerSettings::default(),
         };
         let report = check.report(&snapshot, &audit, &settings);
@@ -128,7 +130,15 @@ impl<'a> Check<'a> {
         let severity = |name: &str| severities.into_iter().find(|severity| severity.to_string() == name);
         let fail_on = context.read("fail-on", "info, warning or critical", severity)?.unwrap_or(Severity::Warning);
         let min_open_files = context.parse("min-open-files")?.unwrap_or(MIN_OPEN_FILES);
-        Ok(Check { group: context.get("g"), topic: context.get("t"), thresholds, fail_on, min_open_files })
+        let is_production = context.has("production");
+        Ok(Check {
+            group: context.get("g"),
+            topic: context.get("t"),
+            thresholds,
+            fail_on,
+            min_open_files,
+            is_production,
+        })
     }
 
     fn report<'s>(&self, snapshot: &'s Snapshot, audit: &'s Audit, settings: &'s BrokerSettings) -> Report<'s> {
@@ -137,7 +147,11 @@ impl<'a> Check<'a> {
         let names: HashSet<_> = groups.iter().map(|group| &group.name).collect();
         let mut findings = diagnose_audited(snapshot, audit, &self.thresholds);
         findings.retain(|finding| !matches!(&finding.subject, Subject::Group { name } if !names.contains(name)));
-        findings.extend(missed_items(snapshot, settings, &self.thresholds, self.min_open_files));
+        findings.extend(match self.is_production {
+            true => missed_items(snapshot, settings, &self.thresholds, self.min_open_files),
+            // A rolling restart that changes a key waits for a healthy cluster after each replica.
+            false => replica_differences(snapshot, settings, Severity::Info),
+        });
         findings.sort_by_key(|finding| Reverse(finding.severity));
         let matters = |gap: &&Gap| self.topic.is_none() || gap.what != Missing::BrokerStatus;
         let gaps: Vec<_> = snapshot.gaps.iter().chain(&audit.gaps).chain(&settings.gaps).filter(matters).collect();
