@@ -77,9 +77,12 @@ pub fn parse(text: &str) -> Option<i64> {
 /// Checks that a time is not a typing mistake. Text that is no time passes.
 ///
 /// # Errors
-/// A number is not in milliseconds, or the time is in the next two years. The usual stand-ins for the start and the end
-/// pass, such as 0 and the year 2099.
+/// A number is not in milliseconds, a small one after `now-` has no unit, or the time is in the next two years. The usual
+/// stand-ins for the start and the end pass, such as 0 and the year 2099.
 pub fn check_plausible(text: &str) -> Result<(), Error> {
+    if seconds_ago_without_unit(text).is_some_and(|seconds| seconds < 60.0) {
+        return Err(Error::InvalidInput(format!("{text} has no unit; write {text}s, {text}m, {text}h or {text}d")));
+    }
     let near_future = Duration::from_hours(25)..Duration::from_hours(2 * 366 * 24);
     if parse(text).is_some_and(|timestamp| near_future.contains(&between(now(), timestamp))) {
         return Err(Error::InvalidInput(format!("{text} is in the future; write `now` for the end of the queues")));
@@ -92,6 +95,11 @@ pub fn check_plausible(text: &str) -> Result<(), Error> {
             with_seconds(timestamp)
         ))),
     }
+}
+
+/// Returns the number in a time like `now-90`, which [`parse`] reads as seconds.
+pub fn seconds_ago_without_unit(text: &str) -> Option<f64> {
+    text.strip_prefix("now-")?.trim().parse().ok().filter(|seconds| *seconds > 0.0)
 }
 
 /// Reads a duration: a number with the unit `ms`, `s`, `m`, `h` or `d`. A bare number means seconds.

@@ -180,6 +180,9 @@ mod tests {
             ("produce -t orders hello", "unexpected word 'hello'"),
             ("updateBrokerConfig -c C -k a -v 1 -k b -v 2", "option -k is given twice"),
             ("createUser -c C -u U -p my secret", "unexpected word after the value of -p"),
+            ("queryMsgById -t T -i A B -g G -d C", "unexpected word 'B'"),
+            ("queryMsgById -t T -i A B -s true", "unexpected word 'B'"),
+            ("queryMsgByUniqueKey -t T -i A -g G -g H -d C", "option -g is given twice"),
             ("createTopic", "did you mean updateTopic?"),
             ("createGroup", "did you mean updateSubGroup?"),
         ] {

@@ -111,6 +111,8 @@ pub(crate) struct Opt {
     pub(crate) takes_value: bool,
     pub(crate) is_required: bool,
     pub(crate) is_added: bool,
+    /// Whether it makes a read-only command change something.
+    pub(crate) is_mutating: bool,
     /// The separator, if the value is a list. The values of a repeated list option add up.
     pub(crate) separator: Option<char>,
 }
@@ -138,11 +140,24 @@ impl Opt {
 
     /// An option without a value that Java does not have.
     pub(crate) const fn added_flag(long: &'static str, about: &'static str) -> Opt {
-        Opt { short: None, long, about, takes_value: false, is_required: false, is_added: true, separator: None }
+        Opt {
+            short: None,
+            long,
+            about,
+            takes_value: false,
+            is_required: false,
+            is_added: true,
+            is_mutating: false,
+            separator: None,
+        }
     }
 
     pub(crate) const fn list(self, separator: char) -> Opt {
         Opt { separator: Some(separator), ..self }
+    }
+
+    pub(crate) const fn mutating(self) -> Opt {
+        Opt { is_mutating: true, ..self }
     }
 
     pub(crate) const fn required(self) -> Opt {

@@ -18,11 +18,18 @@ pub(crate) struct Context {
     arguments: Arguments,
     admin: OnceCell<Admin>,
     has_emitted: Cell<bool>,
+    has_warned_of_override: Cell<bool>,
 }
 
 impl Context {
     pub(crate) fn new(command: &'static Command, arguments: Arguments) -> Context {
-        Context { command, arguments, admin: OnceCell::new(), has_emitted: Cell::new(false) }
+        Context {
+            command,
+            arguments,
+            admin: OnceCell::new(),
+            has_emitted: Cell::new(false),
+            has_warned_of_override: Cell::new(false),
+        }
     }
 
     /// Returns the admin client. Credentials and certificates are read at the first call.
@@ -54,6 +61,7 @@ impl Context {
 
     /// Returns the broker address in `-b`, or else the cluster in `-c`.
     pub(crate) fn target(&self) -> Result<Target, Failure> {
+        self.warn_if_overridden("c", "b");
         match (self.get("b"), self.get("c")) {
             (Some(""), _) => Err(self.invalid("b", "HOST:PORT")),
             (Some(address), _) => Ok(Target::Address(address.to_owned())),
@@ -119,6 +127,8 @@ impl Context {
                 return Err(Failure::usage(format!("invalid {}: {error}", self.spelling(key))));
             }
             self.warn(error);
+        } else if let Some(seconds) = self.get(key).and_then(admin::time::seconds_ago_without_unit) {
+            self.warn(format_args!("now-{seconds} has no unit, and counts as now-{seconds}s"));
         }
         Ok(timestamp)
     }
@@ -224,6 +234,13 @@ impl Context {
     /// Prints a warning on stderr.
     pub(crate) fn warn(&self, message: impl Display) {
         output::report(format_args!("warning: {message}"));
+    }
+
+    /// Warns once if an option is given beside one that takes precedence. Java accepts both, so scripts may have both.
+    pub(crate) fn warn_if_overridden(&self, key: &str, by: &str) {
+        if self.has(key) && self.has(by) && !self.has_warned_of_override.replace(true) {
+            self.warn(format_args!("{} is ignored, because {} is given", self.spelling(key), self.spelling(by)));
+        }
     }
 
     /// Whether a result has been printed.

@@ -106,7 +106,8 @@ impl Arguments {
 
     /// Whether the command only reads with these options.
     pub(crate) fn is_read_only(&self, command: &Command) -> bool {
-        command.is_read_only || ["dry-run", "status", "list"].iter().any(|key| self.value(key).is_some())
+        let mutates = command.all_options().any(|option| option.is_mutating && self.value(option.key()).is_some());
+        command.is_read_only && !mutates || ["dry-run", "status", "list"].iter().any(|key| self.value(key).is_some())
     }
 
     /// Fails if a required option is missing.

@@ -7,14 +7,19 @@ use crate::{assert_has, fill, start, topic_config};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn implausible_values_are_rejected_and_lists_add_up() {
-    let (_cluster, mqadmin) = start(Cluster::builder().user(("app", "secret"), &[("Topic:*", "Pub")]), 1).await;
+    let (cluster, mqadmin) = start(Cluster::builder().user(("app", "secret"), &[("Topic:*", "Pub")]), 1).await;
     let (reset, deny) = ("resetOffsetByTime -g billing -t orders -s", "createAcl -c C1 -s User:app -a Pub -d Deny -r");
     for time in ["20261229120000", "202612291200", "20261229", "1798545600", "1798545600000000", "-3600"] {
         assert_has(&mqadmin.exits(2, &format!("{reset} {time}")).await.stderr, &["counts as milliseconds"]);
     }
     let next_year = admin::time::as_option(admin::time::now() + 365 * 86_400_000);
     assert_has(&mqadmin.exits(2, &format!("{reset} {next_year}")).await.stderr, &["in the future"]);
-    for time in ["0", "-1", "1700000000000"] {
+    assert_has(&mqadmin.exits(2, &format!("{reset} now-1")).await.stderr, &["no unit", "now-1h"]);
+    assert_has(&mqadmin.ok(&format!("{reset} now-3600")).await.stderr, &["counts as now-3600s"]);
+    let both = mqadmin.ok(&format!("updateSubGroup -g new -c C1 -b {}", cluster.addr(0))).await;
+    assert_eq!(both.stderr.matches("-c is ignored, because -b").count(), 1, "{both:?}");
+    assert_has(&mqadmin.exits(2, "queryMsgById -t orders -i A -g billing -s true").await.stderr, &["every group"]);
+    for time in ["now-1s", "0", "-1", "1700000000000"] {
         mqadmin.ok(&format!("{reset} {time}")).await;
     }
     for resource in ["Topic:payroll，Topic:orders", "Group:a;Group:b", "Topic:a*，Topic:b*", "Topic:*-eu", "Topic:"] {

@@ -24,6 +24,7 @@ pub(super) const GET_SYNC_STATE_SET: Command =
     .stream();
 
 async fn sync_state_sets(context: &Context) -> Result<(), Failure> {
+    context.warn_if_overridden("c", "b");
     let names: Vec<String> = match (context.get("b"), context.has("c")) {
         (Some(name), _) => vec![name.to_owned()],
         (None, true) => context.brokers(Replicas::Masters).await?.into_iter().map(|master| master.name).collect(),

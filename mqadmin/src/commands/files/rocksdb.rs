@@ -71,6 +71,7 @@ async fn convert(context: &Context) -> Result<(), Failure> {
 }
 
 async fn convert_on_brokers(context: &Context, kinds: &[RocksDbTable]) -> Result<(), Failure> {
+    context.warn_if_overridden("b", "c");
     let (target, whom) = match (context.get("c"), context.get("b")) {
         (Some(cluster), _) => (Target::Cluster(cluster.to_owned()), "all brokers in cluster"),
         (None, _) if context.has("n") => return Err(context.missing("c")),

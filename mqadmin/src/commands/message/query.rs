@@ -9,7 +9,8 @@ use super::format::{self, Charset};
 use super::{TOPIC, body_file, unless_failed};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
-const GROUP: Opt = Opt::value("g", "consumerGroup", "with -d: delivers the message to a push consumer of this group");
+const GROUP: Opt =
+    Opt::value("g", "consumerGroup", "with -d: delivers the message to a push consumer of this group").mutating();
 const CLIENT: Opt = Opt::value("d", "clientId", "the client id of that consumer");
 const CHARSET: Opt = Opt::value("f", "bodyFormat", "also prints the body, in this character set, such as UTF-8");
 pub(super) const CLUSTER: Opt =
@@ -22,7 +23,7 @@ pub(super) const QUERY_MSG_BY_ID: Command =
             Opt::value("i", "msgId", "offset ids or unique keys, separated by commas").list(',').required(),
             GROUP,
             CLIENT,
-            Opt::value("s", "sendMessage", "true sends the messages to their topic again"),
+            Opt::value("s", "sendMessage", "true sends the messages to their topic again").mutating(),
             Opt::value("u", "unitName", "has no effect"),
             CHARSET,
             CLUSTER,
@@ -31,11 +32,16 @@ pub(super) const QUERY_MSG_BY_ID: Command =
 async fn by_id(context: &Context) -> Result<(), Failure> {
     let (admin, topic) = (context.admin()?, context.required("t")?);
     let (charset, resend) = (Charset::of_option(context, "f")?, context.boolean("s")?);
+    if resend == Some(true) && context.has("g") != context.has("d") {
+        return Err(Failure::usage("-s true resends to every group; pass both -g and -d to reach one consumer"));
+    }
+    let consumer = consumer(context);
+    context.warn_if_overridden("s", "d");
     let mut results = Vec::new();
     let run = async {
         for id in context.required("i")?.split(',').map(str::trim).filter(|id| !id.is_empty()) {
             let message = admin.message_by_id(Some(topic), id, context.get("c")).await?;
-            results.push(match (consumer(context), resend) {
+            results.push(match (consumer, resend) {
                 (Some((group, client_id)), _) => deliver(context, &message, group, client_id).await?,
                 (None, Some(true)) => {
                     let sent = admin.resend(&message).await?;
@@ -142,6 +148,9 @@ fn emit(context: &Context, outcomes: &[Outcome], result: Result<(), Failure>) ->
 }
 
 fn consumer(context: &Context) -> Option<(&str, &str)> {
+    if context.has("g") != context.has("d") {
+        context.warn("-g and -d have an effect only together");
+    }
     context.get("g").zip(context.get("d"))
 }
 
