@@ -29,6 +29,7 @@ pub(super) const PRODUCE: Command =
         ])
         .details(
             "A missing topic is created if a broker allows that. Empty lines are skipped; a line may have 8 MiB. \
+             In text without any LF, a CR ends a line. \
              The first failure stops the command, which then names the lines that were not sent.\n\n\
              A JSON line has `body` or `bodyBase64`, and may have `tag`, `keys`, `messageGroup`, `delayMillis`, \
              `flag` and `properties`. The output of `tail --json` and the console's JSON export are valid input. \

@@ -58,7 +58,11 @@ fn try_split(input: impl BufRead, format: Format, number: &mut u64, sink: Sink<'
         let result = reader.deserialize_seq(&mut array).and_then(|()| reader.end());
         return if array.is_stopped { Ok(()) } else { Ok(result?) };
     }
-    while let Some(line) = read_line(&mut input, MAX_LINE_BYTES)? {
+    let mut start = Vec::new();
+    input.by_ref().take(MAX_LINE_BYTES as u64 + 2).read_until(b'\n', &mut start)?;
+    let terminator = terminator(&start);
+    let mut input = io::Cursor::new(start).chain(input);
+    while let Some(line) = read_line(&mut input, terminator, MAX_LINE_BYTES)? {
         let is_blank = line.is_empty() || format == Format::Json && line.trim_ascii().is_empty();
         if !is_blank && sink(*number, Ok(line)).is_break() {
             break;
@@ -84,13 +88,19 @@ fn decoded<'a>(mut input: impl BufRead + 'a, format: Format) -> io::Result<Box<d
     Ok(Box::new(BufReader::new(DecodeReaderBytesBuilder::new().encoding(Some(encoding)).strip_bom(true).build(input))))
 }
 
-/// The next line without its LF or CRLF.
-fn read_line(input: &mut impl BufRead, limit: usize) -> io::Result<Option<Vec<u8>>> {
+/// CR ends the lines of text that has no LF. In other input, and in binary data, it is a part of the body.
+fn terminator(start: &[u8]) -> u8 {
+    let is_text_without_lf = start.iter().all(|byte| !byte.is_ascii_control() || matches!(byte, b'\r' | b'\t'));
+    if is_text_without_lf && start.contains(&b'\r') { b'\r' } else { b'\n' }
+}
+
+/// The next line without its terminator, and without a CR before that.
+fn read_line(input: &mut impl BufRead, terminator: u8, limit: usize) -> io::Result<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    if input.take(limit as u64 + 2).read_until(b'\n', &mut line)? == 0 {
+    if input.take(limit as u64 + 2).read_until(terminator, &mut line)? == 0 {
         return Ok(None);
     }
-    if line.pop_if(|byte| *byte == b'\n').is_some() {
+    if line.pop_if(|byte| *byte == terminator).is_some() {
         line.pop_if(|byte| *byte == b'\r');
     }
     if line.len() > limit { Err(io::Error::other(format!("it is longer than {limit} bytes"))) } else { Ok(Some(line)) }
@@ -174,9 +184,18 @@ mod tests {
     #[test]
     fn lines_are_bounded() {
         let mut input = &b"abc\r\n\n\xff\rx"[..];
-        let lines: Vec<_> = std::iter::from_fn(|| read_line(&mut input, 3).unwrap()).collect();
+        let lines: Vec<_> = std::iter::from_fn(|| read_line(&mut input, b'\n', 3).unwrap()).collect();
         assert_eq!(lines, [&b"abc"[..], b"", b"\xff\rx"]);
-        assert!(read_line(&mut &b"abcd\n"[..], 3).is_err());
-        assert!(read_line(&mut io::BufReader::new(io::repeat(b'x')), 3).is_err());
+        assert!(read_line(&mut &b"abcd\n"[..], b'\n', 3).is_err());
+        assert!(read_line(&mut io::BufReader::new(io::repeat(b'x')), b'\n', 3).is_err());
+    }
+
+    #[test]
+    fn cr_ends_a_line_only_in_text_without_lf() {
+        for format in [Format::Text, Format::Json] {
+            assert_eq!(items(&b"{}\r\r{ }\r"[..], format), ["1 {}", "3 { }"]);
+        }
+        assert_eq!(items(&b"a\rb\nc\rd"[..], Format::Text), ["1 a\rb", "2 c\rd"]);
+        assert_eq!(items(&b"\x01\rb"[..], Format::Text), ["1 \x01\rb"]);
     }
 }
