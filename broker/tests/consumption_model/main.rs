@@ -9,6 +9,7 @@ mod common;
 mod driver;
 mod generate;
 mod lite;
+mod lost_acks;
 mod model;
 mod operation;
 mod regressions;
