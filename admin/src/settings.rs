@@ -117,3 +117,19 @@ fn tls(
     };
     program::tls::open(&config, true).map(Some).map_err(|error| invalid(&error))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tls_properties_without_the_intended_effect_are_reported() {
+        let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/../remoting/tests/tls/ca.pem");
+        for (switch, expected) in [("tls.enabled", "did you mean -Dtls.enable?"), ("tls.enable", "are not verified")] {
+            let properties = [(switch, "true"), ("tls.client.trustCertPath", ca)];
+            let (properties, mut warnings) = (properties.map(|(key, value)| (key.into(), value.into())), String::new());
+            tls(&properties.into(), None, &mut |warning| warnings += &warning).unwrap();
+            assert!(warnings.contains(expected), "{warnings}");
+        }
+    }
+}

@@ -61,3 +61,14 @@ mod deprecated {
     #[error("--enable-proxy: this broker has no embedded proxy")]
     pub struct NoProxy;
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_configuration_file_is_reported() {
+        let args = Args::from_iter("mqbroker -c a.conf -c b.conf -c a.conf".split(' '));
+        assert_eq!(Vec::from_iter(args.warnings()), ["the file b.conf is ignored, because only the first -c counts"]);
+    }
+}
