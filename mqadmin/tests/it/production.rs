@@ -89,10 +89,11 @@ async fn a_secured_cluster_passes_for_a_user_with_get_on_the_cluster() {
 async fn a_broker_that_pushes_its_metrics_has_health_probes() {
     let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = collector.local_addr().unwrap();
-    let mut cluster = Cluster::builder().masters(2).without_starting_brokers().await;
+    let mut cluster = Cluster::builder().masters(3).without_starting_brokers().await;
     let port = cluster.metrics_port(0);
-    // The second broker starts although its port is taken.
-    for (broker, port) in [(0, port), (1, address.port())] {
+    // The second broker starts although its port is taken. The third has not asked for a port.
+    cluster.broker(2).remove_key("metricsPromExporterHost");
+    for (broker, port) in [(0, port), (1, address.port()), (2, cluster.metrics_port(2))] {
         let broker = cluster.broker(broker);
         broker.set_key("metricsExporterType", "OTLP_GRPC");
         broker.set_key("metricsGrpcExporterTarget", format!("http://{address}"));
@@ -104,4 +105,6 @@ async fn a_broker_that_pushes_its_metrics_has_health_probes() {
     }
     assert_has(&http_get(port, "/metrics").await.1, &["only with metricsExporterType=PROM"]);
     eventually(async || cluster.log(1).contains("no health probes")).await;
+    eventually(async || cluster.log(2).contains("set metricsPromExporterHost")).await;
+    assert!(std::net::TcpStream::connect(("127.0.0.1", cluster.metrics_port(2))).is_err());
 }

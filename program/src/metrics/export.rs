@@ -74,8 +74,8 @@ pub struct Export<S> {
 }
 
 impl<S: Exported> Export<S> {
-    /// Opens the port for Prometheus, or prepares pushes and opens that port for the health probes alone. As in Java, a
-    /// server that pushes starts without a usable target or a free port; that is logged as a warning.
+    /// Opens the port for Prometheus, or prepares pushes. A server that pushes opens that port for the health probes if
+    /// its host is set. As in Java, it starts without a usable target or a free port; that is logged as a warning.
     ///
     /// # Errors
     /// Those of [`Port::open`].
@@ -83,6 +83,11 @@ impl<S: Exported> Export<S> {
         LazyLock::force(&process::STARTED);
         let (host, port) = (settings.prometheus_host, settings.prometheus_port);
         let port = match settings.kind {
+            // The default port may belong to another server on this host, which would then fail to start.
+            MetricsExporterType::OtlpGrpc | MetricsExporterType::Log if host.is_empty() => {
+                tracing::warn!("the server has no health probes: set metricsPromExporterHost=0.0.0.0 to serve them");
+                None
+            }
             MetricsExporterType::OtlpGrpc | MetricsExporterType::Log => Port::open_for_probes(host, port),
             MetricsExporterType::Prometheus | MetricsExporterType::Disable => Port::open(settings.kind, host, port)?,
         };

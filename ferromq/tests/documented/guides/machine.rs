@@ -46,6 +46,7 @@ runuser() { shift 3; "$@"; }
 scp() { cp "$@"; }
 mqadmin() {
   [ "$1" != doctor ] || set -- "$@" --max-disk 100 --min-open-files 256
+  [ "$1" != drain ] || set -- "$@" --grace 1s
   command mqadmin "$@" --request-timeout 30s
 }
 "#;
