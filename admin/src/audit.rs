@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
 use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
+use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
 
@@ -68,6 +69,8 @@ impl Admin {
     /// Audits the masters that have responded to `snapshot`, which has the same scope.
     pub async fn audit(&self, snapshot: &Snapshot, scope: &Scope) -> Audit {
         let masters = snapshot.brokers.iter().filter(|it| it.is_master() && it.unreachable.is_none());
+        // A shadow is only listed as a master.
+        let masters = masters.filter(|it| it.runtime_entry(SHADOW_STATUS_ENTRY).is_none());
         let masters = masters.map(|it| Broker {
             cluster: it.cluster.clone(),
             name: it.name.clone(),

@@ -16,6 +16,7 @@ use structopt::StructOpt;
 use crate::options::{Options, Setups};
 
 const CONFIG_FILE: &str = "shadow.conf";
+const CANDIDATE_FILE: &str = "shadow.conf.new";
 const ACCESS_KEY: &str = "ROCKETMQ_ACCESS_KEY";
 const SECRET_KEY: &str = "ROCKETMQ_SECRET_KEY";
 
@@ -63,9 +64,13 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     let file = Path::new(&store).join(CONFIG_FILE);
     let mut keys = flags.keys(&store, &file)?;
     std::fs::create_dir_all(&store)?;
-    replace(&file, &keys.to_bytes())?;
-    if !is_initialized(&keys) {
-        let setup = flags.setups(&store, &file)?.broker;
+    // A value that is rejected must not stay in the file.
+    let candidate = Path::new(&store).join(CANDIDATE_FILE);
+    std::fs::write(&candidate, keys.to_bytes())?;
+    let validated = flags.setups(&store, &candidate);
+    std::fs::remove_file(&candidate)?;
+    let setup = validated?.broker;
+    if !file.exists() {
         let inherited =
             program::runtime()?.block_on(broker::inherited_shadow_keys(&setup)).map_err(|error| {
                 match error.kind() {
@@ -78,21 +83,21 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
                 keys.set(key, &value);
             }
         }
-        replace(&file, &keys.to_bytes())?;
     }
+    replace(&file, &keys.to_bytes())?;
     crate::start(flags.setups(&store, &file)?, &[], output)
-}
-
-/// Returns whether the file has the keys of the source.
-fn is_initialized(keys: &Properties) -> bool {
-    keys.get("brokerClusterName").and(keys.get("messageDelayLevel")).is_some()
 }
 
 impl Flags {
     /// Returns the keys of the file, changed by the flags.
     fn keys(&self, store: &str, file: &Path) -> Result<Properties, Box<dyn Error>> {
-        let is_used =
-            || std::fs::read_dir(store).into_iter().flatten().flatten().any(|it| it.file_name() != "lost+found");
+        let is_used = || {
+            std::fs::read_dir(store)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .any(|it| it.file_name() != "lost+found" && it.file_name() != CANDIDATE_FILE)
+        };
         let mut keys = match std::fs::read(file) {
             Ok(bytes) => Properties::parse(&bytes).map_err(|error| format!("{}: {error}", file.display()))?,
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -101,7 +106,7 @@ impl Flags {
             Err(_) if is_used() => return Err(format!("{store} is neither empty nor the store of a shadow").into()),
             Err(_) => Properties::default(),
         };
-        if let Some(other) = keys.get("brokerName").filter(|name| name.trim() != self.broker && is_initialized(&keys)) {
+        if let Some(other) = keys.get("brokerName").filter(|name| name.trim() != self.broker) {
             return Err(format!("{store} is the shadow of {other}; choose another --store").into());
         }
         if self.namesrv.trim().is_empty() {

@@ -20,6 +20,9 @@ use crate::state_log::StateLog;
 
 /// Creates the handler of a route. Outside controller mode it is the route's own.
 pub(super) fn create(route: &'static Route, parts: &Parts) -> Arc<dyn AnyHandler> {
+    if let Some(handler) = super::on_shadow::handler(route.code).filter(|_| parts.identity.role.is_shadow()) {
+        return handler;
+    }
     let handler = (route.create)(parts);
     let (Some(relay), Some(link)) = (parts.send_relay.clone(), parts.controller_link.clone()) else { return handler };
     let condition = match route.replica {

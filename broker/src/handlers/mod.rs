@@ -13,6 +13,7 @@ pub(crate) mod light_queues;
 mod lite;
 mod message_rights;
 mod messages;
+mod on_shadow;
 mod route;
 mod router;
 mod topic_route;

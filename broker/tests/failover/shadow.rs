@@ -2,7 +2,7 @@
 
 use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::{Command, RequestCode, ResponseCode};
-use test_cluster::requests::{create_topic, message, pull, send_back};
+use test_cluster::requests::{create_topic, delete_topic, message, pull, send_back};
 use test_cluster::responses::json;
 use test_cluster::{Builder, Cluster, Fault, sdk};
 
@@ -58,7 +58,7 @@ async fn it_copies_the_whole_log_serves_trial_groups_and_changes_nothing() {
     assert_eq!(app.call(pull("trial", "T", 0, 3, "*")).await.code, ResponseCode::PULL_NOT_FOUND.0);
     app.commit_offset("trial", "T", 0, 2).await;
     admin.commit_offset("G", "T", 0, 3).await;
-    for write in [message("T", 0, "", "write"), send_back("G", 0)] {
+    for write in [message("T", 0, "", "write"), send_back("G", 0), delete_topic("T"), create_topic("T", 2)] {
         assert_ne!(admin.call(write).await.code, 0);
     }
     compare(&source, &shadow).await;
