@@ -38,6 +38,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut findings: Vec<_> =
         shared.map(|((listener, address), owners)| shared_address(listener, address, owners)).collect();
     for (broker, [own, _]) in &brokers {
+        findings.extend(other_broker(broker));
         let missing = listeners.iter().filter(|(cluster, name)| **cluster == broker.cluster && own.get(name).is_none());
         findings.extend(missing.map(|(_, listener)| missing_address(broker, listener)));
     }
@@ -66,8 +67,18 @@ fn shared_address(listener: &str, address: &str, owners: BTreeSet<String>) -> Fi
         )
 }
 
+fn other_broker(broker: &BrokerState) -> Option<Finding> {
+    let other = broker.runtime_entry("brokerName").filter(|name| *name != broker.name)?;
+    let summary = format!("The broker {other} responds at its address, so clients reach the wrong broker.");
+    Some(
+        about(broker, Cause::WrongAdvertisedAddress, Severity::Critical, summary)
+            .advice("Correct advertisedListeners, or the port mapping."),
+    )
+}
+
 fn missing_address(broker: &BrokerState, listener: &str) -> Finding {
     let summary = format!("It has no address for the listener {listener}, whose clients get brokerIP1 instead.");
-    about(broker, Cause::WrongAdvertisedAddress, Severity::Warning, summary)
-        .advice(format!("Add {listener}://HOST:PORT to its advertisedListeners."))
+    about(broker, Cause::WrongAdvertisedAddress, Severity::Warning, summary).advice(format!(
+        "Add {listener}://HOST:PORT to its advertisedListeners, unless another broker has misspelt that name."
+    ))
 }

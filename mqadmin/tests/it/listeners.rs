@@ -61,6 +61,9 @@ async fn responses_differ_only_in_the_addresses_and_doctor_finds_wrong_ones() {
     mqadmin.ok(&format!("doctor --wait 1m -n 127.0.0.1:{port}")).await;
     cluster.client(1).update_config("advertisedListeners", format!("external://{first}")).await;
     assert_has(&mqadmin.wait_for_finding(CAUSE).await, &["Several brokers", &first, "bk2"]);
+    cluster.client(0).update_config("advertisedListeners", format!("external://{second}")).await;
+    assert_has(&mqadmin.exits(3, &format!("doctor -n 127.0.0.1:{port}")).await.stdout, &["The broker bk2 responds at"]);
+    cluster.client(0).update_config("advertisedListeners", format!("external://{first}")).await;
     cluster.client(1).update_config("advertisedListeners", "").await;
     assert_eq!(masters(&outside).await, [first, second.clone()].into());
     assert_has(&mqadmin.wait_for_finding(CAUSE).await, &["no address for the listener external", "bk2"]);

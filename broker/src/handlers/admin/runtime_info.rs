@@ -106,6 +106,8 @@ impl Handler for RuntimeInfo {
         table.add("grpcPort", self.link.grpc_port());
         for (key, value) in self.link.extra_addresses() {
             table.add(key, value);
+            // A port mapping may lead `doctor` to another broker than the one that it has asked for.
+            table.add("brokerName", &self.config.load().broker_name);
         }
         if let Some(shadow) = self.ha.shadow() {
             table.add(SHADOW_STATUS_ENTRY, shadow.progress.describe(self.store.log_range()));
