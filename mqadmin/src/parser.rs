@@ -49,6 +49,12 @@ impl Arguments {
                             None => return Err(Failure::Syntax(format!("option {} needs a value", option.spelling()))),
                         },
                     };
+                    if command.name.starts_with("delete")
+                        && matches!(option.long, "topic" | "groupName")
+                        && value.contains([',', ';', '，'])
+                    {
+                        arguments.mistakes.push(format!("option {} takes one name, not a list", option.spelling()));
+                    }
                     arguments.add_value(option, value);
                     previous = Some(option);
                 }

@@ -12,6 +12,9 @@ async fn implausible_values_are_rejected_and_lists_add_up() {
     for time in ["20261229120000", "202612291200", "20261229", "1798545600", "1798545600000000", "-3600"] {
         assert_has(&mqadmin.exits(2, &format!("{reset} {time}")).await.stderr, &["counts as milliseconds"]);
     }
+    for line in ["deleteTopic -c C1 -t orders,other", "deleteSubGroup -c C1 -g billing,other"] {
+        assert_has(&mqadmin.exits(2, line).await.stderr, &["one name"]);
+    }
     let next_year = admin::time::as_option(admin::time::now() + 365 * 86_400_000);
     assert_has(&mqadmin.exits(2, &format!("{reset} {next_year}")).await.stderr, &["in the future"]);
     assert_has(&mqadmin.exits(2, &format!("{reset} now-1")).await.stderr, &["no unit", "now-1h"]);
