@@ -32,6 +32,7 @@ pub mod json_file;
 mod limits;
 pub mod lmq;
 pub mod lock;
+mod log_dirs_file;
 mod name_case;
 mod open;
 mod options;

@@ -51,6 +51,7 @@ impl Core {
         }
         NameCase::of(&root.join("consumequeue")).check_preserved(&root).map_err(|source| io_error(&root, source))?;
         let log = Arc::new(load_log(&config, &root, copied)?);
+        crate::log_dirs_file::update(&root, &CommitLog::directories(&config));
         let checkpoint = Arc::new(Checkpoint::open(&root.join("checkpoint"))?);
         let (queues, index) = load_derived(&config, &root, stop, &checkpoint)?;
         EpochFile::of(&config).repair();

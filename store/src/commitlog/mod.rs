@@ -172,6 +172,11 @@ impl CommitLog {
 
     /// Sets the nearly full directories. They get no new files while another directory has room.
     pub(crate) fn set_full_dirs(&self, config: &MessageStoreConfig, full: &[PathBuf]) {
+        let all = dirs::all(config);
+        if all.len() > 1 {
+            // An operator can add a directory at runtime.
+            crate::log_dirs_file::update(&config.root_dir(), &all);
+        }
         self.new_files.set(config, full);
     }
 

@@ -352,6 +352,25 @@ fn a_log_in_several_directories() {
 }
 
 #[test]
+fn older_files_in_an_unknown_directory_do_not_count_as_expired() {
+    let site = Site::new();
+    let dirs = format!("storePathCommitLog={},{}", site.path("a").display(), site.path("store/commitlog").display());
+    site.configure(&dirs);
+    let store = site.open("store");
+    send(&store, "T", 25, b'a');
+    let expected = messages(&store);
+    store.close();
+    site.configure("");
+    assert!(site.backup_error().contains("also has this directory"));
+
+    for file in fs::read_dir(site.path("a")).unwrap().map(Result::unwrap) {
+        fs::rename(file.path(), site.path("store/commitlog").join(file.file_name())).unwrap();
+    }
+    site.backup();
+    assert_eq!(messages(&site.restore("merged", None)), expected);
+}
+
+#[test]
 fn what_cannot_be_backed_up_is_rejected() {
     let site = Site::new();
     assert!(site.backup_error().contains("no store here"));

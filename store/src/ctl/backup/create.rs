@@ -163,6 +163,7 @@ impl<'a> Source<'a> {
         if metadata_of(&root.join("checkpoint"))?.is_none() {
             return Err(invalid(root, "no store here (a store has a file `checkpoint`)"));
         }
+        settings::check_log_dirs(root, &log_dirs)?;
         Ok(Source { root, conf, config, log_dirs })
     }
 

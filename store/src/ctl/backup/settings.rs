@@ -1,6 +1,6 @@
 //! The broker's configuration. A restore rebuilds files with it, so a backup checks that it fits the store.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use config::{BrokerSetup, MessageStoreConfig, TierConfig};
 
@@ -8,7 +8,7 @@ use super::invalid;
 use super::log::SourceLog;
 use super::manifest::QueueEnd;
 use super::source_file::{list_sequence, metadata_of};
-use crate::ctl::{CtlError, list};
+use crate::ctl::{CtlError, list, read_error};
 use crate::dispatch::{DelayLevels, SCHEDULE_TOPIC};
 use crate::index::Geometry;
 use crate::lmq::is_lmq;
@@ -31,6 +31,20 @@ pub(super) fn read(conf: Option<&Path>) -> Result<MessageStoreConfig, CtlError> 
 pub(super) fn has_tier(root: &Path, conf: Option<&Path>) -> bool {
     root.join(TierConfig::MARKER_FILE).exists()
         || conf.is_some() && BrokerSetup::read(conf).is_ok_and(|(setup, _)| setup.tier().is_some())
+}
+
+/// Checks that the broker has no commit log files outside `dirs`. A copy or another mount of a store has other paths,
+/// so an equal number of directories suffices.
+pub(super) fn check_log_dirs(root: &Path, dirs: &[PathBuf]) -> Result<(), CtlError> {
+    let mut used = crate::log_dirs_file::read(root).map_err(|source| read_error(root, source))?;
+    let is_read = |dir: &Path| {
+        dir.canonicalize().is_ok_and(|dir| dirs.iter().flat_map(|it| it.canonicalize()).any(|it| it == dir))
+    };
+    used.retain(|dir| is_read(dir) || !dir.read_dir().is_ok_and(|mut files| files.next().is_none()));
+    match used.iter().find(|dir| !is_read(dir)).filter(|_| used.len() > dirs.len()) {
+        Some(dir) => Err(invalid(dir, format!("the broker's storePathCommitLog also has this directory: {ADVICE}"))),
+        None => Ok(()),
+    }
 }
 
 /// Checks the sizes of the commit log, timer log and index files.
