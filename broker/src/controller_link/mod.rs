@@ -115,6 +115,11 @@ enum StepError {
     StoreFailed(&'static str),
     #[error("the group has no master yet: the controllers wait for an electable replica")]
     NoCandidate,
+    #[error(
+        "the controllers do not know the replica group, but its broker {0} runs. This empty broker waits until the \
+         group is restored; see docs/failover.md"
+    )]
+    GroupExists(String),
 }
 
 impl ControllerLink {
@@ -226,6 +231,7 @@ impl ControllerLink {
         let answer = self.ask_with_handover(stage, request).await?;
         let answer = requests::answer(stage, &answer)?;
         self.note_response(&answer);
+        self.check_new_group(&answer).await?;
         if let Answer::Group(Group { master: Some(master), .. }) = &answer {
             let lease = self.parts.controller_mode.lease();
             if Some(master.id) == stage.id() { lease.renew(renewal) } else { lease.revoke() }

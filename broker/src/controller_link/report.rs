@@ -4,9 +4,23 @@ use remoting::body::fastjson;
 use remoting::body::replica_report::{self, ReplicaReport};
 use remoting::{Command, ResponseCode};
 
+use super::registration::Answer;
 use super::{ControllerLink, StepError};
 
+/// The id that controllers offer for a replica group that they do not know.
+const FIRST_ID: i64 = 1;
+
 impl ControllerLink {
+    /// Keeps an empty broker from creating a replica group whose brokers have not yet reported to new controllers.
+    pub(super) async fn check_new_group(&self, response: &Answer) -> Result<(), StepError> {
+        if *response != Answer::NextId(FIRST_ID) || !self.parts.store.log_range().is_empty() {
+            return Ok(());
+        }
+        let mut members = self.parts.link.members().await.unwrap_or_default().into_iter().flatten();
+        let other = members.find(|(_, address)| *address != self.parts.identity.addr);
+        other.map_or(Ok(()), |(_, address)| Err(StepError::GroupExists(address)))
+    }
+
     /// Succeeds once the controllers know the id. `role_epoch` is `None` without a role since the startup.
     pub(super) async fn report(&self, id: i64, role_epoch: Option<i32>) -> Result<(), StepError> {
         let (parts, log_epoch) = (&self.parts, self.last_epoch());

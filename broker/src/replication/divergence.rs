@@ -103,7 +103,8 @@ pub enum Apart {
     /// The epochs do not tell where the logs part.
     #[error(
         "the log of this slave ends at {own_end}, that of the master at {master_end}, without a common epoch: \
-         delete the store of this slave, or let the controller elect it if it has the messages that count"
+         delete the store of this slave, or let the controller elect it if it has the messages that count; see \
+         docs/failover.md"
     )]
     Unrelated {
         /// The end of the slave's log.
@@ -162,7 +163,7 @@ fn by_bytes(own: &Epochs, start: u64, from: u64, at: u64, has_record: bool) -> R
 }
 
 /// Whether an elected master has written the end of a log.
-fn is_elected(epochs: &Epochs) -> bool {
+pub(super) fn is_elected(epochs: &Epochs) -> bool {
     epochs.last().is_some_and(|last| last.number > 0)
 }
 

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use controller::admin::Admin;
-use test_cluster::{BROKER_NAME, Cluster, Fault};
+use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, Fault};
 use test_support::http_get;
+
+use crate::backup::{back_up, restore};
 
 const TOPIC: &str = "Operated";
 
@@ -151,4 +153,77 @@ async fn an_operator_restores_a_group_without_a_running_master() {
     cluster.recover(master).await;
     assert_eq!(ids(&cluster).await, old_ids);
     assert_eq!(cluster.client(other).bodies(TOPIC, 0).await, ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_broker_waits_for_a_group_that_new_controllers_have_not_heard() {
+    let mut cluster = Cluster::replica_group().replicas(2).without_starting_brokers().await;
+    cluster.broker(0).set_key("brokerNotActiveTimeoutMillis", 600_000);
+    cluster.broker(0).start().await;
+    let is_registered = async || cluster.name_server_client().route(BROKER_NAME).await;
+    cluster.wait("the registration", is_registered).await;
+    wipe_controller(&mut cluster).await;
+    cluster.broker(0).freeze();
+    cluster.start_controllers().await;
+    cluster.broker(1).start().await;
+    wait_for_log(&cluster, 1, "This empty broker waits").await;
+    assert!(cluster.replicas_info().await.is_none());
+    cluster.broker(0).resume();
+    assert_eq!(cluster.wait_until_all_in_sync().await, 0);
+}
+
+/// Broker 1 creates the group anew and writes `new_bytes`, while broker 0 has the messages. The steps of
+/// docs/failover.md then bring them back.
+async fn start_empty_broker_first(prepare: impl FnOnce(&mut Cluster), new_bytes: usize) {
+    let builder = Cluster::replica_group().replicas(2).keys("allAckInSyncStateSet=false\nminInSyncReplicas=1");
+    let (mut cluster, old) = (builder.without_starting_brokers().await, "o".repeat(20_000));
+    for (broker, topic, body) in [(0, TOPIC, &old), (1, "New", &"n".repeat(new_bytes))] {
+        cluster.broker(broker).start().await;
+        let client = cluster.master_client().await;
+        client.create_topic(topic, 1).await;
+        for _ in 0..3 {
+            client.send(topic, 0, "", body).await;
+        }
+        if broker == 0 {
+            cluster.broker(0).stop().await;
+            wipe_controller(&mut cluster).await;
+            cluster.start_controllers().await;
+        }
+    }
+    prepare(&mut cluster);
+    cluster.broker(0).start().await;
+    wait_for_log(&cluster, 0, "replication has stopped").await;
+
+    cluster.broker(0).stop().await;
+    cluster.broker(1).kill();
+    cluster.broker(1).wipe();
+    let (controller, tool) = (cluster.controller(0).addr().to_string(), cluster.mqadmin());
+    let clean = format!("cleanBrokerMetadata -a {controller} -c {CLUSTER_NAME} -bn {BROKER_NAME}");
+    let is_removed = async || {
+        tool.run(&clean).await;
+        ids(&cluster).await.is_empty().then_some(())
+    };
+    cluster.wait("the removal of the replica group", is_removed).await;
+    cluster.broker(0).start().await;
+    let admin = Admin::new(remoting::client::Client::new(None));
+    cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
+    assert_eq!(cluster.master_client().await.bodies(TOPIC, 0).await, [&*old; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_broker_that_starts_first_truncates_no_restored_log() {
+    let from_backup = |cluster: &mut Cluster| {
+        let dir = tempfile::tempdir().unwrap();
+        back_up(&cluster.store(0), dir.path(), || {});
+        cluster.broker(0).wipe();
+        restore(dir.path(), None, &cluster.store(0));
+    };
+    start_empty_broker_first(from_backup, 40_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_broker_that_starts_first_truncates_no_log_of_the_same_epoch() {
+    // The new master has its id, so the controllers advise this.
+    let remove_id = |cluster: &mut Cluster| std::fs::remove_file(cluster.store(0).join("brokerIdentity")).unwrap();
+    start_empty_broker_first(remove_id, 1).await;
 }
