@@ -33,7 +33,7 @@ pub(crate) struct CompactedQueue {
 
 /// How a master hands out its messages.
 #[derive(Clone, Copy, Debug)]
-enum Method {
+pub(super) enum Method {
     CompactedLog,
     /// Java's brokers and FerroMQ 0.3.0.
     Pull,
@@ -46,13 +46,7 @@ impl MetadataSync {
         if !self.parts.store_config.load().enable_compaction {
             return Ok(());
         }
-        let request = Command::request(RequestCode::GET_COMPACTED_LOG).field("logStart", log_start);
-        let (queues, method) = match self.client.call(master, request, REQUEST_TIMEOUT).await {
-            Err(SyncError::Refused { code, .. }) if code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0 => {
-                (self.expired_compacted_queues(master).await?, Method::Pull)
-            }
-            response => (fastjson::from_slice(&response?.body)?, Method::CompactedLog),
-        };
+        let (queues, method) = self.compacted_queues(master, log_start).await?;
         off_worker(|| store.clear_compacted_logs())?;
         for queue in &queues {
             tracing::info!(queue.topic, queue.queue_id, queue.end, "copying a compacted queue from the master");
@@ -61,8 +55,24 @@ impl MetadataSync {
         }
         if !queues.is_empty() {
             off_worker(|| store.sync_all())?;
+            self.mark_compacted_complete();
         }
         Ok(())
+    }
+
+    /// The master's compacted queues with messages before `log_start`.
+    pub(super) async fn compacted_queues(
+        &self,
+        master: &str,
+        log_start: u64,
+    ) -> Result<(Vec<CompactedQueue>, Method), SyncError> {
+        let request = Command::request(RequestCode::GET_COMPACTED_LOG).field("logStart", log_start);
+        match self.client.call(master, request, REQUEST_TIMEOUT).await {
+            Err(SyncError::Refused { code, .. }) if code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0 => {
+                Ok((self.expired_compacted_queues(master).await?, Method::Pull))
+            }
+            response => Ok((fastjson::from_slice(&response?.body)?, Method::CompactedLog)),
+        }
     }
 
     async fn copy_queue(&self, master: &str, queue: &CompactedQueue, method: Method) -> Result<(), SyncError> {
@@ -78,7 +88,7 @@ impl MetadataSync {
     }
 
     /// The records from a queue offset on; none at the end.
-    async fn page(
+    pub(super) async fn page(
         &self,
         master: &str,
         queue: &CompactedQueue,
@@ -120,7 +130,11 @@ impl MetadataSync {
 }
 
 /// `None` unless the body has intact records of the queue, in their order from `offset` on.
-fn verified_records<'a>(mut body: &'a [u8], queue: &CompactedQueue, mut offset: i64) -> Option<Vec<RecordView<'a>>> {
+pub(super) fn verified_records<'a>(
+    mut body: &'a [u8],
+    queue: &CompactedQueue,
+    mut offset: i64,
+) -> Option<Vec<RecordView<'a>>> {
     let mut records = Vec::new();
     while !body.is_empty() {
         let record = RecordView::parse(body).ok().filter(RecordView::body_crc_fits)?;

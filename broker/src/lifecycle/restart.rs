@@ -167,7 +167,7 @@ fn remove(removal: Option<Removal>, config: &MessageStoreConfig) -> Result<(), S
             store::cut_log(config, offset).map(drop)
         }
         Some(Removal::All) => {
-            tracing::warn!("the master has deleted all messages that this slave has: the slave starts over");
+            tracing::warn!("the commit log is removed for a full resync: the slave starts over");
             store::delete_log(config)
         }
     }

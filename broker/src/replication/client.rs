@@ -234,6 +234,14 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
         {
             return io::Error::other(why).into();
         }
+        if let Some(prerequisite) = ha.prerequisite.get().and_then(Weak::upgrade)
+            && controller_mode.epochs().common_end(sink.range().end, &master.epochs, master.end).is_some()
+            && prerequisite.needs_resync().await
+        {
+            controller_mode.resync();
+            // The broker restarts without its log.
+            return std::future::pending().await;
+        }
         master_end = master.end;
         follower = begin.apply(follower.with_epochs(master.epochs), &controller_mode.epochs());
     }
