@@ -14,6 +14,7 @@ use program::off_worker;
 use store::{Store, StoreError};
 use thiserror::Error;
 
+use crate::clients::Consumers;
 use crate::forward::RetryTopics;
 use crate::identity::Identity;
 use crate::lite::{self, LiteTopics};
@@ -47,6 +48,7 @@ pub(crate) enum DeleteError {
 
 /// Deletes topics and groups. Its methods block on the disk.
 pub(crate) struct Deleter {
+    pub(crate) consumers: Arc<Consumers>,
     pub(crate) identity: Arc<Identity>,
     pub(crate) config: Arc<Live<BrokerConfig>>,
     pub(crate) store: Arc<Store>,
@@ -255,7 +257,8 @@ impl Deleter {
     /// Removes offsets and statistics from memory.
     fn forget_progress(&self, targets: &Targets) {
         for topic in &targets.topics {
-            self.offsets.remove_topic(topic);
+            let is_running = |group: &str| !self.identity.role.is_slave() && self.consumers.membership(group).is_some();
+            self.offsets.remove_topic_in_use(topic, is_running);
             self.stats.remove_topic(topic);
             self.transactions.remove(topic);
             if let Some(timer) = &self.timer {

@@ -118,6 +118,14 @@ impl<V> GroupTopics<V> {
         })
     }
 
+    /// Removes the entries that match, unless another thread holds them.
+    pub(crate) fn remove_unused(&self, matches: impl Fn(&V) -> bool) {
+        self.remove_from_groups(|_, topics, removed| {
+            let unused = topics.extract_if(|_, entry| Arc::strong_count(entry) == 1 && matches(entry));
+            removed.extend(unused.map(|(_, entry)| entry));
+        });
+    }
+
     /// Removes a topic, without visiting the others. Returns its entries.
     pub(crate) fn remove_topic(&self, topic: &str) -> Vec<Arc<V>> {
         self.remove_from_groups(|_, topics, removed| removed.extend(topics.remove(topic)))

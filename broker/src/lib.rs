@@ -31,6 +31,7 @@ pub mod metrics;
 mod monotonic_clock;
 pub mod names;
 pub mod namesrv_link;
+mod offset_reuse;
 pub mod parts;
 mod periodic;
 pub mod pop;

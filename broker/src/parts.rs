@@ -33,6 +33,7 @@ use crate::namesrv_link::NamesrvLink;
 use crate::namesrv_link::layout_sync::LayoutSync;
 use crate::namesrv_link::other_masters::OtherMasters;
 use crate::namesrv_link::routes::TopicRoutes;
+use crate::offset_reuse;
 use crate::pop::order::OrderedQueues;
 use crate::pop::revive::{RetryParts, ReviveParts, ReviveService};
 use crate::pop::revive_log::ReviveLog;
@@ -230,7 +231,8 @@ impl Parts {
         }));
 
         let arrivals = Arc::new(Arrivals::default());
-        let was_killed = AbortFile::new(&store_config.load().root_dir()).read()?.is_some();
+        let last_stop = AbortFile::new(&store_config.load().root_dir()).read()?;
+        let was_killed = last_stop.inspect(|stop| offset_reuse::note_crash(&store_config.load(), stop)).is_some();
         if config.load().enable_controller_mode {
             crate::replication::confirmed::note_power_loss(&store_config.load())?;
         }
@@ -362,6 +364,12 @@ impl Parts {
         offsets.set_snapshot_source(Arc::downgrade(&popper));
         if !hides_rest {
             popper.restore_offsets();
+        }
+        if !identity.role.is_slave() {
+            offset_reuse::take_over(&store_config.load(), &store, &offsets);
+        } else if ha.controller_mode().is_none() {
+            // An operator may promote this slave while it lags.
+            offset_reuse::note_loss(&store_config.load());
         }
         arrivals.set(&puller, &popper, &schedule, timer.as_ref());
         if let Some((tier, restored)) = tier.as_ref().zip(restored) {
@@ -547,6 +555,7 @@ impl Parts {
     /// The service that deletes topics and groups.
     pub(crate) fn deleter(&self) -> Deleter {
         Deleter {
+            consumers: self.clients.consumers.clone(),
             identity: self.identity.clone(),
             config: self.config.clone(),
             store: self.store.clone(),

@@ -114,6 +114,7 @@ impl TaskSpawner<'_> {
         self.every("client-expiry", |_| 10 * SECOND, expire_clients());
         self.every("consumer-notifications", notification_interval, |parts, _| parts.clients.consumers.tell_waiting());
         self.every("broadcast-offsets", |_| 5 * SECOND, |parts, _| off_worker(|| parts.puller.commit_broadcast_offsets()));
+        self.every("reused-offsets", |_| 60 * SECOND, |parts, _| parts.puller.expire_reuses());
         self.every("cold-read-limits", |_| cold_limits::PERIOD, |parts, now| parts.cold.end_period(now.wall_millis));
         self.every("filters-save", |_| 10 * SECOND, save_filters);
         self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());

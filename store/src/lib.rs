@@ -33,6 +33,7 @@ mod limits;
 pub mod lmq;
 pub mod lock;
 mod log_dirs_file;
+pub mod loss_mark;
 mod name_case;
 mod open;
 mod options;

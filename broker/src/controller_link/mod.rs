@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::Command;
-use remoting::header::{LOG_COMPLETE, LOG_END};
+use remoting::header::{LOG_COMPLETE, LOG_END, UNCLEAN_ELECTION};
 use store::Store;
 use thiserror::Error;
 use tokio::sync::Notify;
@@ -40,6 +40,7 @@ use requests::BadAnswer;
 use crate::failover::{ChangeError, NewRole, RoleSwitch};
 use crate::identity::Identity;
 use crate::namesrv_link::{NamesrvLink, resolve};
+use crate::offset_reuse;
 use crate::replication::ControllerMode;
 use crate::replication::claims::LivingBrokers;
 use crate::replication::lease::Renewal;
@@ -229,12 +230,20 @@ impl ControllerLink {
         }
         let renewal = Renewal::begin(self.lease_time());
         let answer = self.ask_with_handover(stage, request).await?;
+        let is_unclean = answer.get(UNCLEAN_ELECTION) == Some("true");
         let answer = requests::answer(stage, &answer)?;
         self.note_response(&answer);
         self.check_new_group(&answer).await?;
         if let Answer::Group(Group { master: Some(master), .. }) = &answer {
             let lease = self.parts.controller_mode.lease();
-            if Some(master.id) == stage.id() { lease.renew(renewal) } else { lease.revoke() }
+            if Some(master.id) == stage.id() {
+                lease.renew(renewal)
+            } else {
+                lease.revoke()
+            }
+            if is_unclean && Some(master.id) == stage.id() && who.role.is_slave() {
+                offset_reuse::note_loss(&self.parts.store_config.load());
+            }
         }
         let next = stage.after(&answer, || format!("{};{}", who.addr, now_millis()));
         // A broker that shuts down is no candidate.
@@ -252,6 +261,9 @@ impl ControllerLink {
         }
         if let Some(id) = stage.id() {
             self.note_membership(id, &answer);
+            if who.role.is_slave() && self.is_in_sync() {
+                offset_reuse::forget_loss(&self.parts.store_config.load());
+            }
             match answer {
                 Answer::Unknown => return self.report(id, *epoch).await.map(|()| SHORTEST_PERIOD),
                 Answer::NoCandidate => return Err(StepError::NoCandidate),

@@ -21,6 +21,7 @@ use super::{ActingMaster, Slave};
 use crate::identity::{Identity, Members};
 use crate::lite::LiteTopics;
 use crate::namesrv_link::NamesrvLink;
+use crate::offset_reuse;
 use crate::pop::Popper;
 use crate::replication::{ControllerMode, Ha};
 use crate::role::Closure;
@@ -217,6 +218,7 @@ impl RoleSwitch {
             let _ = tokio::time::timeout(LAST_TABLES_LIMIT, parts.slave.sync.copy_progress()).await;
         }
         self.master_clock.take_over();
+        let was_slave = parts.identity.role.is_slave();
         parts.identity.role.set(0, epoch);
         workers::delay::point("promotion-begun");
         self.show(0, BrokerRole::SyncMaster);
@@ -226,6 +228,10 @@ impl RoleSwitch {
         let was_polling = parts.slave.sync.state_log.as_ref().is_none_or(|state_log| !state_log.is_in_use());
         if let Some(controller_mode) = parts.ha.controller_mode() {
             controller_mode.hide_unconfirmed();
+            let config = parts.store_config.load();
+            if was_slave && !(controller_mode.is_log_complete() && ControllerMode::hides_rest(&config)) {
+                offset_reuse::note_loss(&config);
+            }
         }
         let lacks_tables = !self.has_all_tables();
         off_worker(|| {
@@ -243,6 +249,7 @@ impl RoleSwitch {
             }
             parts.popper.reload_former_names();
             parts.popper.restore_offsets();
+            offset_reuse::take_over(&parts.store_config.load(), &parts.store, &parts.slave.sync.parts.offsets);
             if let Err(error) = parts.popper.take_over_used_kv_store() {
                 tracing::error!(%error, "popped messages cannot be taken over from RocksDB");
             }

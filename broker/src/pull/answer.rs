@@ -41,6 +41,7 @@ impl Puller {
             || !offsets.contains(&header.queue_offset)
             || self.parts.store.check_restored(&header.topic, header.queue_id).is_err()
             || !self.parts.topics.contains(&header.topic)
+            || self.parts.offsets.has_reuse(&header.consumer_group, &header.topic, header.queue_id)
     }
 
     /// Handles a pull. If it waits, `principal` is called, and is authorized again before the response.

@@ -102,7 +102,9 @@ impl Puller {
         }
         let mut queues = self.broadcast.0.lock();
         let clients = queues.get(&client.key()).and_then(|queue| queue.groups.get(client.group));
-        let position = clients.and_then(|clients| clients.get(client.id)).cloned().or_else(|| {
+        let known = clients.and_then(|clients| clients.get(client.id)).cloned();
+        let is_first = known.is_none();
+        let position = known.or_else(|| {
             let bytes = POSITION_BYTES + client.group.len() + client.id.len();
             let position = Arc::new(Position::new(STATISTICS.try_reserve(bytes, Priority::Bulk).ok()?));
             let new = || QueuePositions { queue: Arc::downgrade(client.queue), groups: HashMap::new() };
@@ -112,6 +114,9 @@ impl Puller {
         });
         let Some(position) = position.inspect(|position| set(position)) else { return };
         drop(queues);
+        if is_first {
+            self.check_first_pull(client.group, &client.id, client.queue, offset);
+        }
         if let Some(member) = client.member {
             member.cache(client.key(), &position);
         }

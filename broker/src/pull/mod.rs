@@ -16,6 +16,7 @@ mod logical;
 mod page;
 mod read;
 mod request;
+mod reuse;
 mod vectored;
 mod wait;
 mod waiter;

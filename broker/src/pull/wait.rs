@@ -159,7 +159,11 @@ impl Puller {
     /// Stores the pull offset of the group, and the subscription in its request.
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
         let pulls = &checked.group_pulls.state;
-        self.parts.offsets.record_pull(pulls, request.queue_id, next);
+        self.parts.offsets.record_pull(pulls, request.queue_id, next, || {
+            if let Some(queue) = &checked.queue {
+                self.check_first_pull(request.group, &request.client.address, queue, request.offset.min(next));
+            }
+        });
         if let super::Subscription::Expression { text, kind } = request.subscription {
             pulls.subscription.touch(store::clock::now_millis());
             // Beyond the memory limit, consumer lag uses the previous filter.

@@ -13,6 +13,7 @@ mod pages;
 mod positions;
 mod requests;
 mod resets;
+mod reuse;
 mod snapshot;
 mod table;
 
@@ -83,6 +84,8 @@ pub struct Offsets {
     lite_horizon: Mutex<Option<u64>>,
     /// The first save makes the journal of an earlier release needless.
     old_journal_removal: Once,
+    /// See [`Offsets::last_reuse`].
+    last_reuse: Mutex<Option<(u64, i64)>>,
 }
 
 /// The format of the file and of the answer to GET_ALL_CONSUMER_OFFSET. Keys are `topic@group`.
@@ -167,12 +170,16 @@ impl Offsets {
             source: OnceLock::new(),
             copied_at: Mutex::default(),
             old_journal_removal: Once::new(),
+            last_reuse: Mutex::default(),
             lite_horizon: Mutex::new(
                 shape.lite_horizon.or(shape.pop_snapshot.as_ref().map(|it| it.log_offset)).filter(|_| light),
             ),
             saved: Mutex::new(shape.pop_snapshot),
         };
         offsets.load_resets(&shape.pending_resets, &shape.restarted_queues);
+        for (key, ends) in &shape.reused_offsets {
+            split_key(key).into_iter().for_each(|(topic, group)| offsets.add_reuses(group, topic, ends));
+        }
         offsets
     }
 
@@ -333,10 +340,15 @@ impl Offsets {
         }
     }
 
-    /// Stores the pull offset of a queue, if the memory limit has room for it.
-    pub(crate) fn record_pull(&self, pulls: &PullState, queue_id: i32, offset: i64) {
-        if pulls.set(queue_id, offset).is_ok_and(|before| before != Some(offset)) {
+    /// Stores the pull offset of a queue, if the memory limit has room for it. Calls `on_first` if there was none.
+    pub(crate) fn record_pull(&self, pulls: &PullState, queue_id: i32, offset: i64, on_first: impl FnOnce()) {
+        if let Ok(before) = pulls.set(queue_id, offset)
+            && before != Some(offset)
+        {
             self.file.changed();
+            if before.is_none() {
+                on_first();
+            }
         }
     }
 

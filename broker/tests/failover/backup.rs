@@ -211,7 +211,7 @@ async fn a_replica_group_is_restored_from_the_backup_of_a_replica() {
 }
 
 /// The controller may reject a replica that has only just caught up.
-async fn elect_new_replica(cluster: &Cluster, broker: usize) {
+pub(crate) async fn elect_new_replica(cluster: &Cluster, broker: usize) {
     cluster.wait("the election", async || (cluster.request_election(broker).await.code == 0).then_some(())).await;
     assert_eq!(cluster.wait_until_all_in_sync().await, broker);
 }

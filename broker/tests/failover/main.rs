@@ -28,6 +28,7 @@ mod pops;
 mod progress;
 mod retention;
 mod retry_transfer;
+mod reused_offsets;
 mod shadow;
 mod subscriptions;
 mod tables;

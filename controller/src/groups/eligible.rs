@@ -40,6 +40,9 @@ struct Former {
     /// Any later set ends their eligibility.
     set_epoch: i32,
     ids: BTreeSet<i64>,
+    /// Whether the master was not electable itself. There are no ids then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unclean: bool,
 }
 
 /// An entry of the controllers' log.
@@ -92,6 +95,11 @@ impl Groups {
     /// Whether a replica has every acknowledged message, unless its disk has lost some.
     pub fn is_electable(&self, broker_name: &str, id: i64) -> bool {
         self.get(broker_name).is_some_and(|group| self.electable(group).contains(&id))
+    }
+
+    /// Whether a new FerroMQ master was not electable. That is known until its first request for a set.
+    pub(crate) fn has_unclean_master(&self, broker_name: &str) -> bool {
+        self.1.0.get(broker_name).is_some_and(|former| former.is_unclean)
     }
 
     fn electable(&self, group: &Group) -> BTreeSet<i64> {
@@ -190,7 +198,8 @@ impl Groups {
     /// former members: it gets a new epoch, which also voids an election of theirs that is being logged.
     pub fn plan_set(&self, mut request: AlterSyncStateSet) -> Entry {
         let is_present = |group: &Group| request.is_for_present_set(group);
-        if self.1.0.contains_key(&request.broker_name) && self.get(&request.broker_name).is_some_and(is_present) {
+        let has_former = self.1.0.get(&request.broker_name).is_some_and(|former| !former.ids.is_empty());
+        if has_former && self.get(&request.broker_name).is_some_and(is_present) {
             // The command accepts any set that has a later epoch than the group's.
             request.set_epoch = request.set_epoch.saturating_add(1);
         }
@@ -236,7 +245,7 @@ impl Groups {
         former.retain(|name, former| {
             let group = groups.get(name).filter(|group| group.sync_state_set_epoch == former.set_epoch);
             former.ids.retain(|id| group.is_some_and(|group| group.replicas.contains_key(id)));
-            !former.ids.is_empty()
+            !former.ids.is_empty() || former.is_unclean && group.is_some()
         });
         answer
     }
@@ -253,11 +262,15 @@ impl Groups {
             };
         }
         let mut ids = if group.is_outdated(&election.alive) { BTreeSet::new() } else { self.electable(group) };
+        let had_master = group.master_epoch > 0;
         let answer = election.apply(self);
         if let Some(group) = answer.group.as_ref().filter(|_| answer.is_done())
-            && group.master.is_some_and(|master| ids.remove(&master) && context.provisional.contains(&master))
+            && let Some(master) = group.master.filter(|master| context.provisional.contains(master))
         {
-            self.1.0.insert(group.name.clone(), Former { set_epoch: group.sync_state_set_epoch, ids });
+            let was_electable = ids.remove(&master);
+            let ids = if was_electable { ids } else { BTreeSet::new() };
+            let is_unclean = had_master && !was_electable;
+            self.1.0.insert(group.name.clone(), Former { set_epoch: group.sync_state_set_epoch, ids, is_unclean });
         }
         answer
     }

@@ -12,7 +12,7 @@ use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
-use super::{Route, Sender, later, reply};
+use super::{Route, Sender, later, reply, with_unclean_election};
 use crate::elections::{Asker, Elections, IfBehind};
 use crate::groups::Group;
 
@@ -62,7 +62,9 @@ impl Handler for ElectMaster {
                 master_epoch: Some(group.master_epoch),
                 sync_state_set_epoch: Some(group.sync_state_set_epoch),
             };
-            Ok(reply.header(&header).body(body(group, answer.is_done())?))
+            Ok(with_unclean_election(reply, &elections.groups, group)
+                .header(&header)
+                .body(body(group, answer.is_done())?))
         })
     }
 }

@@ -26,6 +26,7 @@ use remoting::tls::Tls;
 use remoting::{Reply, ResponseCode};
 use serde::Serialize;
 
+use crate::consensus::Consensus;
 use crate::elections::Elections;
 use crate::groups::{Answer, Group};
 use crate::peers::Peers;
@@ -101,6 +102,12 @@ fn reply(answer: &Answer) -> Reply {
 /// Returns the replicas in sync as a body.
 fn set_of(group: &Group) -> Result<Vec<u8>, Reply> {
     json(&group.sync_state())
+}
+
+/// Tells a new master that it may lack messages which consumers have read.
+fn with_unclean_election(reply: Reply, groups: &Consensus, group: &Group) -> Reply {
+    let is_unclean = groups.peek(|groups| groups.has_unclean_master(&group.name));
+    if is_unclean { reply.field(remoting::header::UNCLEAN_ELECTION, true) } else { reply }
 }
 
 /// Writes a body in fastjson's dialect.

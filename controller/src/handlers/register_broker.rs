@@ -8,7 +8,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::broker_heartbeat::log_status;
-use super::{Route, Sender, later, missing, reply, set_of};
+use super::{Route, Sender, later, missing, reply, set_of, with_unclean_election};
 use crate::elections::Elections;
 use crate::groups::RegisterBroker;
 
@@ -69,7 +69,7 @@ impl Handler for Register {
             };
             let reply = reply(&answer).header(&header);
             Ok(match &answer.group {
-                Some(group) => reply.body(set_of(group)?),
+                Some(group) => with_unclean_election(reply, &elections.groups, group).body(set_of(group)?),
                 None => reply,
             })
         })

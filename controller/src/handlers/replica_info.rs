@@ -11,7 +11,7 @@ use remoting::header::{
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
-use super::{Route, Sender, later, missing, set_of};
+use super::{Route, Sender, later, missing, set_of, with_unclean_election};
 use crate::elections::Elections;
 
 pub(super) const ROUTE: Route = Route {
@@ -48,7 +48,7 @@ impl Handler for ReplicaInfo {
                 master_address: group.master_address().map(Into::into),
                 master_epoch: Some(group.master_epoch),
             };
-            let mut reply = Reply::ok().header(&header).body(set_of(&group)?);
+            let mut reply = with_unclean_election(Reply::ok(), &groups, &group).header(&header).body(set_of(&group)?);
             let alive = heartbeats.of(&group, Instant::now());
             let dead = group.replicas.iter().filter(|(id, _)| asker.is_some() && !alive.may_live(**id));
             let dead: Vec<_> = dead.map(|(id, replica)| format!("{id}@{}", replica.address)).collect();

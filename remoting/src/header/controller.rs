@@ -19,6 +19,8 @@ pub const HANDOVER_READY: &str = "handoverReady";
 pub const HANDOVER_REPLICAS: &str = "handoverReplicas";
 /// A field of the response to [`GetReplicaInfo`]: the replicas without heartbeats as `ID@ADDRESS`, separated by commas.
 pub const DEAD_REPLICAS: &str = "deadReplicas";
+/// A field of the responses that name a new master: `true` if it was not an in-sync replica.
+pub const UNCLEAN_ELECTION: &str = "uncleanElection";
 /// A field of [`ElectMaster`] that Java does not have: `true` elects a replica that may lack acknowledged messages.
 pub const FORCE_ELECTION: &str = "force";
 /// A field of [`AlterSyncStateSet`] that Java does not have: the end of the master's log.

@@ -92,7 +92,7 @@ impl Handler for UpdateConsumerOffset {
             let remark = settings.illegal_queue(queue_id, cx.conn().peer());
             return cx.write(ResponseCode::SUCCESS, Some(&remark), &Empty, &[]);
         }
-        if self.offsets.is_commit_stale(group, topic, queue_id) {
+        if self.offsets.is_commit_stale(group, topic, queue_id, offset) {
             return cx.write(ResponseCode::SUCCESS, Some("Offset has been previously reset"), &Empty, &[]);
         }
         if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {

@@ -68,6 +68,9 @@ pub(crate) struct EntryValue {
     /// Queues that have restarted at offset 0.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) restarted: Vec<i32>,
+    /// The first offsets that may have had other messages.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) reused: QueueOffsets,
 }
 
 /// The trackers that need no notice of an entry's next change.
@@ -121,6 +124,7 @@ impl Offsets {
         let Some((topic, group)) = split_key(key) else { return };
         let Some(value) = value else { return self.remove_entry(group, topic) };
         self.replace_resets(group, topic, &value.resets, &value.restarted);
+        self.add_reuses(group, topic, &value.reused);
         self.change(group, topic, 0, |entry| {
             entry.replace(value.offsets);
             entry.joined_at = value.joined_at;
@@ -143,7 +147,7 @@ impl Offsets {
         // A reset locks the entry while it holds the lock of the resets.
         drop(entry);
         let (resets, restarted) = self.pending_resets(key.group(), key.topic());
-        EntryValue { offsets, joined_at, resets, restarted }
+        EntryValue { offsets, joined_at, resets, restarted, reused: self.reuses(key.group(), key.topic()) }
     }
 
     /// Changes an entry and tracks that. A new one gets `joined_at`.

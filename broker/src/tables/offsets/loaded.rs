@@ -25,6 +25,7 @@ pub(super) struct LoadedFile {
     /// Only in the journal of release 0.3.0, as `journal_id` is.
     pub(super) removed: Vec<String>,
     pub(super) restarted_queues: RestartedQueues,
+    pub(super) reused_offsets: PendingResets,
 }
 
 /// The members of an object. Most have one, for which a map would take five times the memory.

@@ -2,6 +2,7 @@
 //! report the new one, and its commits are stale until then.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use super::{Offsets, QueueOffsets, split_key};
 
@@ -21,6 +22,9 @@ pub(super) enum Reset {
     /// The queue has restarted at offset 0. It is reported until the group reads from there, also after a restart of
     /// the broker: once the queue has grown, a stale offset looks like a valid one.
     QueueRestart,
+    /// The offsets from `end` on may have had other messages. Later ones are stale until the group reads from `end` or
+    /// before.
+    Reuse { end: i64, since: Instant },
 }
 
 impl Reset {
@@ -28,6 +32,7 @@ impl Reset {
         match self {
             Reset::Operator(offset) => offset,
             Reset::QueueRestart => 0,
+            Reset::Reuse { end, .. } => end,
         }
     }
 }
@@ -39,7 +44,7 @@ impl Offsets {
 
     /// Whether a reset waits for the next pull of a queue.
     pub fn has_reset(&self, group: &str, topic: &str, queue_id: i32) -> bool {
-        self.pending_reset(group, topic, queue_id).is_some()
+        self.pending_reset(group, topic, queue_id).is_some_and(|reset| !matches!(reset, Reset::Reuse { .. }))
     }
 
     /// Takes a waiting reset. The pull that takes it must return the offset to the client.
@@ -48,7 +53,7 @@ impl Offsets {
             return None;
         }
         let reset = self.reset.with(group, topic, |queues| queues.lock().remove(&queue_id))??;
-        self.mark_reset_taken(group, topic);
+        self.mark_resets_changed(group, topic);
         Some(reset.offset())
     }
 
@@ -60,15 +65,24 @@ impl Offsets {
             if reset == Reset::QueueRestart && from != 0 {
                 return Some(0);
             }
+            if let Reset::Reuse { end, .. } = reset
+                && from > end
+            {
+                // The client also drops the earlier messages that it has pulled but not consumed.
+                return Some(self.position(group, topic, queue_id).map_or(end, |at| at.committed.min(end).max(0)));
+            }
             queues.remove(&queue_id);
-            self.mark_reset_taken(group, topic);
-            (reset != Reset::QueueRestart && self.is_enabled(reset)).then(|| reset.offset())
+            self.mark_resets_changed(group, topic);
+            (matches!(reset, Reset::Operator(_)) && self.is_enabled(reset)).then(|| reset.offset())
         })?
     }
 
     /// Whether a client's commit would undo a reset.
-    pub(crate) fn is_commit_stale(&self, group: &str, topic: &str, queue_id: i32) -> bool {
-        self.pending_reset(group, topic, queue_id).is_some_and(|reset| self.is_enabled(reset))
+    pub(crate) fn is_commit_stale(&self, group: &str, topic: &str, queue_id: i32, offset: i64) -> bool {
+        self.pending_reset(group, topic, queue_id).is_some_and(|reset| match reset {
+            Reset::Reuse { end, .. } => offset > end,
+            _ => self.is_enabled(reset),
+        })
     }
 
     fn is_enabled(&self, reset: Reset) -> bool {
@@ -82,9 +96,9 @@ impl Offsets {
     /// Ends the restarts of queues in which the group has moved on under another master.
     pub(super) fn forget_restarts(&self, group: &str, topic: &str, of_master: &QueueOffsets) {
         self.reset.with(group, topic, |queues| {
-            queues
-                .lock()
-                .retain(|id, reset| *reset != Reset::QueueRestart || of_master.get(id).is_none_or(|at| *at == 0));
+            queues.lock().retain(|id, reset| {
+                matches!(reset, Reset::Operator(_)) || of_master.get(id).is_none_or(|at| *at <= reset.offset())
+            });
         });
     }
 
@@ -96,6 +110,7 @@ impl Offsets {
                 match reset {
                     Reset::Operator(offset) => _ = resets.insert(*id, *offset),
                     Reset::QueueRestart => restarted.push(*id),
+                    Reset::Reuse { .. } => {}
                 }
             }
         });
@@ -137,7 +152,7 @@ impl Offsets {
         }
     }
 
-    fn mark_reset_taken(&self, group: &str, topic: &str) {
+    pub(super) fn mark_resets_changed(&self, group: &str, topic: &str) {
         self.committed.with(group, topic, |entry| self.track(&mut entry.lock()));
         self.mark_changed();
     }

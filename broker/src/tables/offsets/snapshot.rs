@@ -108,6 +108,8 @@ struct Extras {
     pop_snapshot: Option<PopSnapshot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restarted_queues: Option<RestartedQueues>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reused_offsets: Option<PendingResets>,
 }
 
 #[derive(Serialize)]
@@ -192,12 +194,13 @@ impl Offsets {
             }
             patch.set_row("offsetTable", key.as_str(), queues.as_ref().map(to_text));
         });
-        let Extras { lite_horizon, pending_resets, pop_snapshot, restarted_queues } = extras;
+        let Extras { lite_horizon, pending_resets, pop_snapshot, restarted_queues, reused_offsets } = extras;
         patch.set("dataVersion", Some(to_text(&self.data_version())));
         patch.set("liteHorizon", lite_horizon.as_ref().map(to_text));
         patch.set("pendingResets", pending_resets.as_ref().map(to_text));
         patch.set("popSnapshot", pop_snapshot.as_ref().map(to_text));
         patch.set("restartedQueues", restarted_queues.as_ref().map(to_text));
+        patch.set("reusedOffsets", reused_offsets.as_ref().map(to_text));
         patch
     }
 
@@ -292,6 +295,7 @@ impl Offsets {
             pending_resets: Some(resets).filter(|it| !it.is_empty()),
             pop_snapshot,
             restarted_queues: Some(restarted).filter(|it| !it.is_empty()),
+            reused_offsets: Some(self.saved_reuses()).filter(|it| !it.is_empty()),
         }
     }
 

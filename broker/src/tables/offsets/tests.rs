@@ -95,6 +95,20 @@ fn a_queue_restart_ends_when_the_group_moves_on_under_another_master() {
 }
 
 #[test]
+fn a_reuse_keeps_its_lowest_end_and_expires_only_for_stopped_groups() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = Offsets::load(dir.path(), Arc::new(Live::new(BrokerConfig::default()))).unwrap();
+    let (groups, now) = (["running", "stopped"], std::time::Instant::now());
+    groups.iter().for_each(|group| table.replace(group, "T", [(0, 9)].into()));
+    [5, 8].into_iter().for_each(|end| table.reuse_from(0, |_, _, _| Some(end)));
+    for (seconds, expected) in [(60, [Some(5), Some(5)]), (3600, [Some(5), None])] {
+        table.expire_reuses(now + std::time::Duration::from_secs(seconds), |group, _| group == "running");
+        assert_eq!(groups.map(|group| table.redirect_pull(group, "T", 0, 6)), expected);
+    }
+    assert_eq!(table.reset.count(), 1);
+}
+
+#[test]
 fn no_table_skips_periodic_saves() {
     for groups in [100, 3000] {
         let dir = tempfile::tempdir().unwrap();

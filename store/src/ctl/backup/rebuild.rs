@@ -22,6 +22,7 @@ use crate::ctl::deleted::Metadata;
 use crate::ctl::{CtlError, ranges, read_error, scan};
 use crate::deletions::Deletions;
 use crate::lmq::is_lmq;
+use crate::loss_mark::LossMark;
 use crate::restore_mark::RestoreMark;
 use crate::store::{Store, StoreOptions, TopicPolicy};
 use crate::timer::TimerFiles;
@@ -135,6 +136,7 @@ pub(super) fn rebuild(
         // The broker then replays the pops and deliveries that its saved files lack.
         abort.create(found.end)?;
     }
+    LossMark::new(root).create().map_err(|source| read_error(root, source))?;
     RestoreMark::new(root).create(found.end).map_err(|source| read_error(root, source))?;
     Ok(Rebuilt { queues, differences, advice })
 }
