@@ -35,7 +35,8 @@ impl Puller {
                 queue_id,
                 ?skipped,
                 "a consumer starts after messages that reuse the offsets of lost or deleted ones. If it has not \
-                 received them, run `mqadmin resetOffsetByTime -g {group} -t {topic} -s {time}`"
+                 received them, run `mqadmin resetOffsetByTime -g {group} -t {topic} -s {time}`, or restart a \
+                 broadcasting consumer with the first skipped offset in its local offsets.json"
             );
         }
     }
