@@ -157,9 +157,11 @@ async fn an_operator_restores_a_group_without_a_running_master() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_broker_waits_for_a_group_that_new_controllers_have_not_heard() {
-    let mut cluster = Cluster::replica_group().replicas(2).without_starting_brokers().await;
+    let mut cluster = Cluster::replica_group().replicas(2).key("minInSyncReplicas", 1).without_starting_brokers().await;
     cluster.broker(0).set_key("brokerNotActiveTimeoutMillis", 600_000);
     cluster.broker(0).start().await;
+    cluster.master_client().await.create_topic(TOPIC, 1).await;
+    cluster.client(0).send(TOPIC, 0, "", "first").await;
     let is_registered = async || cluster.name_server_client().route(BROKER_NAME).await;
     cluster.wait("the registration", is_registered).await;
     wipe_controller(&mut cluster).await;
