@@ -19,7 +19,7 @@ use crate::disk::{self, Demand, Gauge, Use};
 use crate::error::StoreError;
 use crate::index::Index;
 use crate::queue::{Queue, QueueTable};
-use crate::retention_gate::{DeletionReason, ReleaseRequest, RetentionGate};
+use crate::retention_gate::{DeletionReason, RETENTION_BLOCKED, ReleaseRequest, RetentionGate};
 use crate::segment::Segment;
 
 /// The number of rounds for which a request to delete expired files is valid, as in Java.
@@ -141,6 +141,11 @@ impl Cleaner {
             }
         }
         round.log.is_reserve_open.store(needs_reserve, Ordering::Relaxed);
+        let is_blocked = needs_reserve && round.log.disk_full();
+        if !round.log.is_retention_blocked.swap(is_blocked, Ordering::Relaxed) && is_blocked {
+            let start = round.log.range().start;
+            tracing::error!(start, "{RETENTION_BLOCKED}: free disk space if this lasts");
+        }
         self.awaits_master.store(awaits_master, Ordering::Relaxed);
         if round.log.range().start <= self.cleaned.load(Ordering::Acquire) {
             return Ok(());
@@ -155,33 +160,12 @@ impl Cleaner {
         if round.has_tier || is_gone_on_master || end <= self.gate.released() {
             return true;
         }
-        let reason = match at_once {
-            false => DeletionReason::Age,
-            true if self.has_space_for_file(round) => DeletionReason::DiskUsage,
-            true => DeletionReason::NoSpace,
-        };
-        // A broker cannot start on a disk without any space, so it would never respond.
-        if reason == DeletionReason::NoSpace
-            && !self.gate.is_polled.load(Ordering::Relaxed)
-            && disk::try_write(&round.config.root_dir()).is_err_and(|error| error.is_no_space())
-        {
-            tracing::error!(
-                end,
-                "startup needs disk space, so retention deletes a file that may have pending messages"
-            );
-            return true;
-        }
+        let reason = if at_once { DeletionReason::DiskUsage } else { DeletionReason::Age };
         round.log.is_reserve_open.store(at_once, Ordering::Relaxed);
         self.gate.submit(ReleaseRequest { end, reason });
         let deadline = Instant::now() + RELEASE_TIMEOUT;
         while self.gate.released() < end && Instant::now() < deadline && (round.sleep)(RELEASE_POLL_INTERVAL) {}
         self.gate.released() >= end
-    }
-
-    fn has_space_for_file(&self, round: &Round<'_>) -> bool {
-        let file_bytes = round.log.segments().segment_len() as f64;
-        let has_space = |dir: &Path| (self.gauge)(dir).is_none_or(|it| (1.0 - it.used) * it.bytes as f64 >= file_bytes);
-        !self.no_space.load(Ordering::Acquire) && round.config.commit_log_dirs().iter().any(|dir| has_space(dir))
     }
 
     /// Measures the disk usage. Of several log directories the emptiest counts; those that are nearly full get no

@@ -73,6 +73,6 @@ pub use read_error::{Missing, ReadError};
 pub use reader::Deferred;
 pub use recovery::{cut_log, delete_log, prepend_log};
 pub use repair::{CopyRequest, NoCopy, RepairError};
-pub use retention_gate::{DeletionReason, ReleaseRequest, RetentionGate};
+pub use retention_gate::{DeletionReason, RETENTION_BLOCKED, ReleaseRequest, RetentionGate};
 pub use store::*;
 pub use watermark::{Watermark, WatermarkReader};

@@ -1,8 +1,12 @@
 //! Makes retention ask the broker before it deletes a part of the commit log, because messages there may not be due yet.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+
+/// The reason for rejecting appends while [`Store::is_retention_blocked`](crate::Store::is_retention_blocked) is true.
+pub const RETENTION_BLOCKED: &str =
+    "the disk is full, and retention keeps the oldest file until its scheduled or transactional messages are copied";
 
 /// Retention wants to delete the commit log before an offset.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +26,6 @@ pub enum DeletionReason {
     Age,
     /// The disk usage is above `diskSpaceCleanForciblyRatio`.
     DiskUsage,
-    /// The disk has no space for another file, so the broker may be unable to copy or deliver messages.
-    NoSpace,
 }
 
 /// Connects retention with the broker. Without [`Store::open_gated`](crate::Store::open_gated), the whole log is released.
@@ -31,17 +33,11 @@ pub enum DeletionReason {
 pub struct RetentionGate {
     released: AtomicU64,
     request: Mutex<Option<ReleaseRequest>>,
-    /// The broker has started to take requests.
-    pub(crate) is_polled: AtomicBool,
 }
 
 impl Default for RetentionGate {
     fn default() -> RetentionGate {
-        RetentionGate {
-            released: AtomicU64::new(u64::MAX),
-            request: Mutex::default(),
-            is_polled: AtomicBool::new(false),
-        }
+        RetentionGate { released: AtomicU64::new(u64::MAX), request: Mutex::default() }
     }
 }
 
@@ -67,7 +63,6 @@ impl RetentionGate {
 
     /// Takes the latest request.
     pub fn take_request(&self) -> Option<ReleaseRequest> {
-        self.is_polled.store(true, Ordering::Relaxed);
         self.request.lock().take()
     }
 }

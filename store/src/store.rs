@@ -5,6 +5,7 @@ mod append;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::background::Core;
@@ -85,6 +86,11 @@ impl Store {
     /// Returns the gate at which retention waits for the broker.
     pub fn retention_gate(&self) -> &crate::RetentionGate {
         &self.core.cleaner.gate
+    }
+
+    /// Whether the disk is full, and the last forced deletion has waited at that gate in vain.
+    pub fn is_retention_blocked(&self) -> bool {
+        self.core.log.is_retention_blocked.load(Ordering::Relaxed)
     }
 
     fn start_tiered(mut core: Core, remote: Arc<dyn RemoteLog>) -> Result<Arc<Store>, StoreError> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use remoting::body::diagnostics::{INVALID_ACL_FILE_ENTRY, PANICKED_JOBS_ENTRY};
+use remoting::body::diagnostics::{INVALID_ACL_FILE_ENTRY, PANICKED_JOBS_ENTRY, RETENTION_BLOCKED_ENTRY};
 use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use remoting::header::DEAD_REPLICAS;
 
@@ -185,6 +185,7 @@ fn disk(broker: &BrokerState, thresholds: &Thresholds) -> Option<Finding> {
     Some(
         about(broker, Cause::DiskNearlyFull, severity, format!("Its disk is {} full.", percent(usage)))
             .evidence(space.map(|(free, total)| format!("{} of {} are free", bytes(free), bytes(total))))
+            .evidence(broker.runtime_entry(RETENTION_BLOCKED_ENTRY).map(str::to_owned))
             .evidence(
                 broker.time_until_disk_full.map(|time| format!("at the current rate it is full in {}", duration(time))),
             )

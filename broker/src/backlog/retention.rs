@@ -2,23 +2,20 @@
 //!
 //! Scheduled messages are relocated. Delay levels keep their files until a forced deletion, which moves their messages to
 //! the timer. An open transaction keeps its file until its next check, which copies it.
+//!
+//! A disk without space for the copies keeps the file, and the broker rejects sends. A replica cannot append copies, so it
+//! keeps the file until the messages are delivered or its master has deleted that file.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use store::record::RecordView;
 use store::{DeletionReason, Queue, ReadError, ReleaseRequest};
 
 use super::BacklogCounter;
-use crate::forward::{destination_was_deleted, final_destination};
+use crate::forward::destination_was_deleted;
 use crate::names;
 use crate::parts::Parts;
 use crate::timer::{Relocator, topic_hash};
-
-/// A master without space for copies gives a file up after this time, because it could deliver nothing otherwise. The time
-/// covers a transaction check, and the scheduled messages that are too near to be relocated.
-const NO_SPACE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Responds to the requests at the store's retention gate.
 pub(crate) struct RetentionGuard {
@@ -27,8 +24,6 @@ pub(crate) struct RetentionGuard {
     revive_hashes: Vec<i32>,
     /// Whether the broker was a replica at the last call, and its epoch.
     role: Option<(bool, i64)>,
-    /// The end of the file that the broker has kept without space for copies, and since when.
-    stalled: Option<(u64, Instant)>,
 }
 
 /// A queue of a service, with the offsets of its pending messages.
@@ -41,7 +36,6 @@ impl RetentionGuard {
             relocator: Relocator::default(),
             revive_hashes: parts.popper.revive_topics().map(topic_hash).collect(),
             role: None,
-            stalled: None,
         }
     }
 
@@ -54,7 +48,6 @@ impl RetentionGuard {
             self.relocator = Relocator::default();
             gate.release(0);
         }
-        self.stalled.take_if(|(_, since)| since.elapsed() > 10 * NO_SPACE_TIMEOUT);
         if let Some(request) = gate.take_request().filter(|request| request.end > gate.released()) {
             program::off_worker(|| self.respond(request));
         }
@@ -79,38 +72,7 @@ impl RetentionGuard {
         if !schedule.are_deliveries_durable() {
             needed = 0;
         }
-        let is_stalled = needed < request.end && request.reason == DeletionReason::NoSpace;
-        let since = self.stalled.filter(|(end, _)| *end == request.end).map_or_else(Instant::now, |(_, since)| since);
-        self.stalled = is_stalled.then_some((request.end, since));
-        // A replica would stop replicating, and its master still has the messages.
-        if is_stalled && (is_replica || since.elapsed() >= NO_SPACE_TIMEOUT) {
-            self.report_loss(request.end);
-            needed = request.end;
-        }
-        self.backlog.store.retention_gate().release(needed);
-    }
-
-    fn report_loss(&mut self, end: u64) {
-        let (store, mut lost) = (&self.backlog.store, BTreeMap::<String, u64>::new());
-        let mut count = |topic: &str| *lost.entry(topic.to_owned()).or_default() += 1;
-        for (queue, offsets) in self.backlog.pending_queues() {
-            let records = offsets.filter_map(|offset| store.queue_record(&queue, offset).ok());
-            for record in records.take_while(|record| record.offset() < end) {
-                let view = RecordView::parse(&record).ok().filter(|view| !destination_was_deleted(store, view));
-                view.and_then(|view| final_destination(&view)).into_iter().for_each(&mut count);
-            }
-        }
-        if let Some(timer) = &self.backlog.timer {
-            self.relocator.abandon(timer, end, count);
-        }
-        for (topic, messages) in lost.iter().filter(|(topic, _)| !topic.starts_with(names::REVIVE_PREFIX)) {
-            tracing::error!(
-                topic,
-                messages,
-                "the disk has no space for copies, so retention deletes messages that are not due yet"
-            );
-            self.backlog.stats.expired.add(topic, None, *messages);
-        }
+        store.retention_gate().release(needed);
     }
 }
 

@@ -11,7 +11,6 @@ use store::timer::{Taken, TimerRecord};
 use store::{ReadError, StoreError};
 
 use super::copy::Copier;
-use super::deliver::real_topic;
 use super::postponement::Postponement;
 use super::service::Timer;
 use super::take::stored_tick;
@@ -88,26 +87,6 @@ impl Relocator {
             true
         });
         self.finish(timer).unwrap_or(needed)
-    }
-
-    /// Calls `count` with the topic of each message before `end` that has no copy, and removes it from the timer's counts.
-    pub(crate) fn abandon(&mut self, timer: &Timer, end: u64, mut count: impl FnMut(&str)) {
-        let (next, unfinished) = (self.next_position(timer), self.unfinished.take());
-        timer.walk_records(0, |position, record| {
-            let start = record.phys.cast_unsigned();
-            let was_skipped = unfinished.is_some_and(|it| start >= it.start && record.slot_time() <= it.last_slot_time);
-            if start < end
-                && (position >= next || was_skipped)
-                && !record.deletes()
-                && timer.is_in_slot(position, record)
-                && let Ok(message) = timer.parts.store.record(start)
-                && let Ok(view) = RecordView::parse(&message)
-            {
-                timer.count_waiting(real_topic(&view), &view, -1);
-                count(real_topic(&view));
-            }
-            start < end
-        });
     }
 
     /// Returns the start of the relocation if it cannot be finished yet.

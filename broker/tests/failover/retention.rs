@@ -4,6 +4,7 @@ use std::os::unix::fs::FileExt;
 
 use grpc::proto::MessageType;
 use remoting::RequestCode;
+use store::RETENTION_BLOCKED;
 use store::record::sys_flag::TRANSACTION_COMMIT;
 use test_cluster::{Builder, Cluster, Fault, Half, requests, sdk};
 use test_support::{SmallDisk, eventually, http_get};
@@ -12,6 +13,7 @@ use crate::common::tier::directory_keys;
 
 const DAY_MILLIS: i64 = 86_400_000;
 const KEYS: &str = "cleanResourceInterval=1000\ntimerMaxDelaySec=40000000\nrecallMessageEnable=true";
+const FORCED_KEYS: &str = "cleanFileForciblyEnable=true\nmessageDelayLevel=1d";
 
 async fn start(builder: Builder) -> Cluster {
     let mut cluster = builder.keys(KEYS).without_starting_brokers().await;
@@ -172,20 +174,98 @@ async fn a_relocated_delayed_message_is_delivered_once_after_a_crash_before_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_disk_without_space_reports_the_message_that_it_loses() {
+async fn a_disk_without_space_keeps_pending_messages_until_space_is_freed() {
     let Some(disk) = SmallDisk::mount(200) else { return };
-    let builder = Cluster::builder().key("storePathCommitLog", disk.path().join("log").display());
-    let cluster =
-        start(builder.keys("cleanFileForciblyEnable=true\nmessageDelayLevel=1d\ntimerWheelEnable=false")).await;
-    cluster.client(0).send("T", 0, "DELAY=1", "delayed").await;
-    let last = cluster.roll_log(0).await;
+    let builder = Cluster::builder().key("storePathRootDir", disk.path().join("store").display());
+    let mut cluster = start(builder.keys(FORCED_KEYS).key("transactionTimeOut", 3_600_000)).await;
+    let client = cluster.client(0);
+    client.send("T", 0, &in_days(1, "A"), "scheduled").await;
+    client.send("T", 0, "DELAY=1;UNIQ_KEY=B", "delayed").await;
+    let half = Half::of_response(&client.ok(requests::half_message("T", "open")).await);
+    cluster.roll_log(0).await;
+    let filler = disk.fill_to(100);
+    let remark = async || client.call(requests::message("T", 0, "", "marker")).await.remark.unwrap_or_default();
+    eventually(async || cluster.log(0).contains(RETENTION_BLOCKED) && remark().await.contains(RETENTION_BLOCKED)).await;
+    let report = cluster.mqadmin().run("doctor --quick --json").await.stdout;
+    assert!(report.contains(RETENTION_BLOCKED), "{report}");
+
+    cluster.broker(0).kill();
     disk.fill_to(100);
-    tokio::time::sleep(std::time::Duration::from_secs(80)).await;
-    assert_eq!(cluster.log_range(0).await.start, 0, "a short spike costs nothing");
-    eventually(async || cluster.log_range(0).await.start == last).await;
-    let finding = cluster.mqadmin().wait_for_finding("expired-messages").await;
-    assert!(finding.contains("1 scheduled or transactional message of T"), "{finding}");
+    cluster.broker(0).start().await;
+    cluster.wait("the cleaner", async || cluster.runtime_entry(0, "retentionBlocked").await).await;
+    assert_eq!(cluster.log_range(0).await.start, 0);
+    std::fs::remove_file(filler).unwrap();
+    eventually(async || cluster.runtime_entry(0, "storeRefusesMessages").await.is_none()).await;
+    cluster.client(0).ok(half.end(TRANSACTION_COMMIT)).await;
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, 2 * DAY_MILLIS).await;
+    let mut bodies = delivered(&cluster, 0).await;
+    bodies.sort();
+    assert_eq!(bodies, ["delayed", "open", "scheduled"]);
+}
+
+/// Starts two replicas whose logs have disks of their own. Returns the master too.
+async fn start_on_small_disks() -> Option<(Cluster, Vec<SmallDisk>, usize)> {
+    let disks = vec![SmallDisk::mount(200)?, SmallDisk::mount(200)?];
+    let mut cluster =
+        Cluster::replica_group().replicas(2).keys(KEYS).keys(FORCED_KEYS).without_starting_brokers().await;
+    for (broker, disk) in disks.iter().enumerate() {
+        cluster.broker(broker).set_key("storePathCommitLog", disk.path().join("log").display());
+    }
+    set_clocks(&mut cluster, 0);
+    cluster.start_brokers().await;
+    let master = cluster.wait_until_all_in_sync().await;
+    Some((cluster, disks, master))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_replica_without_space_keeps_a_scheduled_message_until_its_master_has_copied_it() {
+    let Some((mut cluster, disks, master)) = start_on_small_disks().await else { return };
+    let (client, replica) = (cluster.client(master), 1 - master);
+    client.send("T", 0, &in_days(1, "A"), "scheduled").await;
+    let mut last = 0;
+    for _ in 0..6 {
+        last = cluster.roll_log(master).await;
+    }
+    let filler = disks[replica].fill_to(100);
+    cluster.wait("the cleaner", async || cluster.runtime_entry(replica, "retentionBlocked").await).await;
+    while cluster.log_range(master).await.end < last / 2 * 3 {
+        client.ok(requests::message("Filler", 0, "WAIT=false;", &"x".repeat(100_000))).await;
+    }
+    cluster.wait_until_in_sync(&[master]).await;
+    assert_eq!(cluster.log_range(replica).await.start, 0);
+
+    cluster.expire_log(master, last).await;
+    cluster.wait_until_all_in_sync().await;
+    std::fs::remove_file(filler).unwrap();
+    eventually(async || cluster.runtime_entry(replica, "storeRefusesMessages").await.is_none()).await;
+    cluster.fail_over(Fault::Kill).await;
+    set_clocks(&mut cluster, 2 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, replica).await, ["scheduled"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn relocated_delayed_messages_survive_a_failover_but_not_their_topic() {
+    let Some((mut cluster, disks, master)) = start_on_small_disks().await else { return };
+    let client = cluster.client(master);
+    for topic in ["T", "Before", "After"] {
+        client.send(topic, 0, &format!("DELAY=1;UNIQ_KEY={topic}"), "old").await;
+    }
+    let recreate = async |topic| {
+        client.ok(requests::delete_topic(topic)).await;
+        client.send(topic, 0, &format!("DELAY=1;UNIQ_KEY=New{topic}"), "new").await;
+    };
+    recreate("Before").await;
+    let last = cluster.roll_log(master).await;
+    disks[master].fill_to(88);
+    eventually(async || cluster.log_range(master).await.start == last).await;
+    recreate("After").await;
+    cluster.fail_over(Fault::Kill).await;
+    crate::clocks::restart_with_trusted_offset(&mut cluster, 1 - master, 2 * DAY_MILLIS).await;
+    let client = cluster.master_client().await;
+    client.wait_for_offset("After", 0, 1).await;
+    assert_eq!(delivered(&cluster, 1 - master).await, ["old"]);
+    assert_eq!([client.bodies("Before", 0).await, client.bodies("After", 0).await], [["new"]; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -89,6 +89,8 @@ pub const PEER_CHECK_ENTRY: &str = "peerCheck";
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
 /// The entry with the number of downloads that have found a corrupt or missing object; 0 if none has lately.
 pub const TIER_CORRUPT_READS_ENTRY: &str = "tierCorruptReads";
+/// The entry that says why retention frees no space on a full disk.
+pub const RETENTION_BLOCKED_ENTRY: &str = "retentionBlocked";
 /// The entry that says why downloads from tiered storage keep failing.
 pub const TIER_DOWNLOAD_PROBLEM_ENTRY: &str = "tierDownloadProblem";
 /// The entry that is `true` if the broker checks the user and the permissions of sends, pulls and pops.

@@ -18,6 +18,7 @@ use crate::error::AppendError;
 use crate::failpoint::{self, Point};
 use crate::record::batch::Inner;
 use crate::record::{BLANK_MIN, NewRecord, Version, crc32, sys_flag, write_blank};
+use crate::retention_gate::RETENTION_BLOCKED;
 use crate::segment::{Segment, SegmentWriter, Stage};
 use crate::types::{Appended, NewMessage};
 use crate::unit::RETIRED;
@@ -320,7 +321,8 @@ impl CommitLog {
             return Err(AppendError::NotWritable("tiered storage has later messages than the commit log"));
         }
         if self.disk_full.load(Ordering::Relaxed) && !self.may_exceed_warning_level(space) {
-            return Err(AppendError::NotWritable("the disk is full"));
+            let is_blocked = self.is_retention_blocked.load(Ordering::Relaxed);
+            return Err(AppendError::NotWritable(if is_blocked { RETENTION_BLOCKED } else { "the disk is full" }));
         }
         Ok(tail)
     }

@@ -68,6 +68,8 @@ pub struct CommitLog {
     disk_full: AtomicBool,
     /// See [`DiskSpace::Reserve`].
     pub(crate) is_reserve_open: AtomicBool,
+    /// See [`crate::Store::is_retention_blocked`].
+    pub(crate) is_retention_blocked: AtomicBool,
     /// See [`CommitLog::require_end`].
     required_end: AtomicU64,
     refusal: Mutex<Option<&'static str>>,
@@ -161,6 +163,7 @@ impl CommitLog {
             flush_bell: Wakeup::default(),
             closed: AtomicBool::new(false),
             disk_full: AtomicBool::new(false),
+            is_retention_blocked: AtomicBool::new(false),
             is_reserve_open: AtomicBool::new(false),
             required_end: AtomicU64::new(0),
             refusal: Mutex::new(None),

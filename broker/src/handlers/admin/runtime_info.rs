@@ -10,8 +10,8 @@ use remoting::RequestCode;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY,
     CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY,
-    PEER_CHECK_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY,
-    TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY,
+    TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -169,6 +169,9 @@ impl RuntimeInfo {
         // Java does not have this entry.
         if let Some(why) = self.store.health().why_refused() {
             table.add("storeRefusesMessages", why);
+        }
+        if self.store.is_retention_blocked() {
+            table.add(RETENTION_BLOCKED_ENTRY, store::RETENTION_BLOCKED);
         }
         let panicked_jobs = workers::panicked_jobs();
         if !panicked_jobs.is_empty() {
