@@ -243,7 +243,7 @@ tests:
           - exp_labels: {cluster: C, consumer_group: G, topic: T, severity: critical}
             exp_annotations:
               summary: Retention has deleted 5 unread messages of T
-              description: Without a group, they were not due yet. See docs/operations.md#retention-and-disk-usage.
+              description: See docs/operations.md#retention-and-disk-usage.
 
   - name: TransactionsAbandoned
     interval: 1m

@@ -128,7 +128,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Retention has deleted {{ $value }} unread messages of {{ $labels.topic }}"
-          description: Without a group, they were not due yet. See docs/operations.md#retention-and-disk-usage.
+          description: See docs/operations.md#retention-and-disk-usage.
 
       - alert: TransactionsAbandoned
         expr: max by (cluster, node_id) (increase(ferromq_abandoned_transactions_total[10m])) > 0

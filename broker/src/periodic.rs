@@ -278,10 +278,7 @@ fn save_clock_gap() -> impl FnMut(&Parts, Now) {
 }
 
 fn remove_deleted_losses(parts: &Parts, _: Now) {
-    parts
-        .stats
-        .expired
-        .retain(|topic, group| parts.topics.contains(topic) && group.is_none_or(|it| parts.groups.contains(it)));
+    parts.stats.expired.retain(|topic, group| parts.topics.contains(topic) && parts.groups.contains(group));
 }
 
 fn flush_ops(parts: &Parts, _: Now) {

@@ -191,11 +191,8 @@ fn undelivered(cause: Cause, broker: &Broker, messages: &Undelivered, summary: S
 }
 
 fn expired(broker: &Broker, lost: &Undelivered) -> Finding {
-    let (which, advice) = match lost.group {
-        Some(_) => ("unread message", "Raise the retention time, add disk space, or make the group faster."),
-        None => ("scheduled or transactional message", "The disk was nearly full. Add disk space."),
-    };
-    let summary = format!("Retention has deleted {} of {}.", counted(lost.messages, which), lost.topic);
+    let advice = "Raise the retention time, add disk space, or make the group faster.";
+    let summary = format!("Retention has deleted {} of {}.", counted(lost.messages, "unread message"), lost.topic);
     undelivered(Cause::ExpiredMessages, broker, lost, summary).advice(advice)
 }
 

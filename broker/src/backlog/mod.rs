@@ -130,7 +130,7 @@ impl BacklogCounter {
         let mut all = Vec::new();
         self.stats.expired.for_each(|topic, group, loss| {
             let age = loss.skipped_at.map(|at| at.elapsed().as_millis() as u64);
-            all.extend(age.map(|age| Undelivered::new(topic, group, loss.messages, age)));
+            all.extend(age.map(|age| Undelivered::new(topic, Some(group), loss.messages, age)));
         });
         all
     }

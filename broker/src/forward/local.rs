@@ -203,7 +203,7 @@ impl Forwarder {
 
     /// Counts a message that retention has deleted while it was in flight for a group.
     pub(crate) fn count_expired(&self, topic: &str, group: &str) {
-        self.parts.stats.expired.add(topic, Some(group), 1);
+        self.parts.stats.expired.add(topic, group, 1);
     }
 
     fn later(&self, record: &RecordView<'_>, to: &str, reason: &dyn Display) -> Forwarded {

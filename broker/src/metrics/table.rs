@@ -69,7 +69,7 @@ pub(super) const TABLE: &[Section] = &[
         gauge("rocketmq_consumer_queueing_latency_milliseconds", BACKLOG, "Age of the oldest ready message", groups::unpulled_age),
         counter("rocketmq_send_to_dlq_messages_total", OUT, "Messages moved to the dead-letter queue (DLQ)", groups::dead_letters),
         counter("rocketmq_sent_back_messages_total", OUT, "Messages that consumers sent back for a retry (not in Java)", groups::sent_back),
-        counter("ferromq_expired_messages_total", &["topic", "consumer_group"], "Messages that retention deleted before the group read them; without a group, before they were due. A series appears with its first loss", groups::expired),
+        counter("ferromq_expired_messages_total", &["topic", "consumer_group"], "Messages that retention deleted before the group read them. A series appears with its first loss", groups::expired),
     ], deprecated: &[] },
     Section { key: "enableTransactionMetrics", is_on: |config| config.enable_transaction_metrics, metrics: &[
         gauge("rocketmq_half_messages", TOPIC, "Open transactions", transactions::open),

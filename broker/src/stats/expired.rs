@@ -1,4 +1,4 @@
-//! Counts the messages that retention has deleted before a group read them, or before they were due.
+//! Counts the messages that retention has deleted before a group read them.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -9,9 +9,9 @@ use store::lmq::is_lmq;
 
 use crate::names;
 
-/// Holds the losses since startup by topic and group. Messages that were not due yet have no group.
+/// Holds the losses since startup by topic and group.
 #[derive(Debug, Default)]
-pub(crate) struct ExpiredMessages(Mutex<BTreeMap<(String, Option<String>), RetentionLoss>>);
+pub(crate) struct ExpiredMessages(Mutex<BTreeMap<(String, String), RetentionLoss>>);
 
 #[derive(Debug, Default)]
 pub(crate) struct RetentionLoss {
@@ -24,9 +24,9 @@ pub(crate) struct RetentionLoss {
 
 impl ExpiredMessages {
     /// Counts messages that no consumer offset shows.
-    pub(crate) fn add(&self, topic: &str, group: Option<&str>, messages: u64) {
+    pub(crate) fn add(&self, topic: &str, group: &str, messages: u64) {
         let mut losses = self.0.lock();
-        let loss = losses.entry((topic.to_owned(), group.map(str::to_owned))).or_default();
+        let loss = losses.entry((topic.to_owned(), group.to_owned())).or_default();
         (loss.messages, loss.skipped_at) = (loss.messages + messages, Some(Instant::now()));
     }
 
@@ -51,19 +51,19 @@ impl ExpiredMessages {
             return;
         }
         let mut losses = self.0.lock();
-        let loss = losses.entry((queue.topic().to_owned(), Some(group.to_owned()))).or_default();
+        let loss = losses.entry((queue.topic().to_owned(), group.to_owned())).or_default();
         let counted = loss.counted.insert(queue.id(), start).filter(|counted| *counted <= start);
         loss.messages += start.abs_diff(counted.unwrap_or(0).max(offset));
         loss.skipped_at = skipped_at.or(loss.skipped_at);
     }
 
     /// Calls `visit` with each topic, group and loss.
-    pub(crate) fn for_each(&self, mut visit: impl FnMut(&str, Option<&str>, &RetentionLoss)) {
-        self.0.lock().iter().for_each(|((topic, group), loss)| visit(topic, group.as_deref(), loss));
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(&str, &str, &RetentionLoss)) {
+        self.0.lock().iter().for_each(|((topic, group), loss)| visit(topic, group, loss));
     }
 
     /// Forgets the topics and groups for which `exists` returns false.
-    pub(crate) fn retain(&self, exists: impl Fn(&str, Option<&str>) -> bool) {
-        self.0.lock().retain(|(topic, group), _| exists(topic, group.as_deref()));
+    pub(crate) fn retain(&self, exists: impl Fn(&str, &str) -> bool) {
+        self.0.lock().retain(|(topic, group), _| exists(topic, group));
     }
 }

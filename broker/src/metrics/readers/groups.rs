@@ -33,7 +33,7 @@ pub(in crate::metrics) fn dead_letters(scrape: &Scrape, series: &mut Series<'_>)
 
 pub(in crate::metrics) fn expired(scrape: &Scrape, series: &mut Series<'_>) {
     let expired = &scrape.parts().stats.expired;
-    expired.for_each(|topic, group, loss| series.add(&[topic, group.unwrap_or_default()], loss.messages));
+    expired.for_each(|topic, group, loss| series.add(&[topic, group], loss.messages));
 }
 
 pub(in crate::metrics) fn sent_back(scrape: &Scrape, series: &mut Series<'_>) {
