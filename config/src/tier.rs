@@ -54,6 +54,8 @@ pub struct TierConfig {
         "Expired messages are deleted from tiered storage.";
     "tieredStoreDeleteFileInterval" delete_interval_millis: i64 = 3_600_000, dynamic,
         "Interval between these deletions, in ms.";
+    "tieredStoreExpireUnreadable" expires_unreadable: bool = false, dynamic,
+        "Retention deletes scheduled and transactional messages that cannot be downloaded. Set it only to give up a lost object.";
     "tieredStoreGroupCommitTimeout" upload_delay_millis: i32 = 30_000, dynamic,
         "Longest wait of a message for its upload, in ms.";
     "tieredStoreMaxUploadRate" max_upload_rate: Option<NonZeroU64> = None, dynamic,

@@ -59,6 +59,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use workers::{supervise, supervised};
 
+pub use alignment::set_downgrade_guard;
 pub use error::Error;
 pub use progress::Progress;
 pub use status::Status;
@@ -263,6 +264,11 @@ impl Tier {
     /// The disk.
     pub fn remove_restored_progress(&self) -> Result<(), Error> {
         Progress::remove_restored(&self.shared.store_config.load().root_dir())
+    }
+
+    /// Returns the settings.
+    pub fn config(&self) -> Arc<Live<TierConfig>> {
+        self.shared.config.clone()
     }
 
     /// The state and the counters. Sends no request.

@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use config::{Live, TierConfig};
 use store::record::RecordView;
 use store::{DeletionReason, Queue, ReadError, ReleaseRequest};
 
@@ -15,13 +16,14 @@ use super::BacklogCounter;
 use crate::forward::destination_was_deleted;
 use crate::names;
 use crate::parts::Parts;
-use crate::timer::{Relocator, topic_hash};
+use crate::timer::{IfUnreadable, Relocator, topic_hash};
 
 /// Responds to the requests at the store's retention gate.
 pub(crate) struct RetentionGuard {
     backlog: BacklogCounter,
     relocator: Relocator,
     revive_hashes: Vec<i32>,
+    tier_config: Option<Arc<Live<TierConfig>>>,
     /// Whether the broker was a replica at the last call, and its epoch.
     role: Option<(bool, i64)>,
 }
@@ -35,6 +37,7 @@ impl RetentionGuard {
             backlog: BacklogCounter::new(parts),
             relocator: Relocator::default(),
             revive_hashes: parts.popper.revive_topics().map(topic_hash).collect(),
+            tier_config: parts.tier().map(tier::Tier::config),
             role: None,
         }
     }
@@ -60,14 +63,19 @@ impl RetentionGuard {
         if request.reason > DeletionReason::Age && is_timer_running && !is_replica {
             schedule.request_relocation(request.end);
         }
+        let unreadable = match self.tier_config.as_ref().is_some_and(|config| config.load().expires_unreadable) {
+            true => IfUnreadable::Expire,
+            false => IfUnreadable::Keep,
+        };
         // A message moves only towards the end of the log, and from the timer's queue into a slot.
         let mut needed = if store.awaits_restore() { 0 } else { store.dispatched() };
-        needed = needed.min(self.backlog.first_in_queues(request.end));
+        needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
         if let Some(timer) = timer {
-            needed = needed.min(self.relocator.release(timer, request.end, &self.revive_hashes));
-            needed = needed.min(timer.oldest_postponed().unwrap_or(u64::MAX));
+            needed = needed.min(self.relocator.release(timer, request.end, &self.revive_hashes, unreadable));
+            needed =
+                needed.min(timer.oldest_postponed().filter(|_| unreadable == IfUnreadable::Keep).unwrap_or(u64::MAX));
             // A rebuild of the timer's files moves messages back into its queue.
-            needed = needed.min(self.backlog.first_in_queues(request.end));
+            needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
         }
         if !schedule.are_deliveries_durable() {
             needed = 0;
@@ -90,7 +98,7 @@ impl BacklogCounter {
     }
 
     /// Returns the log offset of the oldest message in [`BacklogCounter::pending_queues`]. The search stops after `end`.
-    fn first_in_queues(&self, end: u64) -> u64 {
+    fn first_in_queues(&self, end: u64, unreadable: IfUnreadable) -> u64 {
         let if_needed = |view: RecordView<'_>| {
             Some(view.phys_offset().cast_unsigned())
                 .filter(|at| *at >= end || !destination_was_deleted(&self.store, &view))
@@ -98,7 +106,7 @@ impl BacklogCounter {
         let first = |(queue, mut offsets): PendingQueue<'_>| {
             offsets.find_map(|offset| match self.store.queue_record_now(&queue, offset) {
                 Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
-                Err(ReadError::Unavailable(_)) => Some(0),
+                Err(error @ ReadError::Unavailable(_)) if !unreadable.gives_up(&error) => Some(0),
                 Err(_) => None,
             })
         };

@@ -33,7 +33,7 @@ mod worker;
 mod tests;
 
 pub use handle::RecallHandle;
-pub(crate) use relocate::Relocator;
+pub(crate) use relocate::{IfUnreadable, Relocator};
 pub(crate) use replicate::TimerCheckpoint;
 pub(crate) use resume::TimerProgress;
 pub(crate) use service::topic_hash;

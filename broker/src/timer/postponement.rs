@@ -12,6 +12,7 @@ use store::record::RecordView;
 use store::timer::TimerRecord;
 use store::{AppendError, NewMessage};
 
+use super::checkpoint::Progress;
 use super::property;
 use super::service::{Timer, topic_hash};
 use super::worker::BATCH;
@@ -109,13 +110,10 @@ impl Timer {
         Ok(())
     }
 
-    /// Keeps retention from deleting the messages before the slot at `due` is delivered. A lost object would stop retention
-    /// for ever, so this ends when they would have expired after a punctual delivery.
+    /// Keeps retention from deleting the messages before the slot at `due` is delivered.
     pub(super) fn retain_postponed(&self, postponement: &Postponement, due: i64) {
-        if postponement.lateness(due) < self.parts.store.retention_time() {
-            let first = postponement.records().map(|record| record.phys.cast_unsigned()).min();
-            self.retain_until(due, first.unwrap_or(u64::MAX));
-        }
+        let first = postponement.records().map(|record| record.phys.cast_unsigned()).min();
+        self.retain_until(due, first.unwrap_or(u64::MAX));
     }
 
     fn retain_until(&self, due: i64, log_offset: u64) {
@@ -124,10 +122,30 @@ impl Timer {
         postponed.entry(due).and_modify(|first| *first = log_offset.min(*first)).or_insert(log_offset);
     }
 
-    /// Returns the log offset of the oldest postponed message.
+    /// Returns a log offset before all postponed messages, if there may be any.
     pub(crate) fn oldest_postponed(&self) -> Option<u64> {
-        let read_time = self.read_time();
-        self.postponed.lock().range(read_time..).map(|(_, first)| *first).min()
+        let progress = self.progress.lock().now(self);
+        if self.may_miss_postponements(&progress) { Some(0) } else { self.oldest_known_postponed(&progress) }
+    }
+
+    fn oldest_known_postponed(&self, progress: &Progress) -> Option<u64> {
+        self.postponed.lock().range(progress.read_time..).map(|(_, first)| *first).min()
+    }
+
+    /// Whether the timer's queue may have a postponement that no slot has.
+    fn may_miss_postponements(&self, progress: &Progress) -> bool {
+        self.parts.store.is_tiered() && (!progress.caught_up || self.parts.store_config.load().timer_stop_enqueue)
+    }
+
+    /// Keeps a release that knows no postponements from opening the store while one exists.
+    pub(super) fn update_downgrade_guard(&self, progress: &Progress) {
+        let is_set = self.oldest_known_postponed(progress).is_some();
+        if self.parts.store.is_tiered()
+            && (is_set || !self.may_miss_postponements(progress))
+            && let Err(error) = tier::set_downgrade_guard(&self.parts.store_config.load().root_dir(), is_set)
+        {
+            tracing::warn!(%error, "the store cannot note whether it has postponed messages");
+        }
     }
 
     /// Finds the postponements in the wheel at startup.

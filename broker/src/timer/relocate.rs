@@ -25,6 +25,20 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// Copying frees little space if the whole log consists mostly of copies, so a full disk repeats it only at this interval.
 const MIN_RECOPY_INTERVAL: Duration = Duration::from_secs(600);
 
+/// What retention does with a pending message that cannot be downloaded (`tieredStoreExpireUnreadable`).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfUnreadable {
+    Keep,
+    Expire,
+}
+
+impl IfUnreadable {
+    /// Whether a message may expire whose read has failed with this error.
+    pub(crate) fn gives_up(self, error: &ReadError) -> bool {
+        self == IfUnreadable::Expire && matches!(error, ReadError::Unavailable(missing) if missing.is_remote())
+    }
+}
+
 /// Holds the progress through the timer log. It is valid for one role of the broker.
 #[derive(Default)]
 pub(crate) struct Relocator {
@@ -50,7 +64,7 @@ impl Relocator {
     /// On a master, copies the messages before the log offset `end`. Returns the first log offset that the slots still need.
     ///
     /// The records for the revive topics are not needed, because their messages are older and are deleted first.
-    pub(crate) fn release(&mut self, timer: &Timer, end: u64, revive_hashes: &[i32]) -> u64 {
+    pub(crate) fn release(&mut self, timer: &Timer, end: u64, revive_hashes: &[i32], unreadable: IfUnreadable) -> u64 {
         // A growing request would keep adding near slots to the relocation, which would never finish.
         self.finish(timer);
         let end = self.unfinished.map_or(end, |it| it.end);
@@ -69,7 +83,7 @@ impl Relocator {
                     next.last_slot_time = next.last_slot_time.max(record.slot_time());
                     Forwarded::Done(None)
                 } else {
-                    self.copy(timer, start)
+                    self.copy(timer, start, unreadable)
                 };
                 match forwarded {
                     Forwarded::Later => {
@@ -124,11 +138,12 @@ impl Relocator {
         bytes > end.saturating_sub(timer.parts.store.retained_start()) / 2
     }
 
-    fn copy(&mut self, timer: &Timer, log_offset: u64) -> Forwarded {
+    fn copy(&mut self, timer: &Timer, log_offset: u64, unreadable: IfUnreadable) -> Forwarded {
         let record = match timer.parts.store.record_now(log_offset) {
             Ok(record) => record,
             // The timer's files are corrupt. The slot rebuilds them, and then needs the log.
             Err(ReadError::NoRecord) => return Forwarded::Later,
+            Err(error) if unreadable.gives_up(&error) => return Forwarded::Never,
             Err(error) => return timer.parts.forwarder.unreadable(None, log_offset.cast_signed(), error),
         };
         match RecordView::parse(&record) {

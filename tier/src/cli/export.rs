@@ -54,6 +54,17 @@ pub(super) async fn export(
     }
     let (store, root) = (open_store(setup)?, JavaTier::root(dir, &setup.broker));
     conflict_of(&store, &catalog.manifest).map_or(Ok(()), |conflict| Err(Error::local(conflict)))?;
+    let (pending, log_start) = (Pending::read(&store, &setup.store)?, store.log_range().start);
+    match scope {
+        _ if !pending.has_postponed => {}
+        Scope::Partial => say(out, "Java will lack the scheduled messages that were postponed after failed downloads")?,
+        Scope::Whole => {
+            return Err(Error::local(
+                "Java would lose scheduled messages that were postponed after failed downloads. Run the broker for five \
+                 minutes with a readable tier, or add --partial to give them up",
+            ));
+        }
+    }
     // No commit has the latest deletions.
     let mut manifest = Manifest::clone(&catalog.manifest);
     for topic in store.deletions().names().topics {
@@ -63,7 +74,6 @@ pub(super) async fn export(
     let catalog = Catalog { manifest: Arc::new(manifest), ..catalog.clone() };
     JavaTier::open(root.clone())?.expire(&store, |_| i64::MIN, Expiry::Delete)?;
 
-    let (pending, log_start) = (Pending::read(&store, &setup.store)?, store.log_range().start);
     // The log offset of the oldest message of each kind.
     let mut missing = BTreeMap::new();
     let (mut exporter, mut exported, mut next_span) = (Exporter::new(root.clone()), 0, 0);

@@ -54,6 +54,8 @@ pub(super) struct Pending<'a> {
     store: &'a Store,
     /// The log offset of the timer's oldest message, and the offset of the next one that it will take.
     timer: (u64, i64),
+    /// Some due messages wait for another download, in a form that Java cannot deliver.
+    pub(super) has_postponed: bool,
     delay_levels: BTreeMap<String, i64>,
     /// By `TOPIC@GROUP` and queue id.
     consumer_offsets: BTreeMap<String, BTreeMap<String, i64>>,
@@ -61,18 +63,19 @@ pub(super) struct Pending<'a> {
 
 impl Pending<'_> {
     pub(super) fn read<'a>(store: &'a Store, config: &MessageStoreConfig) -> Result<Pending<'a>> {
-        let (root, mut timer) = (config.root_dir(), (u64::MAX, 0));
+        let (root, mut timer, mut has_postponed) = (config.root_dir(), (u64::MAX, 0), false);
         if root.join("timerlog").exists() {
             let (files, found) = TimerFiles::of_store(store, config).map_err(Error::local)?;
             timer = (files.oldest_waiting().unwrap_or(u64::MAX), found.resume);
-            // The wheel does not tell where postponed messages are.
             let postponed = store::index::KeyHash::new().push(POSTPONED_TOPIC.as_bytes()).value();
-            timer.0 = if files.count_by_topic(0, 0).contains_key(&postponed) { 0 } else { timer.0 };
+            has_postponed = files.count_by_topic(0, 0).contains_key(&postponed)
+                || has_postponement(store, found.resume.max(found.handled));
         }
         let delay_levels = offset_table(&root.join("config/delayOffset.json"))?;
         Ok(Pending {
             store,
             timer,
+            has_postponed,
             delay_levels,
             consumer_offsets: offset_table(&root.join("config/consumerOffset.json"))?,
         })
@@ -103,6 +106,14 @@ impl Pending<'_> {
             }
         }
     }
+}
+
+/// Whether the timer's queue has a postponement from an offset on.
+fn has_postponement(store: &Store, from: i64) -> bool {
+    let Some(queue) = store.queue(TIMER_TOPIC, 0) else { return false };
+    let mut records = (from.max(queue.min_offset())..queue.max_offset()).flat_map(|at| store.queue_record(&queue, at));
+    records
+        .any(|it| RecordView::parse(&it).is_ok_and(|view| view.properties().get("REAL_TOPIC") == Some(POSTPONED_TOPIC)))
 }
 
 fn offset_table<Offsets: DeserializeOwned + Default>(path: &Path) -> Result<BTreeMap<String, Offsets>> {

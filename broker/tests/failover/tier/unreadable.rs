@@ -8,10 +8,11 @@ use tempfile::TempDir;
 use test_cluster::requests::{pull, recall};
 use test_cluster::{Builder, Cluster, Fault};
 
-use super::{await_upload, queue_request, send, tiered};
+use super::{await_upload, queue_request, run_tier, send, succeed, tiered};
 use crate::clocks::restart_with_trusted_offset;
 
 const DELAY_MILLIS: i64 = 300_000;
+const MINUTE_MILLIS: i64 = 60_000;
 const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 
 /// Renames the present objects with an extension, and returns their old paths.
@@ -97,9 +98,30 @@ async fn a_postponed_message_survives_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn retention_spares_a_postponed_message() {
-    const MINUTE_MILLIS: i64 = 60_000;
+async fn a_postponed_message_prevents_a_rollback_and_a_downgrade() {
+    let (_tier, mut cluster, hidden) = postponed(Cluster::builder()).await;
+    let marker = cluster.store(0).join("config/tier.json");
+    // Release 0.4.0 requires this field.
+    let allows_downgrade = || fs::read_to_string(&marker).unwrap().contains("\"tier\":");
+    cluster.broker(0).stop().await;
+    let (status, output) = run_tier(&mut cluster, 0, "export");
+    assert!(status == Some(2) && output.contains("were postponed"), "{output}");
+    assert!(!allows_downgrade());
+    cluster.broker(0).start().await;
+    assert_delivered_once(&mut cluster, &hidden).await;
+    cluster.broker(0).stop().await;
+    assert!(allows_downgrade());
+    succeed(&mut cluster, "export", "exported ");
+}
+
+async fn wait_for_expiry(cluster: &Cluster, topic: &str) {
+    let client = cluster.client(0);
+    let min_offset = || client.call(queue_request(RequestCode::GET_MIN_OFFSET, topic));
+    test_support::eventually(async || min_offset().await.get("offset").is_some_and(|offset| offset != "0")).await;
+}
+
+/// Leaves a due message unreadable for twice the retention time.
+async fn postponed_beyond_retention() -> (TempDir, Cluster, Vec<PathBuf>) {
     let keys = "tieredStoreFileReservedTime=1\ntieredStoreDeleteFileInterval=200\ntimerRollWindowSlot=100000";
     let (tier, builder) = tiered(Cluster::builder().keys(keys));
     let mut cluster = builder.start().await;
@@ -111,14 +133,30 @@ async fn retention_spares_a_postponed_message() {
     cluster.broker(0).set_key("fileReservedTime", 1);
     restart_with_trusted_offset(&mut cluster, 0, 45 * MINUTE_MILLIS).await;
     cluster.client(0).wait_for_offset(TIMER_TOPIC, 0, 2).await;
-    restart_with_trusted_offset(&mut cluster, 0, 70 * MINUTE_MILLIS).await;
+    cluster.broker(0).set_key("tieredStoreDeleteFileEnable", false);
+    restart_with_trusted_offset(&mut cluster, 0, 160 * MINUTE_MILLIS).await;
+    cluster.client(0).wait_for_offset(TIMER_TOPIC, 0, 3).await;
+    cluster.client(0).update_config("tieredStoreDeleteFileEnable", true).await;
+    wait_for_expiry(&cluster, "Plain").await;
+    (tier, cluster, hidden)
+}
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn an_operator_can_give_up_a_postponed_message() {
+    let (_tier, cluster, _) = postponed_beyond_retention().await;
+    cluster.client(0).update_config("tieredStoreExpireUnreadable", true).await;
+    wait_for_expiry(&cluster, TIMER_TOPIC).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn retention_spares_a_postponed_message() {
+    let (_tier, mut cluster, hidden) = postponed_beyond_retention().await;
     let client = cluster.client(0);
-    let min_offset = || client.call(queue_request(RequestCode::GET_MIN_OFFSET, "Plain"));
-    test_support::eventually(async || min_offset().await.get("offset") == Some("1")).await;
     restore(&hidden);
     test_support::eventually(async || client.call(pull("G", TIMER_TOPIC, 0, 0, "*")).await.code == 0).await;
-    set_clocks(&mut cluster, 80 * MINUTE_MILLIS);
+    set_clocks(&mut cluster, 170 * MINUTE_MILLIS);
     client.wait_for_offset("T", 0, 1).await;
     assert_eq!(client.bodies("T", 0).await, ["postponed"]);
 }
