@@ -1,6 +1,7 @@
 //! Delivers the due messages of one delay level.
 
 use std::cell::Cell;
+use std::ops::Range;
 
 use store::record::RecordView;
 use store::{Queue, ReadFilter, ReadRequest, ReadResult, ReadStatus};
@@ -24,6 +25,8 @@ pub(super) enum Next {
     At(i64),
     /// A delivery has failed.
     Failed,
+    /// The next message cannot be downloaded.
+    Unreadable,
 }
 
 /// Delivers messages. It reuses its memory.
@@ -66,12 +69,38 @@ impl<'p> Delivery<'p> {
         Delivery { parts, read: ReadResult::default(), properties: Properties::default(), log_end: 0 }
     }
 
-    /// Delivers the due messages from `offset` on, and moves `offset` behind them. The deadlines take precedence over the
-    /// wall clock.
+    /// Delivers the due messages of a level, and advances `offset`. While that message cannot be downloaded, the local ones
+    /// overtake it, and `ahead` has their offsets.
     pub(super) fn level(
         &mut self,
         queue: &Queue,
         offset: &mut i64,
+        ahead: &mut Option<Range<i64>>,
+        delay: i64,
+        deadlines: &Deadlines,
+        stop: &dyn Fn() -> bool,
+    ) -> Next {
+        let mut deliver = |offset: &mut i64, end| self.range(queue, offset, end, delay, deadlines, stop);
+        let mut next = deliver(offset, ahead.as_ref().map_or(i64::MAX, |ahead| ahead.start));
+        if let Some(reached) = ahead.take_if(|ahead| *offset >= ahead.start) {
+            *offset = reached.end.max(*offset);
+            next = deliver(offset, i64::MAX);
+        }
+        if next == Next::Unreadable {
+            let local = queue.local_min_offset();
+            deliver(&mut ahead.get_or_insert(local..local).end, i64::MAX);
+            ahead.take_if(|ahead| ahead.is_empty());
+        }
+        next
+    }
+
+    /// Delivers the due messages from `offset` to `end`, and moves `offset` past them. The deadlines take precedence over
+    /// the wall clock.
+    fn range(
+        &mut self,
+        queue: &Queue,
+        offset: &mut i64,
+        end: i64,
         delay: i64,
         deadlines: &Deadlines,
         stop: &dyn Fn() -> bool,
@@ -81,15 +110,19 @@ impl<'p> Delivery<'p> {
             if stop() {
                 break Next::Failed;
             }
+            if *offset >= end {
+                break Next::Idle;
+            }
             let (now, max_messages) = match due_before - *offset {
                 overdue @ 1.. => (i64::MAX, overdue.min(BATCH.into()) as i32),
                 _ => (now_millis(), BATCH),
             };
+            let max_messages = end.saturating_sub(*offset).min(max_messages.into()) as i32;
             let due = Due { now, delay, later: Cell::new(None) };
             let request = ReadRequest { offset: *offset, max_messages, max_bytes: i32::MAX };
             let store = &self.parts.store;
             if store.with_downloads(|| store.read_queue(queue, &request, &due, &mut self.read)).is_err() {
-                break Next::Failed;
+                break if *offset < queue.local_min_offset() { Next::Unreadable } else { Next::Failed };
             }
             let before = *offset;
             match self.read.status {

@@ -20,7 +20,7 @@ use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deadlines::Deadlines;
 use super::deliver::{Delivery, Next};
-use super::progress::{DelayProgress, State, Unrecorded};
+use super::progress::{DelayProgress, DeliveredAhead, State, Unrecorded};
 use crate::forward::{Forwarder, MAX_SCAN_BYTES, wait_until_durable};
 use crate::message::delay_levels::DelayLevels;
 use crate::names;
@@ -74,7 +74,7 @@ pub struct DelayOffsets {
     pub offset_table: BTreeMap<i32, i64>,
 }
 
-/// The file. Java ignores the log offset, and drops it with its next save.
+/// The file. Java ignores the log offset and `ahead`, and drops them with its next save.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct SavedFile {
@@ -82,6 +82,8 @@ pub(crate) struct SavedFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     log_offset: Option<u64>,
     offset_table: BTreeMap<i32, i64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    ahead: DeliveredAhead,
 }
 
 impl Schedule {
@@ -100,7 +102,7 @@ impl Schedule {
         let mut state = State { version: shape.data_version, saved_log_offset: log_offset, ..State::default() };
         // Before the first save, only the log tells what was delivered.
         let log_offset = log_offset.or(shape.offset_table.is_empty().then_some(0));
-        state.replace(DelayProgress { offsets: shape.offset_table, log_offset }, levels);
+        state.replace(DelayProgress { offsets: shape.offset_table, ahead: shape.ahead, log_offset }, levels);
         state.delivered_until = 0;
         Ok(Schedule {
             is_idle: queues.iter().map(|_| AtomicBool::new(false)).collect(),
@@ -135,6 +137,10 @@ impl Schedule {
     fn correct(&self) {
         let mut state = self.state.lock();
         for (level, queue) in (1..).zip(&self.queues) {
+            if let Some(ahead) = state.ahead.get_mut(&level) {
+                let clamp = |offset| self.parts.store.clamp_position(queue.topic(), queue.id(), offset);
+                *ahead = clamp(ahead.start)..clamp(ahead.end);
+            }
             let saved = state.offset(level);
             let offset = self.parts.store.clamp_position(queue.topic(), queue.id(), saved.max(queue.min_offset()));
             if saved != offset {
@@ -272,7 +278,15 @@ impl Schedule {
             let log_offset = progress.log_offset.map(|offset| offset.min(store.dispatched()));
             let mut state = self.state.lock();
             (state.version, state.saved_log_offset) = (version(state.version), log_offset);
-            Ok(encode(&SavedFile { data_version: state.version, log_offset, offset_table: progress.offsets }, true))
+            Ok(encode(
+                &SavedFile {
+                    data_version: state.version,
+                    log_offset,
+                    offset_table: progress.offsets,
+                    ahead: progress.ahead,
+                },
+                true,
+            ))
         })
     }
 
@@ -312,7 +326,7 @@ impl Schedule {
         }
         let delivered_until = progress.skip_delivered(&self.parts.store, &self.queues);
         let mut state = self.state.lock();
-        (state.offsets, state.unrecorded) = (progress.offsets, Unrecorded::None);
+        (state.offsets, state.ahead, state.unrecorded) = (progress.offsets, progress.ahead, Unrecorded::None);
         if let Some(end) = delivered_until {
             state.delivered_until = end;
             self.file.changed();
@@ -329,18 +343,22 @@ impl Schedule {
     ) -> Option<i64> {
         let (queue, level) = (self.queues.get(index)?, index as i32 + 1);
         let delay = self.delay_millis(queue);
-        let mut offset = {
+        let (mut offset, mut ahead) = {
             let mut state = self.state.lock();
             state.unrecorded = Unrecorded::From(self.parts.store.wrote().get());
-            state.offset(level)
+            (state.offset(level), state.ahead.get(&level).cloned())
         };
-        let next = delivery.level(queue, &mut offset, delay, deadlines, &|| self.worker.is_stopping());
+        let next = delivery.level(queue, &mut offset, &mut ahead, delay, deadlines, &|| self.worker.is_stopping());
         if relocation_end > 0 && matches!(next, Next::At(_)) {
             delivery.relocate(queue, &mut offset, delay, relocation_end);
         }
         let mut state = self.state.lock();
         state.unrecorded = Unrecorded::None;
         state.delivered_until = state.delivered_until.max(delivery.log_end);
+        if state.ahead.remove(&level) != ahead {
+            self.file.changed();
+        }
+        state.ahead.extend(ahead.map(|ahead| (level, ahead)));
         // An empty queue does not make a level used.
         if queue.max_offset() > 0 && state.offsets.insert(level, offset) != Some(offset) {
             self.file.changed();
@@ -348,7 +366,7 @@ impl Schedule {
         match next {
             Next::Idle => None,
             Next::At(time) => Some(time),
-            Next::Failed => Some(now_millis() + RETRY_AFTER),
+            Next::Failed | Next::Unreadable => Some(now_millis() + RETRY_AFTER),
         }
     }
 

@@ -156,6 +156,10 @@ impl Timer {
         let Some(found) = self.found.lock().take() else { return Ok(()) };
         // Until the next stop the files count as not cleanly closed.
         self.checkpoint_writer.write(self, false)?;
+        if self.parts.store.is_tiered() {
+            let timer = Arc::downgrade(self);
+            self.parts.store.hold_retention("timer", move || timer.upgrade()?.first_to_keep_local());
+        }
         // The store reports new messages only for queues with waiters. The timer always counts as one.
         self.queue.waiters().fetch_add(1, Ordering::SeqCst);
         let failed = |source| StoreError::Io { path: self.parts.store_config.load().root_dir(), source };

@@ -11,12 +11,20 @@ use super::property;
 use super::service::Timer;
 use crate::forward::destination_was_deleted;
 use crate::names;
-use crate::queue_search::stored_by;
+use crate::queue_search::{log_offset, stored_by};
 
 impl Timer {
     /// The queue of the timer's topic, and the offset of its first message that is in no slot yet.
     pub(crate) fn untaken_queue(&self) -> (&Queue, i64) {
         (&self.queue, self.progress.lock().queue_offset.max(self.queue.min_offset()))
+    }
+
+    /// Returns the log offset of the first untaken message, unless the disk is full. The timer takes messages in order, so a
+    /// failed download of this one would delay all later ones.
+    pub(super) fn first_to_keep_local(&self) -> Option<u64> {
+        let (queue, next) = self.untaken_queue();
+        let is_kept = self.delivers() && !self.parts.store.log().disk_full();
+        log_offset(queue, next.max(queue.local_min_offset())).filter(|_| is_kept)
     }
 
     /// Since when (ms since the epoch) the untaken messages and the first slot are due, each with its number.

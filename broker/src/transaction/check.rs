@@ -79,12 +79,21 @@ pub struct Checker {
     next_op: i64,
     /// The position that the last pass has reached, and the end of its records, while they are not durable.
     pending: Option<(i64, u64)>,
+    /// The half messages that were checked while the position waited for a download.
+    ahead: Range<i64>,
 }
 
 impl Checker {
     /// Creates it before its first pass.
     pub fn new(parts: Arc<CheckerParts>) -> Checker {
-        Checker { parts, read: ReadResult::default(), properties: Properties::default(), next_op: 0, pending: None }
+        Checker {
+            parts,
+            read: ReadResult::default(),
+            properties: Properties::default(),
+            next_op: 0,
+            pending: None,
+            ahead: 0..0,
+        }
     }
 
     /// The offset of the group in a queue; the minimum offset if it has none.
@@ -120,12 +129,22 @@ impl Checker {
         let room = self.parts.half_states.move_to(first);
         let whole = self.read_ops(&op_queue, first_op..op_end, half_end, room);
         if self.next_op < op_end {
-            // An op record is unavailable, and may end any half message.
+            // An op record is unavailable, and may end any earlier half message.
+            let local = op_queue.local_min_offset();
+            if self.next_op < local {
+                self.read_ops(&op_queue, local..op_end, half_end, room);
+            }
+            if self.next_op >= op_end {
+                self.check_ahead(&half_queue, first..half_end.min(room), stop);
+            }
             self.next_op = first_op;
             return;
         }
         // The next pass checks the copies that this pass appends.
         let (position, appended) = self.look_at_halves(&half_queue, first..half_end.min(room), stop);
+        if position < half_queue.local_min_offset() && !self.read_at(&half_queue, position) {
+            self.check_ahead(&half_queue, position..half_end.min(room), stop);
+        }
         // The old half messages may be skipped only when their copies, their ends and the committed messages are
         // equally safe.
         self.flush_ops();
@@ -151,6 +170,15 @@ impl Checker {
         self.read.records.clear();
     }
 
+    /// Checks the local ones of the unchecked half messages. The position stays, so a restart checks them again.
+    fn check_ahead(&mut self, queue: &Queue, unchecked: Range<i64>, stop: &dyn Fn() -> bool) {
+        if self.ahead.is_empty() || self.ahead.end <= unchecked.start {
+            let start = queue.local_min_offset().max(unchecked.start);
+            self.ahead = start..start;
+        }
+        self.ahead.end = self.look_at_halves(queue, self.ahead.end..unchecked.end, stop).0;
+    }
+
     /// Sets the position of the last pass once its records are durable. Returns false if they are not.
     fn finish_pending(&mut self) -> bool {
         let Some((position, end)) = self.pending else { return true };
@@ -160,6 +188,9 @@ impl Checker {
         }
         self.parts.offsets.set(GROUP, names::HALF_TOPIC, 0, position);
         self.pending = None;
+        if position >= self.ahead.end {
+            self.ahead = 0..0;
+        }
         true
     }
 
@@ -246,7 +277,10 @@ impl Checker {
         let mut at = range.start;
         let mut appended = 0;
         'pass: while at < end && begin.elapsed() < LONGEST_PASS && !stop() {
-            let open = self.parts.half_states.next_open(at, end.min(at + LOOK_UP));
+            let open = match self.ahead.contains(&at) {
+                true => self.ahead.end.min(end),
+                false => self.parts.half_states.next_open(at, end.min(at + LOOK_UP)),
+            };
             if open > at {
                 at = open;
                 continue;
@@ -262,7 +296,7 @@ impl Checker {
                 if offset >= end {
                     break;
                 }
-                if offset < at {
+                if offset < at || self.ahead.contains(&offset) {
                     continue;
                 }
                 let half = Half::of(&view);

@@ -31,7 +31,7 @@ impl Section for DelayOffsetsSection {
     fn changes(&self, out: &mut Entries<'_>) {
         let (progress, written) = (self.schedule.checkpoint(), self.written.lock());
         let limit = written.log_offset.map(|offset| offset.saturating_add(MAX_SCAN_BYTES));
-        if progress.offsets != written.offsets || progress.log_offset > limit {
+        if progress.offsets != written.offsets || progress.ahead != written.ahead || progress.log_offset > limit {
             drop(written);
             self.write(progress, out);
         }

@@ -4,9 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use remoting::{Command, RequestCode, ResponseCode};
+use store::record::sys_flag::TRANSACTION_COMMIT;
 use tempfile::TempDir;
-use test_cluster::requests::{pull, recall};
-use test_cluster::{Builder, Cluster, Fault};
+use test_cluster::requests::{half_message, pull, recall};
+use test_cluster::{Builder, Cluster, Fault, Half};
 
 use super::{await_upload, queue_request, run_tier, send, succeed, tiered};
 use crate::clocks::restart_with_trusted_offset;
@@ -193,4 +194,92 @@ async fn failing_downloads_are_reported_and_yield_no_offset_time_or_denial() {
     let doctor = cluster.mqadmin().run("doctor --quick --json").await.stdout;
     assert!(doctor.contains("failing-downloads") && doctor.contains("symbolic links"), "{doctor}");
     assert_eq!(admin.offset("G", "T", 0).await, Some(1));
+}
+
+/// Lets local messages of a delay level overtake an unreadable one, before and after a crash of the master.
+async fn overtake_delayed_message(builder: Builder) {
+    let (tier, builder) = tiered(builder.key("messageDelayLevel", "2m"));
+    let mut cluster = builder.without_starting_brokers().await;
+    set_clocks(&mut cluster, 0);
+    cluster.start_brokers().await;
+    cluster.master_client().await.send("T", 0, "DELAY=1;UNIQ_KEY=R", "remote").await;
+    cluster.evict_log(0).await;
+    let hidden = hide(tier.path(), "data");
+    let deliver = async |cluster: &mut Cluster, count: i64| {
+        let client = cluster.master_client().await;
+        client.send("T", 0, &format!("DELAY=1;UNIQ_KEY={count}"), &count.to_string()).await;
+        set_clocks(cluster, count * 130_000);
+        client.wait_for_offset("T", 0, count).await;
+    };
+    deliver(&mut cluster, 1).await;
+    if cluster.members(0).count() > 1 {
+        cluster.fail_over(Fault::Kill).await;
+    } else {
+        cluster.broker(0).kill();
+        cluster.broker(0).start().await;
+        cluster.broker(0).restart().await;
+    }
+    deliver(&mut cluster, 2).await;
+    restore(&hidden);
+    cluster.master_client().await.wait_for_offset("T", 0, 3).await;
+    deliver(&mut cluster, 4).await;
+    assert_eq!(cluster.master_client().await.bodies("T", 0).await, ["1", "2", "remote", "4"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_message_does_not_stop_its_delay_level() {
+    overtake_delayed_message(Cluster::builder().key("flushDelayOffsetInterval", 3_600_000)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_failover_repeats_no_message_that_has_overtaken_an_unreadable_one() {
+    overtake_delayed_message(Cluster::replica_group()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_half_message_or_op_record_does_not_stop_transaction_checks() {
+    const ABANDONED: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
+    for has_remote_op in [false, true] {
+        let keys = "transactionCheckInterval=3600000\ntransactionTimeOut=0\ntransactionCheckMax=2\ntransactionOpBatchInterval=10";
+        let (tier, builder) = tiered(Cluster::builder().keys(keys));
+        let mut cluster = builder.start().await;
+        let client = cluster.client(0);
+        let commit = async || {
+            let half = Half::of_response(&client.send_request(half_message("T", "committed")).await);
+            client.ok(half.end(TRANSACTION_COMMIT)).await;
+        };
+        client.ok(half_message("T", "remote")).await;
+        if has_remote_op {
+            commit().await;
+            client.wait_for_offset("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, 1).await;
+        }
+        cluster.evict_log(0).await;
+        let hidden = hide(tier.path(), "data");
+        commit().await;
+        client.ok(half_message("T", "local")).await;
+        cluster.broker(0).set_key("transactionCheckInterval", 50);
+        cluster.broker(0).restart().await;
+        let client = cluster.client(0);
+        client.wait_for_offset(ABANDONED, 0, 1).await;
+        restore(&hidden);
+        client.wait_for_offset(ABANDONED, 0, 2).await;
+        assert_eq!(client.bodies(ABANDONED, 0).await, ["local", "remote"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_the_timer_has_not_taken_stays_local() {
+    let (tier, builder) = tiered(Cluster::builder().key("timerStopEnqueue", true));
+    let cluster = builder.start().await;
+    let (client, kept) = (cluster.client(0), cluster.roll_log(0).await);
+    client.send("T", 0, "TIMER_DELAY_MS=1000;", "untaken").await;
+    let last = cluster.roll_log(0).await;
+    await_upload(&cluster, 0).await;
+    cluster.expire_log(0, kept).await;
+    hide(tier.path(), "data");
+    assert_eq!(cluster.log_range(0).await.start, kept);
+    client.update_config("timerStopEnqueue", false).await;
+    client.wait_for_offset("T", 0, 1).await;
+    cluster.expire_log(0, last).await;
 }
