@@ -337,15 +337,38 @@ impl Store {
         max: usize,
         time: Range<i64>,
     ) -> Result<QueryResult, ReadError> {
+        let query = KeyQuery { topic, key, kind, max, begin: time.start, end: time.end.saturating_sub(1) };
+        self.search(query, false)
+    }
+
+    /// As [`Store::search_key`], for a caller that draws conclusions from the absence of a record.
+    ///
+    /// # Errors
+    /// A part of tiered storage could not be searched.
+    pub fn search_key_strictly(
+        &self,
+        topic: &str,
+        key: &str,
+        max: usize,
+        time: Range<i64>,
+    ) -> Result<QueryResult, ReadError> {
+        let query =
+            KeyQuery { topic, key, kind: KeyKind::Key, max, begin: time.start, end: time.end.saturating_sub(1) };
+        self.search(query, true)
+    }
+
+    fn search(&self, mut query: KeyQuery<'_>, is_strict: bool) -> Result<QueryResult, ReadError> {
         let core = self.core();
         let Some(index) = &core.index else { return Ok(QueryResult::default()) };
-        let max = max.min(usize::try_from(core.options.config.load().max_msgs_num_batch).unwrap_or(0));
-        let query = KeyQuery { topic, key, kind, max, begin: time.start, end: time.end.saturating_sub(1) };
+        query.max = query.max.min(usize::try_from(core.options.config.load().max_msgs_num_batch).unwrap_or(0));
         let mut result = read::by_key(index, core.source(), &query);
         let mut completed = Ok(());
         if let Some(remote) = core.remote() {
-            let log = core.deletions.topic(topic).map_or(0, |deletion| deletion.log_offset)..core.log.range().start;
-            core.log.block(&mut || completed = read::remote::complete_query(remote, &query, log.clone(), &mut result));
+            let log =
+                core.deletions.topic(query.topic).map_or(0, |deletion| deletion.log_offset)..core.log.range().start;
+            core.log.block(&mut || {
+                completed = read::remote::complete_query(remote, &query, log.clone(), is_strict, &mut result)
+            });
         }
         completed.map(|()| result)
     }

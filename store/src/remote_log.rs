@@ -90,6 +90,8 @@ pub struct KeySearch {
     pub time: RangeInclusive<i64>,
     /// The log offsets of the records.
     pub log: std::ops::Range<u64>,
+    /// The search fails if it may have missed a record, even though it has found others.
+    pub is_strict: bool,
 }
 
 impl KeySearch {

@@ -97,7 +97,8 @@ impl BacklogCounter {
         record: &RecordView<'_>,
         state: MessageState,
     ) -> Result<Option<MessageLocation>, ReadError> {
-        let newest = MessageLocator::new(self, topic, BTreeSet::new()).follow(record)?.pop();
+        let (mut locations, failure) = MessageLocator::new(self, topic, BTreeSet::new()).follow(record);
+        let newest = failure.map_or(Ok(locations.pop()), Err)?;
         Ok(newest.filter(|newest| newest.state == state && newest.offset_id == offset_id(record)))
     }
 }

@@ -30,6 +30,8 @@ struct FoundRecords {
     records: BTreeMap<i64, RecordSlice>,
     /// A limit has ended the search.
     is_truncated: bool,
+    /// Why a part of tiered storage could not be searched.
+    failure: Option<ReadError>,
 }
 
 impl FoundRecords {
@@ -63,7 +65,7 @@ impl BacklogCounter {
         groups.extend(self.lite_groups().filter(|(_, parent)| parent == topic).map(|(group, _)| group));
         groups.retain(|group| !names::is_system_group(group));
         let locator = MessageLocator::new(self, topic, groups);
-        let mut found = locator.search(term, self.local_since())?;
+        let mut found = locator.search(term, self.local_since());
         // A producer's id can look like an offset id.
         if let Some(id) = MessageId::parse(term)
             && let Ok(record) = self.store.record_now(id.phys_offset)
@@ -73,7 +75,10 @@ impl BacklogCounter {
             found.records.insert(id.phys_offset.cast_signed(), record);
         }
         if found.records.is_empty() && self.local_since() > 0 {
-            found = locator.search(term, 0)?;
+            found = locator.search(term, 0);
+        }
+        if let Some(error) = found.failure.filter(|_| found.records.is_empty()) {
+            return Err(error);
         }
         let mut distinct: Vec<RecordView<'_>> = Vec::new();
         for view in found.views().rev().filter(|view| !is_recall(view)) {
@@ -84,7 +89,7 @@ impl BacklogCounter {
         let mut locations = Locations::default();
         locations.is_truncated = found.is_truncated || distinct.len() > MAX_MESSAGES;
         for view in distinct.iter().take(MAX_MESSAGES).rev() {
-            locations.messages.extend(locator.follow(view)?);
+            locations.messages.extend(locator.follow(view).0);
         }
         Ok(locations)
     }
@@ -107,41 +112,45 @@ impl<'a> MessageLocator<'a> {
         MessageLocator { backlog, topic, groups, searched }
     }
 
-    /// Returns the state of a record's message, once for each time that the message is in the topic.
-    pub(super) fn follow(&self, record: &RecordView<'_>) -> Result<Vec<MessageLocation>, ReadError> {
+    /// Returns the state of a record's message, once for each time that the message is in the topic. The second value
+    /// says why a part of tiered storage could not be searched.
+    pub(super) fn follow(&self, record: &RecordView<'_>) -> (Vec<MessageLocation>, Option<ReadError>) {
         let key = record.uniq_key().or_else(|| record.keys()?.split_whitespace().next());
         let Some(key) = key.filter(|_| self.backlog.store_config.load().message_index_enable) else {
-            return Ok(self.describe(
-                record,
-                &FoundRecords::default(),
-                Some("the index cannot find retries of this message"),
-            ));
+            let doubt = Some("the index cannot find retries of this message");
+            return (self.describe(record, &FoundRecords::default(), doubt), None);
         };
         let since = self.backlog.local_since().min(record.born_timestamp()).min(record.store_timestamp());
-        let mut found = self.search(key, since)?;
+        let mut found = self.search(key, since);
         for _ in 0..MAX_SEARCHES {
+            if found.failure.is_some() {
+                return (self.describe(record, &found, Some("a part of tiered storage is unreadable")), found.failure);
+            }
             let doubt = found.is_truncated.then_some("the search has reached its limit");
             let locations = self.describe(record, &found, doubt);
-            let previous = std::mem::replace(&mut found, self.search(key, since)?);
+            let previous = std::mem::replace(&mut found, self.search(key, since));
             if previous.records.keys().eq(found.records.keys()) {
-                return Ok(locations);
+                return (locations, None);
             }
         }
-        Ok(self.describe(record, &found, Some("the message keeps moving")))
+        (self.describe(record, &found, Some("the message keeps moving")), found.failure)
     }
 
-    fn search(&self, key: &str, since: i64) -> Result<FoundRecords, ReadError> {
+    fn search(&self, key: &str, since: i64) -> FoundRecords {
         let (store, mut found) = (&self.backlog.store, FoundRecords::default());
         let limit = usize::try_from(self.backlog.store_config.load().max_msgs_num_batch).unwrap_or(0);
         let time = since.saturating_sub(MAX_SMALL_STEP.as_millis() as i64).max(0)..i64::MAX;
         store.catch_up();
         for topic in self.searched.iter().filter(|topic| store.queues_of(topic).iter().any(|it| it.max_offset() > 0)) {
-            let records = match store.search_key(topic, key, KeyKind::Key, limit, time.clone()) {
-                Err(ReadError::SearchLimit) => {
-                    found.is_truncated = true;
-                    continue;
+            let records = match store.search_key_strictly(topic, key, limit, time.clone()) {
+                Ok(result) => result.records,
+                Err(error) => {
+                    match error {
+                        ReadError::SearchLimit => found.is_truncated = true,
+                        error => found.failure = Some(error),
+                    }
+                    store.search_key(topic, key, KeyKind::Key, limit, time.clone()).unwrap_or_default().records
                 }
-                result => result?.records,
             };
             found.is_truncated |= records.len() >= limit;
             for record in records {
@@ -150,7 +159,7 @@ impl<'a> MessageLocator<'a> {
                 }
             }
         }
-        Ok(found)
+        found
     }
 
     /// Returns `None` for a record of another topic, or of a deleted one.

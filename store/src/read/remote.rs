@@ -112,6 +112,7 @@ pub(crate) fn complete_query(
     remote: &dyn RemoteLog,
     query: &KeyQuery<'_>,
     log: std::ops::Range<u64>,
+    is_strict: bool,
     result: &mut QueryResult,
 ) -> Result<(), ReadError> {
     let offset_of = |record: &RecordSlice| RecordView::parse(record).map_or(0, |it| it.phys_offset());
@@ -121,7 +122,8 @@ pub(crate) fn complete_query(
     if max == 0 || log.is_empty() {
         return Ok(());
     }
-    let search = KeySearch { topic: topic.to_owned(), key: key.to_owned(), kind, max, time: begin..=end, log };
+    let search =
+        KeySearch { topic: topic.to_owned(), key: key.to_owned(), kind, max, time: begin..=end, log, is_strict };
     match remote.query(search, QUERY_TIMEOUT) {
         Ok(mut older) => {
             older.sort_by_key(offset_of);
@@ -129,7 +131,7 @@ pub(crate) fn complete_query(
             Ok(())
         }
         // A query yields the newest records, and never promises all of them.
-        Err(_) if !result.records.is_empty() => Ok(()),
+        Err(_) if !is_strict && !result.records.is_empty() => Ok(()),
         Err(error) => Err(error),
     }
 }

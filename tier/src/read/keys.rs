@@ -48,7 +48,7 @@ impl Found {
 
 impl Catalog {
     /// The newest records with a key. If the range is too wide, its oldest part is searched too: a query by message id
-    /// begins at the message's time. An unreadable object is an error only if no other one has the key.
+    /// begins at the message's time. An unreadable object fails a search that is strict or finds nothing.
     pub(super) async fn search(&self, search: &KeySearch) -> Result<(Vec<RecordSlice>, Coverage)> {
         let mut found = Found::default();
         let coverage = self.search_in(Order::NewestFirst, search, &mut found).await?;
@@ -56,7 +56,7 @@ impl Catalog {
             self.search_in(Order::OldestFirst, search, &mut found).await?;
         }
         match found.error {
-            Some(error) if found.records.is_empty() => Err(error),
+            Some(error) if search.is_strict || found.records.is_empty() => Err(error),
             _ => Ok((found.records.into_values().collect(), coverage)),
         }
     }

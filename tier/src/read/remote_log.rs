@@ -139,6 +139,7 @@ impl RemoteLog for Reader {
     fn query(&self, search: KeySearch, timeout: Duration) -> std::result::Result<Vec<RecordSlice>, ReadError> {
         let (sender, receiver) = mpsc::sync_channel(1);
         let (catalog, java, store) = (self.catalog(), self.java.clone(), self.store.get().and_then(Weak::upgrade));
+        let is_strict = search.is_strict;
         let search = async move {
             let catalog = catalog?;
             let (mut records, coverage) = catalog.search(&search).await?;
@@ -152,7 +153,9 @@ impl RemoteLog for Reader {
         let result = receiver.recv_timeout(if self.is_failing() { timeout / 10 } else { timeout });
         task.abort();
         match result {
-            Ok(Ok((records, coverage))) if coverage == Coverage::Complete || !records.is_empty() => Ok(records),
+            Ok(Ok((records, coverage))) if coverage == Coverage::Complete || !is_strict && !records.is_empty() => {
+                Ok(records)
+            }
             Ok(Err(error)) => Ok(self.fetches.fail(error)?),
             Err(error) if self.is_failing() => Ok(self.fetches.fail(Error::Unreachable(error.to_string()))?),
             _ => Err(ReadError::SearchLimit),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::sys_flag::TRANSACTION_COMMIT;
 use tempfile::TempDir;
-use test_cluster::requests::{half_message, pull, recall};
+use test_cluster::requests::{half_message, pull, recall, send_back};
 use test_cluster::{Builder, Cluster, Fault, Half};
 
 use super::{await_upload, queue_request, run_tier, send, succeed, tiered};
@@ -282,4 +282,31 @@ async fn a_message_that_the_timer_has_not_taken_stays_local() {
     client.update_config("timerStopEnqueue", false).await;
     client.wait_for_offset("T", 0, 1).await;
     cluster.expire_log(0, last).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locate_says_unknown_if_a_retry_may_be_unreadable() {
+    let (tier, builder) = tiered(Cluster::builder().key("messageDelayLevel", "1h"));
+    let mut cluster = builder.start().await;
+    let client = cluster.client(0);
+    client.send("T", 0, "UNIQ_KEY=A;", "m").await;
+    let log_offset = client.messages("T", 0).await[0].phys_offset;
+    for group in ["G", "Other"] {
+        client.create_group(group).await;
+        client.commit_offset(group, "T", 0, 1).await;
+    }
+    cluster.evict_log(0).await;
+    await_upload(&cluster, 0).await;
+    let readable = hide(tier.path(), "data");
+    restore(&readable);
+    client.ok(send_back("G", log_offset)).await;
+    cluster.evict_log(0).await;
+    client.ok(send_back("Other", log_offset)).await;
+    cluster.broker(0).stop().await;
+    hide(tier.path(), "data");
+    restore(&readable);
+    cluster.broker(0).start().await;
+    let locate = async || Some(cluster.mqadmin().run("locate -t T A").await.stdout).filter(|it| it.contains("Other"));
+    let report = cluster.wait("the catalog", locate).await;
+    assert!(["unknown", "unreadable", "retrying"].iter().all(|text| report.contains(text)), "{report}");
 }
