@@ -235,7 +235,8 @@ impl<'a> Scan<'a> {
         let queue = &source.queue.queue;
         let min = queue.min_offset();
         let from_earliest = self.fetch.initial_position == InitialPosition::Earliest || source.kind.is_retry();
-        let is_new = || source.positions.is_new_queue(&self.popper.parts.store, queue);
+        let store = &self.popper.parts.store;
+        let is_new = || store.with_downloads(|| source.positions.is_new_queue(store, queue));
         let offset = match from_earliest || is_new()? || self.starts_in_memory(queue) {
             true => min,
             // As in Java the last message is delivered.

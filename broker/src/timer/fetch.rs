@@ -71,6 +71,19 @@ impl Fetcher {
     }
 }
 
+/// Starts the downloads for the waiting messages from a position of the timer log on that precede the log offset `end`.
+/// Returns the log offset of the last one.
+pub(super) fn prefetch_waiting(timer: &Timer, from: u64, end: u64) -> Option<u64> {
+    let mut records = Vec::new();
+    timer.walk_records(from, |position, record| {
+        let is_wanted = record.phys.cast_unsigned() < end;
+        records.extend((is_wanted && timer.is_in_slot(position, record)).then_some(*record));
+        is_wanted && records.len() < BATCH
+    });
+    let offsets = batch(records.into_iter()).map(|record| record.phys.cast_unsigned());
+    offsets.inspect(|offset| _ = timer.parts.store.record(*offset)).max()
+}
+
 pub(super) fn awaits_download(message: &Result<RecordSlice, ReadError>) -> bool {
     matches!(message, Err(ReadError::Unavailable(missing)) if missing.is_remote())
 }

@@ -11,6 +11,7 @@ use store::timer::{Taken, TimerRecord};
 use store::{ReadError, StoreError};
 
 use super::copy::Copier;
+use super::fetch::prefetch_waiting;
 use super::postponement::Postponement;
 use super::service::Timer;
 use super::take::stored_tick;
@@ -72,6 +73,7 @@ impl Relocator {
         let min_slot_time = now_millis() + MIN_TIME_TO_SLOT.as_millis() as i64;
         let (deadline, mut needed) = (Instant::now() + MAX_PASS_DURATION, u64::MAX);
         let may_copy = timer.delivers() && !timer.parts.forwarder.goes_elsewhere() && self.is_worthwhile(timer, end);
+        let (remote_end, mut prefetched) = (end.min(timer.parts.store.log_range().start), None);
         timer.walk_records(self.next_position(timer), |position, record| {
             let start = record.phys.cast_unsigned();
             if start >= retained && !revive_hashes.contains(&record.topic_hash) && timer.is_in_slot(position, record) {
@@ -83,6 +85,9 @@ impl Relocator {
                     next.last_slot_time = next.last_slot_time.max(record.slot_time());
                     Forwarded::Done(None)
                 } else {
+                    if start < remote_end && prefetched < Some(start) {
+                        prefetched = prefetch_waiting(timer, position, remote_end);
+                    }
                     self.copy(timer, start, unreadable)
                 };
                 match forwarded {

@@ -8,6 +8,7 @@ use remoting::{Command, Reply, RequestCode, ResponseCode};
 use store::queue::Bound;
 use store::{Queue, ReadError, Store};
 
+use crate::downloads;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::identity::Identity;
@@ -54,6 +55,14 @@ impl QueryConsumerOffset {
         Ok(is_new || starts_in_memory(&self.store, queue))
     }
 
+    /// Finds the start of a group in a queue with messages, if that needs a download or other brokers.
+    async fn find_start(&self, group: &str, queue: &Queue) -> Result<Reply, Refusal> {
+        match downloads::retry(&self.store, || self.starts_at_first_message(group, queue)).await? {
+            true => Ok(Reply::ok().header(&header::QueryConsumerOffsetResponse { offset: queue.min_offset().max(0) })),
+            false => self.ask_other_brokers(group, queue).await,
+        }
+    }
+
     /// A group that consumes the topic on another broker skips no message that is newer than the group.
     async fn ask_other_brokers(&self, group: &str, queue: &Queue) -> Result<Reply, Refusal> {
         let request = Command::request(RequestCode::SYNC_GROUP_CREATION_TIME);
@@ -66,7 +75,8 @@ impl QueryConsumerOffset {
         let Some(created_at) = begun.filter_map(|response| response.get(GROUP_CREATED_AT)?.parse().ok()).min() else {
             return Ok(Reply::error(ResponseCode::QUERY_NOT_FOUND, NEW_GROUP_REMARK));
         };
-        let offset = program::off_worker(|| self.store.search_offset(queue, created_at, Bound::Lower))?;
+        let search = || program::off_worker(|| self.store.try_search_offset(queue, created_at, Bound::Lower));
+        let offset = downloads::retry(&self.store, search).await?;
         Ok(Reply::ok().header(&header::QueryConsumerOffsetResponse { offset: offset.max(0) }))
     }
 }
@@ -95,18 +105,17 @@ impl Handler for QueryConsumerOffset {
         }
         if let Some(queue) = self.store.queue(&request.topic, queue_id) {
             match self.starts_at_first_message(&request.consumer_group, &queue) {
-                Err(error) => return Refusal::from(error).into(),
                 Ok(true) => {
                     let offset = queue.min_offset().max(0);
                     return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
                 }
-                Ok(false) if queue.max_offset() > queue.min_offset() => {
+                Ok(false) if queue.max_offset() <= queue.min_offset() => {}
+                Ok(false) | Err(_) => {
                     let (handler, group) = (self.clone(), request.consumer_group.into_owned());
                     return Outcome::Later(Box::pin(async move {
-                        handler.ask_other_brokers(&group, &queue).await.unwrap_or_else(Reply::from)
+                        handler.find_start(&group, &queue).await.unwrap_or_else(Reply::from)
                     }));
                 }
-                Ok(false) => {}
             }
         }
         cx.write(ResponseCode::QUERY_NOT_FOUND, Some(NEW_GROUP_REMARK), &Empty, &[])

@@ -20,6 +20,8 @@ use crate::tables::offsets::Offsets;
 
 /// The most records of one read.
 const BATCH: i32 = 1024;
+/// The messages of this many checkpoints are downloaded concurrently.
+const PREFETCHED_CHECKPOINTS: usize = 32;
 /// The pauses before a checkpoint whose message cannot be delivered is tried again, in seconds.
 const PAUSES: [i64; 17] = [10, 20, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
 
@@ -76,17 +78,18 @@ impl ReviveQueue {
     /// are in ms since the epoch.
     pub fn turn(&mut self, settled: i64, now: i64, tools: &mut Tools<'_>) {
         self.read(tools);
-        for at in self.open.expired(settled) {
-            self.revive(at, tools);
-        }
+        self.revive_all(&self.open.expired(settled), tools);
         // The timer moves in ticks of up to a second.
         let known = self.open.overdue(now).filter_map(|(at, point)| Some((at, acknowledged(tools.popper, point)?)));
+        let mut overdue = Vec::new();
         for (at, acknowledged) in known.collect::<Vec<_>>() {
             self.open.finish(at, &acknowledged);
-            self.revive(at, tools);
+            overdue.push(at);
         }
-        for (at, expired) in self.owned.expired(now, tools.popper.owners.generation()) {
-            self.release(at, &expired, tools);
+        self.revive_all(&overdue, tools);
+        for batch in self.owned.expired(now, tools.popper.owners.generation()).chunks(PREFETCHED_CHECKPOINTS) {
+            prefetch(batch.iter().map(|(_, expired)| expired), tools);
+            batch.iter().for_each(|(at, expired)| self.release(*at, expired, tools));
         }
         self.commit(tools);
     }
@@ -197,12 +200,19 @@ impl ReviveQueue {
         tracing::warn!(topic, queue, offset, %error, "a record of the revive topic cannot be read, and is skipped");
     }
 
-    /// Delivers the messages of a checkpoint again.
-    fn revive(&mut self, at: i64, tools: &mut Tools<'_>) {
-        let Some(expired) = self.open.get(at) else { return };
+    /// Delivers the messages of the checkpoints at some offsets again.
+    fn revive_all(&mut self, offsets: &[i64], tools: &mut Tools<'_>) {
+        for offsets in offsets.chunks(PREFETCHED_CHECKPOINTS) {
+            let batch: Vec<_> = offsets.iter().filter_map(|at| Some((*at, self.open.get(*at)?))).collect();
+            prefetch(batch.iter().map(|(_, expired)| expired), tools);
+            batch.iter().for_each(|(at, expired)| self.revive(*at, expired, tools));
+        }
+    }
+
+    fn revive(&mut self, at: i64, expired: &Expired, tools: &mut Tools<'_>) {
         // Without a new checkpoint this one stays open, and is tried again in the next turn.
         let postpone = |offset, tools: &Tools<'_>| self.put_again(&expired.point, offset, tools);
-        let Some(done) = redeliver(&expired, tools, postpone) else { return self.open.remove(at) };
+        let Some(done) = redeliver(expired, tools, postpone) else { return self.open.remove(at) };
         self.open.finish(at, &done);
         let point = &expired.point;
         let queue = tools.popper.topics.find_queue(&point.topic, &point.group, point.queue_id);
@@ -268,6 +278,16 @@ fn acknowledged(popper: &Popper, point: &CheckPoint<'_>) -> Option<Vec<i64>> {
     let unacked = &state.in_flight.get(id)?.unacked;
     let is_unacked = |offset: &i64| unacked.iter().any(|distance| id.start + i64::from(*distance) == *offset);
     Some((0..point.len()).map(|index| point.offset_at(index)).filter(|offset| !is_unacked(offset)).collect())
+}
+
+/// Downloads the remote messages of checkpoints into the cache. [`redeliver`] handles the failures.
+fn prefetch<'e>(checkpoints: impl Iterator<Item = &'e Expired>, tools: &Tools<'_>) {
+    let (store, mut remote) = (tools.store, Vec::new());
+    for Expired { point, offsets, .. } in checkpoints.filter(|it| store.is_tiered() && tools.popper.owns(&it.point)) {
+        let Some(queue) = store.queue(&point.topic, point.queue_id) else { continue };
+        remote.extend(offsets.iter().filter(|at| **at < queue.local_min_offset()).map(|at| (queue.clone(), *at)));
+    }
+    store.map_with_downloads(remote, |(queue, offset)| store.queue_record(queue, *offset).map(drop));
 }
 
 /// Copies messages to their retry topic. `postpone` gets the offsets for which that is not possible now, and returns

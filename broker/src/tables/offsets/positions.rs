@@ -162,7 +162,7 @@ impl Positions<'_> {
     /// the first of them. The queues that a new group finds are not such queues: there its client chooses the start.
     ///
     /// # Errors
-    /// The first message is unavailable.
+    /// The first message is unavailable. The call waits for no download.
     pub(crate) fn is_new_queue(&self, store: &Store, queue: &Queue) -> Result<bool, ReadError> {
         let joined_at = Some(self.entry.lock()).filter(|entry| !entry.queues.is_empty()).map(|entry| entry.joined_at);
         let (Some(joined_at), min) = (joined_at, queue.min_offset()) else { return Ok(false) };
@@ -174,7 +174,7 @@ impl Positions<'_> {
         }
         let is_older =
             |record: &[u8]| RecordView::parse(record).is_ok_and(|it| it.phys_offset() < joined_at.cast_signed());
-        match store.queue_record_now(queue, min) {
+        match store.queue_record(queue, min) {
             Err(error @ ReadError::Unavailable(_)) => Err(error),
             // The minimum offset was too low until tiered storage was asked.
             Err(_) if queue.min_offset() > min => self.is_new_queue(store, queue),

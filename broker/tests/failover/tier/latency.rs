@@ -18,6 +18,9 @@ async fn a_send_overtakes_the_downloads_of_its_connection() {
     let (tier, builder) = tiered(Cluster::builder().user(("app", "secret"), permissions));
     let mut cluster = builder.start().await;
     let client = cluster.client(0);
+    client.create_topic("T", 2).await;
+    client.create_group("G").await;
+    client.commit_offset("G", "T", 1, 0).await;
     send(&client, "T", 0..32).await;
     let stored = client.messages("T", 0).await;
     let half = Half::of_response(&client.send_request(requests::half_message("T", "committed")).await);
@@ -27,8 +30,13 @@ async fn a_send_overtakes_the_downloads_of_its_connection() {
     cluster.broker(0).restart().await;
 
     let view = |offset| Command::request(RequestCode::VIEW_MESSAGE_BY_ID).field("topic", "T").field("offset", offset);
-    let lookups =
-        || stored.iter().map(|it| view(it.phys_offset)).chain([send_back("G", stored[0].phys_offset), half.end(8)]);
+    let start = || requests::without(requests::query_offset("G", "T", 0), "setZeroIfNotFound");
+    let lookups = || {
+        [start()]
+            .into_iter()
+            .chain(stored.iter().map(|it| view(it.phys_offset)))
+            .chain([send_back("G", stored[0].phys_offset), half.end(8)])
+    };
     let app = cluster.client(0).as_user("app", "secret");
     app.ok(message("T", 0, "", "first")).await;
     for request in lookups() {
@@ -145,4 +153,43 @@ async fn failovers_during_slow_uploads_lose_nothing() {
     let mut timed = client.bodies("Timed", 0).await;
     timed.sort();
     assert_eq!((client.bodies("T", 0).await, timed), (bodies(0..300), bodies(0..3)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn messages_from_many_uploads_are_retried_and_relocated() {
+    const MESSAGE_COUNT: i64 = 64;
+    const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+    let keys = "tieredStoreGroupCommitTimeout=0\ntieredStoreDeleteFileInterval=200\ntimerRollWindowSlot=400000";
+    let (tier, builder) = tiered(Cluster::builder().keys(keys));
+    let mut cluster = builder.start().await;
+    let client = cluster.client(0);
+    for number in 0..MESSAGE_COUNT {
+        client.send("T", 0, "", &number.to_string()).await;
+        client.send("Timed", 0, "TIMER_DELAY_SEC=7200;", &number.to_string()).await;
+        await_upload(&cluster, 0).await;
+        // Uploads without their local file are not merged.
+        if number % 4 == 3 {
+            cluster.evict_log(0).await;
+        }
+    }
+    let (pop, mut popped) = (requests::set(requests::pop("G", "T", 0), "invisibleTime", 200_000), 0);
+    while popped < MESSAGE_COUNT as usize {
+        popped += client.pop(pop.clone()).await.len();
+    }
+    Latency::of_s3().inject(tier.path()).unwrap();
+    cluster.broker(0).set_clock_offset(0);
+    cluster.broker(0).restart().await;
+    let began = Instant::now();
+    cluster.broker(0).set_clock_offset(300_000);
+    cluster.client(0).wait_for_offset("%RETRY%G_T", 0, MESSAGE_COUNT).await;
+    println!("{MESSAGE_COUNT} retries: {:?}", began.elapsed());
+
+    cluster.broker(0).restart().await;
+    let (client, began) = (cluster.client(0), Instant::now());
+    let end = client.max_offset(TIMER_TOPIC, 0).await;
+    client.update_config("fileReservedTime", 0).await;
+    client.update_config("tieredStoreFileReservedTime", 0).await;
+    client.wait_for_offset(TIMER_TOPIC, 0, end + MESSAGE_COUNT).await;
+    println!("{MESSAGE_COUNT} relocations: {:?}", began.elapsed());
 }
