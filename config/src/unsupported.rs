@@ -93,8 +93,8 @@ pub const TABLES: &[(&str, &str)] = &[
 /// The configuration or the store needs something that this version does not support.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Unsupported {
-    /// A row of [`KEYS`].
-    #[error("{key}={value} is not supported by this version: {reason}. What to do: {remedy}.")]
+    /// A row of [`KEYS`], or a value that tiered storage cannot work with.
+    #[error("{key}={value} {}: {reason}. What to do: {remedy}.", verdict(.reason))]
     Value {
         /// The key.
         key: &'static str,
@@ -116,6 +116,11 @@ pub enum Unsupported {
         /// The file that an export creates.
         file: &'static str,
     },
+}
+
+/// Only the rows of [`KEYS`] are missing features. No other version would accept the other values.
+fn verdict(reason: &str) -> &'static str {
+    if KEYS.iter().any(|row| row.reason == reason) { "is not supported by this version" } else { "cannot be used" }
 }
 
 /// Checks the configuration of a start. `asked` has the keys with their values, `store` is the directory of a

@@ -11,7 +11,7 @@ use store::record::{RecordView, sys_flag};
 use super::download::download;
 use super::pending::Pending;
 use super::remedies::{conflict_of, open_store};
-use super::say;
+use super::{is_system_topic, say};
 use crate::error::{Error, Result};
 use crate::format::Manifest;
 use crate::java::{Expiry, Exporter, JavaTier};
@@ -23,13 +23,6 @@ use crate::read::Catalog;
 pub(super) enum Scope {
     Whole,
     Partial,
-}
-
-/// Java never reads these from its tier. `SELF_TEST_TOPIC` has the state log.
-fn is_system_topic(topic: &str) -> bool {
-    matches!(topic, "SCHEDULE_TOPIC_XXXX" | "SELF_TEST_TOPIC")
-        || topic.starts_with("rmq_sys_")
-        || topic.starts_with("RMQ_SYS_")
 }
 
 fn follows(left: &RecordView<'_>, right: &RecordView<'_>) -> bool {

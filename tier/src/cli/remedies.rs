@@ -1,18 +1,20 @@
 //! The commands that resolve a [`Conflict`]. Each opens the store, so the broker must be stopped.
 
 use std::io::Write;
+use std::path::Path;
 use std::sync::Arc;
 
 use config::{BrokerSetup, Live, MessageStoreConfig};
 use store::abort::AbortFile;
 use store::deletions::{Deletion, Targets};
+use store::json_file::{JsonFile, Loaded};
 use store::record::{BLANK_MAGIC, BLANK_MIN, RecordView};
 use store::replicate::Sink;
 use store::restore_mark::RestoreMark;
 use store::{Store, StoreOptions};
 
 use super::takeover::Takeover;
-use super::{Mode, say, time_text};
+use super::{Mode, is_system_topic, say, time_text};
 use crate::alignment::{Conflict, compare};
 use crate::error::{Error, Result};
 use crate::format::{Horizons, LastRecord, Manifest, Node};
@@ -145,6 +147,7 @@ async fn append(
     queues::restore(catalog, &store).await?;
     store.sync_all().map_err(Error::local)?;
     let end = store.log_range().end;
+    let unknown = unknown_topics(&store, &root);
     store.close();
     // As after a crash, the broker's files lack what has happened in the end of the log.
     AbortFile::new(&root).create(end).map_err(Error::local)?;
@@ -152,7 +155,25 @@ async fn append(
     if missing > 0 {
         say(out, format_args!("{missing} bytes have expired in the tier: the broker will report them as corrupt"))?;
     }
+    if !unknown.is_empty() {
+        say(
+            out,
+            format_args!("the store has no settings for these topics, so create them again: {}", unknown.join(", ")),
+        )?;
+    }
     say(out, format_args!("appended {messages} messages: the commit log ends at {end}"))
+}
+
+/// Returns the users' topics that have queues but no settings, such as those that are newer than a backup.
+fn unknown_topics(store: &Store, root: &Path) -> Vec<Arc<str>> {
+    let file: serde_json::Value = match JsonFile::new(root.join("config/topics.json")).load() {
+        Ok(Loaded::Text { text, .. }) => remoting::body::fastjson::from_file(text.as_bytes()).unwrap_or_default(),
+        _ => serde_json::Value::Null,
+    };
+    let mut topics = store.topics_except_lite();
+    topics.retain(|it| !it.starts_with('%') && !is_system_topic(it) && file["topicConfigTable"].get(&**it).is_none());
+    topics.sort_unstable();
+    topics
 }
 
 /// Appends what lies between two records: the padding of a file, or zeros. Returns the number of those.

@@ -21,6 +21,7 @@ async fn restored_broker(cluster: &mut Cluster) {
     await_upload(cluster, 0).await;
     back_up(&cluster.store(0), backups.path(), || {});
     cluster.roll_log(0).await;
+    send(&cluster.client(0), "Newer", 0..1).await;
     send(&cluster.client(0), "T", 20..30).await;
     await_upload(cluster, 0).await;
     cluster.broker(0).kill();
@@ -41,7 +42,7 @@ async fn roll_forward_brings_back_what_a_backup_lacks() {
     let (_tier, builder) = tiered(Cluster::builder());
     let mut cluster = builder.start().await;
     restored_broker(&mut cluster).await;
-    succeed(&mut cluster, "roll-forward", "appended ");
+    succeed(&mut cluster, "roll-forward", "create them again: Newer\nappended ");
     continues_with(&mut cluster, bodies(0..30)).await;
 
     let backups = tempfile::tempdir().unwrap();
@@ -284,4 +285,12 @@ async fn verify_names_a_corrupt_object() {
     let (status, output) = run_tier(&mut cluster, 0, "verify");
     let name = data.file_name().unwrap().to_str().unwrap();
     assert!(status == Some(1) && output.contains(&format!("{name} in tiered storage is corrupt")), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_directory_is_not_blamed_on_the_version() {
+    let (tier, builder) = tiered(Cluster::builder());
+    let mut cluster = builder.without_starting_brokers().await;
+    drop(tier);
+    rejects_startup(&mut cluster, "cannot be used: tiered storage has no such directory").await;
 }
