@@ -112,7 +112,9 @@ impl Timer {
 
     /// Keeps retention from deleting the messages before the slot at `due` is delivered.
     pub(super) fn retain_postponed(&self, postponement: &Postponement, due: i64) {
-        let first = postponement.records().map(|record| record.phys.cast_unsigned()).min();
+        // An unreadable postponement does not tell how old its own messages are.
+        let needed = |record: &TimerRecord| if record.topic_hash == topic_hash(TOPIC) { 0 } else { record.phys };
+        let first = postponement.records().map(|record| needed(record).cast_unsigned()).min();
         self.retain_until(due, first.unwrap_or(u64::MAX));
     }
 

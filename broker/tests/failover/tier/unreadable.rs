@@ -163,6 +163,27 @@ async fn retention_spares_a_postponed_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn retention_spares_the_message_of_an_unreadable_postponement() {
+    let (tier, mut cluster, mut hidden) = postponed_beyond_retention().await;
+    cluster.client(0).update_config("tieredStoreDeleteFileEnable", false).await;
+    cluster.evict_log(0).await;
+    hidden.extend(hide(tier.path(), "data"));
+    let client = cluster.client(0);
+    let end = client.max_offset(TIMER_TOPIC, 0).await;
+    set_clocks(&mut cluster, 166 * MINUTE_MILLIS);
+    client.wait_for_offset(TIMER_TOPIC, 0, end + 1).await;
+    client.update_config("fileReservedTime", 1).await;
+    client.update_config("tieredStoreDeleteFileEnable", true).await;
+    // Several rounds of retention run meanwhile.
+    client.send("Step", 0, "TIMER_DELAY_MS=2000;", "step").await;
+    client.wait_for_offset("Step", 0, 1).await;
+    restore(&hidden);
+    restart_with_trusted_offset(&mut cluster, 0, 180 * MINUTE_MILLIS).await;
+    cluster.client(0).wait_for_offset("T", 0, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn failing_downloads_are_reported_and_yield_no_offset_time_or_denial() {
     let (tier, builder) = tiered(Cluster::builder().user(("app", "secret"), &[("Topic:T", "Sub")]));
     let mut cluster = builder.start().await;
