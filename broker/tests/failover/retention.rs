@@ -186,7 +186,7 @@ async fn a_disk_without_space_keeps_pending_messages_until_space_is_freed() {
     let filler = disk.fill_to(100);
     let remark = async || client.call(requests::message("T", 0, "", "marker")).await.remark.unwrap_or_default();
     eventually(async || cluster.log(0).contains(RETENTION_BLOCKED) && remark().await.contains(RETENTION_BLOCKED)).await;
-    let report = cluster.mqadmin().run("doctor --quick --json").await.stdout;
+    let report = cluster.mqadmin().run("doctor --quick --json --max-disk 85").await.stdout;
     assert!(report.contains(RETENTION_BLOCKED), "{report}");
 
     cluster.broker(0).kill();
