@@ -95,6 +95,11 @@ impl TimerJob<'_> {
     fn deliver_batch(&mut self, now: i64) -> Result<bool, Obstacle> {
         let timer = self.timer;
         if self.run.is_none() {
+            let next = self.progress.queue_offset;
+            if self.overdue_recall.is_some_and(|offset| offset >= next) && !self.is_stopped() {
+                // The next slot may be that of the recall, which is not readable before its dispatch.
+                return if next < timer.queue.max_offset() { Ok(false) } else { Err(Obstacle::Temporary) };
+            }
             // A recall that was stored before its message was due counts, however late it is taken.
             let floor = timer.files.wheel.floor(self.oldest_untaken_time().map_or(now, |stored| stored.min(now)));
             match timer.files.wheel.next(self.progress.read_time).filter(|slot| slot.time < floor) {
@@ -331,12 +336,20 @@ impl TimerJob<'_> {
             return Forwarded::Done(None);
         }
         let copied = self.copier.put(&self.timer.parts, view, way);
-        if let Forwarded::Done(_) = copied {
+        if let Forwarded::Done(appended) = &copied {
+            if way.roll && is_overdue_recall(view, way.now) {
+                self.overdue_recall = appended.as_ref().map(|it| it.queue_offset);
+            }
             self.appended = true;
             self.timer.delivered.fetch_add(1, Ordering::Relaxed);
         }
         copied
     }
+}
+
+fn is_overdue_recall(view: &RecordView<'_>, now: i64) -> bool {
+    let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
+    due.is_some_and(|due| due <= now) && view.properties().get_bytes(property::DELETE_KEY).is_some()
 }
 
 fn is_recall(record: &TimerRecord) -> bool {

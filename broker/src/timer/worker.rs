@@ -57,6 +57,8 @@ pub(super) struct TimerJob<'t> {
     pub(super) rolled: HashSet<Identity>,
     /// Whether this turn has appended messages.
     pub(super) appended: bool,
+    /// The queue offset of the last recall that rolled after its due time. No slot begins before it is taken.
+    pub(super) overdue_recall: Option<i64>,
 }
 
 impl<'t> TimerJob<'t> {
@@ -79,6 +81,7 @@ impl<'t> TimerJob<'t> {
             delivered_before,
             rolled: HashSet::new(),
             appended: false,
+            overdue_recall: None,
         };
         if progress.queue_offset < progress.handled {
             worker.find_rolled();

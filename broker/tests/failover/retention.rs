@@ -66,6 +66,30 @@ async fn a_message_for_next_year_pins_no_file_and_is_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recall_that_rolls_late_counts_although_its_flush_is_slow() {
+    let mut cluster = Cluster::builder().keys(KEYS).key("flushDiskType", "SYNC_FLUSH").without_starting_brokers().await;
+    set_clocks(&mut cluster, 0);
+    cluster.broker(0).set_disk_delay(std::time::Duration::from_millis(20));
+    cluster.start_brokers().await;
+    let client = cluster.client(0);
+    let recalled = client.send("T", 0, &in_days(1, "A"), "recalled").await;
+    // These rolls come between those of the message and its recall, so the message is in its last slot first.
+    set_clocks(&mut cluster, 10_000);
+    let mut sends = Vec::new();
+    for _ in 0..1000 {
+        sends.push(client.write(requests::message("T", 0, &in_days(100, "B"), "later")).await);
+    }
+    for send in sends {
+        assert_eq!(client.response(send).await.code, 0);
+    }
+    set_clocks(&mut cluster, 20_000);
+    client.ok(requests::recall("T", recalled.get("recallHandle").unwrap())).await;
+    assert!(delivered(&cluster, 0).await.is_empty());
+    set_clocks(&mut cluster, 3 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 0).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_with_the_original_and_its_copies_delivers_once() {
     let mut cluster = start(Cluster::replica_group().replicas(2)).await;
     let master = cluster.wait_until_all_in_sync().await;
