@@ -221,7 +221,11 @@ async fn a_disk_without_space_keeps_pending_messages_until_space_is_freed() {
     std::fs::remove_file(filler).unwrap();
     eventually(async || cluster.runtime_entry(0, "storeRefusesMessages").await.is_none()).await;
     cluster.client(0).ok(half.end(TRANSACTION_COMMIT)).await;
-    crate::clocks::restart_with_trusted_offset(&mut cluster, 0, 2 * DAY_MILLIS).await;
+    // The level has become shorter, in case its message was not moved to the timer.
+    cluster.broker(0).set_key("messageDelayLevel", "1s");
+    cluster.broker(0).restart().await;
+    set_clocks(&mut cluster, 2 * DAY_MILLIS);
+    cluster.client(0).wait_for_offset("T", 0, 3).await;
     let mut bodies = delivered(&cluster, 0).await;
     bodies.sort();
     assert_eq!(bodies, ["delayed", "open", "scheduled"]);
@@ -230,8 +234,8 @@ async fn a_disk_without_space_keeps_pending_messages_until_space_is_freed() {
 /// Starts two replicas whose logs have disks of their own. Returns the master too.
 async fn start_on_small_disks() -> Option<(Cluster, Vec<SmallDisk>, usize)> {
     let disks = vec![SmallDisk::mount(200)?, SmallDisk::mount(200)?];
-    let mut cluster =
-        Cluster::replica_group().replicas(2).keys(KEYS).keys(FORCED_KEYS).without_starting_brokers().await;
+    let builder = Cluster::replica_group().replicas(2).keys("minInSyncReplicas=1\ninSyncReplicas=1");
+    let mut cluster = builder.keys(KEYS).keys(FORCED_KEYS).without_starting_brokers().await;
     for (broker, disk) in disks.iter().enumerate() {
         cluster.broker(broker).set_key("storePathCommitLog", disk.path().join("log").display());
     }

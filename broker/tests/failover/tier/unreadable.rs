@@ -219,31 +219,38 @@ async fn failing_downloads_are_reported_and_yield_no_offset_time_or_denial() {
 
 /// Lets local messages of a delay level overtake an unreadable one, before and after a crash of the master.
 async fn overtake_delayed_message(builder: Builder) {
-    let (tier, builder) = tiered(builder.key("messageDelayLevel", "2m"));
+    let (tier, builder) = tiered(builder.key("messageDelayLevel", "4m"));
     let mut cluster = builder.without_starting_brokers().await;
     set_clocks(&mut cluster, 0);
     cluster.start_brokers().await;
+    let is_replicated = cluster.members(0).count() > 1;
     cluster.master_client().await.send("T", 0, "DELAY=1;UNIQ_KEY=R", "remote").await;
     cluster.evict_log(0).await;
     let hidden = hide(tier.path(), "data");
-    let deliver = async |cluster: &mut Cluster, count: i64| {
+    for broker in cluster.members(0) {
+        cluster.broker(broker).set_key("messageDelayLevel", "1s");
+        restart_with_trusted_offset(&mut cluster, broker, DELAY_MILLIS).await;
+        if is_replicated {
+            cluster.wait_until_all_in_sync().await;
+        }
+    }
+    let deliver = async |cluster: &Cluster, count: i64| {
         let client = cluster.master_client().await;
         client.send("T", 0, &format!("DELAY=1;UNIQ_KEY={count}"), &count.to_string()).await;
-        set_clocks(cluster, count * 130_000);
         client.wait_for_offset("T", 0, count).await;
     };
-    deliver(&mut cluster, 1).await;
-    if cluster.members(0).count() > 1 {
+    deliver(&cluster, 1).await;
+    if is_replicated {
         cluster.fail_over(Fault::Kill).await;
     } else {
         cluster.broker(0).kill();
         cluster.broker(0).start().await;
         cluster.broker(0).restart().await;
     }
-    deliver(&mut cluster, 2).await;
+    deliver(&cluster, 2).await;
     restore(&hidden);
     cluster.master_client().await.wait_for_offset("T", 0, 3).await;
-    deliver(&mut cluster, 4).await;
+    deliver(&cluster, 4).await;
     assert_eq!(cluster.master_client().await.bodies("T", 0).await, ["1", "2", "remote", "4"]);
 }
 
