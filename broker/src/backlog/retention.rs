@@ -7,8 +7,10 @@
 //! keeps the file until the messages are delivered or its master has deleted that file.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::{Live, TierConfig};
+use store::clock::now_millis;
 use store::record::RecordView;
 use store::{DeletionReason, Queue, ReadError, ReleaseRequest};
 
@@ -16,7 +18,7 @@ use super::BacklogCounter;
 use crate::forward::destination_was_deleted;
 use crate::names;
 use crate::parts::Parts;
-use crate::timer::{IfUnreadable, Relocator, topic_hash};
+use crate::timer::{IfUnreadable, Relocator, property, topic_hash};
 
 /// Responds to the requests at the store's retention gate.
 pub(crate) struct RetentionGuard {
@@ -76,6 +78,8 @@ impl RetentionGuard {
                 needed.min(timer.oldest_postponed().filter(|_| unreadable == IfUnreadable::Keep).unwrap_or(u64::MAX));
             // A rebuild of the timer's files moves messages back into its queue.
             needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
+        } else {
+            needed = needed.min(self.backlog.first_without_timer(request));
         }
         if !schedule.are_deliveries_durable() {
             needed = 0;
@@ -95,6 +99,26 @@ impl BacklogCounter {
             queues.push((queue, Box::new(offsets)));
         }
         queues
+    }
+
+    /// Returns the log offset of the oldest scheduled message that a broker with `timerWheelEnable=false` must keep. As for
+    /// a delivered message, its retention starts when it is due.
+    fn first_without_timer(&self, request: ReleaseRequest) -> u64 {
+        let Some(queue) = self.store.queue(names::TIMER_TOPIC, 0) else { return u64::MAX };
+        let hours = if request.reason == DeletionReason::Age { self.store_config.load().file_reserved_time } else { 0 };
+        let cutoff = now_millis() - Duration::from_hours(hours.try_into().unwrap_or(0)).as_millis() as i64;
+        let if_needed = |view: RecordView<'_>| {
+            let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
+            let is_owed = || due > Some(cutoff) && !destination_was_deleted(&self.store, &view);
+            Some(view.phys_offset().cast_unsigned()).filter(|at| *at >= request.end || is_owed())
+        };
+        let first = (queue.min_offset()..queue.max_offset()).find_map(|offset| {
+            match self.store.queue_record_now(&queue, offset) {
+                Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
+                Err(error) => matches!(error, ReadError::Unavailable(_)).then_some(0),
+            }
+        });
+        first.unwrap_or(u64::MAX)
     }
 
     /// Returns the log offset of the oldest message in [`BacklogCounter::pending_queues`]. The search stops after `end`.

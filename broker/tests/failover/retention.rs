@@ -125,6 +125,24 @@ async fn the_retention_of_a_tier_spares_a_scheduled_message() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_message_keeps_its_file_while_the_timer_is_disabled() {
+    let mut cluster = start(Cluster::builder()).await;
+    let needed = cluster.roll_log(0).await;
+    cluster.client(0).send("T", 0, &in_days(1, "A"), "tomorrow").await;
+    cluster.roll_log(0).await;
+    cluster.broker(0).set_key("timerWheelEnable", false);
+    cluster.broker(0).restart().await;
+    cluster.client(0).update_config("fileReservedTime", 0).await;
+    cluster.client(0).ok(requests::request(RequestCode::DELETE_EXPIRED_COMMITLOG, &[])).await;
+    eventually(async || cluster.log(0).contains("expired commitlog files were deleted")).await;
+    assert_eq!(cluster.log_range(0).await.start, needed);
+    cluster.broker(0).set_key("timerWheelEnable", true);
+    cluster.broker(0).restart().await;
+    set_clocks(&mut cluster, 2 * DAY_MILLIS);
+    assert_eq!(delivered(&cluster, 0).await, ["tomorrow"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_delay_level_and_an_open_transaction_keep_their_files() {
     let mut cluster = start(Cluster::builder().keys("messageDelayLevel=1s 1d\ntransactionCheckInterval=3600000")).await;
     let client = cluster.client(0);
