@@ -34,8 +34,10 @@ fn in_days(days: i64, id: &str) -> String {
 /// Returns the delivered messages. The marker shows that the timer has finished all earlier slots.
 async fn delivered(cluster: &Cluster, master: usize) -> Vec<String> {
     let client = cluster.client(master);
+    let markers = async || client.bodies("T", 0).await.iter().filter(|body| *body == "marker").count();
+    let earlier = markers().await;
     client.send("T", 0, "TIMER_DELAY_MS=1500", "marker").await;
-    eventually(async || client.bodies("T", 0).await.last().is_some_and(|body| body == "marker")).await;
+    eventually(async || markers().await > earlier).await;
     client.bodies("T", 0).await.into_iter().filter(|body| body != "marker").collect()
 }
 
@@ -66,27 +68,21 @@ async fn a_message_for_next_year_pins_no_file_and_is_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recall_that_rolls_late_counts_although_its_flush_is_slow() {
-    let mut cluster = Cluster::builder().keys(KEYS).key("flushDiskType", "SYNC_FLUSH").without_starting_brokers().await;
-    set_clocks(&mut cluster, 0);
-    cluster.broker(0).set_disk_delay(std::time::Duration::from_millis(20));
-    cluster.start_brokers().await;
+async fn a_recall_that_rolls_late_counts_although_its_dispatch_is_slow() {
+    let mut cluster = start(Cluster::builder()).await;
+    // The delays of this seed let the timer overtake the dispatch.
+    cluster.broker(0).set_env("FERROMQ_DELAY_SEED", "978298969");
+    cluster.broker(0).restart().await;
     let client = cluster.client(0);
-    let recalled = client.send("T", 0, &in_days(1, "A"), "recalled").await;
-    // These rolls come between those of the message and its recall, so the message is in its last slot first.
-    set_clocks(&mut cluster, 10_000);
-    let mut sends = Vec::new();
-    for _ in 0..1000 {
-        sends.push(client.write(requests::message("T", 0, &in_days(100, "B"), "later")).await);
+    for round in 0..3 {
+        let recalled = client.send("T", 0, &in_days(1, &format!("A{round}")), "recalled").await;
+        // The recall rolls in a later slot than its message.
+        set_clocks(&mut cluster, round * 3 * DAY_MILLIS + 10_000);
+        assert!(delivered(&cluster, 0).await.is_empty());
+        client.ok(requests::recall("T", recalled.get("recallHandle").unwrap())).await;
+        set_clocks(&mut cluster, (round + 1) * 3 * DAY_MILLIS);
+        assert_eq!(delivered(&cluster, 0).await, [""; 0]);
     }
-    for send in sends {
-        assert_eq!(client.response(send).await.code, 0);
-    }
-    set_clocks(&mut cluster, 20_000);
-    client.ok(requests::recall("T", recalled.get("recallHandle").unwrap())).await;
-    assert!(delivered(&cluster, 0).await.is_empty());
-    set_clocks(&mut cluster, 3 * DAY_MILLIS);
-    assert_eq!(delivered(&cluster, 0).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
