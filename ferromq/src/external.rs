@@ -27,7 +27,7 @@ impl ExternalFlags {
     pub(crate) fn apply(&self, broker: &mut BrokerSetup, namesrv: &mut NamesrvSetup) -> Result<(), BadValue> {
         let Some(given) = &self.external else { return Ok(()) };
         let with_port = format!("{given}:{}", broker.netty_server.listen_port);
-        let address = if HostPort::parse(&with_port).is_some() { &with_port } else { given };
+        let address = if HostPort::parse(given).is_none() { &with_port } else { given };
         replace_entry(&mut broker.properties, "advertisedListeners", &format!("//{address}"));
         ListenerConfig::from_properties(&broker.properties)?;
 
