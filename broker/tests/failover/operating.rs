@@ -209,7 +209,9 @@ async fn start_empty_broker_first(prepare: impl FnOnce(&mut Cluster), new_bytes:
     cluster.broker(0).start().await;
     let admin = Admin::new(remoting::client::Client::new(None));
     cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
-    assert_eq!(cluster.master_client().await.bodies(TOPIC, 0).await, [&*old; 3]);
+    // A new master serves its log once the controllers have confirmed its in-sync set.
+    let master = cluster.master_client().await;
+    cluster.wait("the old messages", async || (master.bodies(TOPIC, 0).await == [&*old; 3]).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,6 +26,19 @@ fn hide(tier: &Path, extension: &str) -> Vec<PathBuf> {
     paths.collect::<Vec<_>>().into_iter().flat_map(hide).collect()
 }
 
+/// Leaves the present messages only in hidden objects. They are hidden before the local files go, so that no reader can
+/// bring them into the cache in between.
+async fn evict_unreadable(cluster: &Cluster, tier: &Path) -> Vec<PathBuf> {
+    let master = cluster.master().await;
+    let start = cluster.roll_log(master).await;
+    await_upload(cluster, master).await;
+    let hidden = hide(tier, "data");
+    for broker in cluster.members(0) {
+        cluster.expire_log(broker, start).await;
+    }
+    hidden
+}
+
 fn restore(hidden: &[PathBuf]) {
     hidden.iter().for_each(|path| fs::rename(path.with_extension("hidden"), path).unwrap());
 }
@@ -49,13 +62,13 @@ async fn postponed(builder: Builder) -> (TempDir, Cluster, Vec<PathBuf>) {
     let early = client.send("T", 0, &scheduled("B"), "recalled in the tier").await;
     let late = client.send("T", 0, &scheduled("C"), "recalled locally").await;
     client.ok(recall("T", early.get("recallHandle").unwrap())).await;
-    cluster.evict_log(0).await;
-    let hidden = hide(tier.path(), "data");
+    let hidden = evict_unreadable(&cluster, tier.path()).await;
     client.ok(recall("T", late.get("recallHandle").unwrap())).await;
     client.send("T", 0, &scheduled("D"), "same slot").await;
     set_clocks(&mut cluster, DELAY_MILLIS);
     client.send("T", 0, "TIMER_DELAY_MS=300;", "later").await;
     client.wait_for_offset("T", 0, 2).await;
+    assert_eq!(client.bodies("T", 0).await, ["same slot", "later"]);
     (tier, cluster, hidden)
 }
 
@@ -129,8 +142,7 @@ async fn postponed_beyond_retention() -> (TempDir, Cluster, Vec<PathBuf>) {
     cluster.client(0).send("Plain", 0, "", "expires").await;
     await_upload(&cluster, 0).await;
     cluster.client(0).send("T", 0, &format!("TIMER_DELAY_MS={};", 40 * MINUTE_MILLIS), "postponed").await;
-    cluster.evict_log(0).await;
-    let hidden = hide(tier.path(), "data");
+    let hidden = evict_unreadable(&cluster, tier.path()).await;
     cluster.broker(0).set_key("fileReservedTime", 1);
     restart_with_trusted_offset(&mut cluster, 0, 45 * MINUTE_MILLIS).await;
     cluster.client(0).wait_for_offset(TIMER_TOPIC, 0, 2).await;
@@ -167,8 +179,7 @@ async fn retention_spares_a_postponed_message() {
 async fn retention_spares_the_message_of_an_unreadable_postponement() {
     let (tier, mut cluster, mut hidden) = postponed_beyond_retention().await;
     cluster.client(0).update_config("tieredStoreDeleteFileEnable", false).await;
-    cluster.evict_log(0).await;
-    hidden.extend(hide(tier.path(), "data"));
+    hidden.extend(evict_unreadable(&cluster, tier.path()).await);
     let client = cluster.client(0);
     let end = client.max_offset(TIMER_TOPIC, 0).await;
     set_clocks(&mut cluster, 166 * MINUTE_MILLIS);
@@ -225,8 +236,7 @@ async fn overtake_delayed_message(builder: Builder) {
     cluster.start_brokers().await;
     let is_replicated = cluster.members(0).count() > 1;
     cluster.master_client().await.send("T", 0, "DELAY=1;UNIQ_KEY=R", "remote").await;
-    cluster.evict_log(0).await;
-    let hidden = hide(tier.path(), "data");
+    let hidden = evict_unreadable(&cluster, tier.path()).await;
     for broker in cluster.members(0) {
         cluster.broker(broker).set_key("messageDelayLevel", "1s");
         restart_with_trusted_offset(&mut cluster, broker, DELAY_MILLIS).await;
@@ -282,8 +292,7 @@ async fn an_unreadable_half_message_or_op_record_does_not_stop_transaction_check
             commit().await;
             client.wait_for_offset("RMQ_SYS_TRANS_OP_HALF_TOPIC", 0, 1).await;
         }
-        cluster.evict_log(0).await;
-        let hidden = hide(tier.path(), "data");
+        let hidden = evict_unreadable(&cluster, tier.path()).await;
         commit().await;
         client.ok(half_message("T", "local")).await;
         cluster.broker(0).set_key("transactionCheckInterval", 50);

@@ -168,6 +168,12 @@ async fn all_ports_serve_grpc_after_an_in_process_restart() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
+    // A replica does not truncate its whole log, so both logs need a common start.
+    first.peer().await.send("T", 0, "", "common").await;
+    let second = group.member("b").await;
+    test_support::until(|| group.controller.set() == [1, 2].into()).await;
+    second.stop().await;
+    test_support::until(|| group.controller.set() == [1].into()).await;
     first.peer().await.send("T", 0, "", "lost").await;
     first.stop().await;
     let second = group.member("b").await;
@@ -180,7 +186,7 @@ async fn all_ports_serve_grpc_after_an_in_process_restart() {
     let (reserved, mut proxy) = ([reserve_port(), reserve_port()], super::tools::proxy());
     [proxy.proxy.grpc_server_port, proxy.proxy.remoting_listen_port] = reserved.each_ref().map(|port| port.1.into());
     let first = group.member_with_proxy("a", Some(proxy)).await;
-    first.until_it_has("T", &["new"]).await;
+    first.until_it_has("T", &["common", "new"]).await;
     let ports = first.proxy.unwrap();
     for addr in [first.addr, ports.grpc, ports.remoting] {
         send(&connect(addr, "c1").await, message("T", "x")).await;
