@@ -96,6 +96,17 @@ impl Serialize for GroupTopics<'_> {
     }
 }
 
+/// The queue ids are strings, because Java fails at startup if a member that it skips has a key without quotes.
+type QuotedOffsets = BTreeMap<String, BTreeMap<String, i64>>;
+
+/// Returns `None` for an empty table.
+fn quoted(table: PendingResets) -> Option<QuotedOffsets> {
+    let rows = table
+        .into_iter()
+        .map(|(key, queues)| (key, queues.into_iter().map(|(id, offset)| (id.to_string(), offset)).collect()));
+    Some(QuotedOffsets::from_iter(rows)).filter(|rows| !rows.is_empty())
+}
+
 /// The members that only FerroMQ has.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -103,13 +114,13 @@ struct Extras {
     #[serde(skip_serializing_if = "Option::is_none")]
     lite_horizon: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pending_resets: Option<PendingResets>,
+    pending_resets: Option<QuotedOffsets>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pop_snapshot: Option<PopSnapshot>,
     #[serde(skip_serializing_if = "Option::is_none")]
     restarted_queues: Option<RestartedQueues>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reused_offsets: Option<PendingResets>,
+    reused_offsets: Option<QuotedOffsets>,
 }
 
 #[derive(Serialize)]
@@ -292,10 +303,10 @@ impl Offsets {
         let (resets, restarted) = self.saved_resets();
         Extras {
             lite_horizon,
-            pending_resets: Some(resets).filter(|it| !it.is_empty()),
+            pending_resets: quoted(resets),
             pop_snapshot,
             restarted_queues: Some(restarted).filter(|it| !it.is_empty()),
-            reused_offsets: Some(self.saved_reuses()).filter(|it| !it.is_empty()),
+            reused_offsets: quoted(self.saved_reuses()),
         }
     }
 
@@ -336,4 +347,27 @@ pub(super) fn has_other_queues(queues: &QueueOffsets) -> bool {
 /// Java uses one offset for all queues of a light group. With the lowest one it starts before every unconsumed message.
 fn light_offset(queues: &QueueOffsets) -> Option<i64> {
     queues.values().min().copied()
+}
+
+#[cfg(test)]
+mod rollback_tests {
+    use remoting::body::fastjson;
+
+    use super::*;
+
+    #[test]
+    fn the_members_that_java_skips_are_standard_json() {
+        let table = PendingResets::from([("T@G".to_owned(), [(3, 5)].into())]);
+        let extras = Extras {
+            lite_horizon: Some(1),
+            pending_resets: quoted(table.clone()),
+            pop_snapshot: Some(PopSnapshot::default()),
+            restarted_queues: Some([("T@G".to_owned(), vec![3])].into()),
+            reused_offsets: quoted(table.clone()),
+        };
+        let standard: serde_json::Value = serde_json::from_slice(&fastjson::to_vec(&extras).unwrap()).unwrap();
+        for member in ["pendingResets", "reusedOffsets"] {
+            assert_eq!(fastjson::from_slice::<PendingResets>(standard[member].to_string().as_bytes()).unwrap(), table);
+        }
+    }
 }
