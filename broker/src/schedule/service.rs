@@ -74,6 +74,11 @@ pub struct DelayOffsets {
     pub offset_table: BTreeMap<i32, i64>,
 }
 
+/// Java fails at startup if a member that it skips has a key without quotes.
+fn with_quoted_levels<S: serde::Serializer>(ahead: &DeliveredAhead, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(ahead.iter().map(|(level, offsets)| (level.to_string(), offsets)))
+}
+
 /// The file. Java ignores the log offset and `ahead`, and drops them with its next save.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -82,7 +87,7 @@ pub(crate) struct SavedFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     log_offset: Option<u64>,
     offset_table: BTreeMap<i32, i64>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", serialize_with = "with_quoted_levels")]
     ahead: DeliveredAhead,
 }
 
