@@ -15,7 +15,7 @@ use remoting::{Command, RequestCode, ResponseCode};
 
 use crate::identity::Identity;
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a source at one time.
 pub(crate) struct Source {
@@ -114,7 +114,7 @@ impl SourceClient {
 }
 
 async fn call(client: &Client, address: &str, code: RequestCode) -> io::Result<Command> {
-    let response = client.call(address, Command::request(code), TIMEOUT).await.map_err(io::Error::other)?;
+    let response = client.call(address, Command::request(code), REQUEST_TIMEOUT).await.map_err(io::Error::other)?;
     if response.code == ResponseCode::SUCCESS.0 {
         return Ok(response);
     }
