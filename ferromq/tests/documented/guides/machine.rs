@@ -103,7 +103,10 @@ impl Network {
             // A shadow runs beside the servers of the first machine.
             let machine = if command.starts_with("exec ferromq shadow") { 2 } else { 1 };
             let [namesrv, broker, replication] = [9876, 10911, 10912].map(|port| &self.ports[&(machine, port)]);
-            write!(command, " --bind 127.0.0.1 --namesrv-port {namesrv} --listen-port {broker}").unwrap();
+            if !command.contains(" --bind 127.0.0.1") {
+                command += " --bind 127.0.0.1";
+            }
+            write!(command, " --namesrv-port {namesrv} --listen-port {broker}").unwrap();
             write!(command, " --set haListenPort={replication} --set {}", BROKER_KEYS.join(" --set ")).unwrap();
         }
         let name = format!("terminal-{}", self.processes.len());
