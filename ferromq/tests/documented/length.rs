@@ -8,13 +8,6 @@ fn count_words(pages: &[String]) -> usize {
     pages.iter().map(|name| page::read(name).split_whitespace().count()).sum()
 }
 
-/// Returns the pages in `docs/` or a folder of it, by their path below `docs/`.
-fn pages_in(folder: &str) -> Vec<String> {
-    let entries = std::fs::read_dir(page::root().join("docs").join(folder)).unwrap();
-    let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "md"));
-    paths.map(|path| format!("{folder}{}", path.file_name().unwrap().display())).collect()
-}
-
 #[test]
 fn the_path_from_install_to_production_is_short() {
     let words = count_words(&[page::listed_under("Start"), page::listed_under("From install to production")].concat());
@@ -23,8 +16,8 @@ fn the_path_from_install_to_production_is_short() {
 
 #[test]
 fn the_index_lists_every_page() {
-    let listed = ["Start", "Guides", "Reference", "Internals"].map(page::listed_under).concat();
-    let mut missing = [pages_in(""), pages_in("internals/")].concat();
+    let listed = ["Start", "Develop", "Guides", "Reference", "Internals"].map(page::listed_under).concat();
+    let mut missing = [page::names_in(""), page::names_in("internals/")].concat();
     missing.retain(|name| name != "README.md" && !listed.contains(name));
     assert!(missing.is_empty(), "docs/README.md lacks {missing:?}");
 }

@@ -14,6 +14,13 @@ pub(crate) fn read(name: &str) -> String {
     std::fs::read_to_string(root().join("docs").join(name)).unwrap_or_else(|error| panic!("docs/{name}: {error}"))
 }
 
+/// Returns the pages in `docs/` or a folder of it, by their path below `docs/`.
+pub(crate) fn names_in(folder: &str) -> Vec<String> {
+    let entries = std::fs::read_dir(root().join("docs").join(folder)).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.extension().is_some_and(|it| it == "md"));
+    paths.map(|path| format!("{folder}{}", path.file_name().unwrap().display())).collect()
+}
+
 /// Asserts that each part of a page has the given text, or writes it there if `UPDATE_DOCS` is set. A part stands
 /// between `<!-- generated: NAME -->` and [`END_MARKER`]. Only one test may call this for a page.
 pub(crate) fn assert_current(name: &str, parts: &[(&str, String)]) {
