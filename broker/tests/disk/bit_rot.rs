@@ -158,17 +158,16 @@ async fn corrupt_timer_files_are_rebuilt_and_reported() {
     let mut cluster = start().await;
     let client = cluster.client(0);
     client.create_topic("Later", 1).await;
-    // The timer does not deliver before the restarts.
-    client.update_config("timerStopEnqueue", true).await;
-    let due = store::clock::now_millis() + 4000;
+    // The messages are due only after the restarts, when the clock is ahead.
+    const DELAY_MILLIS: i64 = 600_000;
+    let due = store::clock::now_millis() + DELAY_MILLIS;
     for number in 0..SCHEDULED {
         client.ok(message("Later", 0, &format!("TIMER_DELIVER_MS={due}"), &body("s", number))).await;
     }
-    client.update_config("timerStopEnqueue", false).await;
     let waiting = async || json(&client.ok(request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await)["table"].take();
     cluster.wait("the timer", async || (waiting().await["timerOffsetBehind"] == "0").then_some(())).await;
     cluster.broker(0).stop().await;
-    let was_pending = store::clock::now_millis() < due - 200;
+    cluster.broker(0).set_clock_offset(DELAY_MILLIS);
     let (store, intact) = (cluster.store(0), cluster.store(0).with_file_name("intact"));
     damage::copy(&store, &intact);
     let timer_log = Path::new("timerlog").join(format!("{:020}", 0));
@@ -198,7 +197,7 @@ async fn corrupt_timer_files_are_rebuilt_and_reported() {
         found.sort();
         assert!(found == sent, "{what}: {} messages", found.len());
         // That bit of the flags has no meaning.
-        assert!(!was_pending || at == record(90, 15) || findings(&cluster, 0, "timer").await == 1, "{what}");
+        assert!(at == record(90, 15) || findings(&cluster, 0, "timer").await == 1, "{what}");
         cluster.broker(0).kill();
     }
 }

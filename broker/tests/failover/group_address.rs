@@ -84,7 +84,10 @@ async fn without_it_the_grpc_routes_have_the_port_of_the_current_master() {
     let mut previous = Vec::new();
     for _ in 0..2 {
         let master = cluster.master_of(0).await;
-        let expected = grpc_endpoints(&cluster, master).await;
+        // Until the master knows the other group, it returns the address that the client has dialled, which also works.
+        let dialled = [cluster.addr(master).to_string()];
+        let own_port = async || Some(grpc_endpoints(&cluster, master).await).filter(|found| *found != dialled);
+        let expected = cluster.wait("the master's gRPC port", own_port).await;
         assert_ne!(expected, previous);
         for broker in cluster.members(1) {
             cluster
