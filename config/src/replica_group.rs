@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::config_keys;
 use crate::properties::Properties;
-use crate::registry::{BadValue, Config};
+use crate::registry::{BadValue, from_properties};
 use crate::setup::is_address;
 use crate::value::{Value, trim};
 
@@ -26,9 +26,7 @@ impl ReplicaGroupConfig {
     /// # Errors
     /// A key does not take its value.
     pub fn from_properties(properties: &Properties) -> Result<Self, BadValue> {
-        let mut config = Self::default();
-        properties.get(ADDRESS_KEY).map(|value| config.set(ADDRESS_KEY, value)).transpose()?;
-        Ok(config)
+        from_properties(properties)
     }
 
     /// `replicaGroupAddress`, if it is set.

@@ -102,7 +102,7 @@ impl Note {
                     _ => "Set the path that is in use, or move the data",
                 };
                 format!(
-                    "{cause}; Java {java}, and so does FerroMQ, because existing data may depend on it. {}. {advice}. \
+                    "{cause}; Java {java}. FerroMQ reads it as Java does, because existing data may depend on it. {}. {advice}. \
                      {remedy}",
                     values.compare()
                 )
