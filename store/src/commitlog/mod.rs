@@ -207,6 +207,11 @@ impl CommitLog {
         self.last_timestamp.load(Ordering::Acquire)
     }
 
+    /// Returns the store timestamp (ms) of the newest record, also of one from before the startup; 0 without one.
+    pub fn newest_timestamp(&self) -> i64 {
+        self.newest_stamp.load(Ordering::Relaxed)
+    }
+
     /// The files.
     pub fn segments(&self) -> &SegmentSeq {
         &self.segments

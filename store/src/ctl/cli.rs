@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use structopt::StructOpt;
 
+use super::truncate::{Mode, truncate};
 use crate::ctl::{self, Backup, CtlError, DumpFilter, FromDledger, Restore, StoreDir, VerifyBackup, What};
 
 /// The time between two lines of progress when standard error is not a terminal.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Inspects, checks, backs up and converts stores. Only import-rocksdb and export change an existing store.
+/// Inspects, checks, backs up and converts stores. Only import-rocksdb, export and truncate change an existing store.
 #[derive(Debug, StructOpt)]
 #[structopt(name = "store-ctl")]
 struct Options {
@@ -112,6 +113,18 @@ enum Command {
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
+    /// Lists the messages that a stopped former master has after the promotion of its standby, and sets them aside
+    Truncate {
+        /// The store's directory
+        #[structopt(parse(from_os_str))]
+        dir: PathBuf,
+        /// The commit log offset that `mqadmin promote --force` has printed
+        #[structopt(long, value_name = "offset")]
+        at: u64,
+        /// Moves the messages to commitlog-cut [default: only lists them]
+        #[structopt(long)]
+        yes: bool,
+    },
     /// Converts the store of a DLedger member (enableDLegerCommitLog=true) to a plain store. The first run may
     /// take place while the member is running; later runs copy what was added since
     FromDledger {
@@ -183,6 +196,9 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
         }
         Command::ImportRocksdb { dir } => ctl::import_rocksdb(&open(dir)?, out).map(|()| true),
         Command::Export { dir } => super::export::export(&open(dir)?, out).map(|()| true),
+        Command::Truncate { dir, at, yes } => {
+            truncate(&open(dir)?, *at, if *yes { Mode::Apply } else { Mode::DryRun }, out).map(|()| true)
+        }
         Command::FromDledger { from, to: None, .. } => {
             match ctl::last_entry(from, conf)? {
                 Some(last) => writeln!(out, "last entry: {last}")?,

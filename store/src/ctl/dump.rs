@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use super::{CtlError, StoreDir, list, log, read_error};
 use crate::json_file::{JsonFile, Loaded, Source};
-use crate::record::RecordError;
+use crate::record::{RecordError, RecordView};
 
 /// A part of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,35 +79,41 @@ fn commit_log(store: &StoreDir, filter: &DumpFilter, out: &mut dyn Write) -> Res
         if !filter.takes(record.topic(), record.queue_id()) {
             return Ok(());
         }
-        write!(
-            out,
-            "record offset={offset} size={} magic={:08x} topic={} queue={} queueOffset={} storeTime={} bornTime={} \
-             bornHost={} storeHost={} sysFlag={} flag={} reconsume={} prepared={} body={} crc={}",
-            record.size(),
-            record.version().magic(),
-            record.topic(),
-            record.queue_id(),
-            record.queue_offset(),
-            record.store_timestamp(),
-            record.born_timestamp(),
-            record.born_host(),
-            record.store_host(),
-            record.sys_flag(),
-            record.flag(),
-            record.reconsume_times(),
-            record.prepared_transaction_offset(),
-            record.body().len(),
-            if record.body_crc_fits() { "ok" } else { "WRONG" },
-        )?;
-        for (name, value) in record.properties() {
-            write!(out, " {}={:?}", String::from_utf8_lossy(name), String::from_utf8_lossy(value))?;
-        }
+        describe_record(offset, record, out)?;
         Ok(writeln!(out)?)
     })?;
     match error {
         // Zeros: nothing was written there yet.
         Some(error) if error != RecordError::Magic(0) => writeln!(out, "log end={end} ({error})")?,
         _ => writeln!(out, "log end={end}")?,
+    }
+    Ok(())
+}
+
+/// Prints the header and the properties of a record, without a line end.
+pub(super) fn describe_record(offset: u64, record: &RecordView<'_>, out: &mut dyn Write) -> Result<(), CtlError> {
+    write!(
+        out,
+        "record offset={offset} size={} magic={:08x} topic={} queue={} queueOffset={} storeTime={} bornTime={} \
+         bornHost={} storeHost={} sysFlag={} flag={} reconsume={} prepared={} body={} crc={}",
+        record.size(),
+        record.version().magic(),
+        record.topic(),
+        record.queue_id(),
+        record.queue_offset(),
+        record.store_timestamp(),
+        record.born_timestamp(),
+        record.born_host(),
+        record.store_host(),
+        record.sys_flag(),
+        record.flag(),
+        record.reconsume_times(),
+        record.prepared_transaction_offset(),
+        record.body().len(),
+        if record.body_crc_fits() { "ok" } else { "WRONG" },
+    )?;
+    for (name, value) in record.properties() {
+        write!(out, " {}={:?}", String::from_utf8_lossy(name), String::from_utf8_lossy(value))?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! Reads a store directory for `store-ctl`. It locks nothing, maps nothing writable, and changes nothing, except for
-//! `export`, [`import_rocksdb`] and [`from_dledger`]; [`backup()`] and [`restore`] write to other directories.
+//! `export`, `truncate`, [`import_rocksdb`] and [`from_dledger`]; [`backup()`] and [`restore`] write to other directories.
 //!
 //! It also reads the stores of Java brokers, and damaged ones. On a store that is in use it may see an incomplete
 //! change.
@@ -21,6 +21,8 @@ mod migration;
 mod queues;
 mod ranges;
 mod scan;
+mod stopped_log;
+mod truncate;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,6 +37,7 @@ pub use dledger::{EntryId, FromDledger, from_dledger, last_entry};
 pub use dump::{DumpFilter, What, dump};
 pub use import::import_rocksdb;
 pub use migration::check_migration;
+pub use stopped_log::StoppedLog;
 
 use crate::error::StoreError;
 use crate::index::Geometry;

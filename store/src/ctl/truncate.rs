@@ -1,0 +1,58 @@
+//! `store-ctl truncate`: sets aside the messages that a former master has, and its promoted standby lacks.
+
+use std::io::Write;
+
+use config::MessageStoreConfig;
+
+use super::dump::describe_record;
+use super::log::LogFile;
+use super::{CtlError, StoreDir};
+
+/// Whether the store is changed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    DryRun,
+    Apply,
+}
+
+/// Lists the messages from `offset` on, and moves them to `commitlog-cut`.
+pub(super) fn truncate(store: &StoreDir, offset: u64, mode: Mode, out: &mut dyn Write) -> Result<(), CtlError> {
+    let invalid = |what: String| CtlError::Bad { path: store.root.clone(), what };
+    let files = store.log_files()?;
+    let Some(first) = files.first().filter(|first| first.base < offset) else {
+        return Err(invalid(format!("no message would remain before {offset}; move the store away instead")));
+    };
+    let mut messages = 0;
+    for file in files.iter().filter(|file| file.end() > offset) {
+        file.walk(|start, record| {
+            if start < offset && offset < start + record.size() as u64 {
+                return Err(invalid(format!("{offset} is inside a message, so it does not come from this log")));
+            }
+            if start >= offset {
+                messages += 1;
+                describe_record(start, record, out)?;
+                writeln!(out, " content=\"{}\"", record.body().escape_ascii())?;
+            }
+            Ok(())
+        })?;
+    }
+    if messages == 0 {
+        return Ok(writeln!(out, "The commit log has no message from offset {offset} on.")?);
+    }
+    if mode == Mode::DryRun {
+        return Ok(writeln!(out, "Nothing was changed. With --yes, these {messages} messages are set aside.")?);
+    }
+    out.flush()?;
+    crate::cut_log(&config_of(store, first), offset)?;
+    Ok(writeln!(out, "These {messages} messages are set aside in commitlog-cut.")?)
+}
+
+fn config_of(store: &StoreDir, first: &LogFile) -> MessageStoreConfig {
+    let dirs: Vec<_> = store.log_dirs.iter().map(|dir| dir.to_string_lossy()).collect();
+    MessageStoreConfig {
+        store_path_root_dir: store.root.to_string_lossy().into_owned(),
+        store_path_commit_log: Some(dirs.join(",")),
+        mapped_file_size_commit_log: i32::try_from(first.len).unwrap_or(i32::MAX),
+        ..Default::default()
+    }
+}
