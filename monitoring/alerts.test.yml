@@ -305,6 +305,21 @@ tests:
               summary: A slave of a is more than 1 GB behind
               description: The latest messages lack a replica. See docs/replication.md#master-and-slaves.
 
+  - name: ShadowLagHigh
+    interval: 1m
+    input_series:
+      - series: rocketmq_shadow_lag_seconds{cluster="C", node_id="a", instance="i"}
+        values: 60x60 61x60
+    alert_rule_test:
+      - {alertname: ShadowLagHigh, eval_time: 65m, exp_alerts: []}
+      - alertname: ShadowLagHigh
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {cluster: C, node_id: a, instance: i, severity: warning}
+            exp_annotations:
+              summary: The shadow of a lags by more than a minute
+              description: A disaster would lose the messages of that time. See docs/disaster-recovery.md#monitor-the-lag.
+
   - name: ReplicaOutOfSync
     interval: 1m
     input_series:

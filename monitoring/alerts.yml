@@ -160,6 +160,14 @@ groups:
           summary: "A slave of {{ $labels.node_id }} is more than 1 GB behind"
           description: The latest messages lack a replica. See docs/replication.md#master-and-slaves.
 
+      - alert: ShadowLagHigh
+        expr: rocketmq_shadow_lag_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The shadow of {{ $labels.node_id }} lags by more than a minute"
+          description: A disaster would lose the messages of that time. See docs/disaster-recovery.md#monitor-the-lag.
+
       # An asyncLearner is never in sync: exclude its instance.
       - alert: ReplicaOutOfSync
         expr: rocketmq_replication_is_in_sync == 0

@@ -12,7 +12,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use self::read::Selection;
-use crate::{Admin, Error, Target};
+use crate::{Admin, Broker, Error, Replicas, Target};
 
 const FORMAT: u32 = 1;
 
@@ -129,10 +129,24 @@ impl Admin {
         target: &Target,
         coverage: Coverage,
     ) -> Result<Comparison, Error> {
+        let other = self.with_name_servers(name_servers);
+        let others = other.brokers(&Target::All, Replicas::Preferred).await?;
+        if let Some(same) = self.brokers(target, Replicas::Preferred).await?.iter().find(|it| others.contains(it)) {
+            self.warn(&format!("both name servers list {}, so this broker is compared with itself", same.address));
+        }
         let before = self.cluster_state(target, coverage).await?;
-        let other = self.with_name_servers(name_servers).read_state(&Target::All, Selection::As(&before)).await?;
+        let other = other.read_state(&Target::All, Selection::As(&before)).await?;
         let after = self.read_state(target, Selection::NoMessages).await?;
         Ok(Comparison::new(&before, &other, Some(&after)))
+    }
+
+    /// Compares a sample of a shadow with the master that has its name.
+    pub(crate) async fn compare_with_shadow(&self, shadow: &Broker) -> Result<Comparison, Error> {
+        let target = Target::BrokerName(shadow.name.clone());
+        let before = self.cluster_state(&target, Coverage::Sample).await?;
+        let shadow = Broker { address: shadow.address.clone(), ..self.master_of(&shadow.name).await? };
+        let other = self.read_brokers(vec![shadow], Selection::As(&before)).await;
+        Ok(Comparison::new(&before, &other, Some(&self.read_state(&target, Selection::NoMessages).await?)))
     }
 }
 

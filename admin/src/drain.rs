@@ -84,7 +84,13 @@ impl Admin {
         if backlog.ok_or_else(|| unsupported(name))?.draining_since.is_some() {
             return Ok(None);
         }
-        let topics = self.topic_records(&master).await?.into_iter().filter(|(_, settings)| settings.is_writable());
+        self.impact_without(&master).await.map(Some)
+    }
+
+    /// Returns what producers would notice if `master` accepted no messages.
+    pub(crate) async fn impact_without(&self, master: &Broker) -> Result<DrainImpact, Error> {
+        let name = master.name.as_str();
+        let topics = self.topic_records(master).await?.into_iter().filter(|(_, settings)| settings.is_writable());
         let routes = stream::iter(topics).map(|(record, settings)| async move {
             let route = unless_missing(self.route(&record.name).await)?.unwrap_or_default();
             Ok::<_, Error>((record.name, settings, route))
@@ -112,7 +118,7 @@ impl Admin {
             }
             impact.ordered_topics.extend(settings.has_ordered_messages().then_some(topic));
         }
-        Ok(Some(impact))
+        Ok(impact)
     }
 
     /// Takes the replica group `name` out of the producers' routes. It rejects sends at once.
@@ -208,7 +214,7 @@ impl Admin {
         }))
     }
 
-    async fn master_of(&self, name: &str) -> Result<Broker, Error> {
+    pub(crate) async fn master_of(&self, name: &str) -> Result<Broker, Error> {
         let master = self.brokers(&Target::BrokerName(name.to_owned()), Replicas::Masters).await?.remove(0);
         master.reachable_address()?;
         Ok(master)

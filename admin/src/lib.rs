@@ -33,6 +33,7 @@ mod paging;
 mod partial;
 pub mod producer;
 pub mod production;
+pub mod promotion;
 pub mod redrive;
 pub mod replication;
 mod restriction;

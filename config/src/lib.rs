@@ -88,7 +88,7 @@ pub use unsupported::Unsupported;
 pub use value::{BrokerRole, ClientAuth, FlushDiskType, Limit, MessageRequestMode, MetricsExporterType, TlsMode};
 
 /// The keys of all servers. A key that several structs have appears once for each.
-pub(crate) fn all_keys() -> impl Iterator<Item = &'static Key> {
+pub fn all_keys() -> impl Iterator<Item = &'static Key> {
     let tables = [
         BrokerConfig::keys(),
         MessageStoreConfig::keys(),

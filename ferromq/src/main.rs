@@ -58,6 +58,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
     setups.link(namesrv.addr());
     let listeners = external::describe(&setups.broker, &setups.namesrv);
     let source = setups.broker.shadow().and_then(|shadow| shadow.shadow_of);
+    let name_servers = setups.broker.broker.namesrv_addr.clone().unwrap_or_default();
     let store = setups.broker.store.root_dir();
     let console = setups.console.map(|plan| plan.settings(&setups.broker).map(|settings| (plan, settings)));
     let console = match console.transpose() {
@@ -90,7 +91,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
 
     let identity = &broker.parts().identity;
     let banner = Banner {
-        namesrv: &reachable(namesrv.addr()),
+        namesrv: name_servers.split(';').next().unwrap_or_default(),
         broker: &identity.addr,
         listeners: &listeners,
         source: source.as_deref(),

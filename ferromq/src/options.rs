@@ -223,12 +223,21 @@ impl Setups {
     /// then belongs to a larger cluster. The variable NAMESRV_ADDR is ignored, because it usually names this
     /// name server.
     pub(crate) fn link(&mut self, namesrv: SocketAddr) {
+        if is_promoted(&self.broker.properties) {
+            // The name server of a former shadow does not know the other brokers of the cluster.
+            return;
+        }
         let own = reachable(namesrv);
         let others: Vec<&str> =
             addresses(self.broker.properties.get("namesrvAddr")).filter(|address| *address != own).collect();
         let all: Vec<&str> = std::iter::once(own.as_str()).chain(others).collect();
         self.broker.broker.namesrv_addr = Some(all.join(";"));
     }
+}
+
+/// Returns whether `mqadmin promote` has written this configuration file.
+pub(crate) fn is_promoted(file: &config::properties::Properties) -> bool {
+    file.get("shadowOf") == Some("") && file.get("namesrvAddr").is_some()
 }
 
 /// The address under which this machine reaches a port that it listens on.

@@ -13,7 +13,7 @@ use config::replace::replace;
 use program::{Lines, Program};
 use structopt::StructOpt;
 
-use crate::options::{Options, Setups};
+use crate::options::{Options, Setups, is_promoted};
 
 const CONFIG_FILE: &str = "shadow.conf";
 const CANDIDATE_FILE: &str = "shadow.conf.new";
@@ -116,7 +116,10 @@ impl Flags {
             let (key, value) = pair.split_once('=').ok_or_else(|| format!("--set {pair}: expected KEY=VALUE"))?;
             keys.set(key.trim(), value);
         }
-        keys.set("shadowOf", &self.namesrv);
+        // A supervisor may repeat the command after a promotion.
+        if !is_promoted(&keys) {
+            keys.set("shadowOf", &self.namesrv);
+        }
         keys.set("brokerName", &self.broker);
         Ok(keys)
     }
@@ -134,6 +137,10 @@ impl Flags {
         if let (Ok(name), Ok(password)) = (std::env::var(ACCESS_KEY), std::env::var(SECRET_KEY)) {
             let credentials = serde_json::json!({"accessKey": name, "secretKey": password}).to_string();
             setups.broker.auth.inner_client_authentication_credentials = Some(credentials);
+        }
+        // After a promotion, slaves connect to this address.
+        if setups.broker.properties.get("brokerIP2").is_none() {
+            setups.broker.broker.broker_ip2 = setups.broker.broker.broker_ip1.clone();
         }
         setups.broker.check_supported()?;
         Ok(setups)

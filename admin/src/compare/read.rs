@@ -67,6 +67,10 @@ impl Admin {
             _ if brokers.is_empty() => return Err(Error::Failed("no broker is registered".to_owned())),
             _ => {}
         }
+        Ok(self.read_brokers(brokers, selection).await)
+    }
+
+    pub(super) async fn read_brokers(&self, brokers: Vec<Broker>, selection: Selection<'_>) -> ClusterState {
         let mut state = ClusterState { format: FORMAT, ..ClusterState::default() };
         for broker in brokers {
             if !broker.is_master() {
@@ -77,7 +81,7 @@ impl Admin {
                 state.errors.insert(format!("{}: {error}", broker.name));
             }
         }
-        Ok(state)
+        state
     }
 
     async fn read_broker(

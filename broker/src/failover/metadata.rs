@@ -9,7 +9,6 @@
 //! With a controller a slave may become the master at any time. So it copies the offsets every [`CANDIDATE_PERIOD`],
 //! and topics and groups as soon as they have changed. A shadow does the same.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,7 +16,8 @@ use std::time::Duration;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::ResponseCode;
-use remoting::body::topic::DataVersion;
+use remoting::body::subscription_group::SubscriptionGroupTable;
+use remoting::body::topic::{DataVersion, TopicConfigAndMapping};
 use store::{Store, TopicPolicy};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -25,13 +25,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::deleted_queues::TopicsToCompare;
 use super::master_client::{MasterClient, SyncError};
+use super::polled_progress::PolledProgress;
 use crate::identity::Identity;
 use crate::replication::Ha;
 use crate::schedule::Schedule;
 use crate::send::is_batch;
 use crate::state_log::{Source, StateLog};
 use crate::tables::groups::Groups;
-use crate::tables::offsets::{LiteOffsetList, OffsetTables, Offsets};
+use crate::tables::offsets::Offsets;
 use crate::tables::request_modes::RequestModes;
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::TopicTable;
@@ -39,7 +40,7 @@ use crate::timer::Timer;
 use crate::users::Users;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
-const PERIOD: Duration = Duration::from_secs(3);
+pub(super) const PERIOD: Duration = Duration::from_secs(3);
 /// How often all tables are copied.
 const ALL_PERIOD: Duration = Duration::from_secs(60);
 /// How often a slave copies tables if a controller may elect it. Tables that take long are copied less often.
@@ -95,8 +96,7 @@ pub struct MetadataSync {
     pub(super) copying_users: tokio::sync::Mutex<()>,
     /// Whether the last copy failed; only the first failure in a row is a warning.
     failing: AtomicBool,
-    /// Offsets of consumers that are ahead of the own log, and the end of the master's log at that time.
-    offsets_ahead: Mutex<Option<(Range<u64>, OffsetTables, LiteOffsetList)>>,
+    pub(super) offsets_ahead: Mutex<Option<PolledProgress>>,
     /// Topics that the master may have deleted.
     pub(super) to_compare: Mutex<TopicsToCompare>,
     /// The versions of the master's topics and groups that were copied last.
@@ -242,9 +242,12 @@ impl MetadataSync {
                 result = work => self.report(result),
             }
             if is_candidate {
-                // A shadow is often far away, so it mostly waits for the network and for the log.
-                let factor = if shadow.is_some() { 1 } else { PAUSE_FACTOR };
-                pause = period.max(start.elapsed() * factor).min(ALL_PERIOD);
+                pause = match shadow {
+                    // A shadow is often far away, so it mostly waits for the network and for the log.
+                    Some(_) => period.saturating_sub(start.elapsed()).max(start.elapsed() / 2),
+                    None => period.max(start.elapsed() * PAUSE_FACTOR),
+                }
+                .min(ALL_PERIOD);
             }
         }
     }
@@ -332,7 +335,7 @@ impl MetadataSync {
     /// See [`SyncError`].
     pub async fn copy_timer_marks(&self) -> Result<(), SyncError> {
         let (Some(master), Some(timer)) = (self.master(), &self.parts.timer) else { return Ok(()) };
-        if timer.delivers() {
+        if timer.delivers() || self.parts.identity.role.is_shadow() {
             return Ok(());
         }
         // Read before the request: the master delivers later messages behind this offset.
@@ -344,7 +347,11 @@ impl MetadataSync {
 
     pub(super) async fn copy_topics(&self) -> Result<(), SyncError> {
         let Some(master) = self.master() else { return Ok(()) };
-        let of_master = self.client.topics(&master).await?;
+        self.take_topics(self.client.topics(&master).await?);
+        Ok(())
+    }
+
+    pub(crate) fn take_topics(&self, of_master: TopicConfigAndMapping) {
         let gone = self.parts.topics.take_over(of_master.topic_config_table, of_master.data_version);
         self.to_compare.lock().add(&gone);
         program::off_worker(|| self.follow_kinds(&gone));
@@ -353,7 +360,10 @@ impl MetadataSync {
             let mappings = of_master.topic_queue_mapping_detail_map;
             self.parts.static_topics.take_over(mappings, of_master.mapping_data_version);
         }
-        Ok(())
+    }
+
+    pub(crate) fn take_groups(&self, of_master: SubscriptionGroupTable) {
+        self.parts.groups.take_over(of_master);
     }
 
     /// Adapts queues whose messages arrived before the settings of their topic.
@@ -383,54 +393,10 @@ impl MetadataSync {
         }
     }
 
-    /// Copies the consumers' offsets. When this broker becomes master, the check points of the popped messages that
-    /// they pass must be in its log. So they apply once it has everything that the master's log had.
-    async fn copy_offsets(&self, master: &str) -> Result<(), SyncError> {
-        let horizon = self.parts.store.wrote().get();
-        let (of_master, lite) = self.client.offsets_with_lite(master).await?;
-        let end = self.client.log_end(master).await?;
-        let progress = self.parts.ha.shadow().map(|shadow| &shadow.progress);
-        progress.inspect(|progress| progress.set_source_end(end));
-        let is_there = tokio::time::timeout(PERIOD, self.parts.store.wrote().reached(end)).await.is_ok();
-        {
-            let mut ahead = self.offsets_ahead.lock();
-            // A slave that stays behind reaches the older ones first.
-            if is_there || ahead.is_none() {
-                *ahead = Some((horizon..end, of_master, lite));
-                progress.inspect(|progress| progress.hold_offsets());
-            }
-        }
-        self.apply_offsets()
-    }
-
-    /// Applies the copied offsets if the own log is far enough.
-    fn apply_offsets(&self) -> Result<(), SyncError> {
-        let log_end = self.parts.store.wrote().get();
-        let Some((taken, of_master, lite)) = self.offsets_ahead.lock().take_if(|(taken, ..)| taken.end <= log_end)
-        else {
-            return Ok(());
-        };
-        let recreated = self.to_compare.lock().take_offsets();
-        self.parts.offsets.set_copied_at(taken.end);
-        // On a shadow, the groups that the master lacks are those of trial consumers.
-        for (group, topic) in self.parts.offsets.pairs().into_iter().filter(|_| !self.parts.identity.role.is_shadow()) {
-            let needs_no_entry =
-                crate::names::is_system_group(&group) || [&group, &topic].iter().any(|it| store::lmq::is_lmq(it));
-            // The master has deleted the group with its offsets.
-            if !needs_no_entry
-                && !self.parts.groups.contains(&group)
-                && !of_master.offset_table.contains_key(&format!("{topic}@{group}"))
-            {
-                self.parts.offsets.remove_entry(&group, &topic);
-            }
-        }
-        let saved = program::off_worker(|| self.parts.offsets.take_over_with_lite(of_master, &lite, &recreated));
-        self.parts.offsets.set_lite_horizon(taken.start);
-        self.parts.ha.shadow().inspect(|shadow| shadow.progress.apply_offsets());
-        Ok(saved?)
-    }
-
     async fn copy_delay_offsets(&self, master: &str) -> Result<(), SyncError> {
+        if self.parts.identity.role.is_shadow() {
+            return Ok(());
+        }
         let log_end = self.parts.store.wrote().get();
         let of_master = self.client.delay_offsets(master).await?;
         program::off_worker(|| self.parts.schedule.take_over_at(&of_master, Some(log_end)));
@@ -438,7 +404,7 @@ impl MetadataSync {
     }
 
     async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {
-        self.parts.groups.take_over(self.client.groups(master).await?);
+        self.take_groups(self.client.groups(master).await?);
         Ok(())
     }
 

@@ -12,6 +12,7 @@ mod master_client;
 mod master_clock;
 pub mod master_services;
 mod metadata;
+mod polled_progress;
 mod prerequisite;
 mod relay;
 mod role_switch;

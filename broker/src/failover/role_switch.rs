@@ -258,7 +258,7 @@ impl RoleSwitch {
     }
 
     /// Creates the topics that the old master made after the last copy of its tables. Their messages are in the log.
-    fn create_unknown_topics(&self) {
+    pub(crate) fn create_unknown_topics(&self) {
         let parts = &self.parts;
         let topics = parts.store.topics_except_lite();
         let unknown = topics.iter().filter(|topic| !is_lmq(topic) && !parts.topics.contains(topic));

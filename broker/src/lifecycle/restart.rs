@@ -7,18 +7,21 @@
 //! A store whose disk has failed takes no more messages until it is opened again. The disk may work again a moment
 //! later, so the broker restarts then, too. If it does not start, it tries again.
 //!
-//! Most parts keep the broker's name, so a change of `brokerName` at runtime also needs a restart.
+//! Most parts keep the broker's name, so a change of `brokerName` at runtime also needs a restart. So does the
+//! promotion of a shadow.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use config::{BrokerSetup, LiveFile, MessageStoreConfig, ProxySetup};
+use remoting::body::shadow::PromotionPlan;
 use store::StoreError;
 use tokio::sync::watch;
 
 use super::{Running, start_with_proxy};
 use crate::parts::Parts;
 use crate::replication::divergence::Removal;
+use crate::shadow::save_promotion;
 use crate::start_error::StartError;
 
 /// How often the store is checked.
@@ -40,7 +43,9 @@ impl Running {
         let mut pause = FIRST_PAUSE;
         loop {
             let mut removal = self.parts.ha.controller_mode().map(|controller_mode| controller_mode.removal());
+            let mut promotion = None;
             tokio::select! {
+                plan = promotion_requested(&self.parts) => promotion = Some(plan),
                 result = &mut end => return Ok((self, result)),
                 () = must_remove(removal.as_mut()) => {}
                 () = renamed(&self.parts) => tracing::info!("the broker restarts, because brokerName has changed"),
@@ -50,9 +55,20 @@ impl Running {
                 }
             }
             let (setup, proxy, settings) = (self.setup.clone(), self.proxy.clone(), self.parts.settings.clone());
+            if promotion.is_some() {
+                program::off_worker(|| self.parts.role_switch.create_unknown_topics());
+            }
             self.stop().await;
             // Requests change the settings until the ports are closed.
-            let (setup, advertised) = with_startup_address(setup, &settings);
+            let (mut setup, advertised) = with_startup_address(setup, &settings);
+            match promotion.map(|plan| program::off_worker(|| save_promotion(&setup, &plan))) {
+                Some(Ok(master)) => {
+                    tracing::info!(target: "audit", "the shadow is promoted, and restarts as the master");
+                    setup = master;
+                }
+                Some(Err(error)) => tracing::error!(%error, "the promotion has failed, so the broker stays a shadow"),
+                None => {}
+            }
             // If the broker became the master before it stopped, its log counts.
             let removal = removal.and_then(|removal| *removal.borrow());
             self = loop {
@@ -119,6 +135,16 @@ async fn must_remove(removal: Option<&mut watch::Receiver<Option<Removal>>>) {
         Some(removal) => _ = removal.wait_for(Option::is_some).await,
         None => std::future::pending().await,
     }
+}
+
+/// Waits until `mqadmin promote` commits a promotion. It never returns on a broker that is not a shadow.
+async fn promotion_requested(parts: &Parts) -> PromotionPlan {
+    if let Some(shadow) = parts.ha.shadow()
+        && let Ok(Some(plan)) = shadow.promotion.subscribe().wait_for(Option::is_some).await.map(|plan| plan.clone())
+    {
+        return plan;
+    }
+    std::future::pending().await
 }
 
 /// Waits until a request has changed `brokerName`, and no other change has followed for a moment: a script may set several

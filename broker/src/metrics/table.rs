@@ -108,6 +108,7 @@ pub(super) const TABLE: &[Section] = &[
         counter("rocketmq_tier_cache_lookups_total", &["result"], "Lookups in that cache: `hit`, `miss` (not in Java)", tier::cache_lookups),
         gauge("rocketmq_replication_slaves", &[], "On a master: connected slaves (not in Java)", replication::slaves),
         gauge("rocketmq_replication_behind_bytes", &[], "On a master: replication lag of the slowest slave (not in Java)", replication::slaves_behind),
+        gauge("rocketmq_shadow_lag_seconds", &[], "On a shadow: age of the newest state of its source that it has completely, at most its uptime (not in Java)", replication::shadow_lag),
         gauge("rocketmq_replication_is_copying", &[], "On a slave: 1 while it replicates from its master, otherwise 0 (not in Java)", replication::is_copying),
         gauge("rocketmq_replication_is_in_sync", &[], "In controller mode: 1 on the master and on in-sync replicas, otherwise 0 (not in Java)", replication::is_in_sync),
         gauge("rocketmq_replication_in_sync_replicas", &[], "On a master in controller mode: connected in-sync replicas, including the master (not in Java)", replication::in_sync_replicas),

@@ -489,6 +489,17 @@ fn size_at(bytes: &[u8], at: u64, file_len: u64) -> Result<Option<usize>, Close>
     if fits { Ok(Some(size as usize)) } else { Err(Close::OtherFileSize(at, file_len)) }
 }
 
+/// Checks that `bytes` are whole records for the offset `at`.
+pub(crate) fn check_whole_records(mut bytes: &[u8], mut at: u64, file_len: u64) -> Result<(), Close> {
+    while !bytes.is_empty() {
+        let split = size_at(bytes, at, file_len)?.and_then(|size| bytes.split_at_checked(size));
+        let (record, rest) = split.ok_or(Close::NotARecord(at))?;
+        check(record, at)?;
+        (bytes, at) = (rest, at + record.len() as u64);
+    }
+    Ok(())
+}
+
 /// Checks the offset that a record contains.
 fn check(record: &[u8], at: u64) -> Result<(), Close> {
     let blank = record.get(4..8) == Some(&BLANK_MAGIC.to_be_bytes());

@@ -8,18 +8,26 @@
 //! - It polls the consumer offsets every second, and keeps those of groups that the source lacks.
 //! - It forwards no request to its source.
 
+mod master_keys;
 mod progress;
+mod promotion;
+mod settings;
 mod source;
 
 use std::io;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use config::{BrokerSetup, ShadowConfig};
+use config::{BrokerSetup, Config, ShadowConfig};
 use parking_lot::Mutex;
 use remoting::SerializeType;
+use remoting::body::shadow::{PromotionPlan, SourceState};
+use tokio::sync::watch;
 
+pub(crate) use self::master_keys::PromotionKind;
 use self::progress::Progress;
+pub(crate) use self::promotion::{save_promotion, saved_promotion};
+use self::settings::SourceSettings;
 pub(crate) use self::source::Source;
 use self::source::SourceClient;
 use crate::identity::Identity;
@@ -60,29 +68,33 @@ pub(crate) enum Access {
 /// See the module documentation.
 pub(crate) struct Shadow {
     client: SourceClient,
-    /// The shadow's own values of [`MATCHING_KEYS`].
-    own_values: [String; 3],
+    /// The shadow's own configuration at startup.
+    setup: BrokerSetup,
     access: Access,
     megabytes_per_second: Option<NonZeroU32>,
     /// The source's address for clients.
     address: Mutex<Option<String>>,
+    /// The settings that the source has last reported as a master.
+    latest: Mutex<Option<SourceSettings>>,
+    /// The settings on disk.
+    saved: Mutex<Option<SourceSettings>>,
     pub(crate) progress: Progress,
+    /// With a plan here, the broker restarts as the master.
+    pub(crate) promotion: watch::Sender<Option<PromotionPlan>>,
 }
 
 impl Shadow {
     pub(crate) fn new(config: &ShadowConfig, setup: &BrokerSetup, identity: &Identity, access: Access) -> Shadow {
-        let store = &setup.store;
         Shadow {
             client: SourceClient::new(config, identity),
-            own_values: [
-                identity.cluster.clone(),
-                store.mapped_file_size_commit_log.to_string(),
-                store.message_delay_level.clone(),
-            ],
+            setup: setup.clone(),
             access,
             megabytes_per_second: u32::try_from(config.shadow_copy_megabytes_per_second).ok().and_then(NonZeroU32::new),
             address: Mutex::default(),
-            progress: Progress::default(),
+            latest: Mutex::default(),
+            saved: Mutex::new(SourceSettings::load(&setup.store.root_dir())),
+            progress: Progress::new(),
+            promotion: watch::Sender::new(None),
         }
     }
 
@@ -108,6 +120,10 @@ impl Shadow {
             *self.address.lock() = None;
             return Err(io::Error::other("the source has another replication address now"));
         }
+        if source.is_slave() {
+            // After a restart, RocketMQ 5.1 would report the wrong delay progress that it has saved at its shutdown.
+            return Err(io::Error::other("the source is a slave now"));
+        }
         if source.log.end < own_end {
             return Err(io::Error::other(format!(
                 "the source has lost messages: its log ends at {}, and that of the shadow at {own_end}",
@@ -125,7 +141,7 @@ impl Shadow {
 
     /// Checks, on an open connection, that the source cannot have lost messages since [`Shadow::await_pending_sends`].
     pub(crate) async fn confirm(&self, source: &Source) -> io::Result<()> {
-        let current = self.inspect(&source.address).await?;
+        let current = self.inspect(&source.settings.address).await?;
         let is_unchanged = current.boot_time == source.boot_time && current.log.end >= source.log.end;
         if is_unchanged { Ok(()) } else { Err(io::Error::other("the source has restarted")) }
     }
@@ -136,18 +152,46 @@ impl Shadow {
         self.megabytes_per_second.map(|rate| Duration::from_secs_f64(megabytes / f64::from(rate.get())))
     }
 
+    /// Reads the source's settings again. Returns its state, and the start of its log if it responds.
+    pub(crate) async fn probe_source(&self) -> (SourceState, Option<u64>) {
+        let address = self.address.lock().clone().or_else(|| Some(self.saved.lock().as_ref()?.address.clone()));
+        let Some(address) = address else { return (SourceState::Unreachable, None) };
+        match self.inspect(&address).await {
+            Ok(source) if source.is_slave() => (SourceState::Slave, Some(source.log.start)),
+            Ok(source) => (SourceState::Master, Some(source.log.start)),
+            Err(error) if error.kind() == io::ErrorKind::NotConnected => (SourceState::Unreachable, None),
+            Err(_) => (SourceState::Master, None),
+        }
+    }
+
+    /// Saves the source's settings if they have changed, and if the shadow has caught up.
+    pub(crate) fn save_source(&self) -> io::Result<()> {
+        let (latest, mut saved) = (self.latest.lock().clone(), self.saved.lock());
+        if let Some(latest) = latest.filter(|it| self.progress.lag().is_some() && saved.as_ref() != Some(it)) {
+            latest.save(&self.setup.store.root_dir())?;
+            *saved = Some(latest);
+        }
+        Ok(())
+    }
+
     async fn inspect(&self, address: &str) -> io::Result<Source> {
         let source = self.client.describe(address).await?;
-        for (key, own) in MATCHING_KEYS.iter().zip(&self.own_values) {
-            if let Some(value) = source.value(key).filter(|value| *value != own.trim()) {
+        for key in MATCHING_KEYS {
+            let own = self.setup.broker.get(key).or_else(|| self.setup.store.get(key)).unwrap_or_default();
+            if let Some(value) = source.settings.value(key).filter(|value| *value != own.trim()) {
                 return Err(io::Error::other(format!("the source has {key}={value}, and the shadow has {own}")));
             }
         }
-        if self.access == Access::Open && (source.is_on("aclEnable") || source.is_on("authenticationEnabled")) {
+        if self.access == Access::Open
+            && (source.settings.is_on("aclEnable") || source.settings.is_on("authenticationEnabled"))
+        {
             return Err(io::Error::other(
                 "the source checks its users, but the shadow would serve everybody: set aclEnable or \
                  authenticationEnabled, or bindAddress=127.0.0.1",
             ));
+        }
+        if !source.is_slave() {
+            *self.latest.lock() = Some(source.settings.clone());
         }
         Ok(source)
     }
@@ -169,6 +213,6 @@ pub async fn inherited_shadow_keys(setup: &BrokerSetup) -> io::Result<Vec<(&'sta
     let client = SourceClient::new(&config, &identity);
     let source = client.describe(&client.master_address().await?).await?;
     // RocketMQ 4 has no timer.
-    let value = |key| source.value(key).or((key == "timerWheelEnable").then_some("false"));
+    let value = |key| source.settings.value(key).or((key == "timerWheelEnable").then_some("false"));
     Ok(MATCHING_KEYS.into_iter().chain(INHERITED_KEYS).filter_map(|key| Some((key, value(key)?.to_owned()))).collect())
 }

@@ -9,8 +9,10 @@ use parking_lot::Mutex;
 /// A shadow with less lag counts as caught up. An idle Java master confirms its last messages only every 5 s.
 const MAX_CURRENT_LAG: Duration = Duration::from_secs(10);
 
-#[derive(Default)]
-pub(crate) struct Progress(Mutex<State>);
+pub(crate) struct Progress {
+    started: Instant,
+    state: Mutex<State>,
+}
 
 #[derive(Default)]
 struct State {
@@ -25,39 +27,48 @@ struct State {
 }
 
 impl Progress {
+    pub(super) fn new() -> Progress {
+        Progress { started: Instant::now(), state: Mutex::default() }
+    }
+
     pub(crate) fn begin_poll(&self) {
-        self.0.lock().polled_at = Some(Instant::now());
+        self.state.lock().polled_at = Some(Instant::now());
     }
 
     pub(crate) fn set_source_end(&self, end: u64) {
-        self.0.lock().source_end = end;
+        self.state.lock().source_end = end;
     }
 
     /// Notes that the offsets of the current poll are the next ones to apply.
     pub(crate) fn hold_offsets(&self) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.pending = state.polled_at;
     }
 
     /// Notes that the log has reached the held offsets, and that they are applied.
     pub(crate) fn apply_offsets(&self) {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.complete_at = state.pending;
     }
 
     /// Sets or clears the reason why nothing is copied.
     pub(crate) fn set_error(&self, error: Option<String>) {
-        self.0.lock().error = error;
+        self.state.lock().error = error;
     }
 
     /// Returns `None` until the shadow has caught up once.
     pub(crate) fn lag(&self) -> Option<Duration> {
-        self.0.lock().complete_at.map(|time| time.elapsed())
+        self.state.lock().complete_at.map(|time| time.elapsed())
+    }
+
+    /// Returns the lag, or the time since startup if the shadow has not caught up since then.
+    pub(crate) fn lag_or_uptime(&self) -> Duration {
+        self.lag().unwrap_or_else(|| self.started.elapsed())
     }
 
     /// Returns a sentence for the operator. `log` is the range of the shadow's log.
     pub(crate) fn describe(&self, log: Range<u64>) -> String {
-        let (lag, state) = (self.lag(), self.0.lock());
+        let (lag, state) = (self.lag(), self.state.lock());
         match &state.error {
             _ if lag.is_some_and(|lag| lag < MAX_CURRENT_LAG) => "The shadow has caught up with its source.".to_owned(),
             Some(error) => format!("The shadow does not copy: {error}."),

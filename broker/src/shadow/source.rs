@@ -1,6 +1,5 @@
 //! Finds and describes the source of a shadow. All requests here only read.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::time::Duration;
@@ -13,49 +12,44 @@ use remoting::body::kv::KvTable;
 use remoting::client::{Client, ClientOptions};
 use remoting::{Command, RequestCode, ResponseCode};
 
+use super::SourceSettings;
 use crate::identity::Identity;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of a source at one time.
 pub(crate) struct Source {
-    /// The address for clients.
-    pub(crate) address: String,
+    pub(crate) settings: SourceSettings,
     pub(crate) replication_address: String,
     pub(crate) log: Range<u64>,
     /// The longest time that a send waits for replicas. `None` if no send waits.
     pub(super) ack_timeout: Option<Duration>,
     pub(super) boot_time: Option<String>,
-    keys: BTreeMap<String, String>,
 }
 
 impl Source {
     pub(crate) fn has_controllers(&self) -> bool {
-        self.is_on("enableControllerMode")
+        self.settings.is_on("enableControllerMode")
     }
 
-    pub(super) fn value(&self, key: &str) -> Option<&str> {
-        self.keys.get(key).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    pub(super) fn is_on(&self, key: &str) -> bool {
-        self.value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    /// A master whose role was changed by a request keeps its id, and RocketMQ 4 then still delivers delayed messages.
+    pub(super) fn is_slave(&self) -> bool {
+        self.settings.value("brokerRole") == Some("SLAVE") && self.settings.value("brokerId") != Some("0")
     }
 
     fn parse(address: &str, keys: &str, mut runtime: KvTable) -> Option<Source> {
-        let keys = keys.lines().filter_map(|line| line.split_once('='));
-        let keys: BTreeMap<_, _> = keys.map(|(key, value)| (key.to_owned(), value.trim().to_owned())).collect();
+        let settings = SourceSettings::parse(address, runtime.table.get("brokerVersionDesc")?, keys);
         // Java reports -1 as the start of an empty log.
         let offset = |name| Some(runtime.table.get(name)?.parse::<i64>().ok()?.max(0).cast_unsigned());
         // Early versions of RocketMQ 4 have one timeout for the disk and for slaves.
-        let timeout: u32 = keys.get("slaveTimeout").or(keys.get("syncFlushTimeout"))?.parse().ok()?;
+        let timeout: u32 = settings.value("slaveTimeout").or(settings.value("syncFlushTimeout"))?.parse().ok()?;
         Some(Source {
-            address: address.to_owned(),
-            replication_address: format!("{}:{}", keys.get("brokerIP2")?, keys.get("haListenPort")?),
+            replication_address: format!("{}:{}", settings.value("brokerIP2")?, settings.value("haListenPort")?),
             log: offset("commitLogMinOffset")?..offset("commitLogMaxOffset")?,
-            ack_timeout: (keys.get("brokerRole")? != "ASYNC_MASTER").then(|| Duration::from_millis(timeout.into())),
+            ack_timeout: (settings.value("brokerRole")? != "ASYNC_MASTER")
+                .then(|| Duration::from_millis(timeout.into())),
             boot_time: runtime.table.remove("bootTimestamp"),
-            keys,
+            settings,
         })
     }
 }
@@ -95,8 +89,10 @@ impl SourceClient {
         let runtime = fastjson::from_slice(&runtime.body).map_err(io::Error::other)?;
         let reason = match Source::parse(address, &String::from_utf8_lossy(&keys.body), runtime) {
             None => "does not report its replication settings",
-            Some(source) if source.is_on("enableDLegerCommitLog") => "uses DLedger, which has no replication port",
-            Some(source) if source.value("shadowOf").is_some() => "is itself a shadow",
+            Some(source) if source.settings.is_on("enableDLegerCommitLog") => {
+                "uses DLedger, which has no replication port"
+            }
+            Some(source) if source.settings.value("shadowOf").is_some() => "is itself a shadow",
             Some(source) => return Ok(source),
         };
         Err(io::Error::other(format!("the broker at {address} {reason}")))
@@ -114,7 +110,8 @@ impl SourceClient {
 }
 
 async fn call(client: &Client, address: &str, code: RequestCode) -> io::Result<Command> {
-    let response = client.call(address, Command::request(code), REQUEST_TIMEOUT).await.map_err(io::Error::other)?;
+    let response = client.call(address, Command::request(code), REQUEST_TIMEOUT).await;
+    let response = response.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error))?;
     if response.code == ResponseCode::SUCCESS.0 {
         return Ok(response);
     }

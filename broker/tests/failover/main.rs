@@ -30,6 +30,7 @@ mod retention;
 mod retry_transfer;
 mod reused_offsets;
 mod shadow;
+mod shadow_promotion;
 mod subscriptions;
 mod tables;
 mod tier;

@@ -12,14 +12,14 @@ async fn shorten_ack_timeout(source: &Cluster, broker: usize) {
 }
 
 /// Returns a cluster whose only broker is a shadow of `bk1` that has not started yet.
-async fn prepare_shadow(source: &Cluster, builder: Builder) -> Cluster {
+pub(crate) async fn prepare_shadow(source: &Cluster, builder: Builder) -> Cluster {
     let mut shadow = builder.key("shadowOf", source.name_server_addr()).without_starting_brokers().await;
     shadow.name_server().set_key("acceptShadows", true);
     shadow.name_server().restart().await;
     shadow
 }
 
-async fn await_status(shadow: &Cluster, part: &str) {
+pub(crate) async fn await_status(shadow: &Cluster, part: &str) {
     let has_status = async || {
         let runtime = json(&shadow.client(0).ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
         runtime["table"][SHADOW_STATUS_ENTRY].as_str()?.contains(part).then_some(())
@@ -27,7 +27,7 @@ async fn await_status(shadow: &Cluster, part: &str) {
     shadow.wait(part, has_status).await;
 }
 
-async fn compare(source: &Cluster, shadow: &Cluster) {
+pub(crate) async fn compare(source: &Cluster, shadow: &Cluster) {
     shadow.wait("the route", async || shadow.name_server_client().route("T").await).await;
     source.mqadmin().ok(&format!("compare --all -b bk1 --with {}", shadow.name_server_addr())).await;
 }

@@ -38,6 +38,7 @@ mod min_broker_id_change;
 mod page;
 mod plain_acl;
 mod pop_rollback;
+mod promote_shadow;
 mod read_ahead;
 mod replica_state;
 mod request_mode;
@@ -123,6 +124,7 @@ pub(super) const ROUTES: &[Route] = &[
     diagnostics::ROUTE,
     backlog::ROUTE,
     draining::ROUTE,
+    promote_shadow::ROUTE,
     log_copy::ROUTE,
     compacted_log::ROUTE,
     replica_state::ROUTE,

@@ -20,6 +20,12 @@ pub(in crate::metrics) fn slaves_behind(scrape: &Scrape, series: &mut Series<'_>
     }
 }
 
+pub(in crate::metrics) fn shadow_lag(scrape: &Scrape, series: &mut Series<'_>) {
+    if let Some(shadow) = scrape.parts().ha.shadow() {
+        series.add(&[], shadow.progress.lag_or_uptime().as_secs());
+    }
+}
+
 /// On a slave with messages: without any it cannot show that its log is a part of the master's.
 pub(in crate::metrics) fn is_copying(scrape: &Scrape, series: &mut Series<'_>) {
     let parts = scrape.parts();

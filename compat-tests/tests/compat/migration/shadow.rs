@@ -3,32 +3,40 @@
 use std::process::Command;
 
 use compat_tests::harness::{Scratch, java_servers};
-use remoting::ResponseCode;
+use remoting::{RequestCode, ResponseCode};
 use test_cluster::Implementation::Java;
 use test_cluster::requests::{create_topic, message};
-use test_cluster::{ADMIN, Builder, Cluster, Fault};
-use test_support::{FreePort, LoggedProcess, binary, block_on, free_port};
+use test_cluster::responses::json;
+use test_cluster::{ADMIN, Builder, Cluster, Fault, TestClient};
+use test_support::{FreePort, LIMIT, LoggedProcess, binary, block_on, free_broker_port, free_port};
 
 use super::{APP, MASTER, SLAVE, builder, start_load};
 
 struct Shadow {
     namesrv_port: FreePort,
+    port: FreePort,
     scratch: Scratch,
 }
 
 impl Shadow {
     fn new() -> Shadow {
-        Shadow { namesrv_port: free_port(), scratch: Scratch::new() }
+        Shadow { namesrv_port: free_port(), port: free_broker_port(), scratch: Scratch::new() }
     }
 
     fn start(&self, source: &Cluster, log: &str) -> LoggedProcess {
+        self.start_with(source, log, "")
+    }
+
+    fn start_with(&self, source: &Cluster, log: &str, flags: &str) -> LoggedProcess {
+        let home = source.store(MASTER).with_file_name("");
         let (source, port) = (source.name_server_addr(), &self.namesrv_port);
         let line = format!(
-            "shadow -n {source} -b bk1 --namesrv-port {port} --listen-port 0 --set cleanFileForciblyEnable=false"
+            "shadow -n {source} -b bk1 --namesrv-port {port} --listen-port {} --set cleanFileForciblyEnable=false {flags}",
+            self.port
         );
         let mut command = Command::new(binary("ferromq"));
-        command.args(line.split(' ')).current_dir(self.scratch.path()).env("NAMESRV_ADDR", source.to_string());
-        command.env("ROCKETMQ_ACCESS_KEY", ADMIN.0).env("ROCKETMQ_SECRET_KEY", ADMIN.1);
+        command.args(line.split_whitespace()).current_dir(self.scratch.path()).env("NAMESRV_ADDR", source.to_string());
+        command.env("ROCKETMQ_ACCESS_KEY", ADMIN.0).env("ROCKETMQ_SECRET_KEY", ADMIN.1).env("ROCKETMQ_HOME", home);
         let mut process = LoggedProcess::start("shadow", command, &self.scratch.join(log));
         process.wait_for_output("Ctrl-C");
         process
@@ -38,6 +46,85 @@ impl Shadow {
         let line = format!("compare --all --with 127.0.0.1:{}", self.namesrv_port);
         println!("{}", source.mqadmin().ok(&line).await.stdout);
     }
+}
+
+fn builder_with_acl_2() -> Builder {
+    let keys = "transactionCheckInterval=5000\ntimerPrecisionMs=1000\nregisterNameServerPeriod=10000";
+    let builder = Cluster::builder().implementation(Java("5.5.0")).keys(keys);
+    builder.user(APP, &[("Topic:*", "Pub,Sub"), ("Group:*", "Sub")])
+}
+
+/// Follows `docs/shadow.md` from the trial to the switch, and back.
+async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str) {
+    let _permits = java_servers(2);
+    let mut source = builder.start().await;
+    let (load, shadow, mqadmin) = (start_load(&source, version).await, Shadow::new(), source.mqadmin());
+    let mut process = shadow.start(&source, "trial");
+    shadow.compare(&source).await;
+    let promote =
+        format!("promote -b bk1 --shadow 127.0.0.1:{} --store {}", shadow.port, source.store(MASTER).display());
+    if !flags.is_empty() {
+        assert!(mqadmin.exits(1, &promote).await.stderr.contains("aclEnable=true"));
+    }
+    process.kill();
+    let mut process = shadow.start_with(&source, "secured", flags);
+    println!("{}", mqadmin.ok(&format!("{promote} --dry-run")).await.stdout);
+    assert!(mqadmin.exits(3, &format!("{promote} --wait 0s")).await.stderr.contains("brokerId=2"));
+
+    // The shadow misses the last messages, so they must come from the store.
+    process.kill();
+    load.await_progress();
+    source.broker(MASTER).set_keys("brokerRole=SLAVE\nbrokerId=2");
+    source.broker(MASTER).stop().await;
+    let mut process = shadow.start(&source, "promoted");
+    println!("{:?}", mqadmin.ok(&promote).await);
+    source.broker(MASTER).start().await;
+    let client = TestClient::new(([127, 0, 0, 1], shadow.port.number()).into()).signed(ADMIN);
+    let all_follow = async || client.in_sync_connections().await.filter(|slaves| *slaves == source.all().len());
+    source.wait("the old master as a slave", all_follow).await;
+    load.await_progress();
+
+    assert!(process.terminate(LIMIT).success());
+    let _process = shadow.start_with(&source, "demoted", "--set brokerRole=SLAVE --set brokerId=3");
+    let runtime = remoting::Command::request(RequestCode::GET_BROKER_RUNTIME_INFO);
+    let end = json(&client.as_user(ADMIN.0, ADMIN.1).ok(runtime).await)["table"]["commitLogMaxOffset"].clone();
+    let has_end = async || source.runtime_entry(MASTER, "commitLogMaxOffset").await.filter(|it| end == *it);
+    source.wait("the whole log", has_end).await;
+    source.broker(MASTER).stop().await;
+    for table in ["topics", "subscriptionGroup", "consumerOffset", "delayOffset"] {
+        let file = format!("config/{table}.json");
+        std::fs::copy(shadow.scratch.join("shadow-bk1").join(&file), source.store(MASTER).join(&file)).unwrap();
+    }
+    source.broker(MASTER).set_keys("brokerRole=ASYNC_MASTER\nbrokerId=0");
+    source.broker(MASTER).start().await;
+    load.await_progress();
+    load.verify();
+}
+
+const ACL_1_FLAGS: &str = "--set aclEnable=true --set haAddresses=127.0.0.1";
+
+#[test]
+#[ignore = "slow"]
+fn it_replaces_4_7_1_and_hands_back() {
+    block_on(switch_and_go_back("4.7.1", builder("4.7.1"), ACL_1_FLAGS));
+}
+
+#[test]
+#[ignore = "slow"]
+fn it_replaces_a_synchronous_master_of_4_9_7_and_hands_back() {
+    block_on(switch_and_go_back("4.9.7", builder("4.9.7").replicas(2), ACL_1_FLAGS));
+}
+
+#[test]
+#[ignore = "slow"]
+fn it_replaces_5_1_4_and_hands_back() {
+    block_on(switch_and_go_back("5.1.4", builder("5.1.4"), ACL_1_FLAGS));
+}
+
+#[test]
+#[ignore = "slow"]
+fn it_replaces_5_5_0_and_hands_back() {
+    block_on(switch_and_go_back("5.5.0", builder_with_acl_2(), ""));
 }
 
 async fn shadow_a_pair(version: &'static str, builder: Builder) {
@@ -80,9 +167,7 @@ fn it_copies_4_9_7_with_acl_1_and_never_acknowledges() {
 #[test]
 #[ignore = "slow"]
 fn it_copies_5_5_0_with_acl_2_and_never_acknowledges() {
-    let builder =
-        Cluster::builder().implementation(Java("5.5.0")).keys("transactionCheckInterval=5000\ntimerPrecisionMs=1000");
-    block_on(shadow_a_pair("5.5.0", builder.user(APP, &[("Topic:*", "Pub,Sub"), ("Group:*", "Sub")])));
+    block_on(shadow_a_pair("5.5.0", builder_with_acl_2()));
 }
 
 #[test]

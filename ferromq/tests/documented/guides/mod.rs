@@ -31,6 +31,8 @@ const TUTORIAL: &str = "tutorial.md";
 const TIER_GUIDE: &str = "tiered-storage.md";
 /// It begins with a single broker.
 const SHADOW_GUIDE: &str = "shadow.md";
+/// It begins with a single broker.
+const STANDBY_GUIDE: &str = "disaster-recovery.md";
 
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -126,8 +128,7 @@ mqadmin sendMessage -t Audit -p second",
     follow_text(&mut network, TIER_GUIDE, &text);
 }
 
-#[test]
-fn the_guide_to_a_shadow_works() {
+fn network_with_a_source() -> Network {
     let mut network = Network::new();
     let setup = "export NAMESRV_ADDR=10.0.0.1:9876
 printf '%s\\n' brokerName=broker-a brokerIP1=127.0.0.1 brokerIP2=127.0.0.1 namesrvAddr=10.0.0.1:9876 \
@@ -137,14 +138,26 @@ mqadmin doctor --min-brokers 1 --wait 1m
 until mqadmin sendMessage -t orders -p first; do sleep 0.2; done";
     let (code, printed) = network.run(1, setup);
     assert_eq!(code, Some(0), "{printed}");
-    let text = page::read(SHADOW_GUIDE).replace("127.0.0.1:29876", "10.0.0.2:9876");
-    follow_text(&mut network, SHADOW_GUIDE, &text);
+    network
+}
+
+#[test]
+fn the_guide_to_a_shadow_works() {
+    let text = page::read(SHADOW_GUIDE).replace("127.0.0.1:29876", "10.0.0.2:9876").replace(":29911", ":10911");
+    follow_text(&mut network_with_a_source(), SHADOW_GUIDE, &text);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_guide_to_disaster_recovery_works() {
+    follow(&mut network_with_a_source(), STANDBY_GUIDE);
 }
 
 #[test]
 fn every_other_block_says_why_it_is_not_run() {
     let pages = [page::listed_under("Start"), page::listed_under("Guides")].concat();
-    let others = [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE]].concat();
+    let others =
+        [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE]].concat();
     assert!(others.iter().all(|page| pages.iter().any(|listed| listed == page)), "the index has only {pages:?}");
     for page in pages.iter().filter(|page| !others.contains(&page.as_str())) {
         for block in blocks::read(&page::read(page)) {

@@ -5,6 +5,7 @@ pub(super) mod config;
 mod container;
 mod drain;
 mod headings;
+mod promote;
 mod queues;
 mod status;
 mod storage;
@@ -17,6 +18,7 @@ pub(super) const COMMANDS: &[Command] = &[
     config::GET_BROKER_CONFIG,
     config::UPDATE_BROKER_CONFIG,
     drain::DRAIN,
+    promote::PROMOTE,
     queues::QUERY_CQ,
     queues::CHECK_ROCKSDB_CQ_WRITE_PROGRESS,
     storage::CLEAN_EXPIRED_CQ,

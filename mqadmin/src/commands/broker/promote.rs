@@ -1,0 +1,214 @@
+//! `promote`: makes a shadow the master of its replica group.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use admin::diagnosis::units::{bytes, counted};
+use admin::promotion::{Promotion, PromotionPlan, SourceState};
+use admin::text::one_line;
+use admin::time;
+use store::lock::StoreLock;
+
+use crate::{Command, Context, Failure, Opt, Out, output};
+
+pub(super) const PROMOTE: Command =
+    Command::new("promote", "Makes a shadow the master in place of its source", |context| Box::pin(promote(context)))
+        .options(&[
+            Opt::value("b", "brokerName", "the name of the replica group").required(),
+            Opt::added("shadow", "the shadow's broker, as HOST:PORT").required(),
+            Opt::added("store", "the store directory of the current master, on this host"),
+            Opt::added_flag("force", "for a lost master: gives up the messages that the shadow lacks"),
+            Opt::added_flag("dry-run", "only checks, and prints what would change"),
+            Opt::added("wait", "how long it waits for the master to stop, and for slaves to follow; default: 30m"),
+            Opt::added("grace", "how long producers get to move to other brokers; default: 30s"),
+        ])
+        .one_of(&["store", "force"])
+        .details(
+            "It compares both brokers, asks you to stop the master, and sends the rest of its store to the shadow. After an \
+             interruption, repeat the command.\n\
+             Exit code: 0 if it has finished, 3 if it still waits for the master or a slave, 1 if it is rejected or fails.",
+        );
+
+const DEFAULT_WAIT: Duration = Duration::from_secs(30 * 60);
+/// Clients refresh their routes so often.
+const DEFAULT_GRACE: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+async fn promote(context: &Context) -> Result<(), Failure> {
+    let wait = context.duration("wait")?.unwrap_or(DEFAULT_WAIT);
+    let grace = context.duration("grace")?.unwrap_or(DEFAULT_GRACE);
+    let store = context.get("store").map(Path::new);
+    let promotion = context.admin()?.promotion(context.required("b")?, context.required("shadow")?);
+    let promotion = if context.has("force") { promotion.forced() } else { promotion };
+    let mut plan = promotion.plan().await?;
+    if !plan.promoted {
+        if !plan.blockers.is_empty() {
+            return Err(Failure::new(plan.blockers.join(" ")));
+        }
+        plan.warnings.iter().for_each(|warning| context.warn(warning));
+        match store {
+            Some(store) => check_planned(context, &promotion, store, &plan).await?,
+            None => check_forced(context, &plan).await?,
+        }
+    }
+    if !context.has("dry-run") {
+        if !plan.promoted {
+            let mut log_end = plan.log.end;
+            if let Some(store) = store {
+                move_producers(context, &promotion, &plan, grace).await?;
+                plan = await_stop(&promotion, store, plan, wait).await?;
+                log_end = promotion.transfer(store, &plan).await?;
+                output::report(format!(
+                    "The shadow has the whole log; {} came from the store.",
+                    bytes(log_end - plan.log.end)
+                ));
+            }
+            plan = promotion.commit(log_end, wait).await?;
+        }
+        await_slaves(&promotion, &plan, wait).await?;
+    }
+    context.emit(&plan, |out| print(context, out, &plan))
+}
+
+async fn check_planned(
+    context: &Context,
+    promotion: &Promotion<'_>,
+    store: &Path,
+    plan: &PromotionPlan,
+) -> Result<(), Failure> {
+    if let Some(other) =
+        promotion.members().await?.iter().find(|it| it.is_master() && it.address != plan.source_address)
+    {
+        return Err(Failure::new(format!(
+            "the master is {}, but the shadow has copied {}",
+            other.address, plan.source_address
+        )));
+    }
+    if plan.source_state == SourceState::Unreachable && !is_source_down(context, plan).await? {
+        return Err(Failure::new(format!("the shadow cannot reach {}, which still runs", plan.source_address)));
+    }
+    promotion.verify_store(store, plan).await?;
+    if plan.source_state != SourceState::Master {
+        context.warn("the shadow finds no running master, so both brokers are not compared");
+        return Ok(());
+    }
+    let comparison = promotion.compare().await?;
+    match comparison.differences.iter().chain(&comparison.errors).next() {
+        Some(first) => Err(Failure::new(format!("the comparison is not clean; run `mqadmin compare`. {first}"))),
+        None if comparison.without_users.is_empty() => Ok(()),
+        None => Err(Failure::new("the shadow lacks the users of the master")),
+    }
+}
+
+/// A partition can hide the source from the shadow, so this host asks too.
+async fn is_source_down(context: &Context, plan: &PromotionPlan) -> Result<bool, Failure> {
+    Ok(plan.source_state == SourceState::Unreachable
+        && context.admin()?.runtime_stats(&plan.source_address).await.is_err_and(|error| error.is_unreachable()))
+}
+
+async fn check_forced(context: &Context, plan: &PromotionPlan) -> Result<(), Failure> {
+    let address = &plan.source_address;
+    if is_source_down(context, plan).await? {
+        return Ok(());
+    }
+    let reason = format!("the source at {address} still runs, so --force is rejected; --store loses nothing");
+    if !context.has("dry-run") {
+        return Err(Failure::new(reason));
+    }
+    // A drill checks a standby beside its running source.
+    context.warn(reason);
+    Ok(())
+}
+
+async fn move_producers(
+    context: &Context,
+    promotion: &Promotion<'_>,
+    plan: &PromotionPlan,
+    grace: Duration,
+) -> Result<(), Failure> {
+    let name = &plan.broker_name;
+    if plan.source_state != SourceState::Master {
+        return Ok(());
+    }
+    if let Some(topic) = promotion.pinned_topics().await?.first() {
+        output::report(format!(
+            "Producers stay on {name} until it stops, because the topic {topic} is ordered or only there."
+        ));
+    } else {
+        context.admin()?.wipe_write_permission(name).await?.into_values()?;
+        output::report(format!("Producers move to other brokers. To cancel, run `mqadmin addWritePerm -b {name}`."));
+        tokio::time::sleep(grace).await;
+    }
+    Ok(())
+}
+
+/// Returns the plan at the time when the old master appends nothing more.
+async fn await_stop(
+    promotion: &Promotion<'_>,
+    store: &Path,
+    mut plan: PromotionPlan,
+    wait: Duration,
+) -> Result<PromotionPlan, Failure> {
+    let members = promotion.members().await?;
+    // Consumers that lag read from the id 1, which belongs to an existing slave even while that is down.
+    let id = members.iter().map(|member| member.id).fold(1, i64::max).saturating_add(1);
+    output::report(format!(
+        "Add brokerRole=SLAVE and brokerId={id} to the configuration file of the master at {}. Then stop or restart it.",
+        plan.source_address
+    ));
+    let start = Instant::now();
+    // A master that does not respond may still write, so only its lock proves that it has exited.
+    while plan.source_state == SourceState::Master
+        || plan.source_state != SourceState::Slave && StoreLock::is_held(store)
+    {
+        if start.elapsed() >= wait {
+            return Err(Failure::Unhealthy(format!("a broker still runs on {}; repeat the command", store.display())));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        plan = promotion.plan().await?;
+    }
+    Ok(plan)
+}
+
+async fn await_slaves(promotion: &Promotion<'_>, plan: &PromotionPlan, wait: Duration) -> Result<(), Failure> {
+    let (start, mut reported) = (Instant::now(), 0);
+    while let missing @ 1.. = promotion.allow_writes(plan).await? {
+        let slaves = counted(missing.unsigned_abs().into(), "more slave");
+        let status = format!("the new master needs {slaves} before producers can use it");
+        if start.elapsed() >= wait {
+            return Err(Failure::Unhealthy(format!("{status}; repeat the command")));
+        } else if std::mem::replace(&mut reported, missing) != missing {
+            output::report(format!("The shadow is promoted, but {status}. Keep this command running."));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn print(context: &Context, out: &mut Out, plan: &PromotionPlan) {
+    let (name, shadow) = (&plan.broker_name, context.get("shadow").unwrap_or_default());
+    if plan.promoted {
+        outln!(out, "{shadow} is the master of {name}.");
+    } else {
+        outln!(out, "{shadow} can be promoted. Its configuration file would get these keys:");
+        plan.keys.iter().for_each(|(key, value)| outln!(out, "  {}", one_line(&format!("{key}={value}"))));
+    }
+    if context.has("force") {
+        outln!(
+            out,
+            "The promotion gives up all that the source stored after {}.",
+            time::with_millis(plan.last_store_time)
+        );
+        outln!(
+            out,
+            "Running consumer groups skip nothing. Restart consumers that keep their own offsets, from that time."
+        );
+        outln!(
+            out,
+            "Before an old broker of {name} starts again, run there: store-ctl truncate STORE --at {}",
+            plan.log.end
+        );
+    } else if plan.promoted && plan.source_state != SourceState::Slave {
+        outln!(out, "Start the old master with brokerRole=SLAVE, so that you can switch back.");
+    }
+}
