@@ -23,6 +23,7 @@ use crate::schedule::DelayOffsets;
 use crate::state_log::Source;
 use crate::tables::offsets::{LiteOffsetList, OffsetTables};
 use crate::tables::timer_counts::TimerMetricsBody;
+use crate::timer::DELIVERS_POSTPONED;
 use crate::users::{PAGE_AFTER, PAGED};
 
 /// The field of a response to 906 by which a master says that it writes the state log; `false` if its disk has failed.
@@ -283,7 +284,8 @@ impl MasterClient {
     /// # Errors
     /// See [`SyncError`].
     pub async fn timer_marks(&self, addr: &str) -> Result<Marks, SyncError> {
-        let answer = self.ask(addr, true, Command::request(RequestCode::GET_TIMER_CHECK_POINT), TIMEOUT).await?;
+        let request = Command::request(RequestCode::GET_TIMER_CHECK_POINT).field(DELIVERS_POSTPONED, true);
+        let answer = self.ask(addr, true, request, TIMEOUT).await?;
         Marks::decode(&answer.body).ok_or(SyncError::Partial)
     }
 

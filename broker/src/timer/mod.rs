@@ -34,7 +34,7 @@ mod tests;
 
 pub use handle::RecallHandle;
 pub(crate) use relocate::{IfUnreadable, Relocator};
-pub(crate) use replicate::TimerCheckpoint;
+pub(crate) use replicate::{DELIVERS_POSTPONED, TimerCheckpoint};
 pub(crate) use resume::TimerProgress;
 pub(crate) use service::topic_hash;
 pub use service::{Timer, TimerParts};

@@ -4,7 +4,11 @@
 //! messages again. Its `preparedTransactionOffset` is -1, which clients cannot set. Its body is big-endian: the attempt (4),
 //! the number of messages (4), their rows, and the rows of their slot's recalls and relocated copies. A row has the fields
 //! of a [`TimerRecord`]: magic (4), write time (8), delay (4), log offset (8), size (4), topic hash (4).
+//!
+//! Java and release 0.4.0 cannot deliver it. While one exists, such replicas get no checkpoint, so that after a failover
+//! they deliver the original slot.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
@@ -105,7 +109,8 @@ impl Timer {
             properties: properties.as_bytes(),
             body: &postponement.encode(),
         };
-        self.parts.store.append(&self.queue, &message)?;
+        let appended = self.parts.store.append(&self.queue, &message)?;
+        self.postponements_end.store(appended.queue_offset + 1, Ordering::SeqCst);
         self.retain_postponed(postponement, due);
         Ok(())
     }
@@ -136,17 +141,27 @@ impl Timer {
 
     /// Whether the timer's queue may have a postponement that no slot has.
     fn may_miss_postponements(&self, progress: &Progress) -> bool {
-        self.parts.store.is_tiered() && (!progress.caught_up || self.parts.store_config.load().timer_stop_enqueue)
+        let is_untaken = progress.queue_offset < self.postponements_end.load(Ordering::SeqCst);
+        self.parts.store.is_tiered()
+            && (is_untaken || !progress.caught_up || self.parts.store_config.load().timer_stop_enqueue)
+    }
+
+    /// Whether a slot before this progress may have an undelivered message.
+    pub(super) fn may_have_postponed(&self, progress: &Progress) -> bool {
+        self.may_miss_postponements(progress) || self.oldest_known_postponed(progress).is_some()
     }
 
     /// Keeps a release that knows no postponements from opening the store while one exists.
     pub(super) fn update_downgrade_guard(&self, progress: &Progress) {
         let is_set = self.oldest_known_postponed(progress).is_some();
-        if self.parts.store.is_tiered()
-            && (is_set || !self.may_miss_postponements(progress))
-            && let Err(error) = tier::set_downgrade_guard(&self.parts.store_config.load().root_dir(), is_set)
-        {
-            tracing::warn!(%error, "the store cannot note whether it has postponed messages");
+        let may_clear = self.may_have_downgrade_guard.load(Ordering::Relaxed) && !self.may_miss_postponements(progress);
+        // A guard is set again each time, because the tier may have replaced the file.
+        if self.parts.store.is_tiered() && (is_set || may_clear) {
+            let result = tier::set_downgrade_guard(&self.parts.store_config.load().root_dir(), is_set);
+            self.may_have_downgrade_guard.store(is_set || result.is_err(), Ordering::Relaxed);
+            if let Err(error) = result {
+                tracing::warn!(%error, "the store cannot note whether it has postponed messages");
+            }
         }
     }
 

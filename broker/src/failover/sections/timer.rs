@@ -11,6 +11,8 @@ use crate::tables::timer_counts::TimerCount;
 use crate::timer::{Timer, TimerCheckpoint};
 
 const CHECKPOINT_KEY: &str = "checkpoint";
+/// Release 0.4.0 ignores this key, and so stays before the postponed messages.
+const POSTPONED_CHECKPOINT_KEY: &str = "checkpointWithPostponed";
 const COUNT_PREFIX: &str = "count:";
 
 pub(crate) struct TimerSection {
@@ -39,7 +41,8 @@ impl Section for TimerSection {
             return;
         }
         written.checkpoint = Some(checkpoint);
-        out.put(CHECKPOINT_KEY, &checkpoint.progress);
+        let key = if checkpoint.may_have_postponed { POSTPONED_CHECKPOINT_KEY } else { CHECKPOINT_KEY };
+        out.put(key, &checkpoint.progress);
         let mut previous = std::mem::take(&mut written.counts);
         for (topic, count) in self.timer.counts().snapshot() {
             if previous.remove(&topic) != Some(count.waiting) {
@@ -59,7 +62,9 @@ impl Section for TimerSection {
         match (key.strip_prefix(COUNT_PREFIX), value) {
             (Some(topic), Some(count)) => self.timer.counts().set(topic, count.parse()?),
             (Some(topic), None) => self.timer.counts().remove(topic),
-            (None, Some(progress)) if key == CHECKPOINT_KEY => _ = self.timer.follow_progress(progress.parse()?),
+            (None, Some(progress)) if matches!(key, CHECKPOINT_KEY | POSTPONED_CHECKPOINT_KEY) => {
+                self.timer.follow_progress(progress.parse()?);
+            }
             (None, _) => {}
         }
         Ok(())

@@ -8,7 +8,7 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::handlers::access::{Access, Action};
 use crate::handlers::route::{Commit, OnReplica, Route};
-use crate::timer::Timer;
+use crate::timer::{DELIVERS_POSTPONED, Timer};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_TIMER_CHECK_POINT,
@@ -27,10 +27,16 @@ struct TimerCheckPoint {
 impl Handler for TimerCheckPoint {
     type Request<'a> = Empty;
 
-    fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
-        match &self.timer {
-            Some(timer) => Reply::ok().body(timer.checkpoint().to_vec()).into(),
-            None => Reply::error(ResponseCode::SYSTEM_ERROR, "The checkpoint is null").into(),
+    fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
+        let error = |remark: &'static str| Reply::error(ResponseCode::SYSTEM_ERROR, remark).into();
+        let Some(timer) = &self.timer else { return error("The checkpoint is null") };
+        let checkpoint = match cx.request().fields.get(DELIVERS_POSTPONED) {
+            Some(_) => Some(timer.checkpoint()),
+            None => timer.checkpoint_without_postponed(),
+        };
+        match checkpoint {
+            Some(checkpoint) => Reply::ok().body(checkpoint.to_vec()).into(),
+            None => error("the checkpoint is withheld while scheduled messages may be waiting for tiered storage"),
         }
     }
 }
