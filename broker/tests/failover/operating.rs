@@ -176,7 +176,7 @@ async fn an_empty_broker_waits_for_a_group_that_new_controllers_have_not_heard()
 
 /// Broker 1 creates the group anew and writes `new_bytes`, while broker 0 has the messages. The steps of
 /// docs/failover.md then bring them back.
-async fn start_empty_broker_first(prepare: impl FnOnce(&mut Cluster), new_bytes: usize) {
+async fn start_empty_broker_first(prepare: impl AsyncFnOnce(&mut Cluster), new_bytes: usize) {
     let builder = Cluster::replica_group().replicas(2).keys("allAckInSyncStateSet=false\nminInSyncReplicas=1");
     let (mut cluster, old) = (builder.without_starting_brokers().await, "o".repeat(20_000));
     for (broker, topic, body) in [(0, TOPIC, &old), (1, "New", &"n".repeat(new_bytes))] {
@@ -192,7 +192,7 @@ async fn start_empty_broker_first(prepare: impl FnOnce(&mut Cluster), new_bytes:
             cluster.start_controllers().await;
         }
     }
-    prepare(&mut cluster);
+    prepare(&mut cluster).await;
     cluster.broker(0).start().await;
     wait_for_log(&cluster, 0, "replication has stopped").await;
 
@@ -216,7 +216,7 @@ async fn start_empty_broker_first(prepare: impl FnOnce(&mut Cluster), new_bytes:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_broker_that_starts_first_truncates_no_restored_log() {
-    let from_backup = |cluster: &mut Cluster| {
+    let from_backup = async |cluster: &mut Cluster| {
         let dir = tempfile::tempdir().unwrap();
         back_up(&cluster.store(0), dir.path(), || {});
         cluster.broker(0).wipe();
@@ -226,8 +226,13 @@ async fn an_empty_broker_that_starts_first_truncates_no_restored_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_broker_that_starts_first_truncates_no_log_of_the_same_epoch() {
-    // The new master has its id, so the controllers advise this.
-    let remove_id = |cluster: &mut Cluster| std::fs::remove_file(cluster.store(0).join("brokerIdentity")).unwrap();
-    start_empty_broker_first(remove_id, 1).await;
+async fn an_empty_broker_that_starts_first_truncates_no_log_of_an_earlier_epoch() {
+    let raise_epoch = async |cluster: &mut Cluster| {
+        cluster.broker(1).restart().await;
+        cluster.master().await;
+        // The new master has its id, so the controllers advise this.
+        std::fs::remove_file(cluster.store(0).join("brokerIdentity")).unwrap();
+    };
+    // The first epoch of the new log ends after a whole record of the old one.
+    start_empty_broker_first(raise_epoch, 10_000).await;
 }

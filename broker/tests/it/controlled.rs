@@ -93,6 +93,16 @@ impl Member {
         TestClient::connect(self.addr).await
     }
 
+    /// Waits until the truncation of confirmed messages is blocked, and permits it.
+    pub async fn permit_truncation(&self) {
+        let peer = self.peer().await;
+        let permit =
+            |from: i64| Command::request(RequestCode::RESET_MASTER_FLUSH_OFFSET).field("masterFlushOffset", from);
+        // Only a blocked truncation rejects this offset.
+        eventually(async || peer.call(permit(i64::MAX)).await.code != 0).await;
+        peer.ok(permit(0)).await;
+    }
+
     pub async fn until_it_has(&self, topic: &str, expected: &[&str]) {
         let limit = std::time::Instant::now() + crate::common::LIMIT;
         loop {
@@ -201,7 +211,7 @@ async fn until_taken(peer: &TestClient, body: &str) {
 
 /// The controller elects a broker that lacks messages of the old master. They go when that one comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_that_only_an_old_master_has_are_removed() {
+async fn an_operator_discards_the_confirmed_messages_that_only_an_old_master_has() {
     let group = Group::start().await;
     let first = group.member("a").await;
     group.until_routed(&[(0, &first)]).await;
@@ -223,6 +233,7 @@ async fn messages_that_only_an_old_master_has_are_removed() {
     group.until_routed(&[(0, &second)]).await;
     second.peer().await.send("T", 0, "", "new").await;
     let first = group.member("a").await;
+    first.permit_truncation().await;
     first.until_it_has("T", &["both", "new"]).await;
     second.peer().await.send("T", 0, "", "newer").await;
     first.until_it_has("T", &["both", "new", "newer"]).await;

@@ -10,25 +10,13 @@ use crate::replication::divergence::{self, Apart, Begin, Removal};
 use crate::replication::follower::Close;
 use crate::replication::handshake::MasterLog;
 
-/// What the epochs say about a master's log that differs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
-    Unknown,
-    /// An empty broker has created the replica group anew.
-    OtherGroup,
-}
-
 impl ControllerMode {
     /// Compares the epochs with those of a master. `log`: the range of this log.
     ///
     /// # Errors
     /// See [`divergence::by_epochs`]. [`ControllerMode::removal`] has what must be removed.
     pub(in crate::replication) fn compare(&self, log: Range<u64>, master: &MasterLog) -> Result<(), Apart> {
-        let own = self.epochs.load();
-        let [own_epoch, master_epoch] = [&**own, &master.epochs].map(|epochs| epochs.last().map(|last| last.number));
-        // Within one replica group, only a later election explains why the master lacks messages.
-        let origin = if master_epoch > own_epoch { Origin::Unknown } else { Origin::OtherGroup };
-        self.note(divergence::by_epochs(&own, log, master), origin)
+        self.note(divergence::by_epochs(&self.epochs.load(), log, master))
     }
 
     /// A connection to a master that had compared the logs from `from` on has ended. Returns where the next one begins.
@@ -37,10 +25,7 @@ impl ControllerMode {
     /// See [`Begin::next`]. [`ControllerMode::removal`] has what must be removed.
     pub(in crate::replication) fn after(&self, begin: Begin, close: &Close, from: u64) -> Result<Begin, Apart> {
         let own_start = self.store.log_range().start;
-        self.note(
-            begin.next(close, from, &self.epochs.load(), own_start, |part| self.has_record(part)),
-            Origin::Unknown,
-        )
+        self.note(begin.next(close, from, &self.epochs.load(), own_start, |part| self.has_record(part)))
     }
 
     /// Whether a whole record lies in a part of the log.
@@ -62,7 +47,7 @@ impl ControllerMode {
     ///
     /// # Errors
     /// The result of the comparison, or this broker is the master now.
-    fn note<T>(&self, found: Result<T, Apart>, origin: Origin) -> Result<T, Apart> {
+    fn note<T>(&self, found: Result<T, Apart>) -> Result<T, Apart> {
         let _file = self.file.lock();
         if *self.is_master.borrow() {
             return Err(Apart::Elected);
@@ -74,9 +59,7 @@ impl ControllerMode {
             // A restored log has neither epochs nor a confirm offset.
             confirmed.offset = log.end;
         }
-        let is_protected =
-            self.config.load().all_ack_in_sync_state_set || keeps_nothing || origin == Origin::OtherGroup;
-        let blocked = removal.and_then(|removal| confirmed.check(removal).err()).filter(|_| is_protected);
+        let blocked = removal.and_then(|removal| confirmed.check(removal).err());
         *self.blocked.lock() = blocked;
         // A truncation that an operator has permitted stays.
         let keeps = |before: &Option<Removal>| blocked.is_some() && *before == removal;

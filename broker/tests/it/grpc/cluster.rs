@@ -186,6 +186,7 @@ async fn all_ports_serve_grpc_after_an_in_process_restart() {
     let (reserved, mut proxy) = ([reserve_port(), reserve_port()], super::tools::proxy());
     [proxy.proxy.grpc_server_port, proxy.proxy.remoting_listen_port] = reserved.each_ref().map(|port| port.1.into());
     let first = group.member_with_proxy("a", Some(proxy)).await;
+    first.permit_truncation().await;
     first.until_it_has("T", &["common", "new"]).await;
     let ports = first.proxy.unwrap();
     for addr in [first.addr, ports.grpc, ports.remoting] {
