@@ -13,11 +13,19 @@ use store::loss_mark::LossMark;
 use crate::names;
 use crate::tables::offsets::Offsets;
 
-/// Notes a loss after a crash that messages in memory have not survived. To be called before the store is opened.
+/// Notes a loss after a crash that messages in memory have not survived. The caller holds the store's lock.
 pub(crate) fn note_crash(config: &MessageStoreConfig, stop: &UncleanStop) {
     if stop.sync_failed || !stop.is_of_this_boot() {
         note_loss(config);
     }
+}
+
+/// Whether the new master of `epoch`, whose log ends in `log_epoch`, may lack messages that consumers have read. `is_clean`:
+/// it is known to have been in sync.
+pub(crate) fn may_lose_in_election(log_epoch: i32, epoch: i32, is_clean: bool) -> bool {
+    // A time without a master has one epoch. A larger gap follows `mqcontroller restore`, or an old copy of the store.
+    let has_missed_master = epoch.saturating_sub(log_epoch) > 2;
+    epoch > log_epoch.max(1) && (has_missed_master || !is_clean)
 }
 
 /// Notes that consumers may have read more than the commit log has. A failure must not prevent an election.
@@ -46,5 +54,24 @@ pub(crate) fn take_over(config: &MessageStoreConfig, store: &Store, offsets: &Of
     match offsets.persist() {
         Ok(()) => forget_loss(config),
         Err(error) => tracing::error!(%error, "cannot save the consumers' offsets"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_clean_election_of_a_current_log_loses_nothing() {
+        for (log_epoch, epoch, is_clean, may_lose) in [
+            (0, 1, false, false),
+            (4, 4, false, false),
+            (4, 5, false, true),
+            (4, 5, true, false),
+            (4, 6, true, false),
+            (4, 7, true, true),
+        ] {
+            assert_eq!(may_lose_in_election(log_epoch, epoch, is_clean), may_lose, "{log_epoch} {epoch} {is_clean}");
+        }
     }
 }

@@ -15,7 +15,6 @@ use config::{BrokerConfig, BrokerSetup, Live, LiveFile, MessageStoreConfig, Prot
 use remoting::SerializeType;
 use remoting::body::topic::DataVersion;
 use store::Store;
-use store::abort::AbortFile;
 
 use crate::arrivals::Arrivals;
 use crate::clients::Clients;
@@ -231,11 +230,7 @@ impl Parts {
         }));
 
         let arrivals = Arc::new(Arrivals::default());
-        let last_stop = AbortFile::new(&store_config.load().root_dir()).read()?;
-        let was_killed = last_stop.inspect(|stop| offset_reuse::note_crash(&store_config.load(), stop)).is_some();
-        if config.load().enable_controller_mode {
-            crate::replication::confirmed::note_power_loss(&store_config.load())?;
-        }
+        let was_killed = open_store::note_last_stop(&config.load(), &store_config.load())?.is_some();
         let hides_rest = config.load().enable_controller_mode && ControllerMode::hides_rest(&store_config.load());
         let (store, unknown_topic) =
             open_store::open(&identity, hides_rest, &store_config, &topics, &filters, &arrivals, tier.as_ref())?;

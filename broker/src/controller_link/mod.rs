@@ -230,18 +230,23 @@ impl ControllerLink {
         }
         let renewal = Renewal::begin(self.lease_time());
         let answer = self.ask_with_handover(stage, request).await?;
-        let is_unclean = answer.get(UNCLEAN_ELECTION) == Some("true");
+        let is_clean = answer.get(UNCLEAN_ELECTION).map(|value| value == "false");
         let answer = requests::answer(stage, &answer)?;
         self.note_response(&answer);
         self.check_new_group(&answer).await?;
-        if let Answer::Group(Group { master: Some(master), .. }) = &answer {
+        if let Answer::Group(group @ Group { master: Some(master), .. }) = &answer {
             let lease = self.parts.controller_mode.lease();
             if Some(master.id) == stage.id() {
                 lease.renew(renewal)
             } else {
                 lease.revoke()
             }
-            if is_unclean && Some(master.id) == stage.id() && who.role.is_slave() {
+            // Java's controllers do not report it.
+            let is_clean = is_clean.unwrap_or_else(|| self.was_in_sync_before(group));
+            if Some(master.id) == stage.id()
+                && who.role.is_slave()
+                && offset_reuse::may_lose_in_election(self.last_epoch(), group.epoch, is_clean)
+            {
                 offset_reuse::note_loss(&self.parts.store_config.load());
             }
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::ControllerLink;
-use super::registration::Answer;
+use super::registration::{Answer, Group};
 
 /// The interval at which a replica that catches up asks whether it is in sync.
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -19,7 +19,7 @@ pub(super) enum Membership {
     /// There is a master, and this broker is not an in-sync replica.
     OutOfSync,
     /// It is the master or an in-sync replica.
-    InSync,
+    InSync { set_epoch: i32 },
 }
 
 impl ControllerLink {
@@ -28,7 +28,9 @@ impl ControllerLink {
         *self.membership.lock() = match response {
             Answer::NoCandidate => Membership::NoMaster,
             Answer::Group(group) if group.master.is_none() => return,
-            Answer::Group(group) if group.set.sync_state_set.contains(&id) => Membership::InSync,
+            Answer::Group(group) if group.set.sync_state_set.contains(&id) => {
+                Membership::InSync { set_epoch: group.set.sync_state_set_epoch }
+            }
             Answer::Group(_) => Membership::OutOfSync,
             _ => return,
         };
@@ -47,7 +49,12 @@ impl ControllerLink {
 
     /// Whether this broker is the master or an in-sync replica, as the controllers last said.
     pub(crate) fn is_in_sync(&self) -> bool {
-        *self.membership.lock() == Membership::InSync
+        matches!(*self.membership.lock(), Membership::InSync { .. })
+    }
+
+    /// Whether this broker has seen itself in the last set of in-sync replicas before that of `group`.
+    pub(super) fn was_in_sync_before(&self, group: &Group) -> bool {
+        *self.membership.lock() == Membership::InSync { set_epoch: group.set.sync_state_set_epoch.saturating_sub(1) }
     }
 
     /// Whether this is a replica that is expected to join the in-sync replicas of a master, and has not.

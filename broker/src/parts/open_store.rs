@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use config::{Live, MessageStoreConfig};
+use config::{BrokerConfig, Live, MessageStoreConfig};
 use program::off_worker;
+use store::abort::{AbortFile, UncleanStop};
+use store::lock::StoreLock;
 use store::{Store, StoreError, StoreOptions};
 use tier::Tier;
 
@@ -12,9 +14,27 @@ use crate::arrivals::Arrivals;
 use crate::failover::REPAIR_TIMEOUT;
 use crate::filter::ConsumerFilters;
 use crate::identity::Identity;
+use crate::offset_reuse;
+use crate::replication::confirmed::note_power_loss;
 use crate::send;
 use crate::tables::attributes;
 use crate::tables::topics::TopicTable;
+
+/// Notes what a crash may have lost, before [`open`] erases its traces. Returns `None` after a graceful shutdown.
+pub(super) fn note_last_stop(
+    broker: &BrokerConfig,
+    config: &MessageStoreConfig,
+) -> Result<Option<UncleanStop>, StoreError> {
+    let root = config.root_dir();
+    let Some(stop) = AbortFile::new(&root).read()? else { return Ok(None) };
+    // The file may be that of a running broker.
+    let _lock = StoreLock::take(&root)?;
+    offset_reuse::note_crash(config, &stop);
+    if broker.enable_controller_mode {
+        note_power_loss(config)?;
+    }
+    Ok(Some(stop))
+}
 
 /// Opens the store. With `hides_rest` consumers do not see yet what the group has not confirmed. The flag that it
 /// returns is set when a message of an unknown topic arrives.
@@ -72,4 +92,24 @@ pub(super) fn open(
     });
     tier.iter().for_each(|tier| tier.start(&store));
     Ok((store, unknown_topic))
+}
+
+#[cfg(test)]
+mod tests {
+    use store::loss_mark::LossMark;
+
+    use super::*;
+
+    #[test]
+    fn the_store_of_a_running_broker_gets_no_loss_mark() {
+        let dir = tempfile::tempdir().unwrap();
+        let store_path_root_dir = dir.path().display().to_string();
+        let config = MessageStoreConfig { store_path_root_dir, ..MessageStoreConfig::default() };
+        let note = || note_last_stop(&BrokerConfig::default(), &config);
+        std::fs::write(dir.path().join("abort"), "4711").unwrap();
+        let lock = StoreLock::take(dir.path()).unwrap();
+        assert!(matches!(note(), Err(StoreError::Locked { .. })) && !LossMark::new(dir.path()).exists());
+        drop(lock);
+        assert!(note().unwrap().is_some() && LossMark::new(dir.path()).exists());
+    }
 }

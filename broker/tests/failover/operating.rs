@@ -21,7 +21,7 @@ async fn start() -> Cluster {
 }
 
 /// Waits until `/ready` responds with a status and a text.
-async fn wait_for_probe(cluster: &Cluster, broker: usize, status: u16, text: &str) {
+pub async fn wait_for_probe(cluster: &Cluster, broker: usize, status: u16, text: &str) {
     let probe = async || {
         let response = http_get(cluster.metrics_port(broker), "/ready").await;
         (response.0 == status && response.1.contains(text)).then_some(())
@@ -45,7 +45,7 @@ async fn ids(cluster: &Cluster) -> BTreeMap<i64, String> {
     replicas.map(|replica| (replica.broker_id, replica.broker_address)).collect()
 }
 
-async fn wipe_controller(cluster: &mut Cluster) {
+pub async fn wipe_controller(cluster: &mut Cluster) {
     cluster.stop_controllers().await;
     std::fs::remove_dir_all(cluster.controller(0).store()).unwrap();
 }

@@ -1,10 +1,12 @@
 //! Running pull consumers get the new messages at offsets that they have read before.
 
+use controller::admin::Admin;
 use remoting::{RequestCode, ResponseCode};
 use serde_json::json;
-use test_cluster::{Cluster, Fault, TestClient, requests};
+use test_cluster::{BROKER_NAME, Cluster, Fault, Implementation, Program, TestClient, requests};
 
 use crate::backup::{back_up, restore};
+use crate::operating::{wait_for_probe, wipe_controller};
 
 async fn send(client: &TestClient, count: usize) {
     for _ in 0..count {
@@ -147,4 +149,67 @@ async fn after_an_unclean_election_and_a_handover() {
     let master = cluster.fail_over(Fault::Kill).await.new;
     send(&cluster.client(master), 2).await;
     assert_eq!(pull(&cluster.client(master), "G", 7).await, (ResponseCode::SUCCESS, 8));
+}
+
+/// Runs [`begin`] on the only broker of a replica group, and stops it.
+async fn stopped_lone_master() -> Cluster {
+    let mut cluster = Cluster::replica_group().replicas(1).key("minInSyncReplicas", 1).start().await;
+    begin(&cluster.client(0)).await;
+    cluster.broker(0).stop().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_operator_restores_the_controllers() {
+    let mut cluster = stopped_lone_master().await;
+    wipe_controller(&mut cluster).await;
+    cluster.start_controllers().await;
+    cluster.broker(0).start().await;
+    let (admin, controller) =
+        (Admin::new(remoting::client::Client::new(None)), cluster.controller(0).addr().to_string());
+    cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
+    send(&cluster.master_client().await, 4).await;
+    assert_returns_to(&cluster.client(0), 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_the_election_of_a_disk_snapshot() {
+    let mut cluster = stopped_lone_master().await;
+    let (store, snapshot) = (cluster.store(0), cluster.store(0).with_extension("snapshot"));
+    assert!(std::process::Command::new("cp").arg("-a").args([&store, &snapshot]).status().unwrap().success());
+    cluster.recover(0).await;
+    // With two masters, the gap does not depend on whether the controller notices each shutdown.
+    cluster.broker(0).stop().await;
+    cluster.recover(0).await;
+    send(&cluster.client(0), 2).await;
+    // A restart loses nothing, so a consumer may seek.
+    assert_eq!(pull(&cluster.client(0), "G", 3).await, (ResponseCode::SUCCESS, 4));
+    cluster.broker(0).stop().await;
+    std::fs::remove_dir_all(&store).unwrap();
+    std::fs::rename(&snapshot, &store).unwrap();
+    cluster.recover(0).await;
+    send(&cluster.client(0), 4).await;
+    assert_returns_to(&cluster.client(0), 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn after_an_election_by_controllers_that_do_not_report_unclean_ones() {
+    let builder = Cluster::replica_group().replicas(2).key("minInSyncReplicas", 1).key("metricsExporterType", "PROM");
+    let builder = builder.implementation_of(Program::Controller, 0, Implementation::Release("1613511"));
+    let mut cluster = builder.controller_key("enableElectUncleanMaster", true).start().await;
+    let lagging = cluster.master().await;
+    let lost = 1 - lagging;
+    begin(&cluster.client(lagging)).await;
+    // A ready replica has seen itself in the set, so its election is clean, and a consumer may seek.
+    wait_for_probe(&cluster, lost, 200, "").await;
+    cluster.elect(lost).await;
+    cluster.broker(lagging).stop().await;
+    send(&cluster.client(lost), 2).await;
+    assert_eq!(pull(&cluster.client(lost), "G", 3).await, (ResponseCode::SUCCESS, 4));
+    cluster.wait_until_in_sync(&[lost]).await;
+    cluster.broker(lost).kill();
+    cluster.recover(lagging).await;
+    send(&cluster.client(lagging), 4).await;
+    assert_returns_to(&cluster.client(lagging), 1).await;
 }

@@ -87,6 +87,8 @@ impl ReplicaGroup {
         let (round, previous) = (self.rounds, self.rounds - 1);
         for request in [
             Frame::message(TOPIC, 0, format!("<<{round}>>")),
+            // After an election that is not known to be clean, only a group that has pulled can commit new offsets.
+            pull(CONSUMER_GROUP, TOPIC, 0, 0, "*").into(),
             commit_offset(CONSUMER_GROUP, TOPIC, 0, round as i64).into(),
             create_topic(&format!("Topic{round}"), 1).into(),
             create_group(&format!("Group{round}"), "").into(),

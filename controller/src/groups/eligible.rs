@@ -98,8 +98,8 @@ impl Groups {
     }
 
     /// Whether a new FerroMQ master was not electable. That is known until its first request for a set.
-    pub(crate) fn has_unclean_master(&self, broker_name: &str) -> bool {
-        self.1.0.get(broker_name).is_some_and(|former| former.is_unclean)
+    pub(crate) fn has_unclean_master(&self, broker_name: &str) -> Option<bool> {
+        self.1.0.get(broker_name).map(|former| former.is_unclean)
     }
 
     fn electable(&self, group: &Group) -> BTreeSet<i64> {
@@ -245,7 +245,7 @@ impl Groups {
         former.retain(|name, former| {
             let group = groups.get(name).filter(|group| group.sync_state_set_epoch == former.set_epoch);
             former.ids.retain(|id| group.is_some_and(|group| group.replicas.contains_key(id)));
-            !former.ids.is_empty() || former.is_unclean && group.is_some()
+            group.is_some()
         });
         answer
     }

@@ -104,10 +104,12 @@ fn set_of(group: &Group) -> Result<Vec<u8>, Reply> {
     json(&group.sync_state())
 }
 
-/// Tells a new master that it may lack messages which consumers have read.
+/// Tells a new master whether it may lack messages which consumers have read.
 fn with_unclean_election(reply: Reply, groups: &Consensus, group: &Group) -> Reply {
-    let is_unclean = groups.peek(|groups| groups.has_unclean_master(&group.name));
-    if is_unclean { reply.field(remoting::header::UNCLEAN_ELECTION, true) } else { reply }
+    match groups.peek(|groups| groups.has_unclean_master(&group.name)) {
+        Some(is_unclean) => reply.field(remoting::header::UNCLEAN_ELECTION, is_unclean),
+        None => reply,
+    }
 }
 
 /// Writes a body in fastjson's dialect.
