@@ -1,50 +1,110 @@
-//! Tag filters in a batch consume queue, where the tags of a batch are inside the body of its record.
+//! Filters for a batch that is stored as one record, whose body has the tags and properties of its messages.
 
-use store::ReadFilter;
+use bytes::BufMut;
+use store::record::batch::{self, Inner};
 use store::record::properties::name;
-use store::record::{Properties, RecordView, batch, java_hash, sys_flag};
+use store::record::{NewRecord, Properties, RecordView, crc32, java_hash, sys_flag};
+use store::{ReadFilter, ReadResult, RecordSlice};
 
-use super::{Filter, TagFilter};
+use super::Filter;
+use crate::message::properties::{self, Known};
+use crate::message::rewrite;
 
 /// The tags code of a record without a tag.
 const NO_TAG: i64 = 0;
+/// The size of a batch's message without its body and properties.
+const INNER_OVERHEAD: usize = 22;
 
-/// Also accepts a batch in which any message has a wanted tag. Clients drop the other messages when they split it.
-pub(crate) struct BatchTagFilter<'a>(&'a TagFilter);
+/// Also accepts a batch in which any message matches.
+pub(crate) struct BatchFilter<'a>(&'a Filter);
 
-impl BatchTagFilter<'_> {
-    /// Returns `None` unless the filter selects tags.
-    pub(crate) fn of(filter: &Filter) -> Option<BatchTagFilter<'_>> {
-        match filter {
-            Filter::Tags(tags) if !tags.is_all() => Some(BatchTagFilter(tags)),
-            _ => None,
+impl BatchFilter<'_> {
+    /// Returns `None` if the filter accepts all messages.
+    pub(crate) fn of(filter: &Filter) -> Option<BatchFilter<'_>> {
+        (!matches!(filter, Filter::Tags(tags) if tags.is_all())).then_some(BatchFilter(filter))
+    }
+
+    /// Reduces verified batches to their matching messages, for a client that cannot do that. A batch also gets the tag of
+    /// its first match, because pop clients drop a record without a subscribed tag.
+    #[cold]
+    pub(crate) fn trim(&self, read: &mut ReadResult) {
+        for record in &mut read.records {
+            if let Some(trimmed) = RecordView::parse(record).ok().and_then(|view| self.trimmed(&view)) {
+                read.bytes = read.bytes + trimmed.len() - record.len();
+                *record = RecordSlice::downloaded(trimmed.into());
+            }
         }
     }
 
-    fn matches_inside(&self, record: &RecordView<'_>) -> bool {
+    fn trimmed(&self, record: &RecordView<'_>) -> Option<Vec<u8>> {
+        // A corrupt body must not get a valid checksum.
+        if !is_batch(record) || self.matches(record, record.property_bytes()) || !record.body_crc_fits() {
+            return None;
+        }
+        let messages = self.matching_messages(record)?;
+        let mut properties = properties::Properties::default();
+        properties.fill_from(record, &[]);
+        if let Some(tag) = Properties::new(messages.first()?.properties).get_bytes(name::TAGS) {
+            properties.put(Known::Tags, tag);
+        }
+        properties.shorten(0).then_some(())?;
+        let (body, properties, mut out) = (&encode(&messages), properties.as_bytes(), Vec::new());
+        rewrite::append(&NewRecord { body_crc: crc32(body), body, properties, ..rewrite::fields(record) }, &mut out);
+        Some(out)
+    }
+
+    /// Returns `None` if the body is compressed or corrupt.
+    fn matching_messages<'r>(&self, record: &RecordView<'r>) -> Option<Vec<Inner<'r>>> {
         let mut messages = Vec::new();
-        // A body that is compressed or corrupt must not be skipped silently.
-        batch::read(record.body(), &mut messages).is_err()
-            || messages
-                .iter()
-                .filter_map(|message| Properties::new(message.properties).get(name::TAGS))
-                .any(|tag| self.0.wants(java_hash(tag).into()))
+        batch::read(record.body(), &mut messages).ok()?;
+        messages.retain(|message| self.matches(record, message.properties));
+        Some(messages)
+    }
+
+    fn matches(&self, record: &RecordView<'_>, properties: &[u8]) -> bool {
+        match self.0 {
+            Filter::Tags(tags) => {
+                tags.wants(Properties::new(properties).get(name::TAGS).map_or(NO_TAG, |tag| java_hash(tag).into()))
+            }
+            Filter::Sql(sql) => sql.wants(record, properties),
+        }
     }
 }
 
-impl ReadFilter for BatchTagFilter<'_> {
+impl ReadFilter for BatchFilter<'_> {
     fn by_tags_code(&self, tags_code: i64) -> bool {
-        tags_code == NO_TAG || self.0.wants(tags_code)
+        tags_code == NO_TAG || self.0.by_tags_code(tags_code)
     }
 
     fn by_record(&self, record: &[u8]) -> bool {
         RecordView::parse(record).is_ok_and(|record| {
-            self.0.wants(record.tags_code())
-                || record.sys_flag() & sys_flag::NEED_UNWRAP != 0 && self.matches_inside(&record)
+            // An unreadable body must not be skipped silently.
+            self.matches(&record, record.property_bytes())
+                || is_batch(&record) && self.matching_messages(&record).is_none_or(|messages| !messages.is_empty())
         })
     }
 
     fn reads_records(&self) -> bool {
         true
     }
+}
+
+fn is_batch(record: &RecordView<'_>) -> bool {
+    record.sys_flag() & sys_flag::NEED_UNWRAP != 0
+}
+
+/// The reverse of [`batch::read`].
+fn encode(messages: &[Inner<'_>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for message in messages {
+        out.put_u32((INNER_OVERHEAD + message.body.len() + message.properties.len()) as u32);
+        // Clients leave the magic code and the checksum 0.
+        out.put_u64(0);
+        out.put_i32(message.flag);
+        out.put_u32(message.body.len() as u32);
+        out.put_slice(message.body);
+        out.put_u16(message.properties.len() as u16);
+        out.put_slice(message.properties);
+    }
+    out
 }

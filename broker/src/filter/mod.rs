@@ -7,7 +7,7 @@ mod reader;
 pub mod sql;
 pub mod tags;
 
-pub(crate) use batches::BatchTagFilter;
+pub(crate) use batches::BatchFilter;
 pub use consumer_filters::{ConsumerFilter, ConsumerFilters};
 pub use reader::{Filter, SqlFilter};
 pub use tags::TagFilter;

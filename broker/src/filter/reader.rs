@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use store::ReadFilter;
-use store::record::{Properties, RecordView};
+use store::record::RecordView;
 
 use super::{ConsumerFilter, ConsumerFilters, TagFilter};
 use crate::names;
@@ -32,13 +32,13 @@ impl SqlFilter {
         SqlFilter { filter, retry }
     }
 
-    fn wants(&self, record: &RecordView<'_>) -> bool {
-        let properties = record.property_bytes();
+    /// `properties` are those of the record, or of a message inside it.
+    pub(super) fn wants(&self, record: &RecordView<'_>, properties: &[u8]) -> bool {
         let Some(filters) = &self.retry else {
             return is_true(self.filter.as_deref(), properties);
         };
         let group = std::str::from_utf8(record.topic_bytes()).ok().and_then(names::group_of_retry_topic);
-        let first = Properties::new(properties).get("RETRY_TOPIC");
+        let first = record.properties().get("RETRY_TOPIC");
         let filter = group.zip(first).and_then(|(group, topic)| filters.get(topic, group));
         is_true(filter.as_deref(), properties)
     }
@@ -71,7 +71,9 @@ impl ReadFilter for Filter {
     fn by_record(&self, record: &[u8]) -> bool {
         match self {
             Filter::Tags(_) => true,
-            Filter::Sql(sql) => RecordView::parse(record).is_ok_and(|record| sql.wants(&record)),
+            Filter::Sql(sql) => {
+                RecordView::parse(record).is_ok_and(|record| sql.wants(&record, record.property_bytes()))
+            }
         }
     }
 

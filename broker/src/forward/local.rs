@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use store::record::{MessageId, RecordView};
+use store::record::{MessageId, RecordView, sys_flag};
 use store::{AppendError, Appended, NewMessage, Queue, ReadError, Store};
 use thiserror::Error;
 
@@ -274,6 +274,16 @@ pub fn append(
             if properties.shorten(length.saturating_sub(properties.as_bytes().len())) =>
         {
             store.append_again(queue, &NewMessage { properties: properties.as_bytes(), ..*message })
+        }
+        // In an ordinary queue, such as that of the retries, a batch takes one offset.
+        Err(AppendError::NoBatch) if message.sys_flag & sys_flag::INNER_BATCH != 0 => {
+            properties.remove(Known::InnerNum);
+            append(
+                store,
+                queue,
+                &NewMessage { sys_flag: message.sys_flag & !sys_flag::INNER_BATCH, ..*message },
+                properties,
+            )
         }
         appended => appended,
     }

@@ -8,7 +8,7 @@ use store::clock::now_millis;
 use store::{Queue, ReadFilter};
 
 use super::ConsumerLag;
-use crate::filter::{BatchTagFilter, Filter};
+use crate::filter::{BatchFilter, Filter};
 use crate::queue_search::min_age;
 use crate::tables::topics::Topic;
 
@@ -119,7 +119,7 @@ impl ConsumerLag {
     fn count(&self, queue: &Queue, offsets: Range<i64>, filter: Option<&Filter>) -> Matches {
         let all = Matches { count: (offsets.end - offsets.start).max(0), first_offset: offsets.start };
         let Some(filter) = filter.filter(|_| !queue.is_compacted()) else { return all };
-        let of_batches = BatchTagFilter::of(filter).filter(|_| queue.is_batch());
+        let of_batches = BatchFilter::of(filter).filter(|_| queue.is_batch());
         let filter = of_batches.as_ref().map_or(filter as &dyn ReadFilter, |it| it);
         let config = self.store_config.load();
         let limit =

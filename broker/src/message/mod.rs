@@ -6,6 +6,7 @@ mod id;
 mod message_type;
 pub mod properties;
 pub mod refusal;
+pub(crate) mod rewrite;
 
 pub(crate) use id::has_id;
 pub use message_type::MessageType;

@@ -19,6 +19,7 @@ use super::{
     ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
     ScanOrder, TopicKind,
 };
+use crate::filter::BatchFilter;
 use crate::limits::{LimitExceeded, Priority};
 use crate::message::refusal::Refusal;
 use crate::names;
@@ -333,7 +334,14 @@ impl<'a> Scan<'a> {
     /// A message that is being downloaded ends the read at its own offset.
     #[inline]
     fn read(&mut self, source: Source<'_>, request: &ReadRequest) -> Result<(), ReadError> {
-        match self.popper.read(&source.queue.group, &source.queue.queue, request, &self.fetch.filter, &mut self.read) {
+        let (group, queue, filter) = (&source.queue.group, &source.queue.queue, &self.fetch.filter);
+        let read = match BatchFilter::of(filter).filter(|_| queue.is_batch() || source.kind.is_retry()) {
+            Some(filter) => {
+                self.popper.read(group, queue, request, &filter, &mut self.read).map(|()| filter.trim(&mut self.read))
+            }
+            None => self.popper.read(group, queue, request, filter, &mut self.read),
+        };
+        match read {
             Err(ReadError::Unavailable(missing)) if missing.is_remote() => {
                 self.popped.download.get_or_insert(missing);
                 Ok(())

@@ -13,7 +13,7 @@ use store::{Deferred, Missing, Queue, ReadError, ReadRequest, ReadResult, ReadSt
 use super::check::Checked;
 use super::page::{Page, Status};
 use super::{Puller, Request};
-use crate::filter::BatchTagFilter;
+use crate::filter::{BatchFilter, Filter};
 use crate::forward::SharedRetryFilter;
 use crate::message::properties::Known;
 use crate::names;
@@ -139,7 +139,7 @@ impl Puller {
             let found =
                 match SharedRetryFilter::new(&self.parts.topics, &self.parts.groups, request.topic, &checked.filter) {
                     Some(filter) => self.parts.store.read_queue_or_defer(queue, &range, &filter, read),
-                    None => match BatchTagFilter::of(&checked.filter).filter(|_| queue.is_batch()) {
+                    None => match BatchFilter::of(&checked.filter).filter(|_| queue.is_batch()) {
                         Some(filter) => self.parts.store.read_queue_or_defer(queue, &range, &filter, read),
                         None => self.parts.store.read_queue_or_defer(queue, &range, &checked.filter, read),
                     },
@@ -164,6 +164,14 @@ impl Puller {
         }
         self.count(page, checked, request, read, took);
         messages.note_error(error);
+        // A client that splits a batch compares the tags again, but evaluates no expression.
+        if matches!(checked.filter, Filter::Sql(_))
+            && checked.queue.as_ref().is_some_and(|queue| queue.is_batch())
+            && let Some(filter) = BatchFilter::of(&checked.filter)
+        {
+            self.load(checked, &mut messages);
+            filter.trim(&mut messages.read);
+        }
         messages
     }
 

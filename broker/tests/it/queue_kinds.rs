@@ -112,6 +112,43 @@ async fn a_pull_with_tags_gets_the_batches_that_contain_one() {
     broker.stop().await;
 }
 
+/// Returns the tag and the bodies of the only batch in a response.
+fn only_batch(response: &Command) -> (&str, Vec<&str>) {
+    assert_eq!(shapes(&response.body).len(), 1, "{response:?}");
+    let (view, mut inner) = (RecordView::parse(&response.body).unwrap(), Vec::new());
+    store::record::batch::read(view.body(), &mut inner).unwrap();
+    assert!(view.body_crc_fits() && store::record::batch::count(view.body()) == Ok(inner.len()));
+    (view.properties().get("TAGS").unwrap(), inner.iter().map(|it| str::from_utf8(it.body).unwrap()).collect())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pops_retries_and_sql_pulls_get_the_matching_messages_of_a_batch() {
+    let broker = TestBroker::with(|setup| setup.broker.enable_property_filter = true).await;
+    let peer = broker.connect().await;
+    create_batch_topic(&peer, "TB").await;
+    peer.ok(batch("TB", 0, "UNIQ_KEY=U1;", &[("TAGS=A;", "a"), ("", "none")])).await;
+    peer.ok(batch("TB", 0, "UNIQ_KEY=U2;", &[("TAGS=A;", "a"), ("TAGS=B;", "b"), ("TAGS=C;n=1;", "c")])).await;
+    peer.send("TB", 1, "TAGS=B;", "single").await;
+    let (sql, expected) = ("TAGS = 'B' OR n = 1", ("B", vec!["b", "c"]));
+    let pulled = peer.ok(set(pull("G", "TB", 0, 0, sql), "expressionType", "SQL92")).await;
+    assert_eq!((only_batch(&pulled), number(&pulled, "nextBeginOffset")), (expected.clone(), 5));
+
+    let consume = async |kind: &str, expression: &str| {
+        peer.create_group(kind).await;
+        let pop = |queue_id| requests::pop(kind, "TB", queue_id).field("expType", kind).field("exp", expression);
+        let retry = async || peer.ok(set(set(pop(0), "pollTime", 600_000), "invisibleTime", 600_000)).await;
+        // This message makes the queue of the retries an ordinary one.
+        let retries = format!("%RETRY%{kind}_TB");
+        peer.ok(set(pop(1), "invisibleTime", 100)).await;
+        peer.wait_for_offset(&retries, 0, 1).await;
+        peer.ok(set(pop(1), "invisibleTime", 600_000)).await;
+        assert_eq!(only_batch(&peer.ok(set(pop(0), "invisibleTime", 100)).await), expected);
+        assert_eq!(only_batch(&retry().await), expected);
+    };
+    tokio::join!(consume("TAG", "B || C"), consume("SQL92", sql));
+    broker.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_topic_refuses_other_messages() {
     let broker = TestBroker::start().await;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use remoting::header::{PullMessage, ViewMessage};
 use remoting::{Command, RequestCode, ResponseCode};
+use store::record::sys_flag;
 use tokio::time::Instant;
 
 use super::message::{self, StoredMessage, Streamed};
@@ -126,8 +127,11 @@ fn matching_records(mut body: Bytes, filter: Filter<'_>) -> Result<Vec<Bytes>, E
     let mut records = Vec::new();
     while !body.is_empty() {
         let view = message::parse(&body)?;
-        let is_match =
-            matches_all || view.properties().get("TAGS").is_some_and(|tag| filter.tags().any(|it| it == tag));
+        // The tags of a batch are inside its body.
+        let is_batch = view.sys_flag() & sys_flag::NEED_UNWRAP != 0;
+        let is_match = matches_all
+            || is_batch
+            || view.properties().get("TAGS").is_some_and(|tag| filter.tags().any(|it| it == tag));
         let record = body.split_to(view.size());
         records.extend(is_match.then_some(record));
     }

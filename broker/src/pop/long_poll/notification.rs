@@ -185,8 +185,8 @@ impl Popper {
         let rest = opened.queue.max_offset().saturating_sub(offset);
         let max_filtered = i64::from(self.parts.config.load().max_message_filter_num_for_notification);
         Ok(match filter {
-            // Only tags are compared, and only while there are few messages.
-            Some(tags @ Filter::Tags(_)) if (1..max_filtered).contains(&rest) => {
+            // Only tags are compared, and only while there are few messages. The entry of a batch has no tag.
+            Some(tags @ Filter::Tags(_)) if (1..max_filtered).contains(&rest) && !opened.queue.is_batch() => {
                 let mut read = ReadResult::default();
                 let request = ReadRequest { offset, max_messages: 1, max_bytes: i32::MAX };
                 let is_unavailable = self.parts.store.read_queue(&opened.queue, &request, tags, &mut read).is_err();

@@ -7,6 +7,7 @@ use store::RecordSlice;
 use store::record::{NewRecord, RecordView, Version};
 
 use crate::message::properties::{Known, Properties};
+use crate::message::rewrite;
 use crate::pop::Popped;
 
 /// What the response needs besides the messages.
@@ -76,26 +77,6 @@ fn append_renamed(stored: &RecordSlice, record: &RecordView<'_>, topic: &str, ha
     if properties.get(Known::PopCheckPoint).is_none() {
         properties.append(Known::PopCheckPoint, handle.as_bytes());
     }
-    let renamed = NewRecord {
-        version: Version::for_topic(topic.len()),
-        body_crc: record.body_crc(),
-        queue_id: record.queue_id(),
-        flag: record.flag(),
-        queue_offset: record.queue_offset(),
-        phys_offset: record.phys_offset(),
-        sys_flag: record.sys_flag(),
-        born_timestamp: record.born_timestamp(),
-        born_host: record.born_host(),
-        store_timestamp: record.store_timestamp(),
-        store_host: record.store_host(),
-        reconsume_times: record.reconsume_times(),
-        prepared_transaction_offset: record.prepared_transaction_offset(),
-        body: record.body(),
-        topic,
-        properties: properties.as_bytes(),
-        crc_property: false,
-    };
-    let start = out.len();
-    out.resize(start + renamed.encoded_len(), 0);
-    renamed.encode(&mut out[start..]);
+    let (version, properties) = (Version::for_topic(topic.len()), properties.as_bytes());
+    rewrite::append(&NewRecord { version, topic, properties, ..rewrite::fields(record) }, out);
 }
