@@ -236,7 +236,8 @@ impl<'a> MessageLocator<'a> {
 
     /// Describes the newest record of a message that has not reached its topic.
     fn before_delivery(&self, record: &RecordView<'_>, found: &FoundRecords, doubt: Option<&str>) -> MessageLocation {
-        let is_recalled = || found.views().any(|it| is_recall(&it) && due_tick(&it) == due_tick(record));
+        let is_recalled =
+            || found.views().any(|it| is_recall(&it) && property::due_time(&it) == property::due_time(record));
         let due_at = self.due_at(record);
         let state = match record.topic() {
             names::TRANS_CHECK_MAX_TIME_TOPIC => MessageState::AbandonedTransaction,
@@ -251,7 +252,8 @@ impl<'a> MessageLocator<'a> {
         if state == MessageState::Scheduled {
             let handle =
                 |(tick, key): (i64, _)| RecallHandle::encode(self.topic, &location.broker, tick.saturating_add(1), key);
-            (location.due_at, location.recall_handle) = (due_at, due_tick(record).zip(record.uniq_key()).map(handle));
+            (location.due_at, location.recall_handle) =
+                (due_at, property::due_time(record).zip(record.uniq_key()).map(handle));
         }
         location
     }
@@ -264,7 +266,7 @@ impl<'a> MessageLocator<'a> {
                 self.backlog.schedule.undelivered().into_iter().nth(record.queue_id().try_into().ok()?)?;
             return (offset >= next).then(|| record.store_timestamp() + self.backlog.schedule.delay_millis(&queue));
         }
-        let (timer, tick) = (self.backlog.timer.as_ref()?, due_tick(record)?);
+        let (timer, tick) = (self.backlog.timer.as_ref()?, property::due_time(record)?);
         let precision = i64::from(self.backlog.store_config.load().timer_precision_ms);
         (offset >= timer.untaken_queue().1 || tick >= timer.read_time()).then_some(tick.saturating_add(precision))
     }
@@ -323,8 +325,4 @@ fn is_same_message(left: &RecordView<'_>, right: &RecordView<'_>) -> bool {
 
 pub(super) fn is_recall(record: &RecordView<'_>) -> bool {
     record.topic() == names::TIMER_TOPIC && record.properties().get_bytes(property::DELETE_KEY).is_some()
-}
-
-fn due_tick(record: &RecordView<'_>) -> Option<i64> {
-    record.properties().get(property::OUT_MS).filter(|_| record.topic() == names::TIMER_TOPIC)?.parse().ok()
 }

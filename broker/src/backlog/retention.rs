@@ -79,7 +79,7 @@ impl RetentionGuard {
             // A rebuild of the timer's files moves messages back into its queue.
             needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
         } else {
-            needed = needed.min(self.backlog.first_without_timer(request));
+            needed = needed.min(self.backlog.first_without_timer(request, unreadable));
         }
         if !schedule.are_deliveries_durable() {
             needed = 0;
@@ -103,37 +103,37 @@ impl BacklogCounter {
 
     /// Returns the log offset of the oldest scheduled message that a broker with `timerWheelEnable=false` must keep. As for
     /// a delivered message, its retention starts when it is due.
-    fn first_without_timer(&self, request: ReleaseRequest) -> u64 {
+    fn first_without_timer(&self, request: ReleaseRequest, unreadable: IfUnreadable) -> u64 {
         let Some(queue) = self.store.queue(names::TIMER_TOPIC, 0) else { return u64::MAX };
         let hours = if request.reason == DeletionReason::Age { self.store_config.load().file_reserved_time } else { 0 };
         let cutoff = now_millis() - Duration::from_hours(hours.try_into().unwrap_or(0)).as_millis() as i64;
-        let if_needed = |view: RecordView<'_>| {
-            let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
-            let is_owed = || due > Some(cutoff) && !destination_was_deleted(&self.store, &view);
-            Some(view.phys_offset().cast_unsigned()).filter(|at| *at >= request.end || is_owed())
-        };
-        let first = (queue.min_offset()..queue.max_offset()).find_map(|offset| {
-            match self.store.queue_record_now(&queue, offset) {
-                Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
-                Err(error) => matches!(error, ReadError::Unavailable(_)).then_some(0),
-            }
-        });
-        first.unwrap_or(u64::MAX)
+        let offsets = Box::new(queue.min_offset()..queue.max_offset());
+        self.first_needed((queue, offsets), request.end, unreadable, |view| property::due_time(view) > Some(cutoff))
     }
 
-    /// Returns the log offset of the oldest message in [`BacklogCounter::pending_queues`]. The search stops after `end`.
+    /// Returns the log offset of the oldest message in [`BacklogCounter::pending_queues`].
     fn first_in_queues(&self, end: u64, unreadable: IfUnreadable) -> u64 {
+        let first = |queue| self.first_needed(queue, end, unreadable, |_| true);
+        self.pending_queues().into_iter().map(first).min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the log offset of the first pending message whose destination exists. The search stops after `end`.
+    fn first_needed(
+        &self,
+        (queue, mut offsets): PendingQueue<'_>,
+        end: u64,
+        unreadable: IfUnreadable,
+        is_pending: impl Fn(&RecordView<'_>) -> bool,
+    ) -> u64 {
         let if_needed = |view: RecordView<'_>| {
             Some(view.phys_offset().cast_unsigned())
-                .filter(|at| *at >= end || !destination_was_deleted(&self.store, &view))
+                .filter(|at| *at >= end || is_pending(&view) && !destination_was_deleted(&self.store, &view))
         };
-        let first = |(queue, mut offsets): PendingQueue<'_>| {
-            offsets.find_map(|offset| match self.store.queue_record_now(&queue, offset) {
-                Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
-                Err(error @ ReadError::Unavailable(_)) if !unreadable.gives_up(&error) => Some(0),
-                Err(_) => None,
-            })
-        };
-        self.pending_queues().into_iter().filter_map(first).min().unwrap_or(u64::MAX)
+        let first = offsets.find_map(|offset| match self.store.queue_record_now(&queue, offset) {
+            Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
+            Err(error @ ReadError::Unavailable(_)) if !unreadable.gives_up(&error) => Some(0),
+            Err(_) => None,
+        });
+        first.unwrap_or(u64::MAX)
     }
 }

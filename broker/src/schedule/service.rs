@@ -5,6 +5,7 @@
 //! failover, later deliveries are found in the commit log, see [`super::progress`].
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,11 +21,12 @@ use workers::{Job, NextRun, Now, Runner, Worker};
 
 use super::deadlines::Deadlines;
 use super::deliver::{Delivery, Next};
-use super::progress::{DelayProgress, DeliveredAhead, State, Unrecorded};
+use super::progress::{DelayProgress, State, Unrecorded};
 use crate::forward::{Forwarder, MAX_SCAN_BYTES, wait_until_durable};
 use crate::message::delay_levels::DelayLevels;
 use crate::names;
 use crate::stats::{Stats, now_millis};
+use crate::tables::quoted_keys::QuotedKeys;
 use crate::tables::saved_table::{SavedTable, encode};
 
 /// The pause after a failed delivery.
@@ -74,11 +76,6 @@ pub struct DelayOffsets {
     pub offset_table: BTreeMap<i32, i64>,
 }
 
-/// Java fails at startup if a member that it skips has a key without quotes.
-fn with_quoted_levels<S: serde::Serializer>(ahead: &DeliveredAhead, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(ahead.iter().map(|(level, offsets)| (level.to_string(), offsets)))
-}
-
 /// The file. Java ignores the log offset and `ahead`, and drops them with its next save.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -87,8 +84,8 @@ pub(crate) struct SavedFile {
     #[serde(skip_serializing_if = "Option::is_none")]
     log_offset: Option<u64>,
     offset_table: BTreeMap<i32, i64>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", serialize_with = "with_quoted_levels")]
-    ahead: DeliveredAhead,
+    #[serde(skip_serializing_if = "QuotedKeys::is_empty")]
+    ahead: QuotedKeys<Range<i64>>,
 }
 
 impl Schedule {
@@ -107,7 +104,7 @@ impl Schedule {
         let mut state = State { version: shape.data_version, saved_log_offset: log_offset, ..State::default() };
         // Before the first save, only the log tells what was delivered.
         let log_offset = log_offset.or(shape.offset_table.is_empty().then_some(0));
-        state.replace(DelayProgress { offsets: shape.offset_table, ahead: shape.ahead, log_offset }, levels);
+        state.replace(DelayProgress { offsets: shape.offset_table, ahead: shape.ahead.0, log_offset }, levels);
         state.delivered_until = 0;
         Ok(Schedule {
             is_idle: queues.iter().map(|_| AtomicBool::new(false)).collect(),
@@ -288,7 +285,7 @@ impl Schedule {
                     data_version: state.version,
                     log_offset,
                     offset_table: progress.offsets,
-                    ahead: progress.ahead,
+                    ahead: QuotedKeys(progress.ahead),
                 },
                 true,
             ))
@@ -439,5 +436,25 @@ impl Job for DelayJob<'_> {
             (None, Some(delay)) => NextRun::After(delay),
             (None, None) => NextRun::OnWake,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use remoting::body::fastjson;
+
+    use super::*;
+
+    #[test]
+    fn the_member_that_java_skips_is_standard_json_and_loads() {
+        let (dir, ahead) = (tempfile::tempdir().unwrap(), BTreeMap::from([(3, 5..8)]));
+        // Java's own table has no quotes, so it is empty at first.
+        let mut file = SavedFile { ahead: QuotedKeys(ahead.clone()), ..SavedFile::default() };
+        let standard: serde_json::Value = serde_json::from_slice(&fastjson::to_vec_pretty(&file).unwrap()).unwrap();
+        assert_eq!(standard["ahead"]["3"]["end"], 8);
+        file.offset_table.insert(3, 4);
+        std::fs::write(dir.path().join("delayOffset.json"), fastjson::to_vec_pretty(&file).unwrap()).unwrap();
+        let (_, loaded) = Schedule::read_offsets(dir.path()).unwrap();
+        assert_eq!((loaded.offset_table, loaded.ahead.0), (file.offset_table, ahead));
     }
 }

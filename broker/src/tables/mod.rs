@@ -6,6 +6,7 @@ pub(crate) mod deletions;
 pub mod groups;
 pub mod offsets;
 pub mod queue_limit;
+pub(crate) mod quoted_keys;
 pub(crate) mod replicated;
 pub mod request_modes;
 pub mod saved_table;

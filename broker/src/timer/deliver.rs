@@ -214,7 +214,7 @@ impl TimerJob<'_> {
             }
         };
         let is_early = |view: &RecordView<'_>| {
-            let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
+            let due = property::due_time(view);
             !record.rolls() && due.is_some_and(|due| due.saturating_sub(record.slot_time()) > files.wheel.precision())
         };
         let view = RecordView::parse(&message).ok().filter(|view| {
@@ -348,7 +348,7 @@ impl TimerJob<'_> {
 }
 
 fn is_overdue_recall(view: &RecordView<'_>, now: i64) -> bool {
-    let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok());
+    let due = property::due_time(view);
     due.is_some_and(|due| due <= now) && view.properties().get_bytes(property::DELETE_KEY).is_some()
 }
 
@@ -370,7 +370,7 @@ fn uncount(timer: &Timer, records: &[TimerRecord]) {
 
 /// After a downtime, a message and its recall may both roll too late to meet in their slot. The index still has the recall.
 fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
-    let due = |view: &RecordView<'_>| view.properties().get(property::OUT_MS)?.parse::<i64>().ok();
+    let due = property::due_time;
     let is_late = || due(view).is_some_and(|due| now.saturating_sub(due) > 2 * timer.files.wheel.precision());
     let Some(key) = (rolls(view) > 0 && is_late()).then(|| view.uniq_key()).flatten() else { return false };
     // Older records have rolled since.

@@ -51,7 +51,7 @@ impl TimerJob<'_> {
     fn take_after(&mut self, view: RecordView<'_>) -> bool {
         let (timer, phys) = (self.timer, view.phys_offset());
         let properties = view.properties();
-        let due = properties.get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok()).filter(|due| *due >= 0);
+        let due = property::due_time(&view).filter(|due| *due >= 0);
         let (Some(due), Some(topic)) = (due, properties.get(property::REAL_TOPIC)) else { return true };
         let wheel = &timer.files.wheel;
         let write_time = stored_tick(wheel, &view);

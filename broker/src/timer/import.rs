@@ -11,7 +11,6 @@ use store::{Store, StoreError};
 
 use super::property;
 use super::service::topic_hash;
-use crate::names;
 use crate::stats::now_millis;
 
 /// Imports the pending messages, and advances `found` past the messages that the engine has processed.
@@ -37,7 +36,7 @@ pub(super) fn from_rocksdb(
     for phys in pending {
         let record = store.record(phys).ok();
         let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
-        let Some((view, due)) = view.and_then(|view| Some((view, due_time(&view)?))) else {
+        let Some((view, due)) = view.and_then(|view| Some((view, property::due_time(&view)?))) else {
             missing += 1;
             continue;
         };
@@ -68,9 +67,4 @@ pub(super) fn from_rocksdb(
         tracing::warn!(missing, "scheduled messages in RocksDB are no longer in the commit log: they are skipped");
     }
     database.retire()
-}
-
-/// The delivery time (ms) of a message in the timer topic.
-fn due_time(view: &RecordView<'_>) -> Option<i64> {
-    view.properties().get(property::OUT_MS).filter(|_| view.topic() == names::TIMER_TOPIC)?.parse().ok()
 }

@@ -55,4 +55,9 @@ pub mod property {
     pub const REAL_TOPIC: &str = "REAL_TOPIC";
     /// The real queue id.
     pub const REAL_QUEUE: &str = "REAL_QID";
+
+    /// Returns the [`OUT_MS`] of a message in the timer's topic.
+    pub(crate) fn due_time(view: &store::record::RecordView<'_>) -> Option<i64> {
+        view.properties().get(OUT_MS).filter(|_| view.topic() == crate::names::TIMER_TOPIC)?.parse().ok()
+    }
 }

@@ -61,7 +61,7 @@ impl TimerJob<'_> {
     fn take_one(&mut self, view: RecordView<'_>, now: i64, floor: i64) -> bool {
         let (timer, phys) = (self.timer, view.phys_offset());
         let properties = view.properties();
-        let due = properties.get(property::OUT_MS).and_then(|due| due.parse::<i64>().ok()).filter(|due| *due >= 0);
+        let due = property::due_time(&view).filter(|due| *due >= 0);
         let Some(due) = due else {
             timer.parts.forwarder.never(&view, &"it does not say when it is due");
             return true;

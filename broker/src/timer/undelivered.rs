@@ -68,7 +68,7 @@ impl Timer {
             };
             let Ok(view) = RecordView::parse(&message) else { continue };
             let topic = real_topic(&view);
-            let due = view.properties().get(property::OUT_MS).and_then(|due| due.parse().ok());
+            let due = property::due_time(&view);
             let tick = due.map(|due| self.files.wheel.floor(due));
             if let Some(key) = view.properties().get_bytes(property::DELETE_KEY) {
                 recalled.entry(tick).or_default().insert(recall_key(topic, key));

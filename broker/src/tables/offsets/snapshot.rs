@@ -18,6 +18,7 @@ use super::positions::Entry;
 use super::resets::{PendingResets, RestartedQueues};
 use super::table::Table;
 use super::{Offsets, QueueOffsets, Tracker, old_journal};
+use crate::tables::quoted_keys::QuotedKeys;
 use crate::tables::saved_table::{Extent, Update, encode, to_text};
 
 /// What FerroMQ adds to Java's file. Java ignores it, and drops it with its next save.
@@ -96,14 +97,11 @@ impl Serialize for GroupTopics<'_> {
     }
 }
 
-/// The queue ids are strings, because Java fails at startup if a member that it skips has a key without quotes.
-type QuotedOffsets = BTreeMap<String, BTreeMap<String, i64>>;
+type QuotedOffsets = BTreeMap<String, QuotedKeys<i64>>;
 
 /// Returns `None` for an empty table.
 fn quoted(table: PendingResets) -> Option<QuotedOffsets> {
-    let rows = table
-        .into_iter()
-        .map(|(key, queues)| (key, queues.into_iter().map(|(id, offset)| (id.to_string(), offset)).collect()));
+    let rows = table.into_iter().map(|(key, queues)| (key, QuotedKeys(queues)));
     Some(QuotedOffsets::from_iter(rows)).filter(|rows| !rows.is_empty())
 }
 

@@ -210,9 +210,15 @@ async fn postponed_beyond_retention() -> (TempDir, Cluster, Vec<PathBuf>) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn an_operator_can_give_up_a_postponed_message() {
-    let (_tier, cluster, _) = postponed_beyond_retention().await;
-    cluster.client(0).update_config("tieredStoreExpireUnreadable", true).await;
-    wait_for_expiry(&cluster, TIMER_TOPIC).await;
+    for has_timer in [true, false] {
+        let (_tier, mut cluster, _) = postponed_beyond_retention().await;
+        if !has_timer {
+            cluster.broker(0).set_keys("timerWheelEnable=false\ntieredStoreDeleteFileEnable=true");
+            restart_with_trusted_offset(&mut cluster, 0, 170 * MINUTE_MILLIS).await;
+        }
+        cluster.client(0).update_config("tieredStoreExpireUnreadable", true).await;
+        wait_for_expiry(&cluster, TIMER_TOPIC).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
