@@ -28,7 +28,8 @@ tieredStorage:
   # Such as https://s3.eu-west-1.amazonaws.com.
   endpoint: ""
   region: us-east-1
-  # The Secret has the keys access-key and secret-key.
+  # The Secret has the keys access-key and secret-key. For credentials that rotate, leave it empty, mount a file with
+  # broker.extraVolumes, and set objectStoreCredentialsFile or the keys of a web identity in broker.config.
   existingSecret: ""
 
 # Lets remoting clients outside the cluster connect, through Services of the type NodePort.

@@ -73,6 +73,16 @@ fn each_replicated_set_has_its_own_disruption_budget_and_anti_affinity() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
+fn credentials_that_rotate_replace_the_secret_of_the_bucket() {
+    for key in ["objectStoreCredentialsFile", "objectStoreWebIdentityTokenFile"] {
+        let tier = "tieredStorage: {bucket: b, endpoint: 'http://127.0.0.1:1'}";
+        let manifests = template(&format!("{tier}\nbroker: {{config: {{{key}: /s3/file}}}}"));
+        assert!(manifests.contains(&format!("{key}=/s3/file")) && !manifests.contains("name: TIER_ACCESS_KEY"));
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
 fn the_pod_monitor_selects_every_pod() {
     let objects = render("{mode: replicated, metrics: {podMonitor: {enabled: true, labels: {release: prometheus}}}}");
     let monitor = of_kind(&objects, "PodMonitor").next().unwrap();

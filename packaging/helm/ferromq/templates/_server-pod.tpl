@@ -54,7 +54,7 @@ spec:
         {{- $keys := dict "ROCKETMQ_ACCESS_KEY" "admin-username" "ROCKETMQ_SECRET_KEY" "admin-password" "BROKER_ACCESS_KEY" "broker-username" "BROKER_SECRET_KEY" "broker-password" }}
         {{- include "ferromq.credentials" (list $all.auth.existingSecret $keys) | trim | nindent 8 }}
         {{- end }}
-        {{- if and (eq .server "broker") ($all.tieredStorage).bucket }}
+        {{- if and (eq .server "broker") ($all.tieredStorage).bucket ($all.tieredStorage).existingSecret }}
         {{- $keys := dict "TIER_ACCESS_KEY" "access-key" "TIER_SECRET_KEY" "secret-key" }}
         {{- include "ferromq.credentials" (list $all.tieredStorage.existingSecret $keys) | trim | nindent 8 }}
         {{- end }}

@@ -34,7 +34,9 @@
 {{- /* An upgrade with --reuse-values lacks this section. */}}
 {{- with .Values.tieredStorage }}
 {{- if .bucket }}
-{{- $_ := required "tieredStorage.existingSecret must name the Secret with the bucket's keys" .existingSecret }}
+{{- if not (or .existingSecret ($.Values.broker.config).objectStoreCredentialsFile ($.Values.broker.config).objectStoreWebIdentityTokenFile) }}
+{{- fail "set tieredStorage.existingSecret, or objectStoreCredentialsFile or objectStoreWebIdentityTokenFile in broker.config" }}
+{{- end }}
 {{- $reserved = printf "%s|objectStore(Access|Secret)Key" $reserved }}
 {{- $keys = merge $keys (dict
   "messageStorePlugIn" "org.apache.rocketmq.tieredstore.TieredMessageStore"
