@@ -13,6 +13,7 @@ use super::metadata::PERIOD;
 use super::{MetadataSync, SyncError};
 use crate::schedule::DelayOffsets;
 use crate::tables::offsets::{LiteOffsetList, OffsetTables};
+use crate::timer::offset_before_deliveries;
 
 /// The result of a poll, which waits for the log.
 pub(super) struct PolledProgress {
@@ -69,7 +70,8 @@ impl MetadataSync {
         parts.offsets.set_lite_horizon(log.start);
         delays.inspect(|delays| off_worker(|| parts.schedule.take_over_at(delays, Some(log.start))));
         if let Some((own, marks)) = parts.timer.as_ref().zip(timer) {
-            own.follow(&marks, Some(log.start));
+            // Java responds with its last saved checkpoint, so it may have delivered later messages before the poll.
+            own.follow(&marks, Some(offset_before_deliveries(&parts.store, marks.read_time).min(log.start)));
         }
         if let Some(shadow) = parts.ha.shadow() {
             shadow.progress.apply_offsets();

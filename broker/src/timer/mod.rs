@@ -33,6 +33,7 @@ mod worker;
 mod tests;
 
 pub use handle::RecallHandle;
+pub(crate) use redelivery::offset_before_deliveries;
 pub(crate) use relocate::{IfUnreadable, Relocator};
 pub(crate) use replicate::{DELIVERS_POSTPONED, TimerCheckpoint};
 pub(crate) use resume::TimerProgress;

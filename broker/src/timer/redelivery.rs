@@ -154,6 +154,11 @@ impl DeliveredMessages {
     }
 }
 
+/// Returns a log offset before all deliveries that follow a checkpoint with this read time.
+pub(crate) fn offset_before_deliveries(store: &Store, read_time: i64) -> u64 {
+    file_before(store, read_time.saturating_sub(CLOCK_MARGIN))
+}
+
 /// The start of the last file whose first record was stored before a time (ms).
 fn file_before(store: &Store, time: i64) -> u64 {
     let files = store.log().segments();

@@ -85,6 +85,16 @@ impl MigrationLoad {
     /// # Panics
     /// An acknowledged message is lost, out of order, or stored twice.
     pub fn verify(&self) {
+        self.verify_with_repeats_in(&[]);
+    }
+
+    /// Returns the number of messages that a flow has stored twice so far.
+    pub fn duplicates(&self, flow: &str) -> usize {
+        self.events(flow).consumer("received", self.since).duplicates
+    }
+
+    /// As [`MigrationLoad::verify`], but the flows in `repeating` may store messages twice.
+    pub fn verify_with_repeats_in(&self, repeating: &[&str]) {
         std::fs::write(self.scratch.join("stop-sending"), "").expect("a file");
         self.wait(|events| events.is_settled() && events.has_all("received", u64::MAX));
         println!("| flow | acknowledged | failed | lost | stored twice | redelivered | send pause | longest delay |");
@@ -107,7 +117,9 @@ impl MigrationLoad {
             );
             // A shutdown can lose the response to a retry, or the acknowledgement of a pop.
             let max_duplicates = if ["retried", "popped"].contains(flow) { MAX_IN_FLIGHT } else { 0 };
-            if consumer.lost + events.count("reordered") > 0 || consumer.duplicates > max_duplicates {
+            if consumer.lost + events.count("reordered") > 0
+                || consumer.duplicates > max_duplicates && !repeating.contains(flow)
+            {
                 let text = std::fs::read_to_string(self.scratch.join(flow)).unwrap_or_default();
                 text.lines().filter(|line| line.contains("-copy ")).for_each(|line| println!("{line}"));
                 faulty.push(flow);

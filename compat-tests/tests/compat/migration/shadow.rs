@@ -83,6 +83,7 @@ async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str
     let all_follow = async || client.in_sync_connections().await.filter(|slaves| *slaves == source.all().len());
     source.wait("the old master as a slave", all_follow).await;
     load.await_progress();
+    assert_eq!(load.duplicates("scheduled"), 0);
 
     assert!(process.terminate(LIMIT).success());
     let _process = shadow.start_with(&source, "demoted", "--set brokerRole=SLAVE --set brokerId=3");
@@ -98,7 +99,8 @@ async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str
     source.broker(MASTER).set_keys("brokerRole=ASYNC_MASTER\nbrokerId=0");
     source.broker(MASTER).start().await;
     load.await_progress();
-    load.verify();
+    // Java continues from the timer checkpoint that it has polled last.
+    load.verify_with_repeats_in(&["scheduled"]);
 }
 
 const ACL_1_FLAGS: &str = "--set aclEnable=true --set haAddresses=127.0.0.1";
