@@ -2,7 +2,9 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Map;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
+import org.apache.rocketmq.client.apis.ClientConfigurationBuilder;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
+import org.apache.rocketmq.client.apis.StaticSessionCredentialsProvider;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
 import org.apache.rocketmq.client.apis.consumer.SimpleConsumer;
 import org.apache.rocketmq.client.apis.message.MessageId;
@@ -15,10 +17,7 @@ public class Example {
 
     public static void main(String[] args) throws Exception {
         ClientServiceProvider sdk = ClientServiceProvider.loadService();
-        ClientConfiguration configuration = ClientConfiguration.newBuilder()
-            .setEndpoints(System.getenv().getOrDefault("ROCKETMQ_ENDPOINT", "127.0.0.1:10911"))
-            .setRequestTimeout(Duration.ofSeconds(30))
-            .build();
+        ClientConfiguration configuration = configuration();
 
         MessageId sent;
         try (Producer producer = sdk.newProducerBuilder().setClientConfiguration(configuration).setTopics(TOPIC).build()) {
@@ -42,5 +41,17 @@ public class Example {
                 }
             }
         }
+    }
+
+    private static ClientConfiguration configuration() {
+        ClientConfigurationBuilder builder = ClientConfiguration.newBuilder()
+            .setEndpoints(System.getenv().getOrDefault("ROCKETMQ_ENDPOINT", "127.0.0.1:10911"))
+            .setRequestTimeout(Duration.ofSeconds(30));
+        String user = System.getenv("ROCKETMQ_ACCESS_KEY");
+        if (user != null) {
+            String password = System.getenv("ROCKETMQ_SECRET_KEY");
+            builder.setCredentialProvider(new StaticSessionCredentialsProvider(user, password));
+        }
+        return builder.build();
     }
 }

@@ -4,7 +4,14 @@ import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
 
 const topic = 'Greetings';
 const endpoints = process.env.ROCKETMQ_ENDPOINT ?? '127.0.0.1:10911';
-const options = { endpoints, namespace: '', requestTimeout: 30_000 };
+const { ROCKETMQ_ACCESS_KEY: accessKey, ROCKETMQ_SECRET_KEY: accessSecret } = process.env;
+const options = {
+  endpoints,
+  namespace: '',
+  requestTimeout: 30_000,
+  sslEnabled: 'ROCKETMQ_TLS_CA' in process.env,
+  sessionCredentials: accessKey && accessSecret ? { accessKey, accessSecret } : undefined,
+};
 
 const producer = new Producer({ ...options, topic });
 await producer.startup();

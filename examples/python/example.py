@@ -5,11 +5,12 @@ import os
 from rocketmq import ClientConfiguration, Credentials, FilterExpression, Message, Producer, SimpleConsumer
 
 TOPIC = "Greetings"
+USES_TLS = "ROCKETMQ_TLS_CA" in os.environ
 
 
 def send(configuration: ClientConfiguration) -> str:
     """Returns the id of the sent message."""
-    producer = Producer(configuration, [TOPIC])
+    producer = Producer(configuration, [TOPIC], tls_enable=USES_TLS)
     producer.startup()
     try:
         message = Message()
@@ -21,7 +22,7 @@ def send(configuration: ClientConfiguration) -> str:
 
 
 def receive_until(configuration: ClientConfiguration, message_id: str) -> None:
-    consumer = SimpleConsumer(configuration, "python-example", {TOPIC: FilterExpression("*")})
+    consumer = SimpleConsumer(configuration, "python-example", {TOPIC: FilterExpression("*")}, tls_enable=USES_TLS)
     consumer.startup()
     try:
         done = False
@@ -37,7 +38,8 @@ def receive_until(configuration: ClientConfiguration, message_id: str) -> None:
 
 def main() -> None:
     endpoint = os.environ.get("ROCKETMQ_ENDPOINT", "127.0.0.1:10911")
-    configuration = ClientConfiguration(endpoint, Credentials(), request_timeout=30)
+    credentials = Credentials(os.environ.get("ROCKETMQ_ACCESS_KEY", ""), os.environ.get("ROCKETMQ_SECRET_KEY", ""))
+    configuration = ClientConfiguration(endpoint, credentials, request_timeout=30)
     receive_until(configuration, send(configuration))
 
 

@@ -85,7 +85,7 @@ fn copy(from: &Path, to: &Path) {
         let (name, path) = (entry.file_name(), entry.path());
         if path.is_file() {
             std::fs::copy(path, to.join(name)).expect("a copy");
-        } else if ["lib", ".venv", "node_modules"].iter().all(|installed| name != *installed) {
+        } else if ["lib", ".venv", "node_modules", "target"].iter().all(|installed| name != *installed) {
             copy(&path, &to.join(name));
         }
     }

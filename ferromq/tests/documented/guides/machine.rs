@@ -37,10 +37,12 @@ const BROKER_KEYS: [&str; 11] = [
 ];
 
 /// Keeps exported variables between scripts. There is one user, and the host's disk and limits must not matter.
+/// Scripts start in the directory `PROJECT`, if that is set.
 const PRELUDE: &str = r#"set -e -o pipefail
 exec 2>&1
 source ~/variables
 trap 'export -p > ~/variables' EXIT
+cd "${PROJECT:-.}"
 chown() { :; }
 runuser() { shift 3; "$@"; }
 scp() { cp "$@"; }
@@ -114,6 +116,11 @@ impl Network {
         wait_for("the banner", || !is_server || self.log(1, &name).contains("Ctrl-C"));
     }
 
+    /// Ends the commands that run in terminals.
+    pub(super) fn close_terminals(&mut self) {
+        self.processes.retain(|(_, name), _| !name.starts_with("terminal-"));
+    }
+
     fn systemctl(&mut self, machine: usize, line: &str) {
         let action = line.split(' ').nth(1).unwrap();
         assert!(matches!(action, "start" | "stop" | "restart") || line.contains("able --now "), "{line}");
@@ -171,7 +178,7 @@ impl Network {
     }
 
     fn on_loopback(&self, machine: usize, script: &str) -> String {
-        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8");
+        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8").replace("IP:10.0.0.", "IP:127.0.0.");
         for directory in DIRECTORIES {
             // The mark stands for a machine, which an address before it can name.
             script = script.replace(directory, &format!("\0:{directory}"));

@@ -1,9 +1,12 @@
 //! Runs the `sh` blocks of the tutorial and the guides, and compares their output. CONTRIBUTING.md has the rules.
 
 mod blocks;
+mod develop;
 mod machine;
 mod output;
 
+use std::fs::File;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -72,6 +75,16 @@ fn run(network: &mut Network, machine: usize, page: &str, block: &Block) {
     }
 }
 
+/// Installs a language's SDK into a directory below `target/`, which tests in several processes may share.
+fn install_sdk(language: &str, directory: &str) -> PathBuf {
+    let sdk = test_support::target().join(directory);
+    let lock = File::create(sdk.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let installer = page::root().join(format!("testing/{language}-clients/install.sh"));
+    assert!(Command::new("sh").arg(installer).arg(&sdk).status().unwrap().success());
+    sdk
+}
+
 #[test]
 fn the_guides_lead_to_a_production_cluster() {
     let mut network = Network::new();
@@ -90,9 +103,7 @@ fn the_guides_for_one_server_work() {
 #[test]
 #[ignore = "slow"]
 fn the_tutorial_works() {
-    let (installer, sdk) =
-        (page::root().join("testing/python-clients/install.sh"), test_support::target().join("tutorial-sdk"));
-    assert!(Command::new("sh").arg(installer).arg(&sdk).status().unwrap().success());
+    let sdk = install_sdk("python", "tutorial-sdk");
     let mut network = Network::new();
     let link = format!("ln -s '{0}' .venv; export PYTHONPATH='{0}/site'", sdk.display());
     assert_eq!(network.run(1, &link).0, Some(0));

@@ -1,0 +1,112 @@
+//! The section Develop: its files are those of `examples/`, and its commands work without and with security.
+//!
+//! `<!-- generated: PROJECT/PATH -->` shows a file of `examples/`. A block that begins with `# As the operator` has the
+//! variables of the security guide. All other blocks have only the application's user.
+
+use super::machine::Network;
+use super::{follow, follow_text, install_sdk};
+use crate::page;
+
+/// Each page with the directory in which its commands run.
+const CLIENT_PAGES: [(&str, &str); 4] = [
+    ("develop/README.md", ""),
+    ("develop/spring-boot.md", "spring-boot"),
+    ("develop/rocketmq-client.md", "java-remoting"),
+    ("develop/grpc-sdks.md", "java"),
+];
+const RECIPES: (&str, &str) = ("develop/recipes.md", "spring-recipes");
+const TESTING: (&str, &str) = ("develop/testing.md", "spring-boot");
+
+/// A new consumer can need two rebalances, which are 20 s apart by default.
+const JAVA_OPTIONS: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Drocketmq.client.rebalance.waitInterval=1000";
+
+#[test]
+fn the_pages_show_the_current_examples() {
+    let pages = [&CLIENT_PAGES[..], &[RECIPES, TESTING]].concat();
+    for (name, _) in &pages {
+        let text = page::read(name);
+        let parts = Vec::from_iter(shown_files(&text).map(|file| (file, listing(file))));
+        page::assert_current(name, &parts);
+    }
+    let page_count = std::fs::read_dir(page::root().join("docs/develop")).unwrap().count();
+    assert_eq!(page_count, pages.len(), "no test runs one of the pages");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_examples_work_with_a_local_server_and_a_secured_cluster() {
+    let mut network = Network::new();
+    if network.run(1, "javac --release 17 --version").0 != Some(0) {
+        return test_support::skip("Spring Boot needs JDK 17");
+    }
+    create_projects(&mut network);
+    for page in CLIENT_PAGES.into_iter().chain([TESTING]) {
+        follow_without(&mut network, page, &["a secured cluster"]);
+    }
+    network.close_terminals();
+
+    prepare(&mut network, "rm -r ~/spring-boot/{prices,shop.log}; unset PROJECT");
+    follow(&mut network, "deploy-cluster.md");
+    follow(&mut network, "secure-cluster.md");
+    prepare(&mut network, "export -p > ~/operator; unset JAVA_OPT_EXT NAMESRV_ADDR ${!ROCKETMQ_*}");
+    for page in CLIENT_PAGES {
+        follow_without(&mut network, page, &["a local server", "Build"]);
+    }
+    follow_without(&mut network, RECIPES, &["a local server"]);
+}
+
+fn shown_files(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(|line| line.strip_prefix("<!-- generated: ")?.strip_suffix(" -->"))
+}
+
+/// Returns a file as a code block, after its path in its project.
+fn listing(file: &str) -> String {
+    let code = std::fs::read_to_string(page::root().join("examples").join(file)).expect(file);
+    let language = match file.rsplit_once('.').unwrap().1 {
+        "mjs" => "js",
+        "txt" => "ini",
+        extension => extension,
+    };
+    format!("[`{}`](../../examples/{file}):\n\n```{language}\n{code}```", file.split_once('/').unwrap().1)
+}
+
+/// Copies only the files that the pages show, as a reader does. The recipes ask for their whole project.
+fn create_projects(network: &mut Network) {
+    let text: String = CLIENT_PAGES.iter().chain(&[RECIPES, TESTING]).map(|(name, _)| page::read(name)).collect();
+    let script = format!(
+        "(cd '{examples}'; cp -r --parents {files} spring-recipes/{{pom.xml,src}} ~)
+cp python/* node/* java
+ln -s '{python}' java/.venv
+ln -s '{node}/node_modules' java
+export PYTHONPATH='{python}/site'
+export JDK_JAVA_OPTIONS=\"{JAVA_OPTIONS} -Duser.home=$HOME\"
+export MAVEN_OPTS='-Duser.home={home} -Dmaven.compiler.failOnWarning=true {maven_options}'",
+        examples = page::root().join("examples").display(),
+        files = Vec::from_iter(shown_files(&text).filter(|file| !file.starts_with(RECIPES.1))).join(" "),
+        python = install_sdk("python", "tutorial-sdk").display(),
+        node = install_sdk("node", "develop-node-sdk").display(),
+        home = std::env::var("HOME").unwrap(),
+        maven_options = std::env::var("MAVEN_OPTS").unwrap_or_default(),
+    );
+    prepare(network, &script);
+}
+
+/// Follows a page, except for the sections whose headings contain one of the `omitted` phrases.
+fn follow_without(network: &mut Network, (name, project): (&str, &str), omitted: &[&str]) {
+    prepare(network, &format!("export PROJECT=~/{project}"));
+    let (mut text, mut is_omitted) = (String::new(), false);
+    for line in page::read(name).lines() {
+        if line.starts_with("## ") {
+            is_omitted = omitted.iter().any(|phrase| line.contains(phrase));
+        }
+        // An omitted line stays as an empty one, so that a failure has the page's line number.
+        text += if is_omitted { "" } else { line };
+        text.push('\n');
+    }
+    follow_text(network, name, &text.replace("# As the operator", "trap - EXIT; source ~/operator"));
+}
+
+fn prepare(network: &mut Network, script: &str) {
+    let (code, printed) = network.run(1, script);
+    assert_eq!(code, Some(0), "{script}\n{printed}");
+}
