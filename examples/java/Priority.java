@@ -16,17 +16,18 @@ public class Priority {
 
     public static void main(String[] args) throws Exception {
         ClientServiceProvider sdk = ClientServiceProvider.loadService();
-        try (Producer producer = sdk.newProducerBuilder().setClientConfiguration(configuration()).build();
-            SimpleConsumer consumer = sdk.newSimpleConsumerBuilder()
-                .setClientConfiguration(configuration())
-                .setConsumerGroup("shop-support")
-                .setSubscriptionExpressions(Map.of(TOPIC, FilterExpression.SUB_ALL))
-                .setAwaitDuration(Duration.ofSeconds(20))
-                .build()) {
+        try (Producer producer = sdk.newProducerBuilder().setClientConfiguration(configuration()).build()) {
             for (int priority = 0; priority < 3; priority++) {
                 byte[] body = ("ticket with priority " + priority).getBytes(StandardCharsets.UTF_8);
                 producer.send(sdk.newMessageBuilder().setTopic(TOPIC).setPriority(priority).setBody(body).build());
             }
+        }
+        try (SimpleConsumer consumer = sdk.newSimpleConsumerBuilder()
+            .setClientConfiguration(configuration())
+            .setConsumerGroup("shop-support")
+            .setSubscriptionExpressions(Map.of(TOPIC, FilterExpression.SUB_ALL))
+            .setAwaitDuration(Duration.ofSeconds(20))
+            .build()) {
             int received = 0;
             while (received < 3) {
                 for (MessageView message : consumer.receive(1, Duration.ofSeconds(30))) {

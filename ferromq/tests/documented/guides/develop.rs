@@ -17,6 +17,8 @@ const CLIENT_PAGES: [(&str, &str); 4] = [
 const RECIPES: (&str, &str) = ("develop/recipes.md", "spring-recipes");
 const TESTING: (&str, &str) = ("develop/testing.md", "spring-boot");
 
+/// Gives one script the operator's variables, and does not keep them.
+const AS_OPERATOR: &str = "trap - EXIT; source ~/operator";
 /// A new consumer can need two rebalances, which are 20 s apart by default.
 const JAVA_OPTIONS: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Drocketmq.client.rebalance.waitInterval=1000";
 
@@ -75,6 +77,7 @@ fn create_projects(network: &mut Network) {
     let text: String = CLIENT_PAGES.iter().chain(&[RECIPES, TESTING]).map(|(name, _)| page::read(name)).collect();
     let script = format!(
         "(cd '{examples}'; cp -r --parents {files} spring-recipes/{{pom.xml,src}} ~)
+touch operator
 cp python/* node/* java
 ln -s '{python}' java/.venv
 ln -s '{node}/node_modules' java
@@ -103,7 +106,12 @@ fn follow_without(network: &mut Network, (name, project): (&str, &str), omitted:
         text += if is_omitted { "" } else { line };
         text.push('\n');
     }
-    follow_text(network, name, &text.replace("# As the operator", "trap - EXIT; source ~/operator"));
+    follow_text(network, name, &text.replace("# As the operator", AS_OPERATOR));
+    if name == CLIENT_PAGES[0].0 {
+        // Otherwise the client finds this topic only with its next route update, after 30 s.
+        let create = "mqadmin updateTopic -c DefaultCluster -t %RETRY%shop-billing -r 1 -w 1";
+        prepare(network, &format!("{AS_OPERATOR}; {create}"));
+    }
 }
 
 fn prepare(network: &mut Network, script: &str) {

@@ -97,7 +97,7 @@ impl Network {
         (Some(0), printed)
     }
 
-    /// Starts the command in the last line of a script. Waits for the banner if it is `ferromq`.
+    /// Starts the command in the last line of a script. Waits until `ferromq` or a Spring application is ready.
     pub(super) fn start_in_terminal(&mut self, script: &str) {
         let mut command = format!("exec {}", script.lines().last().unwrap());
         let is_server = command.starts_with("exec ferromq");
@@ -114,6 +114,7 @@ impl Network {
         let name = format!("terminal-{}", self.processes.len());
         self.spawn(1, &name, &command);
         wait_for("the banner", || !is_server || self.log(1, &name).contains("Ctrl-C"));
+        wait_for("Spring's startup", || !command.contains(" -jar ") || self.log(1, &name).contains(": Started "));
     }
 
     /// Ends the commands that run in terminals.
