@@ -18,6 +18,7 @@ pub mod binaries;
 pub mod browser;
 pub mod clients;
 pub mod controllers;
+pub mod disk;
 mod driver;
 mod duration;
 pub mod frame;

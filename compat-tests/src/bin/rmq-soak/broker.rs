@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, SystemTime};
 
+use compat_tests::harness::disk;
 use test_cluster::{Program, Server};
 use test_support::{binary, poll};
 
-use crate::disk;
 use crate::flows::DELAY_LEVELS;
 use crate::memory_limit::MemoryLimit;
 

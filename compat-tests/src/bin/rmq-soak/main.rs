@@ -4,7 +4,6 @@
 //! clients and judges the messages; [`growth`] judges the servers' resources.
 
 mod broker;
-mod disk;
 mod flows;
 mod growth;
 mod java;
@@ -18,6 +17,7 @@ use std::io;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::process::ExitCode;
 
+use compat_tests::harness::disk;
 use structopt::StructOpt;
 
 #[derive(StructOpt)]

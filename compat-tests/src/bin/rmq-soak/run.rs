@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use compat_tests::harness::disk::Disk;
 use compat_tests::harness::{Namesrv, ServerKind};
 use test_cluster::workload::{Connection, Violation, Workload, WorkloadSettings};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::broker::{self, Addresses, Broker};
-use crate::disk::Disk;
 use crate::flows::FLOWS;
 use crate::growth::{Sample, Trend};
 use crate::memory_limit::MemoryLimit;
