@@ -12,7 +12,7 @@ use super::binaries::{target, workspace};
 use super::java::ClassPath;
 
 /// The version of the Java servers that decides what is right.
-pub(super) const REFERENCE_VERSION: &str = "5.5.0";
+pub const REFERENCE_VERSION: &str = "5.5.0";
 
 /// Builds `java-clients` for one version of the client if a source is newer than its jar.
 ///
@@ -88,14 +88,17 @@ pub fn grpc_program(name: &str, api: &ClassPath, libraries: &ClassPath) -> Class
     program(&format!("grpc/{name}"), "java-grpc-programs", api, libraries)
 }
 
-/// As [`grpc_program`], for a `path` in `java-clients`. The classes go to `output` in the target directory.
-pub(super) fn program(path: &str, output: &str, api: &ClassPath, libraries: &ClassPath) -> ClassPath {
+/// As [`grpc_program`], for a `path` in `java-clients`. The program may use the other sources of its directory.
+/// The classes go to `output` in the target directory.
+pub fn program(path: &str, output: &str, api: &ClassPath, libraries: &ClassPath) -> ClassPath {
     let (source, directory) = (workspace().join(format!("java-clients/{path}.java")), target().join(output));
     let built = directory.join(source.with_extension("class").file_name().expect("a file name"));
+    let sources = source.parent().expect("a directory");
     let _lock = lock(output);
-    if !built.exists() || modified(&source).max(modified(&api.built)) > modified(&built) {
+    if !built.exists() || newest(sources).max(modified(&api.built)) > modified(&built) {
         let mut command = Command::new("javac");
-        command.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", &api.path, "-d"]).arg(&directory).arg(source);
+        command.args(["-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", &api.path, "-d"]).arg(&directory);
+        command.arg("-sourcepath").arg(sources).arg(&source);
         run(command);
     }
     ClassPath { path: format!("{}:{}", directory.display(), libraries.path), built }

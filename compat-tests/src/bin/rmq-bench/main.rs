@@ -10,6 +10,7 @@ mod end_to_end;
 mod figures;
 mod frames;
 mod grpc;
+mod hardware;
 mod kafka;
 mod load;
 mod orderly;
@@ -22,7 +23,9 @@ mod routes;
 mod scale;
 mod servers;
 mod sql;
+mod steady;
 mod suite;
+mod summary;
 mod timer;
 mod timer_crash;
 mod transaction;
@@ -54,6 +57,11 @@ enum Command {
     Routes(routes::Options),
     /// Measure a topic with 16,384 queues, and 50,000 topics with 4 queues each
     Scale(scale::Options),
+    /// Measure CPU time, latency and disk writes with the official clients at a fixed rate. Needs root
+    Steady(steady::Options),
+    /// Run one node of the floor server of `steady`
+    #[structopt(setting = structopt::clap::AppSettings::Hidden)]
+    Floor(steady::floor::Options),
     /// Measure the delay of timed messages while millions of others wait, and the start time of such a broker
     Timer(timer::Options),
     /// Kill a broker with waiting timed messages, and again during their delivery; check for lost, early and
@@ -82,6 +90,8 @@ fn main() -> ExitCode {
         Command::Replicate(options) => replicate::run(&options),
         Command::Routes(options) => routes::run(&options),
         Command::Scale(options) => scale::run(&options),
+        Command::Steady(options) => steady::run(&options),
+        Command::Floor(options) => steady::floor::run(&options),
         Command::Timer(options) => timer::run(&options),
         Command::TimerCrash(options) => timer_crash::run(&options),
     };

@@ -1,7 +1,8 @@
-//! Starts one JVM that is Kafka's broker and controller, with default settings and the Java broker's heap.
+//! Starts Kafka's nodes. Each is one JVM that is broker and controller, with default settings and the Java broker's heap.
 
 use std::fs;
 use std::net::TcpStream;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::java::Java;
@@ -30,13 +31,33 @@ impl Kafka {
     /// # Errors
     /// The directory cannot be written or formatted.
     pub fn start() -> Result<Kafka, Box<dyn std::error::Error>> {
-        let home = Store::create(scratch().join("kafka"))?;
-        let [address, controller] = [(); 2].map(|()| format!("127.0.0.1:{}", ports::broker_port()));
+        Ok(Kafka::start_cluster(&[scratch().join("kafka")], "num.partitions=4")?.remove(0))
+    }
+
+    /// Starts a node in each directory. `keys` has further lines of their configuration.
+    pub(crate) fn start_cluster(homes: &[PathBuf], keys: &str) -> Result<Vec<Kafka>, Box<dyn std::error::Error>> {
+        let controllers: Vec<_> = (1..=homes.len()).map(|id| (id, free_address())).collect();
+        let voters: Vec<_> = controllers.iter().map(|(id, address)| format!("{id}@{address}")).collect();
+        let mut nodes = Vec::new();
+        for (home, (id, controller)) in homes.iter().zip(&controllers) {
+            let keys = format!("node.id={id}\ncontroller.quorum.voters={}\n{keys}", voters.join(","));
+            nodes.push(Kafka::spawn(Store::create(home.clone())?, controller, &keys)?);
+        }
+        let started = Instant::now();
+        for Kafka { process, address, startup, .. } in &mut nodes {
+            process.wait_until_ready(Process::TIMEOUT, |_| TcpStream::connect(&*address).is_ok());
+            *startup = started.elapsed();
+        }
+        Ok(nodes)
+    }
+
+    fn spawn(home: Store, controller: &str, keys: &str) -> Result<Kafka, Box<dyn std::error::Error>> {
+        let address = free_address();
         let (conf, log) = (home.0.join("server.properties"), home.0.join("server.log"));
         let settings = format!(
-            "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.voters=1@{controller}\n\
+            "process.roles=broker,controller\n\
              listeners=PLAINTEXT://{address},CONTROLLER://{controller}\ncontroller.listener.names=CONTROLLER\n\
-             log.dirs={}\nnum.partitions=4\n",
+             log.dirs={}\n{keys}\n",
             home.0.join("data").display()
         );
         fs::write(&conf, settings)?;
@@ -46,11 +67,8 @@ impl Kafka {
         if !format.wait(FORMAT_TIMEOUT).success() {
             return Err(format.log().into());
         }
-        let started = Instant::now();
-        let mut process =
-            Process::start_java("Kafka", Java::long(&classes, "kafka.Kafka", &jvm).arguments([conf]), &log);
-        process.wait_until_ready(Process::TIMEOUT, |_| TcpStream::connect(&address).is_ok());
-        Ok(Kafka { process, address, _home: home, startup: started.elapsed() })
+        let process = Process::start_java("Kafka", Java::long(&classes, "kafka.Kafka", &jvm).arguments([conf]), &log);
+        Ok(Kafka { process, address, _home: home, startup: Duration::ZERO })
     }
 
     /// Returns the address for clients.
@@ -62,4 +80,8 @@ impl Kafka {
     pub fn pid(&self) -> u32 {
         self.process.pid()
     }
+}
+
+fn free_address() -> String {
+    format!("127.0.0.1:{}", ports::broker_port())
 }

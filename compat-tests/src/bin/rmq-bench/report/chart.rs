@@ -1,7 +1,8 @@
 //! A bar chart of the CPU time per message, in SVG. Each load has a panel with its own linear scale.
 
-use super::table::{LOADS, rounded};
-use super::{Broker, Figure, Results};
+use super::table::LOADS;
+use super::{Broker, Results};
+use crate::summary::{Figure, rounded};
 
 /// The names of the loads in the chart.
 const CHARTED: [&str; 9] = [

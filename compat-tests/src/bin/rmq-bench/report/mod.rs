@@ -5,7 +5,6 @@ mod table;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -14,10 +13,11 @@ use compat_tests::harness::binaries::workspace;
 use compat_tests::harness::servers::ServerKind;
 use structopt::StructOpt;
 
-use crate::figures::median;
+use crate::hardware::hardware;
 use crate::kafka::server::{self as kafka, Kafka};
 use crate::servers::{Servers, Store, scratch};
 use crate::suite::{self, Rows, Target};
+use crate::summary::Figure;
 use crate::warm::Filler;
 use crate::{recovery, replicate};
 
@@ -85,22 +85,8 @@ impl Results {
 
     /// A figure in the order of [`Broker::ALL`].
     fn figures(&self, name: &str) -> [Option<Figure>; 4] {
-        Broker::ALL.map(|broker| {
-            let values = self.0.get(&(broker, name.to_owned()))?;
-            let extreme = |pick| values.iter().copied().reduce(pick);
-            Some(Figure {
-                median: median(values.clone()),
-                range: extreme(f64::min as fn(_, _) -> _)?..=extreme(f64::max)?,
-            })
-        })
+        Broker::ALL.map(|broker| Figure::of(self.0.get(&(broker, name.to_owned()))?))
     }
-}
-
-/// One broker's results of one measurement.
-#[derive(Clone)]
-struct Figure {
-    median: f64,
-    range: RangeInclusive<f64>,
 }
 
 /// Runs the rounds, and rewrites the tables and the chart.
@@ -193,24 +179,6 @@ fn measure_rocketmq(kind: ServerKind, duration: Duration, filler: &Filler) -> Re
         target.rows.extend(mode(kind, duration)?);
     }
     Ok(target.rows)
-}
-
-fn hardware() -> Result<String, Error> {
-    let field = |file: &str, name: &str| -> Result<String, Error> {
-        let text = fs::read_to_string(file)?;
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.split_once(':'));
-        Ok(value.map_or("unknown", |(_, value)| value.trim()).to_owned())
-    };
-    let (cores, cpu) = (std::thread::available_parallelism()?, field("/proc/cpuinfo", "model name")?);
-    let memory_gib = field("/proc/meminfo", "MemTotal")?.trim_end_matches(" kB").parse::<f64>()? / f64::from(1 << 20);
-    let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    let kernel = release.split('-').next().unwrap_or_default();
-    let mut df = std::process::Command::new("df");
-    let file_system = String::from_utf8(df.arg("--output=fstype").arg(scratch()).output()?.stdout)?;
-    let file_system = file_system.lines().last().unwrap_or("unknown");
-    Ok(format!(
-        "{cores} cores ({cpu}) shared with the load generator, {memory_gib:.0} GiB of memory, Linux {kernel}, {file_system}"
-    ))
 }
 
 fn replace_generated(page: &str, generated: &str) -> Result<String, Error> {

@@ -1,6 +1,7 @@
 //! The tables of the report, in Markdown.
 
-use super::{Broker, Figure, Results};
+use super::{Broker, Results};
+use crate::summary::{Figure, rounded};
 
 /// The label of each load, and its name in the results.
 pub(super) const LOADS: [(&str, &str); 15] = [
@@ -75,31 +76,11 @@ fn is_lost(figures: &[Option<Figure>; 4], better: Better) -> bool {
 fn cells(figures: &[Option<Figure>], better: Better) -> String {
     let best = figures.iter().flatten().map(|figure| figure.median).reduce(better);
     let cell = |figure: &Option<Figure>| {
-        let Some(Figure { median, range }) = figure else { return " |".to_owned() };
-        let bold = if Some(*median) == best { "**" } else { "" };
-        let range = match [range.start(), range.end()].map(|value| rounded(*value)) {
-            [low, high] if low == high => String::new(),
-            [low, high] => format!(" ({low}–{high})"),
-        };
-        format!(" {bold}{}{bold}{range} |", rounded(*median))
+        let Some(figure) = figure else { return " |".to_owned() };
+        let bold = if Some(figure.median) == best { "**" } else { "" };
+        format!(" {bold}{}{bold}{} |", rounded(figure.median), figure.range_suffix())
     };
     figures.iter().map(cell).collect()
-}
-
-/// Two significant digits below 100, and three from there on, with thousands separators.
-pub(super) fn rounded(value: f64) -> String {
-    // Rounding can reach the next power of ten, which has one decimal less.
-    let value = if value < 100.0 { format!("{value:.1e}").parse().unwrap_or(value) } else { value };
-    let magnitude = if value > 0.0 { value.log10().floor() as i32 } else { 1 };
-    if magnitude < 2 {
-        return format!("{value:.*}", (1 - magnitude) as usize);
-    }
-    let unit = 10f64.powi(magnitude - 2);
-    let mut text = format!("{:.0}", (value / unit).round() * unit);
-    for at in (1..text.len().saturating_sub(2)).rev().step_by(3) {
-        text.insert(at, ',');
-    }
-    text
 }
 
 #[cfg(test)]

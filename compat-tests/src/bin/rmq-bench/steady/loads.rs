@@ -1,0 +1,149 @@
+//! The loads, and the servers that can run them.
+
+use compat_tests::harness::maven::REFERENCE_VERSION;
+use serde::{Deserialize, Serialize};
+
+use crate::kafka;
+
+pub(super) const TOPIC: &str = "Steady";
+pub(super) const QUEUES: usize = 8;
+pub(super) const BODY_BYTES: usize = 1024;
+pub(super) const BACKLOG_TOPIC: &str = "Backlog";
+/// Name and password of the clients of [`Variant::TlsAndAcls`].
+pub(super) const APPLICATION_USER: (&str, &str) = ("application", "a-password");
+
+const DEFAULTS: Load = Load {
+    name: "defaults",
+    label: "defaults",
+    rate: 2000,
+    groups: 1,
+    protocol: Protocol::Remoting,
+    durability: Durability::AsyncFlush,
+    variant: Variant::Plain,
+};
+const REPLICAS: Load =
+    Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..DEFAULTS };
+const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..DEFAULTS };
+
+pub(super) const LOADS: [Load; 10] = [
+    DEFAULTS,
+    Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..DEFAULTS },
+    Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..DEFAULTS },
+    REPLICAS,
+    Load { name: "secure", label: "three replicas, TLS and ACLs", variant: Variant::TlsAndAcls, ..REPLICAS },
+    GRPC,
+    Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..DEFAULTS },
+    Load { name: "proxy-grpc", label: "gRPC through `mqproxy`", variant: Variant::Proxy, ..GRPC },
+    Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..DEFAULTS },
+    Load {
+        name: "highest-rate",
+        label: "three replicas, highest rate",
+        rate: 1000,
+        variant: Variant::HighestRate,
+        ..REPLICAS
+    },
+];
+
+#[derive(Clone, Copy)]
+pub(super) struct Load {
+    pub(super) name: &'static str,
+    pub(super) label: &'static str,
+    /// Messages per second. The search for the highest rate begins here.
+    pub(super) rate: u32,
+    groups: usize,
+    pub(super) protocol: Protocol,
+    pub(super) durability: Durability,
+    pub(super) variant: Variant,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Remoting,
+    Grpc,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Durability {
+    AsyncFlush,
+    SyncFlush,
+    /// The replica group of `docs/deploy-cluster.md`.
+    ThreeReplicas,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Variant {
+    Plain,
+    TlsAndAcls,
+    Proxy,
+    ColdBacklog,
+    HighestRate,
+}
+
+impl Load {
+    pub(super) fn brokers(&self) -> usize {
+        if self.durability == Durability::ThreeReplicas { 3 } else { 1 }
+    }
+
+    pub(super) fn groups(&self) -> Vec<String> {
+        (0..self.groups).map(|number| format!("group{number}")).collect()
+    }
+
+    /// Returns the messages per second that the consumer of [`Variant::ColdBacklog`] reads.
+    pub(super) fn backlog_rate(&self) -> u64 {
+        5 * u64::from(self.rate)
+    }
+}
+
+/// The implementation under a load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Contender {
+    Java,
+    Kafka,
+    KafkaFsync,
+    /// The FerroMQ programs of `--baseline`.
+    Baseline,
+    #[serde(rename = "ferromq")]
+    FerroMq,
+    Floor,
+}
+
+impl Contender {
+    pub(super) const ALL: [Self; 6] =
+        [Self::Java, Self::Kafka, Self::KafkaFsync, Self::Baseline, Self::FerroMq, Self::Floor];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Java => "java",
+            Self::Kafka => "kafka",
+            Self::KafkaFsync => "kafka-fsync",
+            Self::Baseline => "baseline",
+            Self::FerroMq => "ferromq",
+            Self::Floor => "floor",
+        }
+    }
+
+    pub(super) fn label(self) -> String {
+        match self {
+            Self::Java => format!("Java {REFERENCE_VERSION}"),
+            Self::Kafka => format!("Kafka {}, no fsync", kafka::server::VERSION),
+            Self::KafkaFsync => format!("Kafka {}, fsync", kafka::server::VERSION),
+            Self::FerroMq => "FerroMQ".to_owned(),
+            Self::Baseline | Self::Floor => self.name().to_owned(),
+        }
+    }
+
+    pub(super) fn is_jvm(self) -> bool {
+        matches!(self, Self::Java | Self::Kafka | Self::KafkaFsync)
+    }
+
+    pub(super) fn can_run(self, load: &Load) -> bool {
+        let is_plain =
+            load.protocol == Protocol::Remoting && matches!(load.variant, Variant::Plain | Variant::HighestRate);
+        match self {
+            Self::Java | Self::Baseline | Self::FerroMq => true,
+            Self::Kafka | Self::KafkaFsync => is_plain && load.durability == Durability::ThreeReplicas,
+            Self::Floor => is_plain,
+        }
+    }
+}

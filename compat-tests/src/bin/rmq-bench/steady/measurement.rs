@@ -1,0 +1,176 @@
+//! One load on one server: startup, warm-up, and the measured phase.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use compat_tests::harness::disk::{DeviceCounters, Disk};
+
+use super::client::{LoadClient, Purpose};
+use super::deployment::Deployment;
+use super::loads::{BODY_BYTES, Contender, Load, Variant};
+use super::results::{CHART_PERMILLES, Metric, Outcome};
+use super::statistics::{highest_rate, is_level};
+use super::{Error, Options};
+use crate::figures::{Usage, median};
+use crate::summary::rounded;
+use crate::warm::Filler;
+
+const MAX_SEND_P99: Duration = Duration::from_millis(20);
+/// With a higher end-to-end latency, the consumer does not keep up.
+const MAX_DELIVERY_P99: Duration = Duration::from_secs(1);
+/// One second at this rate reaches every queue.
+const PROBE_RATE: u32 = 50;
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) fn run(
+    load: &Load,
+    server: Contender,
+    options: &Options,
+    work: &Path,
+    filler: Option<&Filler>,
+) -> Result<Outcome, Error> {
+    let deployment = Deployment::start(load, server, options, work)?;
+    filler.map(Filler::fill).transpose()?;
+    eprintln!("  process ids: {:?}", deployment.pids);
+    let mut measurement =
+        Measurement { client: LoadClient::start(load, server, &deployment.address), deployment, load, options };
+    measurement.wait_until_ready()?;
+    let costs = measurement.warm_up(server)?;
+    let mut outcome = match load.variant {
+        Variant::HighestRate => measurement.search()?,
+        _ => measurement.phase(load.rate, options.duration, Purpose::Measurement)?,
+    };
+    outcome.metrics.insert(Metric::WarmUpSeconds, costs.len() as f64 * options.step.as_secs_f64());
+    if server.is_jvm() && !is_level(&costs) {
+        outcome.warnings.push("the CPU time was not level at the end of the warm-up".to_owned());
+    }
+    if outcome.metrics.get(&Metric::FailedSends).is_some_and(|count| *count > 0.0) {
+        test_support::print_log_end("the client", &measurement.client.process.log());
+    }
+    outcome.warnings.iter().for_each(|warning| eprintln!("! {warning}"));
+    Ok(outcome)
+}
+
+struct Measurement<'a> {
+    client: LoadClient,
+    deployment: Deployment,
+    load: &'a Load,
+    options: &'a Options,
+}
+
+/// The counters at one moment.
+struct Snapshot {
+    server_cpu_seconds: f64,
+    client_cpu_seconds: f64,
+    devices: Vec<DeviceCounters>,
+}
+
+impl Measurement<'_> {
+    /// Waits until all groups receive from all queues, which also means that no earlier load is left.
+    fn wait_until_ready(&mut self) -> Result<(), Error> {
+        let start = Instant::now();
+        while start.elapsed() < READY_TIMEOUT {
+            self.deployment.check_free_space()?;
+            self.client.send(PROBE_RATE, Duration::from_secs(1), Purpose::WarmUp)?;
+            if self.client.latencies()?.iter().all(|it| it.missing == 0) && !self.deployment.is_degraded() {
+                return Ok(());
+            }
+        }
+        Err(format!("messages or replicas are missing after {READY_TIMEOUT:?}:\n{}", self.client.process.log()).into())
+    }
+
+    /// Returns the CPU time per message of each step.
+    fn warm_up(&mut self, server: Contender) -> Result<Vec<f64>, Error> {
+        let Options { warm_up, max_warm_up, step, .. } = *self.options;
+        let (mut costs, mut elapsed) = (Vec::new(), Duration::ZERO);
+        while elapsed < warm_up || (server.is_jvm() && !is_level(&costs) && elapsed < max_warm_up) {
+            costs.push(self.phase(self.load.rate, step, Purpose::WarmUp)?.metrics[&Metric::CpuUs]);
+            elapsed += step;
+        }
+        Ok(costs)
+    }
+
+    fn search(&mut self) -> Result<Outcome, Error> {
+        let max_rate = self.options.max_rate.get();
+        let best = highest_rate(self.load.rate, max_rate, |rate| -> Result<_, Error> {
+            self.wait_until_ready()?;
+            let mut outcome = self.phase(rate, self.options.step, Purpose::Measurement)?;
+            let is_sustained = outcome.warnings.is_empty()
+                && outcome.metrics[&Metric::SendP99Ms] < millis(MAX_SEND_P99)
+                && outcome.metrics[&Metric::DeliveryP99Ms] < millis(MAX_DELIVERY_P99);
+            outcome.warnings.extend((rate == max_rate).then(|| "the search has reached --max-rate".to_owned()));
+            Ok(is_sustained.then_some(outcome))
+        })?;
+        // This round counts as zero, because leaving it out would raise the median.
+        Ok(best.unwrap_or_else(|| Outcome {
+            metrics: BTreeMap::from([(Metric::Rate, 0.0)]),
+            warnings: vec![format!("no rate was sustained with a p99 under {MAX_SEND_P99:?}")],
+            ..Outcome::default()
+        }))
+    }
+
+    fn phase(&mut self, rate: u32, duration: Duration, purpose: Purpose) -> Result<Outcome, Error> {
+        let before = self.snapshot()?;
+        let backlog_messages = f64::from(self.client.send(rate, duration, purpose)?);
+        let after = self.snapshot()?;
+        let [sends, deliveries] = self.client.latencies()?;
+        self.deployment.check_free_space()?;
+
+        let seconds = duration.as_secs_f64();
+        let messages = f64::from(rate) * seconds;
+        let per_device = |counter: fn(&DeviceCounters) -> u64| {
+            let [before, after] = [&before, &after].map(|it| it.devices.iter().map(counter).sum::<u64>());
+            (after - before) as f64 / self.load.brokers() as f64
+        };
+        let windows: Vec<_> = sends.window_p99s(rate).into_iter().map(millis).collect();
+        let worst_window = windows.iter().copied().fold(0.0, f64::max);
+        let mut metrics = BTreeMap::from([
+            (Metric::Rate, f64::from(rate)),
+            (Metric::CpuUs, (after.server_cpu_seconds - before.server_cpu_seconds) * 1e6 / messages),
+            (Metric::ClientCpuUs, (after.client_cpu_seconds - before.client_cpu_seconds) * 1e6 / messages),
+            (Metric::SendP50Ms, millis(sends.percentile(500))),
+            (Metric::SendP90Ms, millis(sends.percentile(900))),
+            (Metric::SendP99Ms, millis(sends.percentile(990))),
+            (Metric::SendP999Ms, millis(sends.percentile(999))),
+            (Metric::WorstWindowMs, worst_window),
+            (Metric::WorstWindowRatio, worst_window / median(windows.clone())),
+            (Metric::DeliveryP50Ms, millis(deliveries.percentile(500))),
+            (Metric::DeliveryP99Ms, millis(deliveries.percentile(990))),
+            (Metric::DeliveryP999Ms, millis(deliveries.percentile(999))),
+            (Metric::WriteAmplification, per_device(|it| it.written_bytes) / messages / BODY_BYTES as f64),
+            (Metric::FlushRate, per_device(|it| it.flushes) / seconds),
+            (Metric::FailedSends, sends.missing as f64),
+            (Metric::MissingDeliveries, deliveries.missing as f64),
+        ]);
+        let mut warnings = Vec::new();
+        if sends.missing + deliveries.missing > 0 {
+            warnings.push(format!("{} sends failed, and {} deliveries are missing", sends.missing, deliveries.missing));
+        }
+        warnings.extend(self.deployment.is_degraded().then(|| "a replica was not in sync".to_owned()));
+        if self.load.variant == Variant::ColdBacklog {
+            let amplification = per_device(|it| it.read_bytes) / backlog_messages.max(1.0) / BODY_BYTES as f64;
+            metrics.extend([
+                (Metric::BacklogRate, backlog_messages / seconds),
+                (Metric::ReadAmplification, amplification),
+            ]);
+            warnings.extend((amplification < 1.0).then(|| "a part of the backlog came from the page cache".to_owned()));
+        }
+        let [cpu, p99] = [Metric::CpuUs, Metric::SendP99Ms].map(|metric| rounded(metrics[&metric]));
+        eprintln!("  {purpose:?} at {rate}/s: {cpu} µs of CPU, send p99 {p99} ms");
+        let send_ms_by_permille = CHART_PERMILLES.map(|permille| (permille, millis(sends.percentile(permille)))).into();
+        Ok(Outcome { metrics, send_ms_by_permille, window_p99_ms: windows, warnings })
+    }
+
+    fn snapshot(&self) -> Result<Snapshot, Error> {
+        Ok(Snapshot {
+            server_cpu_seconds: self.deployment.pids.iter().map(|pid| Usage::of(*pid).cpu).sum(),
+            client_cpu_seconds: Usage::of(self.client.process.pid()).cpu,
+            devices: self.deployment.disks.iter().map(Disk::counters).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+fn millis(duration: Duration) -> f64 {
+    duration.as_micros() as f64 / 1e3
+}

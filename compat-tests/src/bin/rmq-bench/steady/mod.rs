@@ -1,0 +1,72 @@
+//! `cargo xtask bench steady`: the official clients at a fixed rate. `docs/internals/benchmarks.md` has the method.
+
+mod chart;
+mod client;
+mod deployment;
+pub(crate) mod floor;
+mod loads;
+mod measurement;
+mod options;
+mod results;
+mod rocketmq;
+mod statistics;
+mod table;
+
+use std::fs;
+use std::path::Path;
+
+use compat_tests::harness::{binaries, disk};
+
+pub(crate) use self::options::Options;
+use self::results::{Results, Run};
+use crate::hardware::hardware;
+use crate::servers::{Store, scratch};
+use crate::warm::Filler;
+
+type Error = Box<dyn std::error::Error>;
+
+const RESULTS_FILE: &str = "results.json";
+
+/// Runs the rounds, and saves the results after each measurement.
+pub(crate) fn run(options: &Options) -> Result<(), Error> {
+    let output = options.output.clone().unwrap_or_else(|| binaries::target().join("bench-steady"));
+    if options.render {
+        let file = output.join(RESULTS_FILE);
+        let json = fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        return render(&serde_json::from_slice(&json)?, &output);
+    }
+    let plan = options.plan()?;
+    disk::enter_namespace()?;
+    disk::require_namespace()?;
+    fs::create_dir_all(&output)?;
+    let work = Store::create(scratch().join("steady"))?;
+    let filler = (!options.cold).then(|| Filler::new(&work.0)).transpose()?;
+    let command = format!("cargo xtask bench {}", Vec::from_iter(std::env::args().skip(1)).join(" "));
+    let mut results = Results { command, hardware: hardware()?, runs: Vec::new(), errors: Vec::new() };
+    for (round, load, server) in plan {
+        let title = format!("round {round} of {}, {}, {}", options.rounds, load.name, server.name());
+        eprintln!("{title}");
+        // The fixtures panic if a server fails, which must not cost the remaining hours of measurements.
+        let outcome = std::panic::catch_unwind(|| measurement::run(&load, server, options, &work.0, filler.as_ref()));
+        match outcome.unwrap_or_else(|_| Err("a server or the client has failed".into())) {
+            Ok(outcome) => results.runs.push(Run { load: load.name.to_owned(), server, round, outcome }),
+            Err(error) => {
+                eprintln!("! {error}");
+                results.errors.push(format!("{title}: {error}"));
+            }
+        }
+        fs::write(output.join(RESULTS_FILE), serde_json::to_string_pretty(&results)?)?;
+    }
+    render(&results, &output)?;
+    if results.errors.is_empty() { Ok(()) } else { Err("not all measurements have a result".into()) }
+}
+
+fn render(results: &Results, output: &Path) -> Result<(), Error> {
+    let (summary, details) = (table::summary(results), table::details(results));
+    println!("\n{details}\n{summary}");
+    fs::write(output.join("summary.md"), summary)?;
+    fs::write(output.join("details.md"), details)?;
+    fs::write(output.join("latency.svg"), chart::svg(results))?;
+    eprintln!("{} has the results, the tables and the chart", output.display());
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! The command line, and the measurements that it selects.
+
+use std::num::NonZeroU32;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use compat_tests::harness::binaries::binary;
+use structopt::StructOpt;
+
+use super::Error;
+use super::loads::{Contender, LOADS, Load, Variant};
+
+#[derive(StructOpt)]
+pub(crate) struct Options {
+    /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, proxy, proxy-grpc, backlog,
+    /// highest-rate [default: all]
+    #[structopt(long, use_delimiter = true, parse(try_from_str = parse_load))]
+    loads: Vec<Load>,
+    /// Servers, separated by commas: java, kafka, kafka-fsync, ferromq, floor [default: all]
+    #[structopt(long, use_delimiter = true, parse(try_from_str = parse_server))]
+    servers: Vec<Contender>,
+    /// The directory with FerroMQ's mqbroker and mqproxy [default: the release build]
+    #[structopt(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// A second such directory, which is measured beside the other servers
+    #[structopt(long, value_name = "DIR")]
+    baseline: Option<PathBuf>,
+    /// Rounds of each load and server
+    #[structopt(long, default_value = "3")]
+    pub(super) rounds: NonZeroU32,
+    /// Seconds of a measurement
+    #[structopt(long = "secs", value_name = "SECS", default_value = "60", parse(try_from_str = parse_seconds))]
+    pub(super) duration: Duration,
+    /// Seconds of each step of the warm-up, and of the search for the highest rate
+    #[structopt(long = "step-secs", value_name = "SECS", default_value = "10", parse(try_from_str = parse_seconds))]
+    pub(super) step: Duration,
+    /// Seconds of warm-up for every server
+    #[structopt(long, value_name = "SECS", default_value = "20", parse(try_from_str = parse_seconds))]
+    pub(super) warm_up: Duration,
+    /// Seconds after which the warm-up of a JVM ends, even if its CPU time is not level
+    #[structopt(long, value_name = "SECS", default_value = "300", parse(try_from_str = parse_seconds))]
+    pub(super) max_warm_up: Duration,
+    /// Messages per second, instead of each load's own rate
+    #[structopt(long)]
+    rate: Option<NonZeroU32>,
+    /// Messages per second at which the search for the highest rate ends
+    #[structopt(long, default_value = "256000")]
+    pub(super) max_rate: NonZeroU32,
+    /// A further line for the configuration of FerroMQ's and Java's brokers
+    #[structopt(long = "set", value_name = "KEY=VALUE", number_of_values = 1, parse(try_from_str = parse_setting))]
+    pub(super) settings: Vec<(String, String)>,
+    /// GiB of each broker's disk
+    #[structopt(long, default_value = "12")]
+    pub(super) disk_gib: NonZeroU32,
+    /// Leave the page cache as it is
+    #[structopt(long)]
+    pub(super) cold: bool,
+    /// The directory for results.json, the tables and the chart [default: target/bench-steady]
+    #[structopt(long, value_name = "DIR")]
+    pub(super) output: Option<PathBuf>,
+    /// Measure nothing, and generate the tables and the chart from the results.json in --output
+    #[structopt(long)]
+    pub(super) render: bool,
+}
+
+impl Options {
+    /// Returns the measurements with their rounds. Every second round reverses the servers, so that a drift of the
+    /// machine favours none.
+    pub(super) fn plan(&self) -> Result<Vec<(u32, Load, Contender)>, Error> {
+        if self.servers.contains(&Contender::Baseline) && self.baseline.is_none() {
+            return Err("the server `baseline` needs --baseline".into());
+        }
+        let mut servers = Vec::from_iter(Contender::ALL.into_iter().filter(|server| match server {
+            Contender::Baseline => self.baseline.is_some(),
+            _ => self.servers.is_empty() || self.servers.contains(server),
+        }));
+        let mut loads = if self.loads.is_empty() { LOADS.to_vec() } else { self.loads.clone() };
+        for load in &mut loads {
+            load.rate = self.rate.map_or(load.rate, NonZeroU32::get);
+        }
+        let has_proxy = loads.iter().any(|load| load.variant == Variant::Proxy);
+        for name in ["mqbroker"].into_iter().chain(has_proxy.then_some("mqproxy")) {
+            let mut paths = self.programs.iter().chain(&self.baseline).map(|dir| dir.join(name));
+            if let Some(path) = paths.find(|path| !path.is_file()) {
+                return Err(format!("{} does not exist", path.display()).into());
+            }
+        }
+        let mut plan = Vec::new();
+        for round in 1..=self.rounds.get() {
+            for load in &loads {
+                plan.extend(servers.iter().filter(|server| server.can_run(load)).map(|server| (round, *load, *server)));
+            }
+            servers.reverse();
+        }
+        if plan.is_empty() { Err("none of these servers can run one of these loads".into()) } else { Ok(plan) }
+    }
+
+    /// Returns the path of one of FerroMQ's programs. A link keeps its name, by which `ferromq` chooses its role.
+    pub(super) fn program(&self, server: Contender, name: &str) -> std::io::Result<PathBuf> {
+        let dir = if server == Contender::Baseline { &self.baseline } else { &self.programs };
+        std::path::absolute(dir.as_ref().map_or_else(|| binary(name), |dir| dir.join(name)))
+    }
+}
+
+fn parse_load(name: &str) -> Result<Load, String> {
+    let load = LOADS.into_iter().find(|load| load.name == name);
+    load.ok_or_else(|| format!("the loads are {}", LOADS.map(|load| load.name).join(", ")))
+}
+
+fn parse_server(name: &str) -> Result<Contender, String> {
+    let server = Contender::ALL.into_iter().find(|server| server.name() == name);
+    server.ok_or_else(|| format!("the servers are {}", Contender::ALL.map(Contender::name).join(", ")))
+}
+
+fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds: NonZeroU32 = text.parse().map_err(|_| "expected a whole number of seconds, at least 1")?;
+    Ok(Duration::from_secs(seconds.get().into()))
+}
+
+fn parse_setting(line: &str) -> Result<(String, String), &'static str> {
+    line.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan(arguments: &str) -> Result<String, Error> {
+        let plan = Options::from_iter_safe(["steady"].into_iter().chain(arguments.split(' ')))?.plan()?;
+        Ok(Vec::from_iter(plan.iter().map(|(_, load, server)| format!("{} {}", load.name, server.name()))).join(", "))
+    }
+
+    #[test]
+    fn rounds_alternate_the_servers_that_can_run_a_load() {
+        assert_eq!(
+            plan("--loads sync,grpc --servers floor,kafka,java --rounds 2").unwrap(),
+            "sync java, sync floor, grpc java, sync floor, sync java, grpc java"
+        );
+    }
+
+    #[test]
+    fn mistakes_are_rejected_before_the_first_measurement() {
+        for (arguments, expected) in [
+            ("--loads snyc", "the loads are defaults, groups"),
+            ("--loads grpc --servers kafka", "none of these servers"),
+            ("--servers baseline", "needs --baseline"),
+            ("--baseline missing", "missing/mqbroker does not exist"),
+            ("--secs 0", "at least 1"),
+            ("--set flushDiskType", "expected KEY=VALUE"),
+        ] {
+            let error = plan(arguments).unwrap_err().to_string();
+            assert!(error.contains(expected), "{arguments}: {error}");
+        }
+    }
+}

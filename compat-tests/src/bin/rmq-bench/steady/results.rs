@@ -1,0 +1,135 @@
+//! The contents of `results.json`, from which the tables and the chart are generated.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::loads::{Contender, LOADS, Load};
+use crate::summary::Figure;
+
+pub(super) const CHART_PERMILLES: [usize; 9] = [500, 750, 900, 950, 980, 990, 995, 998, 999];
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Results {
+    pub(super) command: String,
+    pub(super) hardware: String,
+    pub(super) runs: Vec<Run>,
+    /// The measurements that have no result, each with its reason.
+    pub(super) errors: Vec<String>,
+}
+
+/// One round of a load on a server.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Run {
+    pub(super) load: String,
+    pub(super) server: Contender,
+    pub(super) round: u32,
+    pub(super) outcome: Outcome,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    pub(super) metrics: BTreeMap<Metric, f64>,
+    pub(super) send_ms_by_permille: BTreeMap<usize, f64>,
+    /// The index is the second in which a window begins, so the list shows when a stall happened.
+    pub(super) window_p99_ms: Vec<f64>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The rows of a load's table, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Metric {
+    Rate,
+    CpuUs,
+    SendP50Ms,
+    SendP90Ms,
+    SendP99Ms,
+    SendP999Ms,
+    WorstWindowMs,
+    WorstWindowRatio,
+    DeliveryP50Ms,
+    DeliveryP99Ms,
+    DeliveryP999Ms,
+    WriteAmplification,
+    FlushRate,
+    BacklogRate,
+    ReadAmplification,
+    FailedSends,
+    MissingDeliveries,
+    ClientCpuUs,
+    WarmUpSeconds,
+}
+
+impl Metric {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Metric::Rate => "messages/s",
+            Metric::CpuUs => "CPU µs per message",
+            Metric::SendP50Ms => "send p50, ms",
+            Metric::SendP90Ms => "send p90, ms",
+            Metric::SendP99Ms => "send p99, ms",
+            Metric::SendP999Ms => "send p99.9, ms",
+            Metric::WorstWindowMs => "worst send p99 of any 5 s, ms",
+            Metric::WorstWindowRatio => "the same over the median p99 of 5 s",
+            Metric::DeliveryP50Ms => "end-to-end p50, ms",
+            Metric::DeliveryP99Ms => "end-to-end p99, ms",
+            Metric::DeliveryP999Ms => "end-to-end p99.9, ms",
+            Metric::WriteAmplification => "bytes written to a device per body byte",
+            Metric::FlushRate => "flushes/s of a device",
+            Metric::BacklogRate => "messages/s from the backlog",
+            Metric::ReadAmplification => "bytes read from the device per body byte of the backlog",
+            Metric::FailedSends => "failed sends",
+            Metric::MissingDeliveries => "missing deliveries",
+            Metric::ClientCpuUs => "the client's CPU µs per message",
+            Metric::WarmUpSeconds => "warm-up, s",
+        }
+    }
+}
+
+impl Results {
+    /// Returns the loads that have a result.
+    pub(super) fn loads(&self) -> Vec<Load> {
+        LOADS.into_iter().filter(|load| self.runs_of(load).next().is_some()).collect()
+    }
+
+    /// Returns the servers that have a result for one of `loads`.
+    pub(super) fn servers(&self, loads: &[Load]) -> Vec<Contender> {
+        let runs = || loads.iter().flat_map(|load| self.runs_of(load));
+        Contender::ALL.into_iter().filter(|server| runs().any(|run| run.server == *server)).collect()
+    }
+
+    pub(super) fn runs_of(&self, load: &Load) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(|run| run.load == load.name)
+    }
+
+    /// Summarizes one value of all rounds.
+    pub(super) fn figure(
+        &self,
+        load: &Load,
+        server: Contender,
+        value: impl Fn(&Outcome) -> Option<&f64>,
+    ) -> Option<Figure> {
+        let runs = self.runs_of(load).filter(|run| run.server == server);
+        Figure::of(&Vec::from_iter(runs.filter_map(|run| value(&run.outcome).copied())))
+    }
+
+    /// Three rounds of one load on two servers, and one search.
+    #[cfg(test)]
+    pub(super) fn example() -> Results {
+        let run = |load, server, rate, cpu: f64| {
+            let outcome = serde_json::json!({
+                "metrics": {"rate": rate, "cpu_us": cpu, "send_p99_ms": cpu / 100.0},
+                "send_ms_by_permille": {"500": 0.1, "999": cpu / 100.0},
+                "window_p99_ms": [],
+                "warnings": Vec::from_iter((server == "kafka").then_some("not level")),
+            });
+            serde_json::json!({"load": load, "server": server, "round": 1, "outcome": outcome})
+        };
+        let mut runs = [130.0, 90.0, 100.0].map(|cpu| run("sync", "ferromq", 1000, cpu)).to_vec();
+        runs.extend([1000.0; 3].map(|cpu| run("sync", "java", 1000, cpu)));
+        runs.push(run("highest-rate", "kafka", 9000, 50.0));
+        serde_json::from_value(serde_json::json!({"command": "C", "hardware": "H", "runs": runs, "errors": []}))
+            .unwrap()
+    }
+}

@@ -1,0 +1,165 @@
+//! FerroMQ's or Java's brokers and proxy for a load. The name server and the controller are always FerroMQ's.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use compat_tests::harness::disk::Disk;
+use compat_tests::harness::{ServerKind, ports};
+use serde_json::json;
+use test_cluster::{Builder, CLUSTER_NAME, Cluster, Program, Server, requests};
+
+use super::loads::{
+    APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES, TOPIC, Variant,
+};
+use super::{Error, Options};
+use crate::servers::BROKER_JVM;
+use crate::suite::load_at;
+
+/// The first two lines restore defaults that the cluster builder changes. With the third, Java delays a send during a
+/// stall instead of rejecting it.
+const BROKER_KEYS: &str = "\
+mappedFileSizeCommitLog=1073741824
+osPageCacheBusyTimeOutMills=1000
+waitTimeMillsInSendQueue=5000
+diskMaxUsedSpaceRatio=95";
+/// The keys of `docs/deploy-cluster.md` that the cluster builder does not set.
+const GUIDE_KEYS: &str = "\
+flushDiskType=SYNC_FLUSH
+enabledAppendPropCRC=true
+autoCreateTopicEnable=false
+metricsExporterType=PROM";
+const BACKLOG_FILE_BYTES: usize = 64 << 20;
+/// A broker reads the last commit log files at startup, so these must come after the backlog.
+const PADDING_FILES: usize = 3;
+const PADDING_BODY_BYTES: usize = 1 << 20;
+const PROXY_READY: &str = "startup successfully";
+
+pub(super) struct RocketMq {
+    proxy: Option<Server>,
+    cluster: Cluster,
+    /// The name server's address for a remoting client, or the endpoint for a gRPC client.
+    pub(super) address: SocketAddr,
+}
+
+impl RocketMq {
+    pub(super) async fn start(
+        load: &Load,
+        server: Contender,
+        options: &Options,
+        disks: &[Disk],
+    ) -> Result<RocketMq, Error> {
+        let mut cluster = layout(load, options).without_starting_brokers().await;
+        for (number, disk) in disks.iter().enumerate() {
+            select_program(cluster.broker(number), "mqbroker", server, options)?;
+            cluster.broker(number).set_key("storePathRootDir", disk.path().join("store").display());
+        }
+        let name_server = cluster.name_server_addr();
+        let mut address = if load.protocol == Protocol::Grpc { cluster.addr(0) } else { name_server };
+        let has_local_proxy =
+            server == Contender::Java && load.protocol == Protocol::Grpc && load.variant != Variant::Proxy;
+        if has_local_proxy {
+            address = (Ipv4Addr::LOCALHOST, ports::broker_port()).into();
+            let keys = json!({"rocketMQClusterName": CLUSTER_NAME, "namesrvAddr": name_server, "grpcServerPort": address.port()});
+            cluster.broker(0).enable_proxy(keys);
+        }
+        cluster.start_brokers().await;
+        if has_local_proxy {
+            cluster.broker(0).process_mut().wait_for_output(PROXY_READY);
+        }
+        if load.variant == Variant::ColdBacklog {
+            store_backlog(&mut cluster, load, options.duration, &disks[0]).await?;
+        }
+        create_metadata(&cluster, load).await;
+        let proxy = (load.variant == Variant::Proxy).then(|| start_proxy(&mut cluster, server, options)).transpose()?;
+        if let Some(proxy) = &proxy {
+            address = if load.protocol == Protocol::Grpc { proxy.second_addr() } else { proxy.addr() };
+        }
+        Ok(RocketMq { proxy, cluster, address })
+    }
+
+    /// Returns the process ids of the brokers and the proxy.
+    pub(super) fn pids(&mut self) -> Vec<u32> {
+        let brokers = self.cluster.all().map(|number| self.cluster.broker(number).process().pid());
+        brokers.chain(self.proxy.iter().map(|proxy| proxy.process().pid())).collect()
+    }
+
+    pub(super) async fn is_degraded(&self) -> bool {
+        let brokers = self.cluster.all().len();
+        brokers > 1 && self.cluster.in_sync().await.len() < brokers
+    }
+}
+
+fn layout(load: &Load, options: &Options) -> Builder {
+    let builder = match load.durability {
+        Durability::AsyncFlush => Cluster::builder(),
+        Durability::SyncFlush => Cluster::builder().key("flushDiskType", "SYNC_FLUSH"),
+        Durability::ThreeReplicas => Cluster::replica_group().keys(GUIDE_KEYS),
+    };
+    let builder = builder.without_test_tuning().keys(BROKER_KEYS);
+    let builder = match load.variant {
+        Variant::TlsAndAcls => builder.authentication().key("tls.enable", true),
+        Variant::ColdBacklog => builder.key("mappedFileSizeCommitLog", BACKLOG_FILE_BYTES),
+        Variant::Plain | Variant::Proxy | Variant::HighestRate => builder,
+    };
+    options.settings.iter().fold(builder, |builder, (key, value)| builder.key(key, value))
+}
+
+fn select_program(node: &mut Server, name: &str, server: Contender, options: &Options) -> Result<(), Error> {
+    if server == Contender::Java {
+        node.set_implementation(ServerKind::Java.into());
+        node.set_jvm_options(&BROKER_JVM);
+    } else {
+        node.set_program(Some(&options.program(server, name)?));
+    }
+    Ok(())
+}
+
+async fn create_metadata(cluster: &Cluster, load: &Load) {
+    create_topic(cluster, TOPIC).await;
+    let master = cluster.master_client().await;
+    for group in load.groups() {
+        master.ok(requests::create_group(&group, "")).await;
+        for queue in 0..QUEUES as i32 {
+            master.ok(requests::commit_offset(&group, TOPIC, queue, 0)).await;
+        }
+    }
+    if load.variant == Variant::TlsAndAcls {
+        master.create_user(APPLICATION_USER, &[(&format!("Topic:{TOPIC}"), "Pub,Sub"), ("Group:group*", "Sub")]).await;
+    }
+}
+
+async fn create_topic(cluster: &Cluster, topic: &str) {
+    let request = requests::create_topic(topic, QUEUES as i32).field("attributes", "+message.type=NORMAL");
+    cluster.create_topic(request, [0]).await;
+}
+
+/// Stores what the consumer reads in `duration`, and restarts the broker without it in the page cache.
+async fn store_backlog(cluster: &mut Cluster, load: &Load, duration: Duration, disk: &Disk) -> Result<(), Error> {
+    let backlog = (BACKLOG_TOPIC, BODY_BYTES, (load.backlog_rate() * duration.as_secs()) as usize);
+    let padding = ("Padding", PADDING_BODY_BYTES, PADDING_FILES * BACKLOG_FILE_BYTES / PADDING_BODY_BYTES);
+    for (topic, size, count) in [backlog, padding] {
+        create_topic(cluster, topic).await;
+        let arguments =
+            format!("--topic {topic} --queues {QUEUES} --secs 3600 send --conns 1 --size {size} --requests {count}");
+        load_at(
+            &cluster.addr(0).to_string(),
+            cluster.broker(0).process().pid(),
+            &Vec::from_iter(arguments.split(' ')),
+        )?;
+    }
+    cluster.broker(0).stop().await;
+    disk.remount()?;
+    cluster.start_brokers().await;
+    Ok(())
+}
+
+fn start_proxy(cluster: &mut Cluster, server: Contender, options: &Options) -> Result<Server, Error> {
+    let mut proxy = Server::on_loopback(Program::Proxy, cluster.name_server().home().with_file_name("proxy"));
+    select_program(&mut proxy, "mqproxy", server, options)?;
+    proxy.set_keys("proxyMode=cluster\nremotingAccessAddr=127.0.0.1");
+    proxy.set_key("rocketMQClusterName", CLUSTER_NAME);
+    proxy.set_key("namesrvAddr", cluster.name_server_addr());
+    proxy.spawn();
+    proxy.process_mut().wait_for_output(PROXY_READY);
+    Ok(proxy)
+}

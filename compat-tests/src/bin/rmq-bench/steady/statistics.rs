@@ -1,0 +1,140 @@
+//! Percentiles, the end of a warm-up, and the search for the highest rate.
+
+use std::time::Duration;
+
+/// The client waits this long after a phase. A message without a response or a delivery counts with this latency.
+pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+const WINDOW_SECONDS: usize = 5;
+/// The warm-up compares two consecutive spans of this many steps.
+const LEVEL_STEPS: usize = 3;
+const LEVEL_TOLERANCE: f64 = 0.05;
+/// The search ends when a rate that failed is at most this factor above one that was sustained.
+const RATE_RESOLUTION: f64 = 1.1;
+/// The search gives up below this fraction of its first rate.
+const LOWEST_RATE_DIVISOR: u32 = 8;
+
+/// Latencies in the order in which the messages were due. There is at least one.
+pub(super) struct Latencies {
+    micros: Vec<u32>,
+    /// The number of messages without a response or a delivery.
+    pub(super) missing: usize,
+}
+
+impl Latencies {
+    /// A zero stands for a missing message. Leaving those out would reward a server for rejecting sends.
+    pub(super) fn new(micros: &[u32]) -> Latencies {
+        let timeout = MESSAGE_TIMEOUT.as_micros() as u32;
+        Latencies {
+            micros: micros.iter().map(|&value| if value == 0 { timeout } else { value }).collect(),
+            missing: micros.iter().filter(|value| **value == 0).count(),
+        }
+    }
+
+    pub(super) fn percentile(&self, permille: usize) -> Duration {
+        percentile(&self.micros, permille)
+    }
+
+    /// Returns the p99 of the five seconds from each full second on. A shorter phase is one window.
+    pub(super) fn window_p99s(&self, rate: u32) -> Vec<Duration> {
+        let size = (WINDOW_SECONDS * rate as usize).min(self.micros.len());
+        self.micros.windows(size).step_by(rate as usize).map(|window| percentile(window, 990)).collect()
+    }
+}
+
+/// Uses the nearest rank.
+fn percentile(micros: &[u32], permille: usize) -> Duration {
+    let rank = (micros.len() * permille).div_ceil(1000);
+    Duration::from_micros((*micros.to_vec().select_nth_unstable(rank - 1).1).into())
+}
+
+/// Whether the last steps of a warm-up cost as much as the steps before them.
+pub(super) fn is_level(costs: &[f64]) -> bool {
+    let mut spans = costs.rchunks_exact(LEVEL_STEPS).map(|span| span.iter().sum::<f64>());
+    spans.next().zip(spans.next()).is_some_and(|(last, before)| (last - before).abs() <= before * LEVEL_TOLERANCE)
+}
+
+/// Doubles the rate until it fails, then bisects, and returns the outcome of the highest sustained rate. `attempt` returns
+/// `None` if its rate was not sustained. A rate gets two attempts, so that one stall does not halve the result.
+pub(super) fn highest_rate<T, E>(
+    first: u32,
+    max: u32,
+    mut attempt: impl FnMut(u32) -> Result<Option<T>, E>,
+) -> Result<Option<T>, E> {
+    let (mut best, mut sustained, mut failed) = (None, 0, None);
+    let mut rate = first.min(max);
+    let lowest = rate / LOWEST_RATE_DIVISOR;
+    while rate > sustained && rate >= lowest {
+        match (0..2).find_map(|_| attempt(rate).transpose()).transpose()? {
+            Some(outcome) => (best, sustained) = (Some(outcome), rate),
+            None => failed = Some(rate),
+        }
+        rate = match failed {
+            None => rate.saturating_mul(2).min(max),
+            Some(failed) if f64::from(failed) <= f64::from(sustained) * RATE_RESOLUTION => break,
+            Some(failed) => sustained.midpoint(failed),
+        };
+    }
+    Ok(best)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_percentile_is_the_nearest_rank() {
+        let percentiles = |micros: &[u32]| [500, 990, 999].map(|it| Latencies::new(micros).percentile(it).as_micros());
+        assert_eq!(percentiles(&Vec::from_iter((1..=1000).rev())), [500, 990, 999]);
+        assert_eq!(percentiles(&[30, 10, 20]), [20, 30, 30]);
+        assert_eq!(percentiles(&[7]), [7, 7, 7]);
+    }
+
+    #[test]
+    fn a_missing_message_counts_as_a_timeout() {
+        let latencies = Latencies::new(&[&[5; 98][..], &[0, 0]].concat());
+        assert_eq!((latencies.missing, latencies.percentile(990)), (2, MESSAGE_TIMEOUT));
+        assert_eq!(latencies.percentile(980).as_micros(), 5);
+    }
+
+    #[test]
+    fn windows_find_a_stall_that_the_overall_p99_hides() {
+        // The stall spans the end of the tenth second, where adjacent windows would split it into harmless halves.
+        let mut micros = [1; 6000];
+        micros[997..1003].fill(900);
+        let latencies = Latencies::new(&micros);
+        assert_eq!(latencies.percentile(990).as_micros(), 1);
+        let windows = latencies.window_p99s(100);
+        assert_eq!(windows.len(), 56);
+        assert_eq!(Vec::from_iter((0..56).filter(|start| windows[*start].as_micros() == 900)), [6, 7, 8, 9]);
+        assert_eq!(Latencies::new(&[3, 4]).window_p99s(1), [Duration::from_micros(4)]);
+    }
+
+    #[test]
+    fn a_warm_up_is_level_once_the_cost_stops_changing() {
+        let costs = [900.0, 700.0, 520.0, 430.0, 400.0, 420.0, 410.0, 425.0, 405.0];
+        assert_eq!((0..=costs.len()).find(|steps| is_level(&costs[..*steps])), Some(9));
+        assert!(!is_level(&[400.0; 5]));
+        assert!(!is_level(&[400.0, 400.0, 400.0, 400.0, 400.0, 600.0]));
+    }
+
+    fn search(mut is_sustained: impl FnMut(u32) -> bool) -> Option<u32> {
+        highest_rate(1000, 50_000, |rate| Ok::<_, ()>(is_sustained(rate).then_some(rate))).unwrap()
+    }
+
+    #[test]
+    fn the_search_comes_within_a_tenth_of_the_capacity() {
+        for capacity in (125..50_000).step_by(97) {
+            let found = search(|rate| rate <= capacity).unwrap();
+            assert!(found <= capacity && capacity * 10 <= found * 11, "{found} for {capacity}");
+        }
+    }
+
+    #[test]
+    fn the_search_is_bounded_and_survives_single_stalls() {
+        assert_eq!(search(|rate| rate < 125), None);
+        let mut tried = std::collections::BTreeSet::new();
+        assert_eq!(search(|rate| !tried.insert(rate)), Some(50_000));
+        assert_eq!(highest_rate(1, 9, |_| Ok::<Option<u32>, ()>(None)), Ok(None));
+        assert_eq!(highest_rate(1, 9, |_| Err::<Option<u32>, _>("full")), Err("full"));
+    }
+}
