@@ -132,7 +132,7 @@ impl Admin {
         let other = self.with_name_servers(name_servers);
         let others = other.brokers(&Target::All, Replicas::Preferred).await?;
         if let Some(same) = self.brokers(target, Replicas::Preferred).await?.iter().find(|it| others.contains(it)) {
-            self.warn(&format!("both name servers list {}, so this broker is compared with itself", same.address));
+            return Err(Error::Failed(format!("both name servers list the same broker, {}", same.address)));
         }
         let before = self.cluster_state(target, coverage).await?;
         let other = other.read_state(&Target::All, Selection::As(&before)).await?;

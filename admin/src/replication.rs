@@ -1,11 +1,16 @@
 //! Replication as brokers see it.
 
+use std::time::Duration;
+
 use remoting::body::epochs::EpochEntryCache;
 use remoting::body::ha::{HaClientInfo, HaConnectionInfo, HaStatus};
 use remoting::header::ResetMasterFlushOffset;
 use remoting::{Command, RequestCode};
 
 use crate::{Admin, Error, Replicas, Target};
+
+/// An asynchronous master of RocketMQ 4 looks for new messages every 100 ms.
+const MAX_REPLICATION_DELAY: Duration = Duration::from_millis(500);
 
 impl Admin {
     /// Returns a master's connections to its slaves, or a slave's connection to its master.
@@ -32,7 +37,11 @@ impl Admin {
         }
         let mut status = HaStatus { master: true, master_commit_log_max_offset: end, ..HaStatus::default() };
         for slave in members.into_iter().filter(|member| !member.is_master()) {
-            let offset = self.log_end(&slave.address).await?;
+            let mut offset = self.log_end(&slave.address).await?;
+            if offset < end {
+                tokio::time::sleep(MAX_REPLICATION_DELAY).await;
+                offset = self.log_end(&slave.address).await?;
+            }
             status.in_sync_slave_nums += i32::from(offset >= end);
             status.ha_connection_info.push(HaConnectionInfo {
                 addr: slave.address,

@@ -4,6 +4,7 @@
 //! master finds the latest deliveries in the commit log instead.
 
 use std::path::Path;
+use std::time::Duration;
 
 use remoting::body::shadow::{PromotionPlan, PromotionStep, SOURCE_SETTINGS_FILE, SourceState};
 use store::ctl::{CtlError, StoppedLog};
@@ -14,6 +15,8 @@ use crate::Error;
 
 /// A larger file does not fit into a request.
 const MAX_TABLE_BYTES: u64 = 15 << 20;
+/// With `transientStorePoolEnable`, a running master keeps its newest bytes in memory, by default for 200 ms.
+const WRITE_DELAY: Duration = Duration::from_secs(1);
 
 fn store_error(error: CtlError) -> Error {
     Error::Failed(error.to_string())
@@ -31,9 +34,10 @@ impl Promotion<'_> {
         } else if log.start() < plan.log.start {
             return reject("has files that the shadow has deleted, so the shadow's log is partial");
         }
+        if plan.source_state == SourceState::Master {
+            tokio::time::sleep(WRITE_DELAY).await;
+        }
         match log.bytes_before(plan.records_end).map_err(store_error)? {
-            // With `transientStorePoolEnable`, a running master has its newest bytes only in memory.
-            Some(_) if plan.source_state == SourceState::Master => {}
             Some((offset, bytes)) => _ = self.step(PromotionStep::Log, offset, bytes).await?,
             None if plan.log.end == 0 && log.start() == 0 => {}
             None => return reject("lacks the file in which the shadow's log ends"),

@@ -112,7 +112,7 @@ impl NameServers {
             };
             let accepts = response.get(ACCEPTS_SHADOWS).is_some();
             if screened.lock().insert(addr.clone(), accepts) != Some(false) && !accepts {
-                tracing::error!(namesrv = addr, "the shadow ignores this name server, which is not one for shadows");
+                tracing::error!(namesrv = addr, "the shadow ignores this name server, which lacks acceptShadows");
             }
         }
     }

@@ -46,6 +46,8 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
     assert_rejected(&source, &forced(&shadow), "still runs").await;
     assert_rejected(&source, &promote.replace("bk1", "bk2"), "belongs to bk1").await;
     assert_rejected(&source, &planned(&shadow, &shadow), "store of a shadow").await;
+    source.client(1).send("T", 0, "", "other").await;
+    assert_rejected(&source, &promote.replace("broker-0", "broker-1"), "differs").await;
     let step = Command::request(RequestCode::PROMOTE_SHADOW).field("offset", source.log_range(0).await.end);
     for name in ["commit", "log", "offsets", "other"] {
         assert_ne!(shadow.client(0).call(step.clone().field("step", name).body(vec![1; 99])).await.code, 0, "{name}");
@@ -62,8 +64,6 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
     old.send("T", 0, &separated("DELAY=1;"), "delayed").await;
     source.broker(0).stop().await;
     shadow.broker(0).start().await;
-    source.client(1).send("T", 0, "", "other").await;
-    assert_rejected(&source, &promote.replace("broker-0", "broker-1"), "differs").await;
     mqadmin.ok(&promote).await;
     shadow.broker(0).kill();
     shadow.broker(0).respawn();

@@ -149,11 +149,14 @@ async fn await_stop(
     mut plan: PromotionPlan,
     wait: Duration,
 ) -> Result<PromotionPlan, Failure> {
+    if plan.source_state == SourceState::Slave {
+        return Ok(plan);
+    }
     let members = promotion.members().await?;
     // Consumers that lag read from the id 1, which belongs to an existing slave even while that is down.
     let id = members.iter().map(|member| member.id).fold(1, i64::max).saturating_add(1);
     output::report(format!(
-        "Add brokerRole=SLAVE and brokerId={id} to the configuration file of the master at {}. Then stop or restart it.",
+        "Set brokerRole=SLAVE and brokerId={id} in the configuration file of the master at {}. Then stop or restart it.",
         plan.source_address
     ));
     let start = Instant::now();
@@ -193,21 +196,15 @@ fn print(context: &Context, out: &mut Out, plan: &PromotionPlan) {
         outln!(out, "{shadow} can be promoted. Its configuration file would get these keys:");
         plan.keys.iter().for_each(|(key, value)| outln!(out, "  {}", one_line(&format!("{key}={value}"))));
     }
-    if context.has("force") {
-        outln!(
-            out,
-            "The promotion gives up all that the source stored after {}.",
-            time::with_millis(plan.last_store_time)
-        );
-        outln!(
-            out,
-            "Running consumer groups skip nothing. Restart consumers that keep their own offsets, from that time."
-        );
-        outln!(
-            out,
-            "Before an old broker of {name} starts again, run there: store-ctl truncate STORE --at {}",
-            plan.log.end
-        );
+    let is_forced = context.has("force");
+    if is_forced {
+        let time = time::with_millis(plan.last_store_time);
+        outln!(out, "The promotion gives up all that the source stored after {time}.");
+    }
+    if plan.promoted && is_forced {
+        outln!(out, "Running consumer groups skip nothing. Restart consumers with their own offsets from that time.");
+        let offset = plan.log.end;
+        outln!(out, "Before an old broker of {name} starts again, run there: store-ctl truncate STORE --at {offset}");
     } else if plan.promoted && plan.source_state != SourceState::Slave {
         outln!(out, "Start the old master with brokerRole=SLAVE, so that you can switch back.");
     }
