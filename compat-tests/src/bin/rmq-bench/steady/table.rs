@@ -24,6 +24,9 @@ pub(super) fn summary(results: &Results) -> String {
             out += &row(&format!("{title}: {}", metric.label()), cells);
         }
     }
+    if !results.errors.is_empty() || results.runs.iter().any(|run| !run.outcome.warnings.is_empty()) {
+        out += "\n! Some results are doubtful or missing; see details.md.\n";
+    }
     out
 }
 
@@ -82,6 +85,8 @@ mod tests {
             "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 |",
             "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 |",
             "| three replicas, highest rate: messages/s | | 9,000 | |",
+            "",
+            "! Some results are doubtful or missing; see details.md.",
         ];
         assert_eq!(Vec::from_iter(summary(&results).lines().skip(2)), expected);
         let details = details(&results);
