@@ -233,6 +233,7 @@ impl MetadataSync {
                 self.report(self.apply_offsets());
                 let compared = self.compare_queues().await;
                 self.report(compared);
+                self.complete_first_copy(&from).await?;
                 self.copy_timer_marks().await
             };
             tokio::select! {

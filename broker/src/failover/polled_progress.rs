@@ -75,9 +75,7 @@ impl MetadataSync {
         }
         if let Some(shadow) = parts.ha.shadow() {
             shadow.progress.apply_offsets();
-            if let Err(error) = off_worker(|| shadow.save_source()) {
-                tracing::warn!(%error, "cannot save the settings of the source");
-            }
+            off_worker(|| shadow.save_source_or_warn());
         }
         Ok(saved?)
     }

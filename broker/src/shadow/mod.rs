@@ -164,8 +164,14 @@ impl Shadow {
         }
     }
 
+    pub(crate) fn save_source_or_warn(&self) {
+        if let Err(error) = self.save_source() {
+            tracing::warn!(%error, "cannot save the settings of the source");
+        }
+    }
+
     /// Saves the source's settings if they have changed, and if the shadow has caught up.
-    pub(crate) fn save_source(&self) -> io::Result<()> {
+    fn save_source(&self) -> io::Result<()> {
         let (latest, mut saved) = (self.latest.lock().clone(), self.saved.lock());
         if let Some(latest) = latest.filter(|it| self.progress.lag().is_some() && saved.as_ref() != Some(it)) {
             latest.save(&self.setup.store.root_dir())?;

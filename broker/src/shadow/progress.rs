@@ -23,6 +23,8 @@ struct State {
     pending: Option<Instant>,
     /// The shadow has all that the source had at this time.
     complete_at: Option<Instant>,
+    /// Whether expired and deleted queues have been compared with the source since startup.
+    has_checked_queues: bool,
     error: Option<String>,
 }
 
@@ -51,6 +53,16 @@ impl Progress {
         state.complete_at = state.pending;
     }
 
+    /// Returns whether only the check of expired and deleted queues is missing.
+    pub(crate) fn awaits_queue_check(&self) -> bool {
+        let state = self.state.lock();
+        state.complete_at.is_some() && !state.has_checked_queues
+    }
+
+    pub(crate) fn note_queue_check(&self) {
+        self.state.lock().has_checked_queues = true;
+    }
+
     /// Sets or clears the reason why nothing is copied.
     pub(crate) fn set_error(&self, error: Option<String>) {
         self.state.lock().error = error;
@@ -58,7 +70,8 @@ impl Progress {
 
     /// Returns `None` until the shadow has caught up once.
     pub(crate) fn lag(&self) -> Option<Duration> {
-        self.state.lock().complete_at.map(|time| time.elapsed())
+        let state = self.state.lock();
+        state.complete_at.filter(|_| state.has_checked_queues).map(|time| time.elapsed())
     }
 
     /// Returns the lag, or the time since startup if the shadow has not caught up since then.

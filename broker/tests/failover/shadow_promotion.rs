@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use remoting::{Command, RequestCode, ResponseCode};
-use test_cluster::requests::{create_topic, message, pull, separated};
+use test_cluster::requests::{create_topic, delete_topic, message, pull, separated};
 use test_cluster::{Cluster, mutual_tls_keys};
 
 use crate::shadow::{await_status, compare, prepare_shadow};
@@ -86,9 +86,6 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
 async fn producers_return_to_a_synchronous_master_when_it_has_a_slave() {
     let mut source = Cluster::builder().replicas(2).proxies(1).key("flushDiskType", "SYNC_FLUSH").start().await;
     source.create_topic(create_topic("T", 1), [0]).await;
-    // The copy begins after the files that have expired.
-    source.expire_log(0, source.roll_log(0).await).await;
-    source.client(0).update_config("fileReservedTime", 72).await;
     source.client(0).send("T", 0, "", "before").await;
     let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
     shadow.broker(0).start().await;
@@ -220,4 +217,31 @@ async fn a_partial_or_changed_log_is_not_promoted() {
     assert_rejected(&source, &planned(&source, &shadow), "partial").await;
     source.broker(0).stop().await;
     assert_rejected(&source, &planned(&source, &shadow), "partial").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_queues_keep_their_offsets_and_deleted_topics_stay_deleted() {
+    let mut source = Cluster::builder().start().await;
+    source.create_topic(create_topic("T", 1), [0]).await;
+    let (old, kinds) = (source.client(0), ["", "DELAY=1;", "TIMER_DELAY_SEC=1;"].map(separated));
+    for properties in &kinds {
+        old.send("T", 0, properties, "expired").await;
+    }
+    old.wait_for_offset("T", 0, 3).await;
+    source.expire_log(0, source.roll_log(0).await).await;
+    old.create_topic("deleted", 1).await;
+    old.send("deleted", 0, "", "deleted").await;
+    old.ok(delete_topic("deleted")).await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    source.broker(0).stop().await;
+    source.mqadmin().ok(&planned(&source, &shadow)).await;
+
+    let new = shadow.client(0);
+    assert_eq!((new.max_offset("T", 0).await, new.max_offset("deleted", 0).await), (3, 0));
+    for properties in &kinds {
+        new.send("T", 0, properties, "new").await;
+    }
+    new.wait_for_offset("T", 0, 6).await;
 }

@@ -58,6 +58,11 @@ fn builder_with_acl_2() -> Builder {
 async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str) {
     let _permits = java_servers(2);
     let mut source = builder.start().await;
+    if version == "5.5.0" {
+        source.create_topic(create_topic("expired", 1), [0]).await;
+        source.client(MASTER).send("expired", 0, "", "only its offset stays").await;
+        source.expire_log(MASTER, source.roll_log(MASTER).await).await;
+    }
     let (load, shadow, mqadmin) = (start_load(&source, version).await, Shadow::new(), source.mqadmin());
     let mut process = shadow.start(&source, "trial");
     shadow.compare(&source).await;
