@@ -73,7 +73,11 @@ impl Promotion<'_> {
 
     /// Restarts the shadow as the master, if its log ends at `log_end`. Returns the plan that it has carried out.
     pub async fn commit(&self, log_end: u64, timeout: Duration) -> Result<PromotionPlan, Error> {
-        self.step(PromotionStep::Commit, log_end, Vec::new()).await?;
+        match self.step(PromotionStep::Commit, log_end, Vec::new()).await {
+            // The restart can close the connection before the response is sent.
+            Ok(_) | Err(Error::Disconnected(_)) => {}
+            Err(error) => return Err(error),
+        }
         let start = Instant::now();
         while start.elapsed() < timeout.max(STEP_TIMEOUT) {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -84,7 +84,7 @@ fn a_store_path_behind_a_byte_order_mark_does_not_leave_the_default_store() {
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     for (store, message) in
-        [("other", "reads it as intended"), ("store", "so does FerroMQ"), ("new", "exists for both")]
+        [("other", "reads it as intended"), ("store", "reads it as Java does"), ("new", "exists for both")]
     {
         fs::create_dir_all(home.path().join(store).join("commitlog")).unwrap();
         let messages = messages();

@@ -208,7 +208,7 @@ fn a_garbled_store_path_is_kept_only_if_it_holds_the_store() {
         store_at(Path::new(garbled), &[]);
         let Loaded { values, warnings, .. } = load().unwrap();
         assert_eq!(values["storePathRootDir"], garbled);
-        assert!(warnings.contains("so does FerroMQ"), "{warnings}");
+        assert!(warnings.contains("reads it as Java does"), "{warnings}");
         store_at(Path::new(&shown), &[]);
         assert!(load().unwrap_err().starts_with("b.conf:1: storePathRootDir: because of its UTF-8 encoding"));
     }
