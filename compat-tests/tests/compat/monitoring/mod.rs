@@ -228,6 +228,7 @@ impl Load {
             ("DeadLetters", (1, exactly(0))),
             ("ReplicationStalled", (1, exactly(1))),
             ("ReplicationLagHigh", (1, exactly(0))),
+            ("ShadowLagHigh", (0, exactly(0))),
             ("ReplicaOutOfSync", (2, exactly(1))),
             ("InSyncReplicasLost", (1, exactly(0))),
             ("TruncationBlocked", (2, exactly(0))),
