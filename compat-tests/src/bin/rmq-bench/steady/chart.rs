@@ -3,7 +3,7 @@
 use super::loads::{Contender, Load, Variant};
 use super::results::{CHART_PERMILLES, Results};
 
-const COLUMNS: usize = 3;
+const PANELS_PER_ROW: usize = 3;
 // In pixels.
 const TITLE_HEIGHT: usize = 90;
 const AXIS_WIDTH: usize = 52;
@@ -17,7 +17,8 @@ pub(super) fn svg(results: &Results) -> String {
     let mut loads = results.loads();
     // Each server has another rate there, so the latencies are not comparable.
     loads.retain(|load| load.variant != Variant::HighestRate);
-    let (width, height) = (COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + loads.len().div_ceil(COLUMNS) * PANEL_HEIGHT);
+    let (width, height) =
+        (PANELS_PER_ROW * PANEL_WIDTH, TITLE_HEIGHT + loads.len().div_ceil(PANELS_PER_ROW) * PANEL_HEIGHT);
     let mut out = format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' font-family='sans-serif' \
          font-size='12' fill='#1f2328'>\n<rect width='100%' height='100%' fill='#fff'/>\n\
@@ -28,7 +29,8 @@ pub(super) fn svg(results: &Results) -> String {
         out += &format!("<text x='{x}' y='50' fill='{}'>■ {}</text>\n", colour(server), server.label());
     }
     for (number, load) in loads.iter().enumerate() {
-        let (x, y) = (AXIS_WIDTH + number % COLUMNS * PANEL_WIDTH, TITLE_HEIGHT + number / COLUMNS * PANEL_HEIGHT);
+        let (x, y) =
+            (AXIS_WIDTH + number % PANELS_PER_ROW * PANEL_WIDTH, TITLE_HEIGHT + number / PANELS_PER_ROW * PANEL_HEIGHT);
         out += &format!("<g transform='translate({x} {y})'>\n{}</g>\n", panel(results, load));
     }
     out + "</svg>\n"

@@ -7,7 +7,7 @@ use compat_tests::harness::disk::Disk;
 use test_support::block_on;
 
 use super::floor::FloorNode;
-use super::loads::{Contender, Load, QUEUES};
+use super::loads::{Contender, Load, QUEUES_PER_TOPIC};
 use super::rocketmq::RocketMq;
 use super::{Error, Options};
 use crate::kafka::server::Kafka;
@@ -76,5 +76,5 @@ impl Deployment {
 fn start_kafka(disks: &[Disk], keys: &str) -> Result<Vec<Kafka>, Error> {
     let homes: Vec<_> = disks.iter().map(|disk| disk.path().join("kafka")).collect();
     let replication = format!("default.replication.factor={}\nmin.insync.replicas=2", disks.len());
-    Kafka::start_cluster(&homes, &format!("num.partitions={QUEUES}\n{replication}\n{keys}"))
+    Kafka::start_cluster(&homes, &format!("num.partitions={QUEUES_PER_TOPIC}\n{replication}\n{keys}"))
 }

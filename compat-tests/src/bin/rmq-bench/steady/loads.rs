@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::kafka;
 
 pub(super) const TOPIC: &str = "Steady";
-pub(super) const QUEUES: usize = 8;
+pub(super) const QUEUES_PER_TOPIC: usize = 8;
 pub(super) const BODY_BYTES: usize = 1024;
 pub(super) const BACKLOG_TOPIC: &str = "Backlog";
 /// Name and password of the clients of [`Variant::TlsAndAcls`].

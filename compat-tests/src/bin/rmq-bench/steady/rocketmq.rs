@@ -9,7 +9,8 @@ use serde_json::json;
 use test_cluster::{Builder, CLUSTER_NAME, Cluster, Program, Server, requests};
 
 use super::loads::{
-    APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES, TOPIC, Variant,
+    APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES_PER_TOPIC, TOPIC,
+    Variant,
 };
 use super::{Error, Options};
 use crate::servers::BROKER_JVM;
@@ -119,7 +120,7 @@ async fn create_metadata(cluster: &Cluster, load: &Load) {
     let master = cluster.master_client().await;
     for group in load.groups() {
         master.ok(requests::create_group(&group, "")).await;
-        for queue in 0..QUEUES as i32 {
+        for queue in 0..QUEUES_PER_TOPIC as i32 {
             master.ok(requests::commit_offset(&group, TOPIC, queue, 0)).await;
         }
     }
@@ -129,7 +130,7 @@ async fn create_metadata(cluster: &Cluster, load: &Load) {
 }
 
 async fn create_topic(cluster: &Cluster, topic: &str) {
-    let request = requests::create_topic(topic, QUEUES as i32).field("attributes", "+message.type=NORMAL");
+    let request = requests::create_topic(topic, QUEUES_PER_TOPIC as i32).field("attributes", "+message.type=NORMAL");
     cluster.create_topic(request, [0]).await;
 }
 
@@ -139,8 +140,9 @@ async fn store_backlog(cluster: &mut Cluster, load: &Load, duration: Duration, d
     let padding = ("Padding", PADDING_BODY_BYTES, PADDING_FILES * BACKLOG_FILE_BYTES / PADDING_BODY_BYTES);
     for (topic, size, count) in [backlog, padding] {
         create_topic(cluster, topic).await;
-        let arguments =
-            format!("--topic {topic} --queues {QUEUES} --secs 3600 send --conns 1 --size {size} --requests {count}");
+        let arguments = format!(
+            "--topic {topic} --queues {QUEUES_PER_TOPIC} --secs 3600 send --conns 1 --size {size} --requests {count}"
+        );
         load_at(
             &cluster.addr(0).to_string(),
             cluster.broker(0).process().pid(),

@@ -14,7 +14,7 @@ use store::record::{NewRecord, Version, crc32};
 
 use super::log::RingLog;
 use crate::steady::Error;
-use crate::steady::loads::{QUEUES, TOPIC};
+use crate::steady::loads::{QUEUES_PER_TOPIC, TOPIC};
 
 const READ_BYTES: usize = 1 << 20;
 /// A consumer with more lag than this in a queue misses messages.
@@ -92,7 +92,7 @@ impl Session {
     /// Returns `None` for an invalid request.
     fn handle(&mut self, request: &Request<'_>, topic: &mut MemoryTopic) -> Option<()> {
         let text = |name| request.fields.get(name)?.as_plain();
-        let queue = |name| text(name)?.parse().ok().filter(|queue| *queue < QUEUES);
+        let queue = |name| text(name)?.parse().ok().filter(|queue| *queue < QUEUES_PER_TOPIC);
         let reply = match RequestCode(request.code) {
             RequestCode::SEND_MESSAGE_V2 => return topic.append(queue("e")?, request, &mut self.output),
             RequestCode::PULL_MESSAGE => {
@@ -122,7 +122,7 @@ impl Session {
 
 struct MemoryTopic {
     address: SocketAddr,
-    queues: [MemoryQueue; QUEUES],
+    queues: [MemoryQueue; QUEUES_PER_TOPIC],
     /// The records that the log does not have yet.
     batch: Vec<u8>,
 }
@@ -130,7 +130,7 @@ struct MemoryTopic {
 impl MemoryTopic {
     fn route(&self) -> String {
         let broker = json!({"cluster": "floor", "brokerName": "floor", "brokerAddrs": {"0": self.address}});
-        let queues = json!({"brokerName": "floor", "readQueueNums": QUEUES, "writeQueueNums": QUEUES, "perm": 6});
+        let queues = json!({"brokerName": "floor", "readQueueNums": QUEUES_PER_TOPIC, "writeQueueNums": QUEUES_PER_TOPIC, "perm": 6});
         json!({"brokerDatas": [broker], "queueDatas": [queues]}).to_string()
     }
 
