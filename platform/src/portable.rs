@@ -58,6 +58,9 @@ pub fn next_hole(file: &File, _at: u64) -> io::Result<u64> {
 /// The pages stay.
 pub fn evict(_: &File, _: Range<u64>) {}
 
+/// The system writes the pages later.
+pub fn start_writeback(_: &File, _: Range<u64>) {}
+
 /// On macOS `msync` leaves the data in the drive's cache. `File::sync_data` flushes that with `F_FULLFSYNC`.
 ///
 /// # Errors

@@ -59,6 +59,13 @@ pub fn evict(file: &File, range: Range<u64>) {
     }
 }
 
+/// Starts to write the dirty pages of a range, which must be mapped. This is a hint. Unlike a sync, it leaves a write error
+/// for the next sync to report.
+pub fn start_writeback(file: &File, range: Range<u64>) {
+    // The kernel starts the writeback before it evicts pages, and it evicts none that are mapped.
+    evict(file, range);
+}
+
 /// Makes a range of a file's mapping durable.
 ///
 /// # Errors

@@ -6,6 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use config::FlushDiskType;
 use parking_lot::Mutex;
@@ -16,10 +17,20 @@ use crate::failpoint::{self, Point};
 use crate::segment::Segment;
 use crate::wakeup::Wakeup;
 
-/// The number of bytes before the write position whose pages are faulted in at a time: as many as were written since
-/// the start, within these limits. On a busy device a fault can take a second.
-const AHEAD: u64 = 4 << 20;
-const MOST_AHEAD: u64 = 32 << 20;
+/// Pages are faulted in by steps, each of which lasts the writer for about this time. The kernel would write back pages
+/// that are prepared much earlier, and a large step delays other threads.
+const STEP_DURATION: Duration = Duration::from_millis(500);
+const MIN_STEP_BYTES: u64 = 256 << 10;
+const MAX_STEP_BYTES: u64 = 32 << 20;
+/// Up to this step the log grows slowly, so its flushes are small and the device has bandwidth to spare.
+const MAX_SLOW_STEP_BYTES: u64 = 4 << 20;
+
+/// Returns the size of the next step, after the log has grown by `written` bytes in `elapsed`. A short burst must not
+/// cause a large step, so the size changes gradually.
+fn next_step(step: u64, written: u64, elapsed: Duration) -> u64 {
+    let wanted = written as f64 * STEP_DURATION.div_duration_f64(elapsed);
+    (wanted as u64).min(step + written).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES)
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Prepared {
@@ -66,13 +77,17 @@ impl CommitLog {
         // Nothing before the first append: an idle broker should not dirty pages.
         let opened_at = self.opened_at.load(Ordering::Relaxed);
         self.next.wakeup.wait(opened_at + 1, None, || self.wrote.get());
-        while let Some(wake_at) = self.prepare_once() {
+        let (mut step, mut offset, mut time) = (MIN_STEP_BYTES, self.wrote.get(), Instant::now());
+        while let Some(wake_at) = self.prepare_once(step) {
             self.next.wakeup.wait(wake_at, None, || self.wrote.get());
+            let (wrote, now) = (self.wrote.get(), Instant::now());
+            step = next_step(step, wrote.saturating_sub(offset), now - time);
+            (offset, time) = (wrote, now);
         }
     }
 
     /// Returns the log offset at which the next work begins; `None` when stopped.
-    fn prepare_once(&self) -> Option<u64> {
+    fn prepare_once(&self, step: u64) -> Option<u64> {
         let wrote = self.wrote.get();
         let Some(current) = self.segments.last() else {
             // A log that never had a record: the wake was the stop, or the first file is about to appear.
@@ -82,12 +97,11 @@ impl CommitLog {
 
         let mut slot = self.next.slot.lock();
         let from = slot.present.clamp(wrote.clamp(base, end), end);
-        let ahead = wrote.saturating_sub(self.opened_at.load(Ordering::Relaxed)).clamp(AHEAD, MOST_AHEAD);
-        let to = (wrote + 2 * ahead).min(end);
+        let to = (wrote + 2 * step).min(end);
         if from < to {
             slot.present = to;
             drop(slot);
-            self.prefault(&current, (from - base) as usize..(to - base) as usize);
+            self.prefault(&current, (from - base) as usize..(to - base) as usize, step);
             slot = self.next.slot.lock();
         }
         if slot.stopped {
@@ -97,31 +111,37 @@ impl CommitLog {
         if wrote >= due && slot.tried < Some(end) {
             // Under the slot's lock, so that an append that needs the file waits for it instead of making it, too.
             slot.tried = Some(end);
-            slot.segment = self.make_next(end);
+            slot.segment = self.make_next(end, step);
         }
         let made = slot.tried >= Some(end);
-        let more_pages = if to < end { to - ahead } else { end };
+        let more_pages = if to < end { to - step } else { end };
         let file = if made { end } else { due };
         // The current file ends before that; the next round prepares the new one.
         Some(more_pages.min(file).max(wrote + 1))
     }
 
-    /// Read-ahead creates large folios, and a sync writes a changed folio in full. With `SYNC_FLUSH` that would be
-    /// hundreds of KiB for each message, so read-ahead is off meanwhile.
-    fn prefault(&self, segment: &Segment, range: Range<usize>) {
-        if self.next.flush_type != Some(FlushDiskType::Sync) {
+    /// Read-ahead creates large folios, and a sync writes a changed folio in full. That would be hundreds of KiB for a
+    /// few messages, so read-ahead is off unless the syncs are large.
+    fn prefault(&self, segment: &Segment, range: Range<usize>, step: u64) {
+        let (is_sync_flush, is_slow) = (self.next.flush_type == Some(FlushDiskType::Sync), step <= MAX_SLOW_STEP_BYTES);
+        if !is_sync_flush && !is_slow {
             return segment.prefault(range);
         }
         segment.advise_read_ahead(false);
-        segment.prefault(range);
+        segment.prefault(range.clone());
         segment.advise_read_ahead(!self.segments.is_random());
+        // The first write to a block changes the file's extents, which the next sync must commit to the file system's
+        // journal. Writing the zeros first takes one such commit for the whole range.
+        if is_sync_flush && is_slow {
+            segment.start_writeback(range);
+        }
     }
 
-    fn make_next(&self, base: u64) -> Option<Arc<Segment>> {
+    fn make_next(&self, base: u64, step: u64) -> Option<Arc<Segment>> {
         match self.make_file(base) {
             Ok(segment) => {
                 failpoint::pass(Point::LogPrepared);
-                self.prefault(&segment, 0..AHEAD as usize);
+                self.prefault(&segment, 0..step.min(MAX_SLOW_STEP_BYTES) as usize, step);
                 Some(segment)
             }
             Err(error) => {
@@ -147,6 +167,26 @@ impl CommitLog {
         match unused {
             Some(segment) => segment.delete().map_err(|source| io_error(segment.path(), source)),
             None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_step_follows_the_write_rate_and_ignores_a_short_burst() {
+        const MIB: u64 = 1 << 20;
+        for (step, written, millis, expected) in [
+            (MIB, MIB, 500, MIB),
+            (MIB, MIB, 0, 2 * MIB),
+            (MIB, 0, 0, MIN_STEP_BYTES),
+            (MIB, u64::MAX / 2, 1, MAX_STEP_BYTES),
+            (MAX_STEP_BYTES, 32 * MIB, 16_000, MIB),
+            (MAX_STEP_BYTES, 32 * MIB, 3_600_000, MIN_STEP_BYTES),
+        ] {
+            assert_eq!(next_step(step, written, Duration::from_millis(millis)), expected, "{written} in {millis} ms");
         }
     }
 }

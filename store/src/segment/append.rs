@@ -308,6 +308,11 @@ impl Segment {
         }
     }
 
+    /// Starts to write the dirty pages of a range, and does not wait for the device. A hint.
+    pub(crate) fn start_writeback(&self, range: Range<usize>) {
+        self.hint(|file| file.start_writeback(range));
+    }
+
     /// Reads the pages of a range and waits for the device, so that the next reader does not wait. A hint.
     pub fn read_in(&self, range: Range<usize>) {
         self.hint(|file| file.read_in(range.start, range.end));

@@ -5,7 +5,7 @@
 //! later damage.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
@@ -140,7 +140,8 @@ impl FileMap {
     /// Fails when the file is damaged. A sync does not report that, because it skips pages that the file does not
     /// have.
     pub(super) fn check(&self) -> io::Result<()> {
-        let found = self.file.metadata()?.len();
+        // After a `stat`, Linux 6.13 and newer would journal a new modification time at the next write.
+        let found = (&self.file).seek(SeekFrom::End(0))?;
         if found < self.len() as u64 {
             return Err(io::Error::other(format!("the file was cut short from {} to {found} bytes", self.len())));
         }
@@ -169,6 +170,11 @@ impl FileMap {
         if from < to {
             platform::populate(&self.map, Access::Write, from..to);
         }
+    }
+
+    /// Starts to write the dirty pages of a range. A hint.
+    pub(super) fn start_writeback(&self, range: Range<usize>) {
+        platform::start_writeback(&self.file, range.start as u64..range.end as u64);
     }
 
     /// Reads the range's pages in, if they are not there. A hint.
