@@ -395,7 +395,10 @@ impl Core {
     fn flushed(&self) {
         if self.sync_flush {
             self.grown();
-            self.reput.wake();
+            // Unconfirmed messages are dispatched by the thread that confirms them.
+            if self.dispatcher.position() < self.readable_end() {
+                self.reput.wake();
+            }
         }
     }
 

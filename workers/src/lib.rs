@@ -7,6 +7,7 @@
 pub mod clock;
 mod control;
 pub mod delay;
+pub mod inline;
 mod job;
 #[cfg(feature = "failpoints")]
 pub mod manual;

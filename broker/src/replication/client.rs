@@ -12,10 +12,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use store::Store;
 use store::epochs::Epochs;
 use store::replicate::Sink;
-use tokio::io::AsyncWriteExt;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +26,7 @@ use super::follower::{self, Close, Follower};
 use super::handshake::Hello;
 use super::master_corruption::MasterCorruption;
 use super::prerequisite::Gated;
+use super::reporter::Reporter;
 use super::unconfirmed::Unconfirmed;
 use super::wire::Format;
 use super::{Ha, clock, encryption, handshake};
@@ -190,7 +190,7 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
 
 /// Runs one connection until it ends. `begin` is for this connection, and then for the next one. It changes in
 /// controller mode only.
-async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterCorruption) -> Ended {
+async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut MasterCorruption) -> Ended {
     let source = match ha.shadow() {
         Some(shadow) => match shadow.await_pending_sends(master, ha.parts.store.log_range().end).await {
             Ok(source) => Some(source),
@@ -285,12 +285,14 @@ async fn copy(ha: &Ha, master: &str, begin: &mut Begin, corruption: &mut MasterC
 
 /// `master_end`: in controller mode and on a shadow, the end of the master's log at the handshake.
 async fn run(
-    ha: &Ha,
-    mut stream: TcpStream,
+    ha: &Arc<Ha>,
+    stream: TcpStream,
     follower: &mut Follower,
     master_end: u64,
     log: &mut OwnLog<'_>,
 ) -> Result<std::convert::Infallible, Ended> {
+    let (mut reader, writer) = stream.into_split();
+    let reporter = Reporter::start(ha, writer, master_end);
     let mut buffer = vec![0; READ_SIZE];
     let mut flow = Flow::default();
     let mut warned = false;
@@ -298,40 +300,19 @@ async fn run(
     loop {
         let (heartbeat, housekeeping) = intervals(ha);
         let now = clock::now();
-        let waits_for_disk = log.controller_mode.is_some() && ha.parts.store.is_sync_flush();
-        if waits_for_disk {
-            follower.set_durable(ha.parts.store.flushed().get());
-        }
-        if let Some(controller_mode) = log.controller_mode
-            && follower.durable_position() >= master_end
-        {
-            controller_mode.caught_up();
-        }
-        if let Some(report) = follower.report(heartbeat, now) {
-            if let Some(controller_mode) = log.controller_mode {
-                controller_mode.save_offsets();
-            }
-            // A master that does not read is treated like one that does not send.
-            let written = tokio::time::timeout(Duration::from_millis(housekeeping), stream.write_all(&report)).await;
-            written.map_err(|_| Close::Silent(housekeeping))??;
-            ha.client.lock().last_write_timestamp = now_millis();
-        }
+        // A master that does not read is treated like one that does not send.
+        let report = reporter.report(follower, heartbeat, now);
+        let written = tokio::time::timeout(Duration::from_millis(housekeeping), report).await;
+        written.map_err(|_| Close::Silent(housekeeping))??;
         // After the report, because no client waits for the queues.
         log.sink.dispatch();
         follower.tick(housekeeping, now)?;
         let sleep = Duration::from_millis(follower.wakes_at(heartbeat, housekeeping).saturating_sub(now));
-        tokio::select! {
-            biased;
-            ready = stream.readable() => ready?,
-            () = flushed(&ha.parts.store, follower.position()), if waits_for_disk && follower.has_unsynced() => {}
-            () = tokio::time::sleep(sleep.min(LONGEST_SLEEP)) => {}
+        let Ok(read) = tokio::time::timeout(sleep.min(LONGEST_SLEEP), reader.read(&mut buffer)).await else { continue };
+        let len = read?;
+        if len == 0 {
+            return Err(Ended::ByMaster);
         }
-        let len = match stream.try_read(&mut buffer) {
-            Ok(0) => return Err(Ended::ByMaster),
-            Ok(len) => len,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-            Err(error) => return Err(error.into()),
-        };
         let now = clock::now();
         flow.add(len as u64, now);
         {
@@ -371,13 +352,6 @@ async fn run(
             // The slave is far behind: clients of this process get a turn.
             tokio::task::yield_now().await;
         }
-    }
-}
-
-/// Waits until the log is on disk up to `position`. Does not return after a failed sync.
-async fn flushed(store: &Store, position: u64) {
-    if !store.flushed().reached(position).await {
-        std::future::pending().await
     }
 }
 

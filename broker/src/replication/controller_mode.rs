@@ -22,6 +22,7 @@ use store::{Store, StoreError, Watermark};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use workers::inline::WakeScope;
 
 use super::acks::Slave;
 use super::claims::Claims;
@@ -451,6 +452,7 @@ impl ControllerMode {
         let longest_lag = u64::try_from(config.ha_max_time_slave_not_catchup).unwrap_or(0);
         let min_in_sync = usize::try_from(config.min_in_sync_replicas).unwrap_or(0);
         let end = || self.store.log_range().end;
+        let responses = WakeScope::open();
         let mut replicas = self.replicas.lock();
         let now = clock::now();
         self.lease.note_running(now);
@@ -489,6 +491,8 @@ impl ControllerMode {
             self.store.set_confirm_offset(if hides_rest { replicas.confirm_offset() } else { end() }, hides_rest)
         };
         drop(replicas);
+        // Producers get their responses before the dispatch serves the consumers.
+        drop(responses);
         if readable {
             self.store.dispatch_confirmed();
         }

@@ -216,6 +216,14 @@ impl Follower {
         self.durable = offset;
     }
 
+    /// As [`Follower::set_durable`], for an offset that the caller has reported itself. 0 means that it has reported none.
+    pub(super) fn set_reported_durable(&mut self, offset: u64) {
+        self.set_durable(offset);
+        if offset > 0 {
+            self.reported = Some(offset);
+        }
+    }
+
     /// Whether a report has to wait for the disk.
     pub fn has_unsynced(&self) -> bool {
         self.position() > self.durable

@@ -23,6 +23,7 @@ pub(crate) mod lease;
 mod master_corruption;
 mod prerequisite;
 mod pump;
+mod reporter;
 mod server;
 mod snapshots;
 pub mod sync_set;

@@ -65,12 +65,12 @@ impl Cx<'_> {
 }
 
 impl PendingResponses {
-    /// Begins the wait, in a task of its own.
+    /// Begins the wait, in a task that the thread which ends the wait can run.
     pub(super) fn start(&mut self) {
         let PendingResponses { barrier, frames, requests } = std::mem::take(self);
         let Some(barrier) = barrier.into_inner() else { return };
         let passed = barrier.passed();
-        tokio::spawn(async move {
+        workers::inline::spawn(async move {
             let code = passed.await;
             requests.iter().for_each(|(to, _)| to.end_timing(code.0));
             if let Some((to, _)) = requests.first() {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use config::{Live, MessageStoreConfig};
+use workers::inline::WakeScope;
 
 use super::pace::Pace;
 use super::{FLUSH_BYTES, Flusher, unflushed_limit};
@@ -161,16 +162,22 @@ impl Syncer {
             }
             let now = to.min(from + CHUNK);
             self.flusher.latency.lock().begin(now - from, Instant::now());
-            let result = self.sync(from, now);
+            // The tasks that this thread runs may write to the disk too, so their time counts.
+            let result = self.sync(from, now).map(|()| self.publish(now));
             self.flusher.latency.lock().end(Instant::now());
             result?;
-            failpoint::pass(Point::FlushDone);
-            if now >= self.stamped.0 {
-                self.checkpoint.physic_msg_timestamp.raise(self.stamped.1);
-                self.checkpoint.recovery_point.raise(self.stamped.0.cast_signed());
-            }
-            self.flusher.flushed.advance(now);
         }
+    }
+
+    /// Moves the flushed position, and sends the responses and replica reports that wait for it.
+    fn publish(&self, flushed: u64) {
+        failpoint::pass(Point::FlushDone);
+        if flushed >= self.stamped.0 {
+            self.checkpoint.physic_msg_timestamp.raise(self.stamped.1);
+            self.checkpoint.recovery_point.raise(self.stamped.0.cast_signed());
+        }
+        let _responses = WakeScope::open();
+        self.flusher.flushed.advance(flushed);
     }
 
     fn sync(&mut self, from: u64, to: u64) -> io::Result<()> {
