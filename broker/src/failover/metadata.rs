@@ -40,7 +40,9 @@ use crate::timer::Timer;
 use crate::users::Users;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
-pub(super) const PERIOD: Duration = Duration::from_secs(3);
+const PERIOD: Duration = Duration::from_secs(3);
+/// After this time the log of a new master is copied even without its topics.
+const FIRST_TOPICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often all tables are copied.
 const ALL_PERIOD: Duration = Duration::from_secs(60);
 /// How often a slave copies tables if a controller may elect it. Tables that take long are copied less often.
@@ -96,7 +98,8 @@ pub struct MetadataSync {
     pub(super) copying_users: tokio::sync::Mutex<()>,
     /// Whether the last copy failed; only the first failure in a row is a warning.
     failing: AtomicBool,
-    pub(super) offsets_ahead: Mutex<Option<PolledProgress>>,
+    /// These polls wait for the log. There is at most one of each kind.
+    pub(super) pending_progress: Mutex<Vec<PolledProgress>>,
     /// Topics that the master may have deleted.
     pub(super) to_compare: Mutex<TopicsToCompare>,
     /// The versions of the master's topics and groups that were copied last.
@@ -116,7 +119,7 @@ impl MetadataSync {
             copying: tokio::sync::Mutex::new(()),
             copying_users: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
-            offsets_ahead: Mutex::default(),
+            pending_progress: Mutex::default(),
             to_compare: Mutex::default(),
             versions: Mutex::default(),
         }
@@ -204,7 +207,7 @@ impl MetadataSync {
                     shadow.progress.begin_poll();
                 }
                 if changed {
-                    *self.offsets_ahead.lock() = None;
+                    self.pending_progress.lock().clear();
                     *self.versions.lock() = None;
                 }
                 // A source that has lost its store must not take the shadow's topics and offsets with it.
@@ -213,7 +216,7 @@ impl MetadataSync {
                     known();
                     return Ok(());
                 }
-                if changed && let Ok(topics) = tokio::time::timeout(PERIOD, self.copy_topics()).await {
+                if changed && let Ok(topics) = tokio::time::timeout(FIRST_TOPICS_TIMEOUT, self.copy_topics()).await {
                     self.report(topics);
                 }
                 // The master may report its address for replication later than its address for clients.
@@ -230,7 +233,7 @@ impl MetadataSync {
                     let copied = self.copy_what_candidates_need().await;
                     self.report(copied);
                 }
-                self.report(self.apply_offsets());
+                self.report(self.apply_progress());
                 let compared = self.compare_queues().await;
                 self.report(compared);
                 self.complete_first_copy(&from).await?;
@@ -330,22 +333,6 @@ impl MetadataSync {
         self.report(marks);
     }
 
-    /// Copies the checkpoint of the master's timer.
-    ///
-    /// # Errors
-    /// See [`SyncError`].
-    pub async fn copy_timer_marks(&self) -> Result<(), SyncError> {
-        let (Some(master), Some(timer)) = (self.master(), &self.parts.timer) else { return Ok(()) };
-        if timer.delivers() || self.parts.identity.role.is_shadow() {
-            return Ok(());
-        }
-        // Read before the request: the master delivers later messages behind this offset.
-        let log_end = self.parts.store.wrote().get();
-        let marks = self.client.timer_marks(&master).await?;
-        timer.follow(&marks, Some(log_end));
-        Ok(())
-    }
-
     pub(super) async fn copy_topics(&self) -> Result<(), SyncError> {
         let Some(master) = self.master() else { return Ok(()) };
         self.take_topics(self.client.topics(&master).await?);
@@ -392,16 +379,6 @@ impl MetadataSync {
                 tracing::error!(topic, %error, "cannot remove the whole compacted log of a deleted topic");
             }
         }
-    }
-
-    async fn copy_delay_offsets(&self, master: &str) -> Result<(), SyncError> {
-        if self.parts.identity.role.is_shadow() {
-            return Ok(());
-        }
-        let log_end = self.parts.store.wrote().get();
-        let of_master = self.client.delay_offsets(master).await?;
-        program::off_worker(|| self.parts.schedule.take_over_at(&of_master, Some(log_end)));
-        Ok(())
     }
 
     async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {

@@ -250,6 +250,43 @@ async fn attributes_of_topics_hold_from_the_first_message() {
     names.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_slave_repeats_the_deliveries_that_its_log_lacks() {
+    let adjust = |setup: &mut BrokerSetup| {
+        setup.store.message_delay_level = "1s".to_owned();
+        // Registrations do not replace this address, so the test decides when the log is replicated.
+        setup.store.ha_master_address = Some("127.0.0.1:1".to_owned());
+    };
+    let group = Group::start(adjust).await;
+    let (master, of_master, of_slave) = (group.peers().await.0, group.master.parts(), group.slave.parts());
+    master.create_topic("T", 1).await;
+    group.copy().await;
+    of_master.master_services.set(false).unwrap();
+    let due = broker::stats::now_millis() + 2000;
+    master.send("T", 0, "DELAY=1;UNIQ_KEY=a", "delayed").await;
+    master.send("T", 0, &format!("TIMER_DELIVER_MS={due};UNIQ_KEY=b"), "scheduled").await;
+    of_slave.store.sink().append(0, &of_master.store.source().slice(0).unwrap()).unwrap();
+    of_slave.store.dispatch();
+
+    of_master.master_services.set(true).unwrap();
+    master.wait_for_offset("T", 0, 2).await;
+    let sync = &of_slave.slave.sync;
+    let address = group.master.addr().to_string();
+    test_support::eventually(async || sync.client().timer_marks(&address).await.unwrap().read_time > due).await;
+    tokio::join!(group.copy(), sync.copy_timer_marks()).1.unwrap();
+    group.slave.stop().await;
+    group.master.stop().await;
+
+    let setup = member(group.dir.path(), 1, &group.names.addr().to_string(), |setup| {
+        adjust(setup);
+        setup.store.broker_role = BrokerRole::AsyncMaster;
+    });
+    let promoted = broker::start(setup).await.unwrap();
+    TestClient::connect(promoted.addr()).await.wait_for_offset("T", 0, 2).await;
+    promoted.stop().await;
+    group.names.stop().await;
+}
+
 fn delete(topic: &str) -> Command {
     Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", topic)
 }
