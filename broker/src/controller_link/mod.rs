@@ -241,10 +241,9 @@ impl ControllerLink {
             } else {
                 lease.revoke()
             }
-            // Java's controllers do not report it.
-            let is_clean = is_clean.unwrap_or_else(|| self.was_in_sync_before(group));
+            // Java's controllers do not report it. A running master has all messages unless it has missed another master.
+            let is_clean = !who.role.is_slave() || is_clean.unwrap_or_else(|| self.was_in_sync_before(group));
             if Some(master.id) == stage.id()
-                && who.role.is_slave()
                 && offset_reuse::may_lose_in_election(self.last_epoch(), group.epoch, is_clean)
             {
                 offset_reuse::note_loss(&self.parts.store_config.load());

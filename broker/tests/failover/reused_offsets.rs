@@ -165,11 +165,29 @@ async fn after_an_operator_restores_the_controllers() {
     wipe_controller(&mut cluster).await;
     cluster.start_controllers().await;
     cluster.broker(0).start().await;
+    restore_group(&mut cluster).await;
+    send(&cluster.master_client().await, 4).await;
+    assert_returns_to(&cluster.client(0), 1).await;
+}
+
+async fn restore_group(cluster: &mut Cluster) {
     let (admin, controller) =
         (Admin::new(remoting::client::Client::new(None)), cluster.controller(0).addr().to_string());
     cluster.wait("the restore", async || admin.restore(&controller, BROKER_NAME).await.ok()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_an_operator_restores_a_running_master_without_its_possible_successor() {
+    let mut cluster = Cluster::replica_group().replicas(2).key("minInSyncReplicas", 1).start().await;
+    let master = cluster.wait_until_all_in_sync().await;
+    begin(&cluster.client(master)).await;
+    wipe_controller(&mut cluster).await;
+    cluster.broker(1 - master).kill();
+    cluster.start_controllers().await;
+    restore_group(&mut cluster).await;
     send(&cluster.master_client().await, 4).await;
-    assert_returns_to(&cluster.client(0), 1).await;
+    assert_returns_to(&cluster.client(master), 1).await;
+    cluster.recover(1 - master).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -71,8 +71,11 @@ pub(crate) fn group(name: &str, brokers: &[Broker], authority: Authority) -> Res
         (Some(_), Some(_), _) => return Err(Obstacle::SeveralMasters(newest.epoch)),
         (Some((master, report)), None, _) => {
             let missing = &(&report.possible_successors | &report.sync_state_set) - &ids;
-            if authority == Authority::Master && !missing.is_empty() {
-                return Err(Obstacle::Missing(missing));
+            match authority {
+                _ if missing.is_empty() => {}
+                Authority::Master => return Err(Obstacle::Missing(missing)),
+                // The gap tells the master that consumers may have read the messages of a successor.
+                Authority::Operator => group.master_epoch = newest.epoch.saturating_add(RESERVED_NUMBERS),
             }
             group.cluster.clone_from(&master.cluster);
             group.master = Some(master.id);
@@ -147,7 +150,8 @@ mod tests {
             (vec![first(), second(), second()], Operator, Err(Obstacle::DuplicateId(2))),
             // The operator gives up missing brokers, but never prefers a shorter log.
             (vec![], Operator, Err(Obstacle::NoBrokers)),
-            (vec![first(), third()], Operator, restored(Some(1), 5, &[1])),
+            (vec![first(), third()], Operator, restored(Some(1), 105, &[1])),
+            (vec![first(), second(), third()], Operator, restored(Some(1), 5, &[1, 2])),
             (vec![replica(1, 5, 100), second(), third()], Operator, restored(None, 105, &[1, 2])),
             (vec![first(), second(), replica(3, 6, 90)], Operator, restored(None, 106, &[3])),
             (vec![java(replica(1, 5, 100)), second()], Operator, Err(Obstacle::Unreported(1))),
