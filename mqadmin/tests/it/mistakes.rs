@@ -147,7 +147,7 @@ async fn deleting_a_group_keeps_its_pending_dead_letters() {
     }
     cluster.client(1).commit_offset("TOOLS_CONSUMER", "%DLQ%redriven", 0, 2).await;
     let kept = mqadmin.ok("deleteSubGroup -c C1 -g billing -r true").await;
-    assert_has(&kept.stderr, &["2 pending dead letters", "--force"]);
+    assert_has(&kept.stderr, &["2 pending dead letters", "--force", "updateSubGroup"]);
     assert_eq!(cluster.client(1).bodies("%DLQ%billing", 0).await, ["m", "m"]);
     for (group, flag) in [("billing", "--force"), ("redriven", ""), ("unused", "")] {
         assert_eq!(mqadmin.ok(&format!("deleteSubGroup -c C1 -g {group} {flag}")).await.stderr, "");

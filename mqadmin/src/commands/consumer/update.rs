@@ -244,7 +244,10 @@ async fn delete(context: &Context) -> Result<(), Failure> {
 async fn reason_to_keep_dead_letters(admin: &Admin, group: &str) -> Option<String> {
     match admin.dead_letters(group).await.and_then(|mut it| it.failures.pop().map_or(Ok(it.pending()), Err)) {
         Ok(0) => None,
-        Ok(pending) => Some(format!("it has {}", counted(pending, "pending dead letter"))),
+        Ok(pending) => Some(format!(
+            "it has {}. For a redrive, create the group again with updateSubGroup",
+            counted(pending, "pending dead letter")
+        )),
         Err(error) => Some(format!("its messages cannot be counted: {error}")),
     }
 }
