@@ -47,10 +47,12 @@ fn config_file(setup: &BrokerSetup) -> io::Result<&Path> {
     setup.file.as_deref().ok_or_else(|| io::Error::other("it has no configuration file"))
 }
 
+/// A replacement needs the directory too, so this check replaces the file by a copy.
 fn check_writable(setup: &BrokerSetup) -> io::Result<()> {
     let path = config_file(setup)?;
     let opened = std::fs::File::options().append(true).open(path);
-    opened.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
+    let replaced = opened.and_then(|_| replace(path, &std::fs::read(path)?));
+    replaced.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
 /// Saves the role of a stopped shadow, and returns the setup of the master.
