@@ -118,6 +118,8 @@ pub(crate) struct Core {
     /// Held for reading while queues are deleted or rebuilt; the close waits for that.
     changing: RwLock<()>,
     reput: Wakeup,
+    /// A reader has timed out while it waited for the dispatch to reach this offset.
+    overdue_dispatch_end: AtomicU64,
     queue_flush: Worker,
     /// The dispatch wakes `queue_flush` when it reaches this offset of the log.
     queue_flush_offset: AtomicU64,
@@ -189,6 +191,7 @@ impl Core {
             threads: Mutex::default(),
             changing: RwLock::default(),
             reput: Wakeup::default(),
+            overdue_dispatch_end: AtomicU64::new(0),
             queue_flush: Worker::new("store-flush-queues"),
             queue_flush_offset: AtomicU64::new(u64::MAX),
             clean: Worker::new("store-clean"),

@@ -397,6 +397,23 @@ mod tests {
     }
 
     #[test]
+    fn a_stalled_dispatch_blocks_only_the_first_reader() {
+        thread_local!(static LONG_WAITS: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&dir, |_| ());
+        store.block_with(|wait| {
+            LONG_WAITS.set(LONG_WAITS.get() + 1);
+            wait();
+        });
+        for stalls in 1..=2 {
+            send(&store, 0);
+            store.core().dispatcher.paused(|| (0..3).for_each(|_| store.catch_up()));
+            store.catch_up();
+            assert_eq!((LONG_WAITS.get(), count(&store)), (stalls, stalls.into()));
+        }
+    }
+
+    #[test]
     fn whoever_copies_is_told_of_growth() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(&dir, |_| ());

@@ -223,7 +223,8 @@ impl Store {
     }
 
     /// Makes everything readable that was appended before this call. Costs two loads when nothing is waiting. When
-    /// another thread is dispatching, this call waits for it, 200 ms at most.
+    /// another thread is dispatching, this call waits for it, 2 s at most. After such a timeout no call waits
+    /// until the dispatch has caught up.
     pub fn catch_up(&self) {
         self.core.catch_up();
     }

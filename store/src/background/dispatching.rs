@@ -7,10 +7,10 @@ use super::Core;
 use crate::dispatch::Drained;
 use crate::error::StoreError;
 
-/// The time for which a reader waits for another thread that is dispatching. On a busy machine that thread may stand
-/// still for some tens of milliseconds.
-const CATCH_UP: Duration = Duration::from_millis(200);
-/// The part of [`CATCH_UP`] that is shorter than moving the other tasks of the reader's thread away.
+/// The time for which a reader waits for another thread that is dispatching. That thread may be creating files on a busy
+/// disk. Clients time out after 3 s.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// The part of [`CATCH_UP_TIMEOUT`] that is shorter than moving the other tasks of the reader's thread away.
 const SHORT_WAIT: Duration = Duration::from_millis(1);
 /// Bytes of the log that a call of [`Core::dispatch`] dispatches before the `reput` thread continues.
 const INLINE_BUDGET: u64 = 1 << 20;
@@ -94,9 +94,16 @@ impl Core {
 
     #[cold]
     fn wait_for_dispatch(&self, end: u64) {
-        if !self.dispatch_until(end, SHORT_WAIT) {
-            self.log.block(&mut || _ = self.dispatch_until(end, CATCH_UP));
+        // While the dispatch stalls, a timeout for each reader would hold up their connections.
+        let is_stalled = || self.dispatcher.position() < self.overdue_dispatch_end.load(Ordering::Relaxed);
+        if self.dispatch_until(end, SHORT_WAIT) || is_stalled() {
+            return;
         }
+        self.log.block(&mut || {
+            if !self.dispatch_until(end, CATCH_UP_TIMEOUT) {
+                self.overdue_dispatch_end.store(end, Ordering::Relaxed);
+            }
+        });
     }
 
     /// Waits until everything before `end` is dispatched, or cannot be: the `reput` thread repeats a failure a second

@@ -23,6 +23,7 @@ async fn a_send_overtakes_the_downloads_of_its_connection() {
     client.commit_offset("G", "T", 1, 0).await;
     send(&client, "T", 0..32).await;
     let stored = client.messages("T", 0).await;
+    assert_eq!(stored.len(), 32);
     let half = Half::of_response(&client.send_request(requests::half_message("T", "committed")).await);
     cluster.evict_log(0).await;
     // No download ends.
