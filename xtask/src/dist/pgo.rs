@@ -8,9 +8,10 @@ use crate::cargo::{cargo, run, target};
 use crate::conda::LLVM_PROFDATA;
 
 /// The arguments of `rmq-bench` for the training. Code that they do not reach is optimized for size.
-const TRAINING: [&str; 2] = [
+const TRAINING: [&str; 3] = [
     "compare --ours --cold --rounds 1 --secs 1 --idle-consumers 100",
     "replicate --ours --rounds 1 --secs 1 --backlog 64",
+    "train",
 ];
 
 /// Returns the path of the optimized program.
@@ -21,7 +22,7 @@ pub(crate) fn compile() -> Result<PathBuf, String> {
     files::recreate(&raw)?;
     files::recreate(&programs)?;
     let instrumented = build(&directory, "profile-generate", &raw)?;
-    for name in ["mqbroker", "mqnamesrv", "mqcontroller"] {
+    for name in ["mqbroker", "mqnamesrv", "mqcontroller", "mqproxy"] {
         files::link(&instrumented.to_string_lossy(), &programs.join(name))?;
     }
     for arguments in TRAINING {

@@ -28,6 +28,7 @@ mod suite;
 mod summary;
 mod timer;
 mod timer_crash;
+mod train;
 mod transaction;
 mod warm;
 mod window;
@@ -67,6 +68,9 @@ enum Command {
     /// Kill a broker with waiting timed messages, and again during their delivery; check for lost, early and
     /// repeated ones
     TimerCrash(timer_crash::Options),
+    /// Run moderate rates, durable replicas and mqproxy, for the profile of `cargo xtask dist`
+    #[structopt(setting = structopt::clap::AppSettings::Hidden)]
+    Train,
 }
 
 fn main() -> ExitCode {
@@ -94,6 +98,7 @@ fn main() -> ExitCode {
         Command::Floor(options) => steady::floor::run(&options),
         Command::Timer(options) => timer::run(&options),
         Command::TimerCrash(options) => timer_crash::run(&options),
+        Command::Train => test_support::block_on(train::run()),
     };
     result.inspect_err(|error| eprintln!("Error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }

@@ -66,7 +66,7 @@ impl LoadClient {
                 format!("-Dsteady.backlogTopic={BACKLOG_TOPIC}"),
                 format!("-Dsteady.backlogRate={}", load.backlog_rate()),
             ]),
-            Variant::Plain | Variant::Proxy | Variant::HighestRate => {}
+            Variant::Plain | Variant::Proxy | Variant::Maintenance | Variant::HighestRate => {}
         }
         // At a moderate rate the optimizing compiler would compete with the servers long after the warm-up.
         jvm.extend((load.variant != Variant::HighestRate).then(|| "-XX:TieredStopAtLevel=1".to_owned()));

@@ -25,7 +25,7 @@ const REPLICAS: Load =
     Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..DEFAULTS };
 const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..DEFAULTS };
 
-pub(super) const LOADS: [Load; 10] = [
+pub(super) const LOADS: [Load; 11] = [
     DEFAULTS,
     Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..DEFAULTS },
     Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..DEFAULTS },
@@ -35,6 +35,7 @@ pub(super) const LOADS: [Load; 10] = [
     Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..DEFAULTS },
     Load { name: "proxy-grpc", label: "gRPC through `mqproxy`", variant: Variant::Proxy, ..GRPC },
     Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..DEFAULTS },
+    Load { name: "maintenance", label: "beside background work", variant: Variant::Maintenance, ..DEFAULTS },
     Load {
         name: "highest-rate",
         label: "three replicas, highest rate",
@@ -76,6 +77,7 @@ pub(super) enum Variant {
     TlsAndAcls,
     Proxy,
     ColdBacklog,
+    Maintenance,
     HighestRate,
 }
 
@@ -141,7 +143,8 @@ impl Contender {
         let is_plain =
             load.protocol == Protocol::Remoting && matches!(load.variant, Variant::Plain | Variant::HighestRate);
         match self {
-            Self::Java | Self::Baseline | Self::FerroMq => true,
+            Self::Baseline | Self::FerroMq => true,
+            Self::Java => load.variant != Variant::Maintenance,
             Self::Kafka | Self::KafkaFsync => is_plain && load.durability == Durability::ThreeReplicas,
             Self::Floor => is_plain,
         }

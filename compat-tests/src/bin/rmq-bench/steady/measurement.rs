@@ -11,7 +11,7 @@ use super::deployment::Deployment;
 use super::loads::{BODY_BYTES, Contender, Load, Variant};
 use super::results::{CHART_PERMILLES, Metric, Outcome};
 use super::statistics::{highest_rate, is_level};
-use super::{Error, Options};
+use super::{Error, Options, maintenance};
 use crate::figures::{Usage, median};
 use crate::summary::rounded;
 use crate::warm::Filler;
@@ -39,6 +39,7 @@ pub(super) fn run(
     let costs = measurement.warm_up(server)?;
     let mut outcome = match load.variant {
         Variant::HighestRate => measurement.search()?,
+        Variant::Maintenance => measurement.phase_with_maintenance(&work.join("backup"))?,
         _ => measurement.phase(load.rate, options.duration, Purpose::Measurement)?,
     };
     outcome.metrics.insert(Metric::WarmUpSeconds, costs.len() as f64 * options.step.as_secs_f64());
@@ -108,6 +109,17 @@ impl Measurement<'_> {
             warnings: vec![format!("no rate was sustained with a p99 under {MAX_SEND_P99:?}")],
             ..Outcome::default()
         }))
+    }
+
+    fn phase_with_maintenance(&mut self, backup: &Path) -> Result<Outcome, Error> {
+        let (store, duration) = (self.deployment.disks[0].path().join("store"), self.options.duration);
+        std::thread::scope(|scope| {
+            let maintenance = scope.spawn(|| maintenance::run(&store, backup, duration));
+            let mut outcome = self.phase(self.load.rate, duration, Purpose::Measurement)?;
+            let result = maintenance.join().map_err(|_| "the maintenance thread has panicked")?;
+            outcome.warnings.extend(result.err().map(|error| error.to_string()));
+            Ok(outcome)
+        })
     }
 
     fn phase(&mut self, rate: u32, duration: Duration, purpose: Purpose) -> Result<Outcome, Error> {

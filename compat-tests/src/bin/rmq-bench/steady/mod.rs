@@ -5,6 +5,7 @@ mod client;
 mod deployment;
 pub(crate) mod floor;
 mod loads;
+mod maintenance;
 mod measurement;
 mod options;
 mod results;

@@ -13,7 +13,7 @@ use super::loads::{Contender, LOADS, Load, Variant};
 #[derive(StructOpt)]
 pub(crate) struct Options {
     /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, proxy, proxy-grpc, backlog,
-    /// highest-rate [default: all]
+    /// maintenance, highest-rate [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_load))]
     loads: Vec<Load>,
     /// Servers, separated by commas: java, kafka, kafka-fsync, ferromq, floor [default: all]

@@ -12,7 +12,7 @@ use super::loads::{
     APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES_PER_TOPIC, TOPIC,
     Variant,
 };
-use super::{Error, Options};
+use super::{Error, Options, maintenance};
 use crate::servers::BROKER_JVM;
 use crate::suite::load_at;
 
@@ -70,6 +70,9 @@ impl RocketMq {
         if load.variant == Variant::ColdBacklog {
             store_backlog(&mut cluster, load, options.duration, &disks[0]).await?;
         }
+        if load.variant == Variant::Maintenance {
+            fill_topic(&mut cluster, BACKLOG_TOPIC, BODY_BYTES, maintenance::BURST_BYTES / BODY_BYTES).await?;
+        }
         create_metadata(&cluster, load).await;
         let proxy = (load.variant == Variant::Proxy).then(|| start_proxy(&mut cluster, server, options)).transpose()?;
         if let Some(proxy) = &proxy {
@@ -100,6 +103,7 @@ fn layout(load: &Load, options: &Options) -> Builder {
     let builder = match load.variant {
         Variant::TlsAndAcls => builder.authentication().key("tls.enable", true),
         Variant::ColdBacklog => builder.key("mappedFileSizeCommitLog", BACKLOG_FILE_BYTES),
+        Variant::Maintenance => builder.keys(maintenance::BROKER_KEYS),
         Variant::Plain | Variant::Proxy | Variant::HighestRate => builder,
     };
     options.settings.iter().fold(builder, |builder, (key, value)| builder.key(key, value))
@@ -136,23 +140,21 @@ async fn create_topic(cluster: &Cluster, topic: &str) {
 
 /// Stores what the consumer reads in `duration`, and restarts the broker without it in the page cache.
 async fn store_backlog(cluster: &mut Cluster, load: &Load, duration: Duration, disk: &Disk) -> Result<(), Error> {
-    let backlog = (BACKLOG_TOPIC, BODY_BYTES, (load.backlog_rate() * duration.as_secs()) as usize);
-    let padding = ("Padding", PADDING_BODY_BYTES, PADDING_FILES * BACKLOG_FILE_BYTES / PADDING_BODY_BYTES);
-    for (topic, size, count) in [backlog, padding] {
-        create_topic(cluster, topic).await;
-        let arguments = format!(
-            "--topic {topic} --queues {QUEUES_PER_TOPIC} --secs 3600 send --conns 1 --size {size} --requests {count}"
-        );
-        load_at(
-            &cluster.addr(0).to_string(),
-            cluster.broker(0).process().pid(),
-            &Vec::from_iter(arguments.split(' ')),
-        )?;
-    }
+    fill_topic(cluster, BACKLOG_TOPIC, BODY_BYTES, (load.backlog_rate() * duration.as_secs()) as usize).await?;
+    fill_topic(cluster, "Padding", PADDING_BODY_BYTES, PADDING_FILES * BACKLOG_FILE_BYTES / PADDING_BODY_BYTES).await?;
     cluster.broker(0).stop().await;
     disk.remount()?;
     cluster.start_brokers().await;
     Ok(())
+}
+
+async fn fill_topic(cluster: &mut Cluster, topic: &str, size: usize, count: usize) -> Result<(), Error> {
+    create_topic(cluster, topic).await;
+    let arguments = format!(
+        "--topic {topic} --queues {QUEUES_PER_TOPIC} --secs 3600 send --conns 1 --size {size} --requests {count}"
+    );
+    let (address, pid) = (cluster.addr(0).to_string(), cluster.broker(0).process().pid());
+    load_at(&address, pid, &Vec::from_iter(arguments.split(' '))).map(drop)
 }
 
 fn start_proxy(cluster: &mut Cluster, server: Contender, options: &Options) -> Result<Server, Error> {
