@@ -27,7 +27,9 @@ pub(super) fn run(store: &Path, backup: &Path, duration: Duration) -> io::Result
     if oldest.exists() {
         return Err(io::Error::other("retention has not deleted the oldest file; raise --secs"));
     }
-    disk::run(Command::new(binary("store-ctl")).arg("backup").args([store, backup]))?;
+    let config = backup.with_extension("conf");
+    fs::write(&config, format!("{BROKER_KEYS}\nstorePathRootDir={}\n", store.display()))?;
+    disk::run(Command::new(binary("store-ctl")).arg("backup").args([store, backup]).arg("--conf").arg(config))?;
     eprintln!("  the backup ran from {:.0?} to {:.0?}", duration / 2, start.elapsed());
     sleep(duration.saturating_sub(start.elapsed()));
     fs::remove_dir_all(backup)
