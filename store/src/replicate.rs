@@ -414,6 +414,26 @@ mod tests {
     }
 
     #[test]
+    fn a_deletion_waits_for_a_stalled_dispatch() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = open(&dir, |_| ());
+        send(&store, 0);
+        std::thread::scope(|scope| {
+            store.core().dispatcher.paused(|| {
+                let deletion = scope.spawn(|| {
+                    store.catch_up();
+                    store.delete_topic("T");
+                });
+                store.catch_up();
+                std::thread::sleep(std::time::Duration::from_millis(200));
+                assert!(!deletion.is_finished());
+            });
+        });
+        store.catch_up();
+        assert!(store.queue("T", 0).is_none(), "the old message has created a new queue");
+    }
+
+    #[test]
     fn whoever_copies_is_told_of_growth() {
         let dir = tempfile::tempdir().unwrap();
         let store = open(&dir, |_| ());

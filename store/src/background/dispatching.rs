@@ -106,6 +106,14 @@ impl Core {
         });
     }
 
+    /// Unlike [`Core::catch_up`], this function waits for a stalled dispatch without a timeout.
+    pub(super) fn finish_dispatch(&self) {
+        let end = self.readable_end();
+        if self.dispatcher.position() < end {
+            self.log.block(&mut || while !self.dispatch_until(end, CATCH_UP_TIMEOUT) {});
+        }
+    }
+
     /// Waits until everything before `end` is dispatched, or cannot be: the `reput` thread repeats a failure a second
     /// later. Returns false when the wait has ended after `limit`.
     fn dispatch_until(&self, end: u64, limit: Duration) -> bool {

@@ -168,7 +168,7 @@ impl Core {
         if self.is_sync_flush() {
             self.flusher.sync();
         }
-        self.catch_up();
+        self.finish_dispatch();
         let may_have_queues = self.queues.restore().is_pending() || !self.queues.of_topic(topic).is_empty();
         if self.remote().is_some() && !self.dispatcher.has_copied_log() && may_have_queues {
             // Otherwise the queues would be restored from tiered storage.
