@@ -2,7 +2,7 @@
 //! delivery. Nothing is copied from a master that writes the state log.
 //!
 //! All tables are copied when a master is found and every [`ALL_PERIOD`]. Topics and groups are also copied
-//! when a message of an unknown or recreated topic arrives. The timer's checkpoint is copied every [`PERIOD`]
+//! when a message of an unknown or recreated topic arrives. The timer's checkpoint is copied every [`TIMER_POLL_INTERVAL`]
 //! because the local timer follows it. Each table is copied whole or not at all, and a table that fails does
 //! not hold up the others.
 //!
@@ -40,7 +40,7 @@ use crate::timer::Timer;
 use crate::users::Users;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
-const PERIOD: Duration = Duration::from_secs(3);
+const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time the log of a new master is copied even without its topics.
 const FIRST_TOPICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often all tables are copied.
@@ -182,7 +182,7 @@ impl MetadataSync {
     pub async fn run(&self, stop: CancellationToken, known: impl Fn()) {
         let shadow = self.parts.ha.shadow();
         let is_candidate = self.parts.config.load().enable_controller_mode || shadow.is_some();
-        let period = if is_candidate { CANDIDATE_PERIOD } else { PERIOD };
+        let period = if is_candidate { CANDIDATE_PERIOD } else { TIMER_POLL_INTERVAL };
         let mut pause = period;
         let mut all_at: Option<Instant> = None;
         let mut master = self.master.subscribe();

@@ -44,7 +44,8 @@ impl Reporter {
         let writer = Mutex::new(Writer { socket, durable_offset: 0 });
         let shared = Arc::new(Shared { ha: Arc::clone(ha), master_end, received: Watermark::default(), writer });
         let waits_for_disk = ha.controller_mode().is_some() && ha.parts.store.is_sync_flush();
-        Reporter { fsync_task: waits_for_disk.then(|| inline::spawn(Arc::clone(&shared).report_fsyncs())), shared }
+        let spawn = || inline::spawn(workers::supervised("replica-reports", Arc::clone(&shared).report_fsyncs()));
+        Reporter { fsync_task: waits_for_disk.then(spawn), shared }
     }
 
     /// Sends the report that is due, if there is one. The arguments are those of [`Follower::report`].

@@ -63,6 +63,17 @@ async fn a_panic_of_any_job_fails_the_health_probe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_cannot_report_its_fsyncs_fails_the_health_probe() {
+    let builder = Cluster::builder().controllers(1).replicas(2);
+    let mut cluster = builder.keys("flushDiskType=SYNC_FLUSH\nmetricsExporterType=PROM").start().await;
+    let replica = cluster.broker(1);
+    respawn_with_panic(replica, "replica-reports");
+    until(|| replica.log().contains("job=\"replica-reports\"")).await;
+    let (status, reasons) = http_get(replica.metrics_port(), "/health").await;
+    assert!(status == 503 && reasons.contains("replica-reports has panicked"), "{reasons}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_the_job_and_a_restart_delivers_its_messages() {
     let mut cluster = Cluster::builder().masters(2).start().await;
     cluster.create_topic(test_cluster::requests::create_topic("T", 1), [0, 1]).await;

@@ -252,10 +252,11 @@ async fn attributes_of_topics_hold_from_the_first_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_slave_repeats_the_deliveries_that_its_log_lacks() {
+    let closed_port = test_support::free_port();
     let adjust = |setup: &mut BrokerSetup| {
         setup.store.message_delay_level = "1s".to_owned();
         // Registrations do not replace this address, so the test decides when the log is replicated.
-        setup.store.ha_master_address = Some("127.0.0.1:1".to_owned());
+        setup.store.ha_master_address = Some(format!("127.0.0.1:{closed_port}"));
     };
     let group = Group::start(adjust).await;
     let (master, of_master, of_slave) = (group.peers().await.0, group.master.parts(), group.slave.parts());
