@@ -33,6 +33,7 @@ impl Job for QueueFlushJob<'_> {
         let core = self.core;
         core.queue_flush_offset.store(u64::MAX, Ordering::SeqCst);
         if self.is_flush_scheduled {
+            core.index.iter().for_each(|index| index.keep_resident());
             self.flush(now);
         }
         self.is_flush_scheduled =

@@ -39,6 +39,8 @@ const ENTRY_COUNT: usize = 36;
 const LARGE: u32 = 100_000;
 /// Space is reserved this far ahead of the entries.
 const RESERVE: usize = 256 << 10;
+/// [`IndexFile::keep_resident`] reads this many bytes of slots at most per new entry, so a quiet broker hardly pays for it.
+const TOUCHED_BYTES_PER_ENTRY: usize = 16 << 10;
 
 /// Sizes of an index file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +82,8 @@ pub struct IndexFile {
     slot_count: AtomicU32,
     count: AtomicU32,
     reserved: AtomicUsize,
+    /// The value of `count` when the slots were last touched.
+    touched_count: AtomicU32,
 }
 
 impl IndexFile {
@@ -100,9 +104,22 @@ impl IndexFile {
         Ok(file)
     }
 
-    /// Makes the pages present that entries go to in no order.
-    pub(super) fn prefault(&self) {
-        self.cells.iter().for_each(|cells| cells.prefault(0..self.geometry.entries_at() + RESERVE));
+    /// Reads the pages that the next entries will change. They stay clean, so this causes no write.
+    pub(super) fn touch(&self) {
+        let Some(cells) = &self.cells else { return };
+        cells.touch(0..self.geometry.entries_at());
+        cells.touch(self.entry_at(self.count())..self.reserved.load(Ordering::Relaxed));
+    }
+
+    /// Keeps the slots in the page cache while entries arrive, and reads evicted ones back together. Otherwise sends would wait
+    /// for thousands of reads of single pages.
+    pub(super) fn keep_resident(&self) {
+        let count = self.count();
+        let new_entries = count.saturating_sub(self.touched_count.load(Ordering::Relaxed));
+        if new_entries as usize > self.geometry.entries_at() / TOUCHED_BYTES_PER_ENTRY {
+            self.touched_count.store(count, Ordering::Relaxed);
+            self.touch();
+        }
     }
 
     /// Renames the file to its final name, and links it to the previous file.
@@ -218,6 +235,7 @@ impl IndexFile {
             slot_count: AtomicU32::new(cells.load_u32(SLOT_COUNT)),
             count: AtomicU32::new(count),
             reserved: AtomicUsize::new(0),
+            touched_count: AtomicU32::new(count),
             cells: Some(cells),
             geometry,
         }
@@ -235,6 +253,7 @@ impl IndexFile {
             end_phys: self.end_phys().into(),
             slot_count: self.slot_count().into(),
             count: self.count().into(),
+            touched_count: self.count().into(),
             reserved: AtomicUsize::new(0),
         }
     }
@@ -460,4 +479,27 @@ impl IndexFile {
 fn set(cells: &Cells, memory: &AtomicI64, at: usize, value: i64) {
     memory.store(value, Ordering::Relaxed);
     cells.store_u64(at, value as u64);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn evicted_slots_return_only_while_entries_arrive() {
+        let dir = tempfile::tempdir().unwrap();
+        let geometry = Geometry { slots: 1 << 18, capacity: 1000 };
+        let file = IndexFile::make(&dir.path().join("index"), geometry).unwrap();
+        let cells = file.writable().unwrap();
+        let has_slots = || cells.is_present(0..geometry.entries_at());
+        for (entries, is_busy) in [(10, false), (100, true), (0, false), (100, true)] {
+            (0..entries).for_each(|_| assert!(file.put(7, 0, 1).unwrap()));
+            file.sync_all().unwrap();
+            cells.evict();
+            // A tmpfs evicts nothing.
+            let had_slots = has_slots();
+            file.keep_resident();
+            assert_eq!(has_slots(), is_busy || had_slots, "after {entries} entries");
+        }
+    }
 }

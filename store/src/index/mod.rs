@@ -224,6 +224,13 @@ impl Index {
         Ok(self.full_timestamp.load(Ordering::Acquire))
     }
 
+    /// Keeps the pages that the writer needs in the page cache. The call may wait for the disk.
+    pub(crate) fn keep_resident(&self) {
+        if let Some(last) = self.files().last() {
+            last.keep_resident();
+        }
+    }
+
     /// Replaces a full file by one without a mapping.
     fn unmap(&self, file: &IndexFile) -> Arc<IndexFile> {
         let unmapped = Arc::new(file.unmapped());
@@ -237,7 +244,7 @@ impl Index {
         if next.is_none() {
             match IndexFile::make(&next_path(&self.dir), self.geometry) {
                 Ok(file) => {
-                    file.prefault();
+                    file.touch();
                     *next = Some(file);
                 }
                 // The append that needs the file tries again, and reports the error.

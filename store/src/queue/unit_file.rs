@@ -321,16 +321,12 @@ impl UnitFile {
     }
 
     /// Reserves space for `len` bytes from `at` on and behind them: as much again as is there, at least a page and at most
-    /// 64 KiB.
+    /// 64 KiB. The pages are not prefaulted: once their zeros are on the disk, a write after an eviction would wait for a read.
     #[cold]
     fn reserve(&self, cells: &Cells, at: usize, len: usize) -> Result<(), StoreError> {
         let ahead = at.clamp(4096, 65_536);
         let to = (at + ahead + len).next_multiple_of(4096).min(self.shape.file_len());
         failpoint::hit(Point::QueueReserve).and_then(|()| cells.reserve(at..to)).map_err(|source| self.io(source))?;
-        if ahead == 65_536 {
-            // A busy queue: cheaper than a fault for each page.
-            cells.prefault(at..to);
-        }
         self.reserved.store(to, Ordering::Relaxed);
         Ok(())
     }

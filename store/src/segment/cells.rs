@@ -196,6 +196,25 @@ impl Cells {
         self.map.read_ahead(range.start, range.end);
     }
 
+    /// Reads each page of a range (clipped to the file), so that the system regards it as recently used. The range must have
+    /// its blocks.
+    pub(crate) fn touch(&self, range: Range<usize>) {
+        let range = range.start..range.end.min(self.len());
+        if !self.is_present(range.clone()) {
+            self.read_ahead(range.clone());
+        }
+        let page_size = platform::page_size();
+        for page in range.start / page_size..range.end.div_ceil(page_size) {
+            std::hint::black_box(self.load_u32(page * page_size));
+        }
+    }
+
+    /// Removes the flushed pages from the page cache.
+    #[cfg(test)]
+    pub(crate) fn evict(&self) {
+        self.map.evict(0, self.len());
+    }
+
     /// Makes the pages of a range present. A hint.
     pub fn prefault(&self, range: Range<usize>) {
         self.map.prefault(range.start, range.end);

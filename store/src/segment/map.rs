@@ -172,7 +172,7 @@ impl FileMap {
         }
     }
 
-    /// Starts to write the dirty pages of a range. A hint.
+    /// Starts to write the dirty pages of a range. The system may ignore the request.
     pub(super) fn start_writeback(&self, range: Range<usize>) {
         platform::start_writeback(&self.file, range.start as u64..range.end as u64);
     }
