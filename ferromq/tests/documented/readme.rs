@@ -24,7 +24,12 @@ fn the_benchmark_results_are_rows_of_the_report() {
         let quoted = medians(&text);
         assert!(!quoted.is_empty(), "{name} has no results");
         for row in quoted {
-            assert!(measured.contains(&row), "{name}: docs/performance.md has no row with {row:?}");
+            // A README may leave out columns.
+            let has_row = |full: &Vec<&str>| {
+                let mut cells = full.iter();
+                row.iter().all(|median| cells.any(|cell| cell == median))
+            };
+            assert!(measured.iter().any(has_row), "{name}: docs/performance.md has no row with {row:?}");
         }
     }
 }

@@ -9,6 +9,7 @@ mod disk;
 mod end_to_end;
 mod figures;
 mod frames;
+mod generated;
 mod grpc;
 mod hardware;
 mod kafka;

@@ -13,6 +13,7 @@ use compat_tests::harness::binaries::workspace;
 use compat_tests::harness::servers::ServerKind;
 use structopt::StructOpt;
 
+use crate::generated::GeneratedPart;
 use crate::hardware::hardware;
 use crate::kafka::server::{self as kafka, Kafka};
 use crate::servers::{Servers, Store, scratch};
@@ -26,9 +27,7 @@ type Error = Box<dyn std::error::Error>;
 const PAGE: &str = "docs/performance.md";
 const CHART: &str = "docs/images/performance.svg";
 const RECOVERED_BODY_SIZE: usize = 1024;
-/// The generated part of the page is between these lines.
-const MARKERS: [&str; 2] =
-    ["<!-- `cargo xtask bench report` replaces the following part. -->\n", "<!-- End of the replaced part. -->\n"];
+const TABLES: GeneratedPart = GeneratedPart { page: PAGE, command: "report" };
 
 /// Options of the report.
 #[derive(StructOpt)]
@@ -101,15 +100,14 @@ pub fn run(options: &Options) -> Result<(), Error> {
         println!("{}", serde_json::to_string(&rows)?);
         return Ok(());
     };
-    let page = workspace().join(PAGE);
     // Fails before the measurement rather than after it.
-    replace_generated(&fs::read_to_string(&page)?, "")?;
+    TABLES.page_with("")?;
     let results = measure(options, &packaged.canonicalize()?)?;
     let (rounds, secs, gib) = (options.rounds, options.secs, options.gib);
     let method = format!("`cargo xtask bench report --rounds {rounds} --secs {secs} --gib {gib}`\non {}.", hardware()?);
-    let generated = format!("\n{method}\n\n{}\n", table::markdown(&results));
+    let generated = format!("{method}\n\n{}", table::markdown(&results));
     print!("{generated}");
-    fs::write(&page, replace_generated(&fs::read_to_string(&page)?, &generated)?)?;
+    TABLES.write(&generated)?;
     fs::write(workspace().join(CHART), chart::svg(&results))?;
     eprintln!("{PAGE} and {CHART} are rewritten; copy the headline figures to README.md");
     Ok(())
@@ -179,25 +177,4 @@ fn measure_rocketmq(kind: ServerKind, duration: Duration, filler: &Filler) -> Re
         target.rows.extend(mode(kind, duration)?);
     }
     Ok(target.rows)
-}
-
-fn replace_generated(page: &str, generated: &str) -> Result<String, Error> {
-    let [begin, end] = MARKERS;
-    let parts = page.split_once(begin).and_then(|(before, rest)| Some((before, rest.split_once(end)?.1)));
-    let (before, after) = parts.ok_or_else(|| format!("{PAGE} lacks the lines {MARKERS:?}"))?;
-    Ok([before, begin, generated, end, after].concat())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_generated_part_of_the_manual_is_replaced() {
-        let page = fs::read_to_string(workspace().join(PAGE)).unwrap();
-        let replaced = replace_generated(&page, "new\n").unwrap();
-        let (before, after) = replaced.split_once(&MARKERS.join("new\n")).unwrap();
-        assert!(page.starts_with(before) && page.ends_with(after) && !after.is_empty());
-        assert!(replace_generated("# Performance\n", "new\n").is_err());
-    }
 }

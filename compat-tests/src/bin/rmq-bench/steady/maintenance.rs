@@ -20,7 +20,7 @@ const EXPIRED_FILE_AGE: Duration = Duration::from_hours(100);
 
 /// Lets the oldest commit log file expire after a quarter of `duration`, and starts a backup after half of it.
 pub(super) fn run(store: &Path, backup: &Path, duration: Duration) -> io::Result<()> {
-    let (start, oldest) = (Instant::now(), store.join("commitlog").join(format!("{:020}", 0)));
+    let (start, oldest) = (Instant::now(), store.join("commitlog").join(store::segment::file_name(0)));
     sleep(duration / 4);
     File::open(&oldest)?.set_modified(SystemTime::now() - EXPIRED_FILE_AGE)?;
     sleep(duration / 4);

@@ -20,6 +20,7 @@ use compat_tests::harness::{binaries, disk};
 
 pub(crate) use self::options::Options;
 use self::results::{Results, Run};
+use crate::generated::GeneratedPart;
 use crate::hardware::hardware;
 use crate::servers::{Store, scratch};
 use crate::warm::Filler;
@@ -32,9 +33,7 @@ const RESULTS_FILE: &str = "results.json";
 pub(crate) fn run(options: &Options) -> Result<(), Error> {
     let output = options.output.clone().unwrap_or_else(|| binaries::target().join("bench-steady"));
     if options.render {
-        let file = output.join(RESULTS_FILE);
-        let json = fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-        return render(&serde_json::from_slice(&json)?, &output);
+        return render(&read_results(&output)?, &output, options);
     }
     let plan = options.plan()?;
     disk::enter_namespace()?;
@@ -44,6 +43,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
     let filler = (!options.cold).then(|| Filler::new(&work.0)).transpose()?;
     let command = format!("cargo xtask bench {}", Vec::from_iter(std::env::args().skip(1)).join(" "));
     let mut results = Results { command, hardware: hardware()?, runs: Vec::new(), errors: Vec::new() };
+    if options.append {
+        results.inherit(read_results(&output)?, &Vec::from_iter(plan.iter().map(|(_, load, _)| load.name)));
+    }
     for (round, load, server) in plan {
         let title = format!("round {round} of {}, {}, {}", options.rounds, load.name, server.name());
         eprintln!("{title}");
@@ -58,16 +60,29 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
         }
         fs::write(output.join(RESULTS_FILE), serde_json::to_string_pretty(&results)?)?;
     }
-    render(&results, &output)?;
+    render(&results, &output, options)?;
     if results.errors.is_empty() { Ok(()) } else { Err("not all measurements have a result".into()) }
 }
 
-fn render(results: &Results, output: &Path) -> Result<(), Error> {
+fn read_results(output: &Path) -> Result<Results, Error> {
+    let file = output.join(RESULTS_FILE);
+    let json = fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(serde_json::from_slice(&json)?)
+}
+
+fn render(results: &Results, output: &Path, options: &Options) -> Result<(), Error> {
     let (summary, details) = (table::summary(results), table::details(results));
     println!("\n{details}\n{summary}");
-    fs::write(output.join("summary.md"), summary)?;
+    fs::write(output.join("summary.md"), &summary)?;
     fs::write(output.join("details.md"), details)?;
     fs::write(output.join("latency.svg"), chart::svg(results))?;
     eprintln!("{} has the results, the tables and the chart", output.display());
+    if options.publish {
+        let part = |page| GeneratedPart { page, command: "steady --publish" };
+        part("README.md").write(&table::headline(results).ok_or("the README needs results of Java and FerroMQ")?)?;
+        part("docs/performance.md").write(&summary)?;
+        fs::write(binaries::workspace().join("docs/images/latency.svg"), chart::svg(results))?;
+        eprintln!("README.md and docs/performance.md are rewritten; copy the figures to README.zh-CN.md");
+    }
     Ok(())
 }

@@ -61,6 +61,12 @@ pub(crate) struct Options {
     /// Measure nothing, and generate the tables and the chart from the results.json in --output
     #[structopt(long)]
     pub(super) render: bool,
+    /// Keep the results of other loads in --output, so that a long run can be split
+    #[structopt(long)]
+    pub(super) append: bool,
+    /// Also rewrite the tables in README.md and docs/performance.md, and their chart
+    #[structopt(long, conflicts_with_all = &["programs", "baseline"])]
+    pub(super) publish: bool,
 }
 
 impl Options {

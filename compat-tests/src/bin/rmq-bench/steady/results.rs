@@ -11,6 +11,7 @@ pub(super) const CHART_PERMILLES: [usize; 9] = [500, 750, 900, 950, 980, 990, 99
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Results {
+    /// Each run with `--append` adds a line.
     pub(super) command: String,
     pub(super) hardware: String,
     pub(super) runs: Vec<Run>,
@@ -88,6 +89,16 @@ impl Metric {
 }
 
 impl Results {
+    /// Takes over earlier results. A load that is measured again loses all of them, because only ratios from one run count.
+    pub(super) fn inherit(&mut self, earlier: Results, planned_loads: &[&str]) {
+        self.command = format!("{}\n{}", earlier.command, self.command);
+        self.hardware = match earlier.hardware.contains(&self.hardware) {
+            true => earlier.hardware,
+            false => format!("{}, and later on {}", earlier.hardware, self.hardware),
+        };
+        self.runs.extend(earlier.runs.into_iter().filter(|run| !planned_loads.contains(&run.load.as_str())));
+    }
+
     /// Returns the loads that have a result.
     pub(super) fn loads(&self) -> Vec<Load> {
         LOADS.into_iter().filter(|load| self.runs_of(load).next().is_some()).collect()

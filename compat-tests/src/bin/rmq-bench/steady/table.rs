@@ -6,42 +6,65 @@ use super::loads::{Contender, Load, Variant};
 use super::results::{Metric, Results};
 use crate::summary::{Figure, rounded};
 
-/// Returns one table with the medians of the main metrics, for the README.
+const HEADLINE_LOADS: [&str; 4] = ["defaults", "groups", "sync", "replicas"];
+const HEADLINE_SERVERS: [Contender; 2] = [Contender::Java, Contender::FerroMq];
+
+/// Returns the README's table of medians, or `None` if no headline load has results of both brokers.
+pub(super) fn headline(results: &Results) -> Option<String> {
+    let mut loads = results.loads();
+    loads.retain(|load| HEADLINE_LOADS.contains(&load.name));
+    loads.retain(|load| HEADLINE_SERVERS.iter().all(|server| results.servers(&[*load]).contains(server)));
+    (!loads.is_empty()).then(|| overview(results, &loads, &HEADLINE_SERVERS, |figure| rounded(figure.median)))
+}
+
+/// Returns the method, one table with the medians and ranges of the main metrics, and the warnings.
 pub(super) fn summary(results: &Results) -> String {
     let loads = results.loads();
-    let servers = results.servers(&loads);
+    let table = overview(results, &loads, &results.servers(&loads), median_and_range);
+    format!("{}\n{table}{}", method(results), warnings(results))
+}
+
+/// Returns the method, a table for each load with medians, ranges and ratios to FerroMQ, and the warnings.
+pub(super) fn details(results: &Results) -> String {
+    let tables = Vec::from_iter(results.loads().iter().map(|load| load_table(results, load)));
+    format!("{}\n{}{}", method(results), tables.join("\n"), warnings(results))
+}
+
+fn method(results: &Results) -> String {
+    format!("`{}`\non {}.\n", results.command.replace('\n', "`,\n`"), results.hardware)
+}
+
+fn warnings(results: &Results) -> String {
+    let of_runs = results.runs.iter().flat_map(|run| {
+        let title = format!("round {}, {}, {}", run.round, run.load, run.server.name());
+        run.outcome.warnings.iter().map(move |warning| format!("{title}: {warning}"))
+    });
+    of_runs.chain(results.errors.iter().cloned()).fold(String::new(), |out, line| format!("{out}\n! {line}\n"))
+}
+
+fn overview(results: &Results, loads: &[Load], servers: &[Contender], cell: fn(Figure) -> String) -> String {
     let mut out = header("load", servers.iter().map(|server| server.label()).collect());
-    for load in &loads {
+    for load in loads {
         let rate = servers.iter().find_map(|server| figure(results, load, *server, Metric::Rate));
-        let (title, metrics) = match rate.filter(|_| load.variant != Variant::HighestRate) {
-            Some(rate) => {
-                (format!("{}, {}/s", load.label, rounded(rate.median)), &[Metric::CpuUs, Metric::SendP99Ms][..])
-            }
-            None => (load.label.to_owned(), &[Metric::Rate][..]),
+        let title = match rate.filter(|_| load.variant != Variant::HighestRate) {
+            Some(rate) => format!("{}, {}/s", load.label, rounded(rate.median)),
+            None => load.label.to_owned(),
+        };
+        let metrics: &[Metric] = match load.variant {
+            Variant::HighestRate => &[Metric::Rate],
+            Variant::Maintenance => &[Metric::SendP99Ms, Metric::WorstWindowMs],
+            _ => &[Metric::CpuUs, Metric::SendP99Ms],
         };
         for metric in metrics {
-            let cells = servers.iter().map(|server| Some(rounded(figure(results, load, *server, *metric)?.median)));
+            let cells = servers.iter().map(|server| figure(results, load, *server, *metric).map(cell));
             out += &row(&format!("{title}: {}", metric.label()), cells);
         }
-    }
-    if !results.errors.is_empty() || results.runs.iter().any(|run| !run.outcome.warnings.is_empty()) {
-        out += "\n! Some results are doubtful or missing; see details.md.\n";
     }
     out
 }
 
-/// Returns a table for each load, with medians, ranges, and ratios to FerroMQ. The warnings follow their table.
-pub(super) fn details(results: &Results) -> String {
-    let mut out = format!("`{}`\non {}.\n", results.command, results.hardware);
-    for load in results.loads() {
-        out += &format!("\n{}", load_table(results, &load));
-        for run in results.runs_of(&load) {
-            for warning in &run.outcome.warnings {
-                out += &format!("\n! {}, round {}: {warning}\n", run.server.label(), run.round);
-            }
-        }
-    }
-    results.errors.iter().fold(out, |out, error| format!("{out}\n! {error}\n"))
+fn median_and_range(figure: Figure) -> String {
+    rounded(figure.median) + &figure.range_suffix()
 }
 
 fn load_table(results: &Results, load: &Load) -> String {
@@ -53,8 +76,7 @@ fn load_table(results: &Results, load: &Load) -> String {
     for metric in BTreeSet::from_iter(results.runs_of(load).flat_map(|run| run.outcome.metrics.keys())) {
         let of = |server: &Contender| figure(results, load, *server, *metric);
         let ours = of(&Contender::FerroMq).map(|figure| figure.median).filter(|median| *median > 0.0);
-        let cells =
-            servers.iter().map(|server| of(server).map(|figure| rounded(figure.median) + &figure.range_suffix()));
+        let cells = servers.iter().map(|server| of(server).map(median_and_range));
         let ratios = compared.iter().map(|server| Some(format!("{:.2}", of(server)?.median / ours?)));
         out += &row(metric.label(), cells.chain(ratios));
     }
@@ -82,15 +104,25 @@ mod tests {
     fn saved_rounds_become_medians_ranges_and_ratios() {
         let results: Results = serde_json::from_str(&serde_json::to_string(&Results::example()).unwrap()).unwrap();
         let expected = [
-            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 |",
-            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 |",
+            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 (90–130) |",
+            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 (0.90–1.3) |",
             "| three replicas, highest rate: messages/s | | 9,000 | |",
             "",
-            "! Some results are doubtful or missing; see details.md.",
+            "! round 1, highest-rate, kafka: not level",
         ];
-        assert_eq!(Vec::from_iter(summary(&results).lines().skip(2)), expected);
+        assert_eq!(Vec::from_iter(summary(&results).lines().skip(5)), expected);
         let details = details(&results);
         assert!(details.contains("| CPU µs per message | 1,000 | 100 (90–130) | 10.00 |\n"), "{details}");
-        assert!(details.ends_with("round 1: not level\n"), "{details}");
+        assert!(details.ends_with("kafka: not level\n"), "{details}");
+        assert!(headline(&results).unwrap().ends_with("| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | 1.0 |\n"));
+    }
+
+    #[test]
+    fn a_repeated_load_loses_its_earlier_results() {
+        let mut results = Results { command: "D".to_owned(), runs: Vec::new(), ..Results::example() };
+        results.inherit(Results::example(), &["sync"]);
+        let summary = summary(&results);
+        assert!(summary.starts_with("`C`,\n`D`\non H.\n") && summary.contains("9,000"), "{summary}");
+        assert_eq!(headline(&results), None);
     }
 }
