@@ -34,12 +34,12 @@ fn seeds(default: Range<u64>) -> Range<u64> {
 
 #[test]
 fn random_sequences_match_the_model() {
-    check(generate::case, Topology::SingleBroker, seeds(0..24));
+    check(generate::case, Topology::SingleBroker, seeds(0..by_level(8, 24)));
 }
 
 #[test]
 fn a_replica_group_matches_the_model_across_elections() {
-    check(generate::case, Topology::ReplicaGroup, seeds(0..6));
+    check(generate::case, Topology::ReplicaGroup, seeds(0..by_level(2, 6)));
 }
 
 /// An empty replica is elected after all messages of a queue have expired.

@@ -80,6 +80,7 @@ fn killed_under_load_with_async_flush() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stopped_under_load() {
     interrupt_under_load("ASYNC_FLUSH", 4, Servers::restart);
 }

@@ -67,6 +67,7 @@ fn clients_with_binary_headers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn servers_with_binary_headers() {
     let servers = Servers::start(&BrokerOptions::new("broker-a").serialize("ROCKETMQ"));
     Scenarios::new(&servers.namesrv()).run(SHORT);

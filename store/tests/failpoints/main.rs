@@ -324,6 +324,8 @@ fn every_step_is_the_last_or_fails() {
             }
         }
     }
+    let is_manual_run = only.is_some() || env_number("FAILPOINT_ROUNDS").is_some();
+    let cases = Vec::from_iter(cases.iter().step_by(if is_manual_run { 1 } else { test_support::by_level(3, 1) }));
     let next = AtomicUsize::new(0);
     let totals = Mutex::new((0, Counts::default()));
     std::thread::scope(|scope| {

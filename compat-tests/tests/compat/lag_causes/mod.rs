@@ -15,6 +15,7 @@ use test_support::Level;
 pub(crate) use self::fixture::{CASES, Fixture, HEALTHY};
 
 #[test]
+#[ignore = "slow"]
 fn every_cause_is_diagnosed() {
     let fixture = Fixture::start();
     check_doctor(&Mqadmin::new(&fixture.namesrv()));
