@@ -95,8 +95,8 @@ fn figures(letters: &DeadLetters, rest: Count) -> Markup {
     };
     html! {
         div.stats {
-            (ui::stat_with(tone, "Pending", pending, "at most, waiting for a replay"))
-            (ui::stat("Retained", ui::sum(Count::Exact(letters.total()) + rest), "including replayed ones"))
+            (ui::stat_with(tone, "Pending", pending, "at most, waiting for a redrive"))
+            (ui::stat("Retained", ui::sum(Count::Exact(letters.total()) + rest), "including redriven ones"))
             (time("Oldest pending", letters.oldest_pending()))
             (time("Newest", letters.newest()))
         }
@@ -132,15 +132,15 @@ fn form(request: &Request, group: &str, page: &SearchPage, replayed: &Result<Has
         None => ui::none(),
     };
     let state = |message: &&Message| match replayed.as_ref().map(|replayed| replayed.contains(&message.offset_id())) {
-        Ok(true) => ui::badge(Tone::Good, "Replayed"),
+        Ok(true) => ui::badge(Tone::Good, "Redriven"),
         Ok(false) => ui::badge(Tone::Warning, "Pending"),
         Err(_) => ui::unknown(),
     };
     let modes = [("", "Detect"), ("pull", "Pull"), ("pop", "Pop or gRPC")];
     let tools = html! {
         label.inline { input type="checkbox" data-check-all="id"; "Select page" }
-        button.button.small type="submit" name="scope" value="selected" { "Replay selected…" }
-        button.button.small.primary type="submit" name="scope" value="all" { "Replay all pending…" }
+        button.button.small type="submit" name="scope" value="selected" { "Redrive selected…" }
+        button.button.small.primary type="submit" name="scope" value="all" { "Redrive all pending…" }
     };
     let table = Table::new(&page.messages)
         .column(Column::text("", checkbox))
@@ -153,11 +153,11 @@ fn form(request: &Request, group: &str, page: &SearchPage, replayed: &Result<Has
         .empty(ui::empty(Icon::DEAD_LETTERS, "No dead letters in this view", ""))
         .tools(tools);
     let rate = html! { input type="number" name="rate" value=(DEFAULT_RATE) min="1" required; };
-    let again = [("", "Skip them"), ("true", "Replay them again")];
+    let again = [("", "Skip them"), ("true", "Redrive them again")];
     let fields = html! {
         (form::hidden("group", group))
         div.stack {
-            @if let Err(error) = replayed { (ui::unavailable("Replay state", error)) }
+            @if let Err(error) = replayed { (ui::unavailable("Redrive state", error)) }
             div.card { (table.render(request)) }
             @if page.remaining > 0 {
                 div.buttons {
@@ -166,11 +166,11 @@ fn form(request: &Request, group: &str, page: &SearchPage, replayed: &Result<Has
                 }
             }
             details.panel {
-                summary { "Replay options" }
+                summary { "Redrive options" }
                 div.fields {
                     (form::field("Messages per second", "", rate))
                     (form::field("How the group consumes", "", form::select("mode", "", modes)))
-                    (form::field("Dead letters that were replayed before", "", form::select("again", "", again)))
+                    (form::field("Dead letters that were redriven before", "", form::select("again", "", again)))
                 }
             }
         }

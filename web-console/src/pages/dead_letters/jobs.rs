@@ -45,10 +45,10 @@ impl Jobs {
         let (id, mut jobs) = (Token::random()?, self.0.lock());
         let running = || jobs.iter().filter(|job| job.is_running());
         if running().any(|job| job.group == redrive.group) {
-            return Err(Failure::busy(format!("A replay for {} is already running.", redrive.group)));
+            return Err(Failure::busy(format!("A redrive for {} is already running.", redrive.group)));
         }
         if running().count() >= MAX_RUNNING_JOBS {
-            return Err(Failure::busy(format!("At most {MAX_RUNNING_JOBS} replays can run at a time.")));
+            return Err(Failure::busy(format!("At most {MAX_RUNNING_JOBS} redrives can run at a time.")));
         }
         if jobs.len() >= MAX_JOBS
             && let Some(oldest) = jobs.iter().rposition(|job| !job.is_running())

@@ -21,7 +21,7 @@ use crate::ui::{self, Column, Page, Table, Tone, Url, form, format};
 /// The button that replays one dead letter.
 pub(in crate::pages) fn button(request: &Request, group: &str, letter: &Message) -> Markup {
     let fields =
-        html! { (form::hidden("group", group)) (form::hidden("id", letter.offset_id())) (form::submit("Replay…")) };
+        html! { (form::hidden("group", group)) (form::hidden("id", letter.offset_id())) (form::submit("Redrive…")) };
     form::post(request, "/dead-letters/replay", fields)
 }
 
@@ -51,26 +51,26 @@ pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
         ]))
         (crate::pages::groups::incomplete(&sample.snapshot))
         (list::failures(&progress.failures))
-        (results(&redrive.group, letters.iter(), ["Will be replayed", "Will fail"]).render(request))
+        (results(&redrive.group, letters.iter(), ["Will be redriven", "Will fail"]).render(request))
         @if progress.done() < progress.total {
             p.muted { "and " (format::count(progress.total - progress.done())) " more" }
         }
     };
-    let title = format!("Replay dead letters of {}", redrive.group);
-    Ok(Preview::new(title, effect, command(request, &redrive), "Replay", group_url(&redrive.group)))
+    let title = format!("Redrive dead letters of {}", redrive.group);
+    Ok(Preview::new(title, effect, command(request, &redrive), "Redrive", group_url(&redrive.group)))
 }
 
 pub(super) async fn start(request: &Request) -> Result<Done, Failure> {
     let redrive = parse(request)?;
     let command = command(request, &redrive);
     let job = request.app().replays.start(request.admin().clone(), request.user(), redrive)?;
-    Ok(Done::new("Started the replay in the background.", job_url(&job)).command(command))
+    Ok(Done::new("Started the redrive in the background.", job_url(&job)).command(command))
 }
 
 pub(super) async fn stop(request: &Request) -> Result<Done, Failure> {
     let job = find(request)?;
     job.state.lock().is_stopped = true;
-    Ok(Done::new("The replay stops after the current message. A new one continues from there.", job_url(&job)))
+    Ok(Done::new("The redrive stops after the current message. A new one continues from there.", job_url(&job)))
 }
 
 pub(super) async fn progress(request: &Request) -> Result<Response, Failure> {
@@ -79,7 +79,7 @@ pub(super) async fn progress(request: &Request) -> Result<Response, Failure> {
     let is_running = job.is_running();
     let (status, state) = (status(&job), job.state.lock());
     let (progress, shown) = (&state.progress, state.failed.len() + state.others.len());
-    let table = results(&job.group, state.failed.iter().chain(&state.others), ["Replayed", "Failed"]);
+    let table = results(&job.group, state.failed.iter().chain(&state.others), ["Redriven", "Failed"]);
     let note = if (shown as u64) < progress.done() { "The first failures and the latest other results" } else { "" };
     let done = format!("{} of {}", format::count(progress.done()), format::count(progress.total));
     let meter = ui::meter(Tone::Info, progress.done() as f64 / progress.total.max(1) as f64);
@@ -88,13 +88,13 @@ pub(super) async fn progress(request: &Request) -> Result<Response, Failure> {
         @for error in &progress.failures { (ui::notice(Tone::Critical, html! { (error) })) }
         div.stats {
             (ui::stat("Progress", done, meter))
-            (ui::stat("Replayed", format::count(progress.redriven), "copied to the retry topic"))
-            (ui::stat("Skipped", format::count(progress.skipped), "replayed before"))
+            (ui::stat("Redriven", format::count(progress.redriven), "copied to the retry topic"))
+            (ui::stat("Skipped", format::count(progress.skipped), "redriven before"))
             (ui::stat_with(failed_tone, "Failed", format::count(progress.failed), "still pending"))
         }
         (ui::card_with("Results", note, table.search("Search IDs", |letter| &letter.id).render(request)))
     };
-    let page = Page::new("Replay", body).badges(status).subtitle(format!("Started {}", format::time(job.started)));
+    let page = Page::new("Redrive", body).badges(status).subtitle(format!("Started {}", format::time(job.started)));
     let page = page.parent("Dead letters", Url::new("/dead-letters")).parent(&job.group, group_url(&job.group));
     if !is_running {
         return Ok(page.into());
@@ -117,9 +117,9 @@ pub(super) fn recent(request: &Request, group: Option<&str>) -> Markup {
             |job: &Arc<Job>| html! { a href=(job_url(job)) { (format::time(job.started)) } },
         ))
         .column(Column::text("Group", |job: &Arc<Job>| html! { span.name { (job.group) } }))
-        .column(Column::number("Replayed", |job: &Arc<Job>| format::count(job.state.lock().progress.redriven)))
+        .column(Column::number("Redriven", |job: &Arc<Job>| format::count(job.state.lock().progress.redriven)))
         .column(Column::text("State", |job: &Arc<Job>| status(job)));
-    ui::card("Your recent replays", table.render(request))
+    ui::card("Your recent redrives", table.render(request))
 }
 
 fn parse(request: &Request) -> Result<Redrive, Failure> {
@@ -150,7 +150,7 @@ fn find(request: &Request) -> Result<Arc<Job>, Failure> {
     let id = request.required("id")?;
     let job = request.app().replays.of(request.user()).into_iter().find(|job| job.id.matches(id));
     job.ok_or_else(|| {
-        Failure::not_found("The console does not remember this replay. If it was interrupted, start a new one.")
+        Failure::not_found("The console does not remember this redrive. If it was interrupted, start a new one.")
     })
 }
 
@@ -185,7 +185,7 @@ fn results<'a>(
         Outcome::Redriven { retry_topic } => {
             html! { (ui::badge(Tone::Good, replayed)) " " span.muted.name { "to " (retry_topic) } }
         }
-        Outcome::Skipped => html! { (ui::badge(Tone::Neutral, "Skipped")) " " span.muted { "replayed before" } },
+        Outcome::Skipped => html! { (ui::badge(Tone::Neutral, "Skipped")) " " span.muted { "redriven before" } },
         Outcome::Failed { error } => html! { (ui::badge(Tone::Critical, failed)) " " span.name { (error) } },
     };
     Table::new(letters).column(Column::text("Message ID", id)).column(Column::text("Result", result))

@@ -38,7 +38,7 @@ pub(super) fn export_and_replay(window: &Window, cluster: &Cluster) {
     window.confirm();
     window.wait_for_text("Finished");
     window.follow("//nav//a[.='billing']");
-    assert_eq!(window.texts("form tbody .badge"), ["Pending", "Replayed", "Pending", "Pending", "Pending"]);
+    assert_eq!(window.texts("form tbody .badge"), ["Pending", "Redriven", "Pending", "Pending", "Pending"]);
 
     window.click("(//input[@name='id'])[4]");
     window.follow("[value=selected]");
