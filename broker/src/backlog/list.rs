@@ -11,7 +11,7 @@ use store::timer::RECORD_LEN;
 use store::{ReadError, RecordSlice};
 
 use super::BacklogCounter;
-use super::locate::{MessageLocator, offset_id};
+use super::locate::{MessageLocator, is_recall, offset_id};
 use crate::forward::final_destination;
 use crate::names;
 use crate::timer::{Timer, topic_hash};
@@ -45,7 +45,7 @@ struct PageBuilder<'a> {
 }
 
 /// A page ends early with the cursor of the next one, or with an error.
-type PageEnd = ControlFlow<Result<ListCursor, ReadError>>;
+type PageEnd<T = ()> = ControlFlow<Result<ListCursor, ReadError>, T>;
 
 impl BacklogCounter {
     /// Returns at most `limit` messages. A page with a cursor may have fewer, or none.
@@ -108,8 +108,12 @@ impl PageBuilder<'_> {
         let BacklogCounter { store, timer, schedule, transactions, .. } = self.backlog;
         let queues = match self.state {
             MessageState::Scheduled => {
-                timer.iter().filter(|_| from.source == 0).try_for_each(|timer| self.add_slots(timer, from.position))?;
-                schedule.undelivered()
+                let first_without_slot = match timer {
+                    Some(timer) if from.source == 0 => self.add_slots(timer, from.position)?,
+                    _ => 0,
+                };
+                let timer_queue = timer.as_ref().and_then(|_| store.queue(names::TIMER_TOPIC, 0));
+                timer_queue.map(|queue| (queue, first_without_slot)).into_iter().chain(schedule.undelivered()).collect()
             }
             MessageState::OpenTransaction => {
                 let (queue, mut open) = transactions.open_transactions();
@@ -127,21 +131,22 @@ impl PageBuilder<'_> {
         ControlFlow::Continue(())
     }
 
-    fn add_slots(&mut self, timer: &Timer, from: u64) -> PageEnd {
+    /// Continues with the queue offset of the timer's first message that has no slot yet.
+    fn add_slots(&mut self, timer: &Timer, from: u64) -> PageEnd<i64> {
         let (hash, mut end) = (topic_hash(self.topic), ControlFlow::Continue(()));
-        timer.walk_records(from, |position, record| {
+        let first_without_slot = timer.walk_records(from, |position, record| {
             let is_candidate = record.topic_hash == hash && !record.deletes() && timer.is_in_slot(position, record);
             let message = is_candidate.then(|| self.backlog.store.record_now(record.phys.cast_unsigned()));
             end = self.add(message, ListCursor { source: 0, position: position + RECORD_LEN as u64 });
             end.is_continue()
         });
-        end
+        end.map_continue(|()| first_without_slot)
     }
 
     fn add(&mut self, candidate: Option<Result<RecordSlice, ReadError>>, next: ListCursor) -> PageEnd {
         let location = candidate.map(|record| match RecordView::parse(&record?) {
             Ok(view) if view.topic() == names::HALF_TOPIC && !self.backlog.transactions.is_open(&view) => Ok(None),
-            Ok(view) if final_destination(&view) == Some(self.topic) => {
+            Ok(view) if final_destination(&view) == Some(self.topic) && !is_recall(&view) => {
                 self.backlog.locate_newest(self.topic, &view, self.state)
             }
             _ => Ok(None),

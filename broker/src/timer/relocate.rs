@@ -173,12 +173,16 @@ impl Timer {
     }
 
     /// Visits the timer log from a position or from the oldest waiting message on, while `visit` returns true. It omits the
-    /// records that may not be in their slots yet.
-    pub(crate) fn walk_records(&self, from: u64, mut visit: impl FnMut(u64, &TimerRecord) -> bool) {
-        let end = self.progress.lock().log_end;
+    /// records that may not be in their slots yet, and returns the queue offset from which those messages begin.
+    pub(crate) fn walk_records(&self, from: u64, mut visit: impl FnMut(u64, &TimerRecord) -> bool) -> i64 {
+        let (end, first_omitted) = {
+            let progress = self.progress.lock();
+            (progress.log_end, progress.queue_offset)
+        };
         if let Some(first) = self.files.wheel.live_slots().map(|slot| slot.first.cast_unsigned()).min() {
             self.files.log.walk(from.max(first), |position, record| position < end && visit(position, record));
         }
+        first_omitted
     }
 
     /// Whether the slot of a record is undelivered.

@@ -85,6 +85,7 @@ async fn doctor_names_the_job_and_a_restart_delivers_its_messages() {
     respawn_with_panic(cluster.broker(1), "timer");
     eventually(async || reports(["broker bk2", "The job timer has panicked."]).await).await;
     cluster.client(1).ok(test_cluster::requests::message("T", 0, "TIMER_DELAY_MS=2000;", "scheduled")).await;
+    assert_eq!(mqadmin.ok("pending -t T").await.stdout.matches("scheduled").count(), 1);
 
     cluster.broker(1).set_env("FERROMQ_PANIC_JOB", "");
     cluster.broker(1).restart().await;

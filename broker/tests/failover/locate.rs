@@ -80,7 +80,7 @@ async fn scheduled_messages_of_two_brokers_are_listed_and_cancelled() {
         clients[number % 2].send("T", 0, &format!("UNIQ_KEY=M{number};KEYS=shared;{delay}"), "m").await;
     }
     let list = async || mqadmin.ok("pending -t T --limit 1000").await.stdout;
-    eventually(async || list().await.lines().count() == 330).await;
+    assert_eq!(list().await.lines().count(), 330);
     assert!(mqadmin.ok("pending -t T").await.stderr.contains("--limit"));
     assert!(mqadmin.exits(1, "cancelScheduled -t T shared").await.stderr.contains("several"));
     assert!(mqadmin.exits(1, "cancelScheduled -t T M0").await.stderr.contains("delay level"));
