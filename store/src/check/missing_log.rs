@@ -18,6 +18,7 @@ use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::{LastStop, ResyncMarker};
+use crate::restore_mark::RestoreMark;
 use crate::segment::offset_of;
 
 /// Checks the files of the commit log against the configuration and the rest of the store. Nothing is written.
@@ -28,6 +29,9 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
     let (last_dispatched, flush_time) = checkpoint
         .map_or((0, 0), |checkpoint| (checkpoint.logics_phys_offset.get(), checkpoint.physic_msg_timestamp.get()));
     let end = CommitLog::check_files(config, u64::try_from(last_dispatched).unwrap_or(0))?;
+    if RestoreMark::new(&root).applies_to(u64::try_from(last_dispatched).unwrap_or(0)) {
+        check_restored_log(config)?;
+    }
     if let Some((dir, start)) = dledger_log(&root)? {
         if !is_ours && start >= end.unwrap_or(0) {
             let what = "cannot read this DLedger log, which has the store's messages. Convert it with `store-ctl \
@@ -65,6 +69,19 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
         queue.display(),
     );
     Err(failure(root, io::ErrorKind::NotFound, what))
+}
+
+/// Rejects a configuration that still names the log from before a restore. That log does not match the restored queues.
+fn check_restored_log(config: &MessageStoreConfig) -> Result<(), StoreError> {
+    let Ok(restored) = config.root_dir().join("commitlog").canonicalize() else { return Ok(()) };
+    let is_configured =
+        CommitLog::directories(config).iter().flat_map(|dir| dir.canonicalize()).any(|dir| dir == restored);
+    if is_configured || entries(&restored)?.is_empty() {
+        return Ok(());
+    }
+    let what = "`store-ctl restore` has put the commit log here, but storePathCommitLog names another directory. Remove \
+                that key, or move these files to the emptied directory that it names";
+    Err(failure(restored, io::ErrorKind::InvalidInput, what.to_owned()))
 }
 
 /// The directory of a DLedger log in the store, and the offset at which that log starts.

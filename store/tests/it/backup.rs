@@ -347,6 +347,8 @@ fn a_log_in_several_directories() {
     assert_eq!((files(&site.path("c")).len(), files(&site.path("d")).len()), (2, 2));
     site.configure(&list(["c", "d"]));
     assert_eq!(messages(&site.open("two")), expected);
+    let error = site.try_open("one").map(drop).unwrap_err().to_string();
+    assert!(error.contains("has put the commit log here"), "{error}");
     site.configure("");
     assert_eq!(messages(&site.open("one")), expected);
 }
