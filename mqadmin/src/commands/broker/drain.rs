@@ -103,7 +103,7 @@ async fn await_end(context: &Context, name: &str, wait: Duration, grace: Duratio
         let progress = match &result {
             Ok(status) if status.is_drained() || status.draining_since.is_none() => return Ok(result?),
             Ok(status) if status.pending.is_empty() && status.is_changing && started.elapsed() < grace => {
-                format!("{name} holds no message; waiting until producers have refreshed their routes")
+                format!("{name} has nothing left to deliver; waiting up to {grace:?} until producers have new routes")
             }
             Ok(status) if status.pending.is_empty() && recounts < MAX_RECOUNTS => {
                 recounts += 1;
