@@ -4,15 +4,18 @@ use std::fs::File;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cargo::{binaries_dir, cargo, run, target};
+use crate::cargo::{binaries_dir, built, cargo, run, target};
 use crate::level::Level;
 use crate::{conda, skips};
 
 const BINARIES_FILE: &str = "nextest-binaries.json";
 const METADATA_FILE: &str = "nextest-metadata.json";
 
-/// Builds all test programs, and records them for [`command`].
-pub(crate) fn build() -> Result<(), String> {
+/// Builds all test programs, and records them for [`command`]. The slow tests also need the last release.
+pub(crate) fn build(level: Level) -> Result<(), String> {
+    if level == Level::Full {
+        run(&mut built("build-last-release"))?;
+    }
     let file = |name| File::create(target().join(name)).map_err(|error| format!("{name}: {error}"));
     run(cargo().args(["metadata", "--locked", "--format-version=1", "--no-deps"]).stdout(file(METADATA_FILE)?))?;
     let list = ["list", "--locked", "--workspace", "--list-type=binaries-only", "--message-format=json"];

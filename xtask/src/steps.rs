@@ -183,7 +183,7 @@ fn unit(_: &[String]) -> Result<(), String> {
 
 fn unit_with_nextest(threads: &str) -> Result<(), String> {
     let start = Instant::now();
-    nextest::build()?;
+    nextest::build(Level::current())?;
     times::add(&times::file("unit"), start.elapsed(), "build");
     let mut command = nextest::command("run", Level::current());
     command.args(["--test-threads", threads]);

@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     let options = StressOptions::parse(arguments)?;
     conda::NEXTEST.provide()?;
     steps::binaries(&[])?;
-    nextest::build()?;
+    nextest::build(options.level)?;
     let list = output(nextest::command("list", options.level).arg("--message-format=oneline").args(&options.filter))?;
     let tests = list.lines().count();
     if tests == 0 {
