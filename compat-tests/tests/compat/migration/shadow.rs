@@ -5,10 +5,10 @@ use std::process::Command;
 use compat_tests::harness::{Scratch, java_servers};
 use remoting::{RequestCode, ResponseCode};
 use test_cluster::Implementation::Java;
-use test_cluster::requests::{create_topic, message};
+use test_cluster::requests::{create_topic, message, request};
 use test_cluster::responses::json;
 use test_cluster::{ADMIN, Builder, Cluster, Fault, TestClient};
-use test_support::{FreePort, LIMIT, LoggedProcess, binary, block_on, free_broker_port, free_port};
+use test_support::{FreePort, LIMIT, LoggedProcess, binary, block_on, eventually, free_broker_port, free_port};
 
 use super::{APP, MASTER, SLAVE, builder, start_load};
 
@@ -62,6 +62,11 @@ async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str
         source.create_topic(create_topic("expired", 1), [0]).await;
         source.client(MASTER).send("expired", 0, "", "only its offset stays").await;
         source.expire_log(MASTER, source.roll_log(MASTER).await).await;
+        // Java reports the deleted messages until another periodic task has trimmed its queues.
+        for topic in ["expired", "Filler"] {
+            let query = request(RequestCode::GET_MIN_OFFSET, &[("topic", topic), ("queueId", "0")]);
+            eventually(async || source.client(MASTER).ok(query.clone()).await.get("offset") != Some("0")).await;
+        }
     }
     let (load, shadow, mqadmin) = (start_load(&source, version).await, Shadow::new(), source.mqadmin());
     let mut process = shadow.start(&source, "trial");

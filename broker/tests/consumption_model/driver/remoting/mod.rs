@@ -223,9 +223,13 @@ impl RemotingClient {
         let request = Command::request(RequestCode::LOCATE_MESSAGE).field("topic", format!("{topic:?}"));
         let request = request.field("key", format!("id{}", message.id));
         if self.settings.is_tiered {
-            // After an injected fault, the broker reports SYSTEM_BUSY until it retries that download.
-            let busy = remoting::ResponseCode::SYSTEM_BUSY.0;
-            test_support::eventually(async || self.peer.call(request.clone()).await.code != busy).await;
+            // After an injected fault, the broker reports SYSTEM_BUSY or a partial result until it retries that download.
+            test_support::eventually(async || {
+                let response = self.peer.call(request.clone()).await;
+                response.code != remoting::ResponseCode::SYSTEM_BUSY.0
+                    && !String::from_utf8_lossy(&response.body).contains("tiered storage is unreadable")
+            })
+            .await;
         }
         Ok(serde_json::from_slice(&self.read(request).await?.body).unwrap())
     }

@@ -163,6 +163,11 @@ impl Cluster {
         wait_until_in_sync(&mut self.machines)
     }
 
+    /// Waits until the brokers have repaired their corrupt data from each other.
+    pub fn wait_until_repaired(&self) {
+        tools::expect_repaired(self.broker_count);
+    }
+
     /// Stops everything, and compares what the brokers have with what the clients know.
     pub fn verify(mut self) -> FailoverResults {
         let master = self.wait_until_whole();

@@ -214,6 +214,7 @@ fn whole_group_fault(cluster: &mut Cluster, choices: &mut Choices, master: usize
     }
     if matches!(scenario, Scenario::LoseLog | Scenario::LoseLogTail) {
         // `doctor` reports the repaired files until the next restart.
+        cluster.wait_until_repaired();
         cluster.fail(master, Fault::StopBroker);
         cluster.repair(master, Fault::StopBroker);
     }

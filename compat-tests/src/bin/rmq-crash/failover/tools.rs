@@ -53,8 +53,17 @@ pub fn expect_unhealthy(brokers: usize, since: Instant) {
 
 /// Requires that `doctor` soon finds no problem.
 pub fn expect_healthy(brokers: usize) {
+    expect_only(brokers, |_| false);
+}
+
+/// Requires that `doctor` soon reports nothing but corruption that has been repaired.
+pub fn expect_repaired(brokers: usize) {
+    expect_only(brokers, |problem| problem["cause"] == "corrupt-data" && problem["severity"] == "warning");
+}
+
+fn expect_only(brokers: usize, is_expected: fn(&Value) -> bool) {
     let start = Instant::now();
-    while let Some(problem) = problems(brokers).first() {
+    while let Some(problem) = problems(brokers).iter().find(|problem| !is_expected(problem)) {
         assert!(start.elapsed() < RECOVERY_TIME, "doctor still reports {problem:#}");
         std::thread::sleep(POLL_INTERVAL);
     }
