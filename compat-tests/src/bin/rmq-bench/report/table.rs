@@ -23,7 +23,7 @@ pub(super) const LOADS: [(&str, &str); 15] = [
 ];
 
 /// The label of each figure of which less is better, and its name in the results.
-const COSTS: [(&str, &str); 12] = [
+const COSTS: [(&str, &str); 10] = [
     ("startup, ms", "start ms"),
     ("crash recovery, ms", "recovery ms"),
     ("memory after startup, MiB", "memory after start MiB"),
@@ -32,8 +32,6 @@ const COSTS: [(&str, &str); 12] = [
     ("send latency under full load, p99, µs", "send 128 B p99 us"),
     ("synchronous send latency, p50, µs", "one in flight p50 us"),
     ("synchronous send latency, p99, µs", "one in flight p99 us"),
-    ("end-to-end latency, p50, µs", "end to end p50 us"),
-    ("end-to-end latency, p99, µs", "end to end p99 us"),
     ("end-to-end latency of pops, p50, µs", "end to end with pops p50 us"),
     ("end-to-end latency of pops, p99, µs", "end to end with pops p99 us"),
 ];
