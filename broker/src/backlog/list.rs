@@ -61,6 +61,8 @@ impl BacklogCounter {
             PendingKind::Abandoned => MessageState::AbandonedTransaction,
             _ => MessageState::Scheduled,
         };
+        // An acknowledged message may not be in its queue yet.
+        self.store.catch_up();
         let deadline = Instant::now() + MAX_PAGE_DURATION;
         let mut page = PageBuilder { backlog: self, topic, state, limit, deadline, messages: Vec::new() };
         let next = page.fill(from).break_value().transpose()?;
