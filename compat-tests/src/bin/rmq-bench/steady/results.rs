@@ -130,7 +130,7 @@ impl Results {
     pub(super) fn example() -> Results {
         let run = |load, server, rate, cpu: f64| {
             let outcome = serde_json::json!({
-                "metrics": {"rate": rate, "cpu_us": cpu, "send_p99_ms": cpu / 100.0},
+                "metrics": {"rate": rate, "cpu_us": cpu, "send_p99_ms": cpu / 100.0, "delivery_p99_ms": cpu / 50.0},
                 "send_ms_by_permille": {"500": 0.1, "999": cpu / 100.0},
                 "window_p99_ms": [],
                 "warnings": Vec::from_iter((server == "kafka").then_some("not level")),

@@ -8,19 +8,22 @@ use crate::summary::{Figure, rounded};
 
 const HEADLINE_LOADS: [&str; 4] = ["defaults", "groups", "sync", "replicas"];
 const HEADLINE_SERVERS: [Contender; 2] = [Contender::Java, Contender::FerroMq];
+const HEADLINE_METRICS: [Metric; 2] = [Metric::CpuUs, Metric::SendP99Ms];
+const SUMMARY_METRICS: [Metric; 3] = [Metric::CpuUs, Metric::SendP99Ms, Metric::DeliveryP99Ms];
 
 /// Returns the README's table of medians, or `None` if no headline load has results of both brokers.
 pub(super) fn headline(results: &Results) -> Option<String> {
     let mut loads = results.loads();
     loads.retain(|load| HEADLINE_LOADS.contains(&load.name));
     loads.retain(|load| HEADLINE_SERVERS.iter().all(|server| results.servers(&[*load]).contains(server)));
-    (!loads.is_empty()).then(|| overview(results, &loads, &HEADLINE_SERVERS, |figure| rounded(figure.median)))
+    let median = |figure: Figure| rounded(figure.median);
+    (!loads.is_empty()).then(|| overview(results, &loads, &HEADLINE_SERVERS, &HEADLINE_METRICS, median))
 }
 
 /// Returns the method, one table with the medians and ranges of the main metrics, and the warnings.
 pub(super) fn summary(results: &Results) -> String {
     let loads = results.loads();
-    let table = overview(results, &loads, &results.servers(&loads), median_and_range);
+    let table = overview(results, &loads, &results.servers(&loads), &SUMMARY_METRICS, median_and_range);
     format!("{}\n{table}{}", method(results), warnings(results))
 }
 
@@ -42,7 +45,13 @@ fn warnings(results: &Results) -> String {
     of_runs.chain(results.errors.iter().cloned()).fold(String::new(), |out, line| format!("{out}\n! {line}\n"))
 }
 
-fn overview(results: &Results, loads: &[Load], servers: &[Contender], cell: fn(Figure) -> String) -> String {
+fn overview(
+    results: &Results,
+    loads: &[Load],
+    servers: &[Contender],
+    metrics: &[Metric],
+    cell: fn(Figure) -> String,
+) -> String {
     let mut out = header("load", servers.iter().map(|server| server.label()).collect());
     for load in loads {
         let rate = servers.iter().find_map(|server| figure(results, load, *server, Metric::Rate));
@@ -53,7 +62,7 @@ fn overview(results: &Results, loads: &[Load], servers: &[Contender], cell: fn(F
         let metrics: &[Metric] = match load.variant {
             Variant::HighestRate => &[Metric::Rate],
             Variant::Maintenance => &[Metric::SendP99Ms, Metric::WorstWindowMs],
-            _ => &[Metric::CpuUs, Metric::SendP99Ms],
+            _ => metrics,
         };
         for metric in metrics {
             let cells = servers.iter().map(|server| figure(results, load, *server, *metric).map(cell));
@@ -106,6 +115,7 @@ mod tests {
         let expected = [
             "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 (90–130) |",
             "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 (0.90–1.3) |",
+            "| `SYNC_FLUSH`, 1,000/s: end-to-end p99, ms | 20 | | 2.0 (1.8–2.6) |",
             "| three replicas, highest rate: messages/s | | 9,000 | |",
             "",
             "! round 1, highest-rate, kafka: not level",
