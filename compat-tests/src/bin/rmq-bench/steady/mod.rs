@@ -28,6 +28,8 @@ use crate::warm::Filler;
 type Error = Box<dyn std::error::Error>;
 
 const RESULTS_FILE: &str = "results.json";
+/// This copy keeps the metrics that the manual omits, and lets a later run replace single loads.
+const PUBLISHED_RESULTS: &str = "docs/internals/steady-results.json";
 
 /// Runs the rounds, and saves the results after each measurement.
 pub(crate) fn run(options: &Options) -> Result<(), Error> {
@@ -82,6 +84,7 @@ fn render(results: &Results, output: &Path, options: &Options) -> Result<(), Err
         part("README.md").write(&table::headline(results).ok_or("the README needs results of Java and FerroMQ")?)?;
         part("docs/performance.md").write(&summary)?;
         fs::write(binaries::workspace().join("docs/images/latency.svg"), chart::svg(results))?;
+        fs::write(binaries::workspace().join(PUBLISHED_RESULTS), serde_json::to_string(results)? + "\n")?;
         eprintln!("README.md and docs/performance.md are rewritten; copy the figures to README.zh-CN.md");
     }
     Ok(())
