@@ -1,5 +1,6 @@
 //! Counts the scheduled messages and open transactions of one topic, at a bounded cost.
 
+use remoting::body::location::PendingKind;
 use store::Queue;
 use store::record::RecordView;
 
@@ -20,8 +21,19 @@ pub(crate) struct PendingCount {
 }
 
 impl BacklogCounter {
+    /// Returns `None` if messages of this kind cannot be counted.
+    pub(crate) fn count_of_kind(&self, topic: &str, kind: PendingKind) -> Option<PendingCount> {
+        // An acknowledged message may not be in its queue yet.
+        self.store.catch_up();
+        match kind {
+            PendingKind::Scheduled => Some(self.count_scheduled(topic)),
+            PendingKind::Open => Some(self.count_open_transactions(topic)),
+            _ => None,
+        }
+    }
+
     /// Counts the messages of the timer and of the delay levels.
-    pub(crate) fn count_scheduled(&self, topic: &str) -> PendingCount {
+    fn count_scheduled(&self, topic: &str) -> PendingCount {
         let counters = self.timer.iter().flat_map(|timer| timer.counts().snapshot());
         let in_slots: i64 = counters.filter(|(name, _)| name == topic).map(|(_, count)| count.waiting.max(0)).sum();
         let levels = self.schedule.undelivered();
@@ -32,7 +44,7 @@ impl BacklogCounter {
         PendingCount { messages: count.messages + in_slots.unsigned_abs(), ..count }
     }
 
-    pub(crate) fn count_open_transactions(&self, topic: &str) -> PendingCount {
+    fn count_open_transactions(&self, topic: &str) -> PendingCount {
         let (queue, open) = self.transactions.open_transactions();
         self.count_records(topic, open.map(|offset| (&*queue, offset)))
     }

@@ -61,6 +61,8 @@ impl BacklogCounter {
             PendingKind::Abandoned => MessageState::AbandonedTransaction,
             _ => MessageState::Scheduled,
         };
+        // An acknowledged message may not be in its queue yet.
+        self.store.catch_up();
         let deadline = Instant::now() + MAX_PAGE_DURATION;
         let mut page = PageBuilder { backlog: self, topic, state, limit, deadline, messages: Vec::new() };
         let next = page.fill(from).break_value().transpose()?;
@@ -131,7 +133,7 @@ impl PageBuilder<'_> {
         ControlFlow::Continue(())
     }
 
-    /// The walk adds the messages in the timer's slots. Its result is the queue offset of the first message without a slot.
+    /// Adds the messages in the timer's slots, and returns the queue offset of the first message without a slot.
     fn add_slots(&mut self, timer: &Timer, from: u64) -> PageEnd<i64> {
         let (hash, mut end) = (topic_hash(self.topic), ControlFlow::Continue(()));
         let first_without_slot = timer.walk_records(from, |position, record| {

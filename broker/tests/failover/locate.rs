@@ -127,3 +127,20 @@ async fn transactions_are_located_and_rechecked_after_a_failover() {
     eventually(async || states(&mqadmin, "C").await == "open-transaction").await;
     assert!(!mqadmin.run("doctor --quick --json").await.stdout.contains("abandoned"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_count_includes_every_acknowledged_message() {
+    // With SYNC_FLUSH, a response does not wait for the dispatch of its message.
+    let mut cluster = Cluster::replica_group().replicas(2).keys("flushDiskType=SYNC_FLUSH").start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+    for expected in 1..=100 {
+        if expected == 50 {
+            cluster.fail_over(Fault::Elect).await;
+        }
+        let client = cluster.master_client().await;
+        client.send("T", 0, "DELAY=18", "m").await;
+        assert_eq!(count(&client, "scheduled").await, expected);
+        client.ok(requests::half_message("T", &format!("M{expected}"))).await;
+        assert_eq!(count(&client, "open").await, expected);
+    }
+}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use remoting::body::location::{Locations, PendingKind};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
-use store::{ReadError, Store};
+use store::ReadError;
 
 use crate::backlog::{BacklogCounter, ListCursor};
 use crate::handlers::access::{Access, Action, Names};
@@ -27,10 +27,7 @@ pub(super) const LOCATE: Route = Route {
 
 pub(super) const LIST: Route = Route {
     code: RequestCode::LIST_PENDING_MESSAGES,
-    create: |parts| {
-        let backlog = BacklogCounter::new(parts);
-        Arc::new(ListPending { identity: parts.identity.clone(), store: parts.store.clone(), backlog })
-    },
+    create: |parts| Arc::new(ListPending { identity: parts.identity.clone(), backlog: BacklogCounter::new(parts) }),
     ..LOCATE
 };
 
@@ -68,7 +65,6 @@ impl Handler for LocateMessage {
 
 struct ListPending {
     identity: Arc<Identity>,
-    store: Arc<Store>,
     backlog: BacklogCounter,
 }
 
@@ -80,16 +76,12 @@ impl Handler for ListPending {
         let Some((kind, cursor)) = PendingKind::from_name(&request.kind).zip(cursor) else {
             return Reply::error(ResponseCode::INVALID_PARAMETER, "the kind or the cursor is invalid").into();
         };
-        // An acknowledged message may not be in its queue yet.
-        self.store.catch_up();
         if request.count_only != Some(true) {
             let limit = request.max_num.clamp(1, MAX_PAGE_MESSAGES) as usize;
             return respond(&self.identity, encode(self.backlog.list(&request.topic, kind, cursor, limit)));
         }
-        let count = match kind {
-            PendingKind::Scheduled => self.backlog.count_scheduled(&request.topic),
-            PendingKind::Open => self.backlog.count_open_transactions(&request.topic),
-            _ => return Reply::error(ResponseCode::INVALID_PARAMETER, "this kind cannot be counted").into(),
+        let Some(count) = self.backlog.count_of_kind(&request.topic, kind) else {
+            return Reply::error(ResponseCode::INVALID_PARAMETER, "this kind cannot be counted").into();
         };
         let reply = Reply::ok().field("count", count.messages.cast_signed());
         respond(&self.identity, reply.field("isLowerBound", count.is_lower_bound).into())
