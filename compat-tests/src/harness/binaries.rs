@@ -1,9 +1,21 @@
 //! Finds the programs of this workspace.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 pub use test_support::revisions::LAST_RELEASE;
 pub use test_support::{binary, target, workspace};
+
+/// This variable names the file from which a broker with the feature `failpoints` reads the delay of its disk.
+pub const DISK_DELAY_VARIABLE: &str = "FERROMQ_DISK_DELAY_FILE";
+
+/// Returns whether `mqbroker` was built with the feature `failpoints`.
+///
+/// # Panics
+/// `grep` cannot be started.
+pub fn supports_injection() -> bool {
+    Command::new("grep").args(["-qF", DISK_DELAY_VARIABLE]).arg(binary("mqbroker")).status().expect("grep").success()
+}
 
 /// Returns the path of `mqbroker` or `mqcontroller` of an earlier release: from `FERROMQ_RELEASE_BIN_DIR`, or else of the
 /// last one, which is built once.

@@ -3,6 +3,8 @@
 
 use std::process::Command;
 
+use compat_tests::harness::binaries::supports_injection;
+
 fn rounds(flush: &str) {
     run(&format!("--rounds 15 --longest 150 --producers 3 --flush {flush}"));
 }
@@ -30,8 +32,8 @@ fn synchronous_flush() {
 #[test]
 fn a_secured_group_replaces_an_isolated_master_and_one_whose_disk_hangs() {
     // Only a test build can make its disk hang, and `cargo xtask packages` runs this test with the packaged program.
-    let is_packaged = std::env::var_os("FERROMQ_ARTIFACTS").is_some();
-    let faults = if is_packaged { "CutFromMachines --rounds 1" } else { "CutFromMachines,HungDisk --rounds 2" };
+    let faults =
+        if supports_injection() { "CutFromMachines,HungDisk --rounds 2" } else { "CutFromMachines --rounds 1" };
     run(&format!("failover --production --fault {faults} --hit master --rate 100 --longest 100 --seed 1"));
 }
 

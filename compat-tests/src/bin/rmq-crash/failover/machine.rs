@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use compat_tests::harness::binaries::DISK_DELAY_VARIABLE;
 use compat_tests::harness::process::Process;
 use compat_tests::harness::{Scratch, binaries};
 use rustix::process::Signal;
@@ -16,7 +17,6 @@ pub const MACHINE_COUNT: usize = 3;
 /// The address of the load balancer, which runs beside the clients.
 pub const GROUP_ADDRESS: &str = "10.77.0.1:10911";
 pub const METRICS_PORT: u16 = 5557;
-pub const DISK_DELAY_VARIABLE: &str = "FERROMQ_DISK_DELAY_FILE";
 pub const CLOCK_OFFSET_VARIABLE: &str = "FERROMQ_CLOCK_FILE";
 /// The group's name.
 pub const BROKER_NAME: &str = "broker-a";
@@ -54,15 +54,6 @@ pub fn controllers(machines: usize) -> Vec<String> {
 /// The brokers' addresses.
 pub fn brokers(machines: usize) -> Vec<String> {
     everywhere(machines, BROKER)
-}
-
-/// Returns whether the broker's program was built with the feature `failpoints`.
-pub fn supports_injection() -> bool {
-    let search = std::process::Command::new("grep")
-        .args(["-qF", DISK_DELAY_VARIABLE])
-        .arg(binaries::binary("mqbroker"))
-        .status();
-    search.expect("grep").success()
 }
 
 impl Machine {

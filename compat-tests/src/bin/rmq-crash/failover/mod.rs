@@ -77,7 +77,7 @@ struct Outage {
 
 /// Runs the rounds.
 pub fn run(options: &Options, seed: u64) -> ExitCode {
-    let supports_injection = machine::supports_injection();
+    let supports_injection = compat_tests::harness::binaries::supports_injection();
     let is_possible = |scenario: &Scenario| match scenario {
         Scenario::Single(Fault::WrongClock) if options.overlap => false,
         Scenario::Single(fault) => supports_injection || fault.injection().is_none(),
