@@ -10,9 +10,9 @@ use super::client::{LoadClient, Purpose};
 use super::deployment::Deployment;
 use super::loads::{BODY_BYTES, Contender, Load, Variant};
 use super::results::{CHART_PERMILLES, Metric, Outcome};
-use super::statistics::{highest_rate, is_level};
+use super::statistics::{StepCost, highest_rate, is_level};
 use super::{Error, Options, maintenance};
-use crate::figures::{Usage, median};
+use crate::figures::{Usage, compiler_cpu_seconds, median};
 use crate::summary::rounded;
 use crate::warm::Filler;
 
@@ -44,7 +44,7 @@ pub(super) fn run(
     };
     outcome.metrics.insert(Metric::WarmUpSeconds, costs.len() as f64 * options.step.as_secs_f64());
     if server.is_jvm() && !is_level(&costs) {
-        outcome.warnings.push("the CPU time was not level at the end of the warm-up".to_owned());
+        outcome.warnings.push("the JVM was not warm at the end of the warm-up".to_owned());
     }
     if outcome.metrics.get(&Metric::FailedSends).is_some_and(|count| *count > 0.0) {
         test_support::print_log_end("the client", &measurement.client.process.log());
@@ -63,6 +63,7 @@ struct Measurement<'a> {
 /// The counters at one moment.
 struct Snapshot {
     server_cpu_seconds: f64,
+    compiler_cpu_seconds: f64,
     client_cpu_seconds: f64,
     devices: Vec<DeviceCounters>,
 }
@@ -81,12 +82,16 @@ impl Measurement<'_> {
         Err(format!("messages or replicas are missing after {READY_TIMEOUT:?}:\n{}", self.client.process.log()).into())
     }
 
-    /// Returns the CPU time per message of each step.
-    fn warm_up(&mut self, server: Contender) -> Result<Vec<f64>, Error> {
+    /// Returns the cost of each step.
+    fn warm_up(&mut self, server: Contender) -> Result<Vec<StepCost>, Error> {
         let Options { warm_up, max_warm_up, step, .. } = *self.options;
         let (mut costs, mut elapsed) = (Vec::new(), Duration::ZERO);
         while elapsed < warm_up || (server.is_jvm() && !is_level(&costs) && elapsed < max_warm_up) {
-            costs.push(self.phase(self.load.rate, step, Purpose::WarmUp)?.metrics[&Metric::CpuUs]);
+            let metrics = self.phase(self.load.rate, step, Purpose::WarmUp)?.metrics;
+            costs.push(StepCost {
+                cpu_us: metrics[&Metric::CpuUs],
+                compiler_percent: metrics[&Metric::CompilerPercent],
+            });
             elapsed += step;
         }
         Ok(costs)
@@ -137,9 +142,13 @@ impl Measurement<'_> {
         };
         let windows: Vec<_> = sends.window_p99s(rate).into_iter().map(millis).collect();
         let worst_window = windows.iter().copied().fold(0.0, f64::max);
+        let cpu_seconds = after.server_cpu_seconds - before.server_cpu_seconds;
+        // The difference is negative if the JVM has stopped an idle compiler thread.
+        let compiler_seconds = (after.compiler_cpu_seconds - before.compiler_cpu_seconds).max(0.0);
         let mut metrics = BTreeMap::from([
             (Metric::Rate, f64::from(rate)),
-            (Metric::CpuUs, (after.server_cpu_seconds - before.server_cpu_seconds) * 1e6 / messages),
+            (Metric::CpuUs, cpu_seconds * 1e6 / messages),
+            (Metric::CompilerPercent, compiler_seconds * 100.0 / cpu_seconds.max(f64::EPSILON)),
             (Metric::ClientCpuUs, (after.client_cpu_seconds - before.client_cpu_seconds) * 1e6 / messages),
             (Metric::SendP50Ms, millis(sends.percentile(500))),
             (Metric::SendP90Ms, millis(sends.percentile(900))),
@@ -168,8 +177,9 @@ impl Measurement<'_> {
             ]);
             warnings.extend((amplification < 1.0).then(|| "a part of the backlog came from the page cache".to_owned()));
         }
-        let [cpu, p99] = [Metric::CpuUs, Metric::SendP99Ms].map(|metric| rounded(metrics[&metric]));
-        eprintln!("  {purpose:?} at {rate}/s: {cpu} µs of CPU, send p99 {p99} ms");
+        let [cpu, jit, p99] =
+            [Metric::CpuUs, Metric::CompilerPercent, Metric::SendP99Ms].map(|it| rounded(metrics[&it]));
+        eprintln!("  {purpose:?} at {rate}/s: {cpu} µs of CPU ({jit} % in the JIT compiler), send p99 {p99} ms");
         let send_ms_by_permille = CHART_PERMILLES.map(|permille| (permille, millis(sends.percentile(permille)))).into();
         Ok(Outcome { metrics, send_ms_by_permille, window_p99_ms: windows, warnings })
     }
@@ -177,6 +187,7 @@ impl Measurement<'_> {
     fn snapshot(&self) -> Result<Snapshot, Error> {
         Ok(Snapshot {
             server_cpu_seconds: self.deployment.pids.iter().map(|pid| Usage::of(*pid).cpu).sum(),
+            compiler_cpu_seconds: self.deployment.pids.iter().map(|pid| compiler_cpu_seconds(*pid)).sum(),
             client_cpu_seconds: Usage::of(self.client.process.pid()).cpu,
             devices: self.deployment.disks.iter().map(Disk::counters).collect::<Result<_, _>>()?,
         })

@@ -58,6 +58,7 @@ pub(super) enum Metric {
     ReadAmplification,
     FailedSends,
     MissingDeliveries,
+    CompilerPercent,
     ClientCpuUs,
     WarmUpSeconds,
 }
@@ -82,6 +83,7 @@ impl Metric {
             Metric::ReadAmplification => "bytes read from the device per body byte of the backlog",
             Metric::FailedSends => "failed sends",
             Metric::MissingDeliveries => "missing deliveries",
+            Metric::CompilerPercent => "the JIT compiler's share of the CPU time, %",
             Metric::ClientCpuUs => "the client's CPU µs per message",
             Metric::WarmUpSeconds => "warm-up, s",
         }

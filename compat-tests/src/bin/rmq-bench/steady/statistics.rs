@@ -8,6 +8,8 @@ const WINDOW_SECONDS: usize = 5;
 /// The warm-up compares two consecutive spans of this many steps.
 const LEVEL_STEPS: usize = 3;
 const LEVEL_TOLERANCE: f64 = 0.05;
+/// A warm JVM spends at most this percentage of its CPU time in the JIT compiler.
+const MAX_COMPILER_PERCENT: f64 = 10.0;
 /// The search ends when a rate that failed is at most this factor above one that was sustained.
 const RATE_RESOLUTION: f64 = 1.1;
 /// The search gives up below this fraction of its first rate.
@@ -47,10 +49,23 @@ fn percentile(micros: &[u32], permille: usize) -> Duration {
     Duration::from_micros((*micros.to_vec().select_nth_unstable(rank - 1).1).into())
 }
 
-/// Whether the last steps of a warm-up cost as much as the steps before them.
-pub(super) fn is_level(costs: &[f64]) -> bool {
-    let mut spans = costs.rchunks_exact(LEVEL_STEPS).map(|span| span.iter().sum::<f64>());
-    spans.next().zip(spans.next()).is_some_and(|(last, before)| (last - before).abs() <= before * LEVEL_TOLERANCE)
+/// The servers' cost in one step of a warm-up.
+#[derive(Clone, Copy)]
+pub(super) struct StepCost {
+    pub(super) cpu_us: f64,
+    pub(super) compiler_percent: f64,
+}
+
+/// Whether the last steps of a warm-up cost as much as the steps before them, and the JIT compiler has nearly finished.
+/// The first condition is not enough, because a compiler that takes all idle cores has a constant cost too.
+pub(super) fn is_level(costs: &[StepCost]) -> bool {
+    let mean = |span: &[StepCost], value: fn(&StepCost) -> f64| span.iter().map(value).sum::<f64>() / span.len() as f64;
+    let mut spans = costs.rchunks_exact(LEVEL_STEPS);
+    spans.next().zip(spans.next()).is_some_and(|(last, before)| {
+        let [last_us, before_us] = [last, before].map(|span| mean(span, |step| step.cpu_us));
+        (last_us - before_us).abs() <= before_us * LEVEL_TOLERANCE
+            && mean(last, |step| step.compiler_percent) <= MAX_COMPILER_PERCENT
+    })
 }
 
 /// Doubles the rate until it fails, then bisects, and returns the outcome of the highest sustained rate. `attempt` returns
@@ -111,10 +126,18 @@ mod tests {
 
     #[test]
     fn a_warm_up_is_level_once_the_cost_stops_changing() {
-        let costs = [900.0, 700.0, 520.0, 430.0, 400.0, 420.0, 410.0, 425.0, 405.0];
+        let step = |cpu_us| StepCost { cpu_us, compiler_percent: 3.0 };
+        let costs = [900.0, 700.0, 520.0, 430.0, 400.0, 420.0, 410.0, 425.0, 405.0].map(step);
         assert_eq!((0..=costs.len()).find(|steps| is_level(&costs[..*steps])), Some(9));
-        assert!(!is_level(&[400.0; 5]));
-        assert!(!is_level(&[400.0, 400.0, 400.0, 400.0, 400.0, 600.0]));
+        assert!(!is_level(&[400.0; 5].map(step)));
+        assert!(!is_level(&[400.0, 400.0, 400.0, 400.0, 400.0, 600.0].map(step)));
+    }
+
+    #[test]
+    fn a_warm_up_continues_while_the_compiler_saturates_the_cores() {
+        let percentages = [45.0, 44.0, 46.0, 41.0, 43.0, 40.0, 20.0, 6.0, 8.0, 5.0];
+        let costs = percentages.map(|compiler_percent| StepCost { cpu_us: 1600.0, compiler_percent });
+        assert_eq!((0..=costs.len()).find(|steps| is_level(&costs[..*steps])), Some(10));
     }
 
     fn search(mut is_sustained: impl FnMut(u32) -> bool) -> Option<u32> {
