@@ -20,11 +20,14 @@ pub(super) fn headline(results: &Results) -> Option<String> {
     (!loads.is_empty()).then(|| overview(results, &loads, &HEADLINE_SERVERS, &HEADLINE_METRICS, median))
 }
 
-/// Returns the method, one table with the medians and ranges of the main metrics, and the warnings.
+/// Returns the method, the medians and ranges of the main metrics, and the warnings. The search for the highest rate has
+/// a table of its own, because it compares other servers.
 pub(super) fn summary(results: &Results) -> String {
     let loads = results.loads();
-    let table = overview(results, &loads, &results.servers(&loads), &SUMMARY_METRICS, median_and_range);
-    format!("{}\n{table}{}", method(results), warnings(results))
+    let groups = loads.chunk_by(|_, next| next.variant != Variant::HighestRate);
+    let tables =
+        groups.map(|loads| overview(results, loads, &results.servers(loads), &SUMMARY_METRICS, median_and_range));
+    format!("{}\n{}{}", method(results), Vec::from_iter(tables).join("\n"), warnings(results))
 }
 
 /// Returns the method, a table for each load with medians, ranges and ratios to FerroMQ, and the warnings.
@@ -113,10 +116,13 @@ mod tests {
     fn saved_rounds_become_medians_ranges_and_ratios() {
         let results: Results = serde_json::from_str(&serde_json::to_string(&Results::example()).unwrap()).unwrap();
         let expected = [
-            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 (90–130) |",
-            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 (0.90–1.3) |",
-            "| `SYNC_FLUSH`, 1,000/s: end-to-end p99, ms | 20 | | 2.0 (1.8–2.6) |",
-            "| three replicas, highest rate: messages/s | | 9,000 | |",
+            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | 100 (90–130) |",
+            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | 1.0 (0.90–1.3) |",
+            "| `SYNC_FLUSH`, 1,000/s: end-to-end p99, ms | 20 | 2.0 (1.8–2.6) |",
+            "",
+            &format!("| load | {} |", Contender::Kafka.label()),
+            "| --- | ---: |",
+            "| three replicas, highest rate: messages/s | 9,000 |",
             "",
             "! round 1, highest-rate, kafka: not level",
         ];
