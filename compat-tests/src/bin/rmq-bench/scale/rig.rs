@@ -9,7 +9,7 @@ use compat_tests::harness::{Broker, BrokerOptions, Connection, Frame};
 use remoting::RequestCode;
 
 use super::Error;
-use crate::figures::Usage;
+use crate::figures::{Usage, read_thread_files};
 use crate::servers::scratch;
 
 /// Requests in flight.
@@ -80,8 +80,7 @@ impl Rig {
 
     /// The CPU time of the broker in µs, more exact than [`Usage::cpu`] while no thread ends.
     pub(super) fn cpu_micros(&self) -> f64 {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.broker.pid())).into_iter().flatten().flatten();
-        let stats = threads.filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
+        let stats = read_thread_files(self.broker.pid(), "schedstat");
         stats.filter_map(|stat| stat.split(' ').next()?.parse::<f64>().ok()).sum::<f64>() / 1000.0
     }
 

@@ -12,7 +12,7 @@ use super::loads::{BODY_BYTES, Contender, Load, Variant};
 use super::results::{CHART_PERMILLES, Metric, Outcome};
 use super::statistics::{StepCost, highest_rate, is_level};
 use super::{Error, Options, maintenance};
-use crate::figures::{Usage, compiler_cpu_seconds, median};
+use crate::figures::{CompilerUsage, Usage, median};
 use crate::summary::rounded;
 use crate::warm::Filler;
 
@@ -63,7 +63,7 @@ struct Measurement<'a> {
 /// The counters at one moment.
 struct Snapshot {
     server_cpu_seconds: f64,
-    compiler_cpu_seconds: f64,
+    compiler: CompilerUsage,
     client_cpu_seconds: f64,
     devices: Vec<DeviceCounters>,
 }
@@ -143,8 +143,7 @@ impl Measurement<'_> {
         let windows: Vec<_> = sends.window_p99s(rate).into_iter().map(millis).collect();
         let worst_window = windows.iter().copied().fold(0.0, f64::max);
         let cpu_seconds = after.server_cpu_seconds - before.server_cpu_seconds;
-        // The difference is negative if the JVM has stopped an idle compiler thread.
-        let compiler_seconds = (after.compiler_cpu_seconds - before.compiler_cpu_seconds).max(0.0);
+        let compiler_seconds = after.compiler.cpu_seconds_since(&before.compiler);
         let mut metrics = BTreeMap::from([
             (Metric::Rate, f64::from(rate)),
             (Metric::CpuUs, cpu_seconds * 1e6 / messages),
@@ -187,7 +186,7 @@ impl Measurement<'_> {
     fn snapshot(&self) -> Result<Snapshot, Error> {
         Ok(Snapshot {
             server_cpu_seconds: self.deployment.pids.iter().map(|pid| Usage::of(*pid).cpu).sum(),
-            compiler_cpu_seconds: self.deployment.pids.iter().map(|pid| compiler_cpu_seconds(*pid)).sum(),
+            compiler: CompilerUsage::of(&self.deployment.pids),
             client_cpu_seconds: Usage::of(self.client.process.pid()).cpu,
             devices: self.deployment.disks.iter().map(Disk::counters).collect::<Result<_, _>>()?,
         })
