@@ -23,10 +23,11 @@ pub(super) fn headline(results: &Results) -> Option<String> {
 /// Returns the method, the medians and ranges of the main metrics, and the warnings. The search for the highest rate has
 /// a table of its own, because it compares other servers.
 pub(super) fn summary(results: &Results) -> String {
-    let loads = results.loads();
-    let groups = loads.chunk_by(|_, next| next.variant != Variant::HighestRate);
+    let (searches, fixed_rates): (Vec<_>, _) =
+        results.loads().into_iter().partition(|load| load.variant == Variant::HighestRate);
+    let groups = [fixed_rates, searches].into_iter().filter(|loads| !loads.is_empty());
     let tables =
-        groups.map(|loads| overview(results, loads, &results.servers(loads), &SUMMARY_METRICS, median_and_range));
+        groups.map(|loads| overview(results, &loads, &results.servers(&loads), &SUMMARY_METRICS, median_and_range));
     format!("{}\n{}{}", method(results), Vec::from_iter(tables).join("\n"), warnings(results))
 }
 
