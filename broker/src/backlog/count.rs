@@ -21,7 +21,7 @@ pub(crate) struct PendingCount {
 }
 
 impl BacklogCounter {
-    /// Returns `None` if messages of this kind cannot be counted.
+    /// This method counts a topic's scheduled messages or open transactions. It returns `None` for any other kind.
     pub(crate) fn count_of_kind(&self, topic: &str, kind: PendingKind) -> Option<PendingCount> {
         // An acknowledged message may not be in its queue yet.
         self.store.catch_up();
