@@ -3,11 +3,9 @@
 use std::path::PathBuf;
 use std::process::Command;
 
+use test_support::injection::DISK_DELAY_VARIABLE;
 pub use test_support::revisions::LAST_RELEASE;
 pub use test_support::{binary, target, workspace};
-
-/// This variable names the file from which a broker with the feature `failpoints` reads the delay of its disk.
-pub const DISK_DELAY_VARIABLE: &str = "FERROMQ_DISK_DELAY_FILE";
 
 /// Returns whether `mqbroker` was built with the feature `failpoints`.
 ///

@@ -4,6 +4,7 @@
 
 mod fake_s3;
 mod http;
+pub mod injection;
 pub mod java;
 mod level;
 mod load_balancer;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use serde_json::Value;
+use test_support::injection::{CLOCK_OFFSET_VARIABLE, DISK_DELAY_VARIABLE};
 use test_support::{FreePort, LIMIT, LoggedProcess, eventually_within, free_broker_port, free_port};
 use tokio::net::TcpStream;
 
@@ -156,12 +157,12 @@ impl Server {
     /// Sets how far its wall clock is ahead of the machine's. The first call applies from the next startup on, and later
     /// calls at once. The times of files do not change.
     pub fn set_clock_offset(&mut self, millis: i64) {
-        self.inject("FERROMQ_CLOCK_FILE", millis);
+        self.inject(CLOCK_OFFSET_VARIABLE, millis);
     }
 
     /// Delays each sync of a broker's store. It applies like [`Server::set_clock_offset`], and to syncs that are waiting.
     pub fn set_disk_delay(&mut self, delay: Duration) {
-        self.inject("FERROMQ_DISK_DELAY_FILE", delay.as_millis());
+        self.inject(DISK_DELAY_VARIABLE, delay.as_millis());
     }
 
     fn inject(&mut self, variable: &str, value: impl ToString) {

@@ -1,9 +1,9 @@
 //! What happens to a machine, or to the whole group.
 
-use compat_tests::harness::binaries::DISK_DELAY_VARIABLE;
 use rustix::process::Signal;
+use test_support::injection::{CLOCK_OFFSET_VARIABLE, DISK_DELAY_VARIABLE};
 
-use super::machine::{CLOCK_OFFSET_VARIABLE, Machine};
+use super::machine::Machine;
 use super::network::{Cut, Network, Peers};
 
 /// What happens in a round.

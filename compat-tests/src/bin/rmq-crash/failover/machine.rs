@@ -5,10 +5,10 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use compat_tests::harness::binaries::DISK_DELAY_VARIABLE;
 use compat_tests::harness::process::Process;
 use compat_tests::harness::{Scratch, binaries};
 use rustix::process::Signal;
+use test_support::injection::{CLOCK_OFFSET_VARIABLE, DISK_DELAY_VARIABLE};
 
 use super::network::{Network, address};
 
@@ -17,7 +17,6 @@ pub const MACHINE_COUNT: usize = 3;
 /// The address of the load balancer, which runs beside the clients.
 pub const GROUP_ADDRESS: &str = "10.77.0.1:10911";
 pub const METRICS_PORT: u16 = 5557;
-pub const CLOCK_OFFSET_VARIABLE: &str = "FERROMQ_CLOCK_FILE";
 /// The group's name.
 pub const BROKER_NAME: &str = "broker-a";
 const NAMESRV: u16 = 9876;
