@@ -10,6 +10,9 @@ use serde::{Serialize, Serializer};
 use crate::Settings;
 use crate::text::one_line;
 
+/// A broker that responds with `SYSTEM_ERROR` and one of these remarks has not stored the message.
+const REJECTED_BEFORE_APPEND: [&str; 2] = ["in-sync replicas not enough", "create mapped file failed"];
+
 /// Why an operation failed. It displays as one line. In JSON it is an object with `message` and, if a server rejected
 /// the request, `code`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -130,10 +133,17 @@ impl Error {
 
     /// Whether the server may have carried out the request in spite of the error.
     pub fn may_have_effect(&self) -> bool {
-        matches!(
-            self,
-            Error::Disconnected(_) | Error::Timeout { .. } | Error::Unconfirmed { .. } | Error::InvalidResponse { .. }
-        )
+        match self {
+            // A proxy or a forwarding replica also responds with this code if it has lost the master's response.
+            Error::Rejected { code: ResponseCode::SYSTEM_ERROR, remark, .. } => {
+                !REJECTED_BEFORE_APPEND.iter().any(|start| remark.starts_with(start))
+            }
+            Error::Disconnected(_)
+            | Error::Timeout { .. }
+            | Error::Unconfirmed { .. }
+            | Error::InvalidResponse { .. } => true,
+            _ => false,
+        }
     }
 }
 
@@ -169,6 +179,22 @@ fn suffix(remark: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_system_error_may_have_an_effect_unless_its_cause_is_known() {
+        for (code, remark, expected) in [
+            (ResponseCode::SYSTEM_ERROR, "the connection to b:1 broke", true),
+            (ResponseCode::SYSTEM_ERROR, "no answer from b:1 within 3s", true),
+            (ResponseCode::SYSTEM_ERROR, "the master may have stored the message or applied the change", true),
+            (ResponseCode::SYSTEM_ERROR, "", true),
+            (ResponseCode::SYSTEM_ERROR, "in-sync replicas not enough", false),
+            (ResponseCode::SYSTEM_ERROR, "create mapped file failed, server is busy or broken.", false),
+            (ResponseCode::SYSTEM_BUSY, "", false),
+        ] {
+            let error = Error::Rejected { address: "b:1".to_owned(), code, remark: remark.to_owned() };
+            assert_eq!(error.may_have_effect(), expected, "{error}");
+        }
+    }
 
     #[test]
     fn a_remark_stays_one_line_of_text() {

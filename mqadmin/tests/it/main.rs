@@ -9,6 +9,7 @@ mod listeners;
 mod mistakes;
 mod old_versions;
 mod plain_acl;
+mod produce;
 mod production;
 
 use remoting::RequestCode;
