@@ -4,6 +4,7 @@ mod chart;
 mod client;
 mod deployment;
 pub(crate) mod floor;
+mod interrupt;
 mod loads;
 mod maintenance;
 mod measurement;
@@ -42,6 +43,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
     disk::require_namespace()?;
     fs::create_dir_all(&output)?;
     let work = Store::create(scratch().join("steady"))?;
+    interrupt::clean_up_on_signal(work.0.clone())?;
     let filler = (!options.cold).then(|| Filler::new(&work.0)).transpose()?;
     let command = format!("cargo xtask bench {}", Vec::from_iter(std::env::args().skip(1)).join(" "));
     let mut results = Results { command, hardware: hardware()?, runs: Vec::new(), errors: Vec::new() };
