@@ -259,6 +259,12 @@ impl Server {
 
     /// Starts it on its ports and store, without waiting.
     pub fn spawn(&mut self) {
+        self.write_config_file();
+        self.respawn();
+    }
+
+    /// This method writes the current keys to [`Server::config_file`].
+    pub fn write_config_file(&self) {
         let content = match self.program {
             Program::Proxy => serde_json::to_string(&self.keys).unwrap(),
             Program::Broker if self.is_java() && self.launcher.jvm_options.is_empty() => {
@@ -267,7 +273,6 @@ impl Server {
             _ => self.properties(),
         };
         std::fs::write(self.config_file(), content).unwrap();
-        self.respawn();
     }
 
     /// Like [`Server::spawn`], but keeps the configuration file, with the changes that the server has saved in it.

@@ -26,7 +26,7 @@ pub(crate) struct Options {
     #[structopt(long, value_name = "DIR")]
     baseline: Option<PathBuf>,
     /// Rounds of each load and server
-    #[structopt(long, default_value = "3")]
+    #[structopt(long, default_value = "3", parse(try_from_str = parse_positive))]
     pub(super) rounds: NonZeroU32,
     /// Seconds of a measurement
     #[structopt(long = "secs", value_name = "SECS", default_value = "60", parse(try_from_str = parse_seconds))]
@@ -41,16 +41,16 @@ pub(crate) struct Options {
     #[structopt(long, value_name = "SECS", default_value = "300", parse(try_from_str = parse_seconds))]
     pub(super) max_warm_up: Duration,
     /// Messages per second, instead of each load's own rate
-    #[structopt(long)]
+    #[structopt(long, parse(try_from_str = parse_positive))]
     rate: Option<NonZeroU32>,
     /// Messages per second at which the search for the highest rate ends
-    #[structopt(long, default_value = "256000")]
+    #[structopt(long, default_value = "256000", parse(try_from_str = parse_positive))]
     pub(super) max_rate: NonZeroU32,
     /// A further line for the configuration of FerroMQ's and Java's brokers
     #[structopt(long = "set", value_name = "KEY=VALUE", number_of_values = 1, parse(try_from_str = parse_setting))]
     pub(super) settings: Vec<(String, String)>,
     /// GiB of each broker's disk
-    #[structopt(long, default_value = "12")]
+    #[structopt(long, default_value = "12", parse(try_from_str = parse_positive))]
     pub(super) disk_gib: NonZeroU32,
     /// Leave the page cache as it is
     #[structopt(long)]
@@ -98,7 +98,10 @@ impl Options {
             }
             servers.reverse();
         }
-        if plan.is_empty() { Err("none of these servers can run one of these loads".into()) } else { Ok(plan) }
+        if plan.is_empty() {
+            return Err("none of these servers can run one of these loads; the server `ferromq` runs every load".into());
+        }
+        Ok(plan)
     }
 
     /// Returns the path of one of FerroMQ's programs. A link keeps its name, by which `ferromq` chooses its role.
@@ -118,9 +121,12 @@ fn parse_server(name: &str) -> Result<Contender, String> {
     server.ok_or_else(|| format!("the servers are {}", Contender::ALL.map(Contender::name).join(", ")))
 }
 
+fn parse_positive(text: &str) -> Result<NonZeroU32, &'static str> {
+    text.parse().map_err(|_| "expected a whole number, at least 1")
+}
+
 fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
-    let seconds: NonZeroU32 = text.parse().map_err(|_| "expected a whole number of seconds, at least 1")?;
-    Ok(Duration::from_secs(seconds.get().into()))
+    Ok(Duration::from_secs(parse_positive(text)?.get().into()))
 }
 
 fn parse_setting(line: &str) -> Result<(String, String), &'static str> {
@@ -152,6 +158,7 @@ mod tests {
             ("--servers baseline", "needs --baseline"),
             ("--baseline missing", "missing/mqbroker does not exist"),
             ("--secs 0", "at least 1"),
+            ("--rate 0", "at least 1"),
             ("--set flushDiskType", "expected KEY=VALUE"),
         ] {
             let error = plan(arguments).unwrap_err().to_string();

@@ -1,6 +1,8 @@
 //! FerroMQ's or Java's brokers and proxy for a load. The name server and the controller are always FerroMQ's.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::harness::disk::Disk;
@@ -63,6 +65,9 @@ impl RocketMq {
             let keys = json!({"rocketMQClusterName": CLUSTER_NAME, "namesrvAddr": name_server, "grpcServerPort": address.port()});
             cluster.broker(0).enable_proxy(keys);
         }
+        if server != Contender::Java && !options.settings.is_empty() {
+            check_config(cluster.broker(0), &options.program(server, "mqbroker")?)?;
+        }
         cluster.start_brokers().await;
         if has_local_proxy {
             cluster.broker(0).process_mut().wait_for_output(PROXY_READY);
@@ -117,6 +122,14 @@ fn select_program(node: &mut Server, name: &str, server: Contender, options: &Op
         node.set_program(Some(&options.program(server, name)?));
     }
     Ok(())
+}
+
+/// Without this check, a mistake in `--set` would appear only as a timeout of the cluster's startup.
+fn check_config(broker: &Server, program: &Path) -> Result<(), Error> {
+    broker.write_config_file();
+    let output = Command::new(program).args(["--check", "-c"]).arg(broker.config_file()).output()?;
+    let report = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim_end().to_owned();
+    if output.status.success() { Ok(()) } else { Err(format!("the broker rejects the settings:\n{report}").into()) }
 }
 
 async fn create_metadata(cluster: &Cluster, load: &Load) {
