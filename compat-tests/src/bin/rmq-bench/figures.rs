@@ -44,7 +44,7 @@ impl CompilerUsage {
 
     /// This method compares thread by thread, because a JVM stops idle compiler threads and starts new ones.
     pub(crate) fn cpu_seconds_since(&self, earlier: &CompilerUsage) -> f64 {
-        self.0.iter().map(|(thread, seconds)| seconds - earlier.0.get(thread).unwrap_or(&0.0)).sum()
+        self.0.iter().fold(0.0, |sum, (thread, seconds)| sum + seconds - earlier.0.get(thread).unwrap_or(&0.0))
     }
 }
 
@@ -88,5 +88,6 @@ mod tests {
         let before = usage(&[(7, "java", 1), (8, "C2 CompilerThre", 10), (9, "C2 CompilerThre", 50)]);
         let after = usage(&[(7, "java", 9), (8, "C2 CompilerThre", 13), (10, "C1 CompilerThre", 2)]);
         assert_eq!(after.cpu_seconds_since(&before), 5.0);
+        assert_eq!(usage(&[]).cpu_seconds_since(&before).to_string(), "0");
     }
 }

@@ -38,7 +38,7 @@ pub(super) const LOADS: [Load; 11] = [
     Load { name: "maintenance", label: "beside background work", variant: Variant::Maintenance, ..DEFAULTS },
     Load {
         name: "highest-rate",
-        label: "three replicas, highest rate",
+        label: "three replicas, highest rate with a p99 under 20 ms",
         rate: 1000,
         variant: Variant::HighestRate,
         ..REPLICAS

@@ -123,7 +123,7 @@ mod tests {
             "",
             &format!("| load | {} |", Contender::Kafka.label()),
             "| --- | ---: |",
-            "| three replicas, highest rate: messages/s | 9,000 |",
+            "| three replicas, highest rate with a p99 under 20 ms: messages/s | 9,000 |",
             "",
             "! round 1, highest-rate, kafka: not level",
         ];
