@@ -179,10 +179,10 @@ async fn messages_from_many_uploads_are_retried_and_relocated() {
         popped += client.pop(pop.clone()).await.len();
     }
     Latency::of_s3().inject(tier.path()).unwrap();
-    cluster.broker(0).set_clock_offset(0);
+    // A running broker would extend the invisible time by the clock step, so the step applies from the restart on.
+    cluster.broker(0).set_clock_offset(250_000);
     cluster.broker(0).restart().await;
     let began = Instant::now();
-    cluster.broker(0).set_clock_offset(300_000);
     cluster.client(0).wait_for_offset("%RETRY%G_T", 0, MESSAGE_COUNT).await;
     println!("{MESSAGE_COUNT} retries: {:?}", began.elapsed());
 
