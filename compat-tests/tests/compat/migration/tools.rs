@@ -66,6 +66,7 @@ pub(super) async fn run_every_command(cluster: &Cluster, version: &str) {
             (output.stdout + &output.stderr, |name| tags.split("; ").find_map(|tag| tag.strip_prefix(name)));
         let is_right = match tag("needs ") {
             Some(first) if version < first => output.code == 1 && text.contains(&format!("RocketMQ {version} lacks")),
+            _ if tag("may fail with ").is_some_and(|cause| text.contains(cause)) => output.code == 1,
             _ => {
                 tag("exits ").unwrap_or("0").contains(&output.code.to_string())
                     && text.contains(tag("prints ").unwrap_or_default())
