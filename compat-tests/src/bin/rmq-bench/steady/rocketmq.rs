@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use compat_tests::harness::disk::Disk;
+use compat_tests::harness::disk::{self, Disk};
 use compat_tests::harness::{ServerKind, ports};
 use serde_json::json;
 use test_cluster::{Builder, CLUSTER_NAME, Cluster, Program, Server, requests};
@@ -127,9 +127,8 @@ fn select_program(node: &mut Server, name: &str, server: Contender, options: &Op
 /// Without this check, a mistake in `--set` would appear only as a timeout of the cluster's startup.
 fn check_config(broker: &Server, program: &Path) -> Result<(), Error> {
     broker.write_config_file();
-    let output = Command::new(program).args(["--check", "-c"]).arg(broker.config_file()).output()?;
-    let report = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).trim_end().to_owned();
-    if output.status.success() { Ok(()) } else { Err(format!("the broker rejects the settings:\n{report}").into()) }
+    disk::run(Command::new(program).args(["--check", "-c"]).arg(broker.config_file()))
+        .map_err(|error| format!("the broker rejects the settings:\n{error}").into())
 }
 
 async fn create_metadata(cluster: &Cluster, load: &Load) {
