@@ -11,7 +11,13 @@ use crate::Settings;
 use crate::text::one_line;
 
 /// A broker that responds with `SYSTEM_ERROR` and one of these remarks has not stored the message.
-const REJECTED_BEFORE_APPEND: [&str; 2] = ["in-sync replicas not enough", "create mapped file failed"];
+const REJECTED_BEFORE_APPEND: [&str; 5] = [
+    "in-sync replicas not enough",
+    "create mapped file failed",
+    "broker unable to service",
+    "accurate timer message is not enabled",
+    "timer message is under flow control",
+];
 
 /// Why an operation failed. It displays as one line. In JSON it is an object with `message` and, if a server rejected
 /// the request, `code`.
@@ -189,6 +195,9 @@ mod tests {
             (ResponseCode::SYSTEM_ERROR, "", true),
             (ResponseCode::SYSTEM_ERROR, "in-sync replicas not enough", false),
             (ResponseCode::SYSTEM_ERROR, "create mapped file failed, server is busy or broken.", false),
+            (ResponseCode::SYSTEM_ERROR, "broker unable to service, until 5", false),
+            (ResponseCode::SYSTEM_ERROR, "accurate timer message is not enabled, timerWheelEnable is false", false),
+            (ResponseCode::SYSTEM_ERROR, "timer message is under flow control, max num limit is 2", false),
             (ResponseCode::SYSTEM_BUSY, "", false),
         ] {
             let error = Error::Rejected { address: "b:1".to_owned(), code, remark: remark.to_owned() };
