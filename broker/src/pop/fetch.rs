@@ -69,10 +69,6 @@ impl Popper {
                 return Ok(scan.popped);
             }
         }
-        if order.interleaves_retries && fetch.queue_id == ALL_QUEUES {
-            scan.by_priority(&topic, &retry_topics(), order);
-            return scan.finish();
-        }
         for kind in order.topics() {
             if kind.is_retry() {
                 let mut retries = retry_topics();
@@ -86,7 +82,10 @@ impl Popper {
                 scan.topic(&topic, [fetch.queue_id]);
             }
         }
-        scan.finish()
+        match scan.failure {
+            Some(failure) if scan.popped.is_empty() => Err(failure),
+            _ => Ok(scan.popped),
+        }
     }
 
     /// Whether a group has so many messages of a queue in flight that it gets no more (`popInflightMessageThreshold`).
@@ -99,24 +98,6 @@ impl Popper {
 }
 
 impl<'a> Scan<'a> {
-    #[inline]
-    fn finish(self) -> Result<Popped, Refusal> {
-        match self.failure {
-            Some(failure) if self.popped.is_empty() => Err(failure),
-            _ => Ok(self.popped),
-        }
-    }
-
-    /// Reads the messages and the retries of each priority before those of the next one.
-    fn by_priority(&mut self, topic: &Arc<Topic>, retries: &[Arc<Topic>], order: ScanOrder) {
-        let count = retries.iter().map(|retry| retry.read_queue_nums).fold(topic.read_queue_nums, i32::max);
-        for id in order.queues(count) {
-            let topics =
-                order.topics().flat_map(|kind| if kind.is_retry() { retries } else { std::slice::from_ref(topic) });
-            topics.filter(|topic| id < topic.read_queue_nums).for_each(|topic| self.topic(topic, [id]));
-        }
-    }
-
     fn topic(&mut self, topic: &Topic, queue_ids: impl IntoIterator<Item = i32>) {
         let Some(positions) = self.positions(topic) else { return };
         let kind = TopicKind::of(&topic.topic_name);

@@ -29,8 +29,6 @@ pub struct ScanOrder {
     retry_first: bool,
     start: i32,
     descending: bool,
-    /// Each priority has its own retry queue, which is read before the next lower priority.
-    pub(super) interleaves_retries: bool,
 }
 
 impl ScanOrder {
@@ -53,7 +51,6 @@ impl ScanOrder {
             retry_first: percent < first,
             start: if by_priority { 0 } else { options.random },
             descending: config.priority_order_asc,
-            interleaves_retries: by_priority && config.use_separate_retry_queue,
         }
     }
 

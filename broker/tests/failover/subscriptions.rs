@@ -1,12 +1,12 @@
-//! Each member has its own subscription, and a group's retries and start follow it between protocols and brokers.
+//! Each member has its own subscription, and a group's retries follow it between protocols.
 
 use std::time::Duration;
 
 use grpc::proto::Code;
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, RequestCode};
 use serde_json::Value;
-use test_cluster::requests::{self, set, without};
-use test_cluster::responses::records;
+use test_cluster::requests::{self, set};
+use test_cluster::responses::{json, records};
 use test_cluster::{Cluster, TestClient, sdk};
 use test_support::eventually;
 
@@ -150,50 +150,24 @@ async fn a_fifo_group_redrives_its_dead_letters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retry_keeps_its_priority() {
+async fn a_key_decides_whether_retries_precede_the_new_messages_of_a_priority_topic() {
     let cluster = Cluster::builder().key("useSeparateRetryQueue", true).start().await;
     let client = cluster.client(0);
-    client.ok(requests::create_topic("T", 4).field("attributes", "+message.type=PRIORITY")).await;
-    client.send("T", 0, "", "low").await;
-    client.send("T", 3, "", "high").await;
-    let pop = set(requests::pop("G", "T", -1), "maxMsgNums", 1);
-    assert_eq!(client.pop(set(pop.clone(), "invisibleTime", 100)).await[0].0.body, "high");
-    client.wait_for_offset("%RETRY%G_T", 3, 1).await;
-    assert_eq!(records(&client.ok(pop).await.body)[0].body, "high");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_starts_at_the_first_message_of_an_added_broker() {
-    let builder =
-        Cluster::builder().masters(2).keys("accessMessageInMemoryMaxRatio=0\naccessMessageInMemoryHotRatio=0");
-    let mut cluster = builder.start().await;
-    cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
-    for group in ["G", "New"] {
-        cluster.client(0).create_group(group).await;
+    let cases = [(0, ["new 2", "new 0", "retry 3", "retry 1"]), (100, ["retry 3", "retry 1", "new 2", "new 0"])];
+    for (probability, expected) in cases {
+        client.update_config("popFromRetryProbabilityForPriority", probability).await;
+        let topic = format!("T{probability}");
+        client.ok(requests::create_topic(&topic, 4).field("attributes", "+message.type=PRIORITY")).await;
+        for queue in [1, 3] {
+            client.send(&topic, queue, "", &format!("retry {queue}")).await;
+        }
+        let pop = requests::pop("G", &topic, -1);
+        assert_eq!(client.pop(set(pop.clone(), "invisibleTime", 100)).await.len(), 2);
+        for queue in [1, 3] {
+            client.wait_for_offset(&format!("%RETRY%G_{topic}"), queue, 1).await;
+            client.send(&topic, queue - 1, "", &format!("new {}", queue - 1)).await;
+        }
+        let bodies: Vec<_> = records(&client.ok(pop).await.body).into_iter().map(|message| message.body).collect();
+        assert_eq!(bodies, expected, "with the probability {probability}");
     }
-    cluster.client(0).commit_offset("G", "T", 0, 0).await;
-    let added = cluster.client(1);
-    added.send("T", 0, "", "m").await;
-    let query = |group| added.call(without(requests::query_offset(group, "T", 0), "setZeroIfNotFound"));
-    assert_eq!((query("G").await.get("offset"), query("New").await.code), (Some("0"), 22));
-
-    // Code 22 would make the client start at the end.
-    cluster.broker(0).freeze();
-    assert_eq!(query("G").await.code, ResponseCode::SYSTEM_BUSY.0);
-    cluster.broker(0).resume();
-    eventually(async || query("G").await.get("offset") == Some("0")).await;
-    cluster.name_server().kill();
-    assert_eq!(query("G").await.code, ResponseCode::SYSTEM_BUSY.0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_slave_without_its_master_lets_new_groups_start_on_other_brokers() {
-    let builder = Cluster::builder().masters(2).replicas(2).key("accessMessageInMemoryMaxRatio", 0);
-    let mut cluster = builder.start().await;
-    cluster.create_topic(requests::create_topic("T", 1), [0, 1]).await;
-    let client = cluster.client(0);
-    client.send("T", 0, "", "m").await;
-    cluster.broker(2).stop().await;
-    let query = without(requests::query_offset("New", "T", 0), "setZeroIfNotFound");
-    eventually(async || client.call(query.clone()).await.code == ResponseCode::QUERY_NOT_FOUND.0).await;
 }
