@@ -20,6 +20,7 @@ mod proxy;
 mod reply_to;
 mod reservation;
 pub mod router;
+mod withheld;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

@@ -5,6 +5,7 @@ use super::buffers::with_scratch;
 use super::cancellation::Cancellable;
 use super::handle::ConnHandle;
 use super::meter::{Answer, Delivery, OwnedTiming, Timing};
+use super::withheld::OnTransientFailure;
 use crate::code::ResponseCode;
 use crate::header::WriteHeader;
 use crate::reply::{self, Reply};
@@ -16,6 +17,7 @@ pub struct ReplyTo {
     pub(crate) conn: ConnHandle,
     pub(crate) opaque: i32,
     pub(crate) oneway: bool,
+    on_failure: OnTransientFailure,
     /// Whether the request counts as one that waits for an event.
     parked: bool,
     cancellable: Option<Cancellable>,
@@ -38,8 +40,17 @@ impl Drop for ReplyTo {
 }
 
 impl ReplyTo {
-    pub(crate) fn new(conn: ConnHandle, opaque: i32, oneway: bool, timing: OwnedTiming) -> ReplyTo {
-        ReplyTo { conn, opaque, oneway, parked: false, cancellable: None, _header: HeldHeader::default(), timing }
+    pub(crate) fn new(conn: ConnHandle, request: &Request<'_>, timing: OwnedTiming) -> ReplyTo {
+        ReplyTo {
+            conn,
+            opaque: request.opaque,
+            oneway: request.is_oneway(),
+            on_failure: OnTransientFailure::of(request),
+            parked: false,
+            cancellable: None,
+            _header: HeldHeader::default(),
+            timing,
+        }
     }
 
     /// Creates one that counts as waiting for an event; `None` if a limit is reached.
@@ -54,6 +65,7 @@ impl ReplyTo {
             conn: conn.clone(),
             opaque: request.opaque,
             oneway: request.is_oneway(),
+            on_failure: OnTransientFailure::of(request),
             parked: true,
             cancellable: Cancellable::of(request),
             _header: header,
@@ -91,7 +103,7 @@ impl ReplyTo {
     /// Appends the frame of the answer, which the caller sends at once.
     pub(crate) fn encode(&self, reply: &Reply, out: &mut Vec<u8>) {
         self.end_timing(reply.code);
-        if !self.oneway {
+        if !self.oneway && !self.on_failure.withholds(reply.code) {
             out.reserve(256 + reply.body.len());
             reply.encode(self.conn.0.serialize, self.opaque, out);
         }

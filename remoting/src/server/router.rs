@@ -179,7 +179,7 @@ impl<'s> Cx<'s> {
     /// Returns a handle to answer this request later, from any thread. Requests that wait for an event use
     /// [`Cx::park`].
     pub fn reply_to(&self) -> ReplyTo {
-        ReplyTo::new(self.conn.clone(), self.request.opaque, self.request.is_oneway(), self.timing.to_owned())
+        ReplyTo::new(self.conn.clone(), self.request, self.timing.to_owned())
     }
 
     /// Like [`Cx::reply_to`], for a request that waits for an event. `None` if too many requests wait, or if their

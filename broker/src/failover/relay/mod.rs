@@ -66,8 +66,6 @@ pub(crate) fn no_master(request: &Request<'_>) -> Outcome {
         RequestCode::SEND_MESSAGE | RequestCode::SEND_MESSAGE_V2 | RequestCode::SEND_BATCH_MESSAGE => {
             Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the replica group has no master").into()
         }
-        // Older consumers may take an error for a missing offset, and skip messages. After a timeout they ask again.
-        RequestCode::QUERY_CONSUMER_OFFSET => Outcome::Done,
         _ => Refusal::busy().into(),
     }
 }
