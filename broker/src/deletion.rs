@@ -26,6 +26,7 @@ use crate::stats::Stats;
 use crate::tables::deletions::Targets;
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
+use crate::tables::request_modes::RequestModes;
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::{Ownership, RetryOwner, TopicTable};
 use crate::tables::transaction_counts::TransactionCounts;
@@ -56,6 +57,7 @@ pub(crate) struct Deleter {
     pub(crate) static_topics: Arc<StaticTopics>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) offsets: Arc<Offsets>,
+    pub(crate) request_modes: Arc<RequestModes>,
     pub(crate) popper: Arc<Popper>,
     pub(crate) lite: Arc<LiteTopics>,
     pub(crate) stats: Arc<Stats>,
@@ -91,7 +93,7 @@ impl Deleter {
         Ok(())
     }
 
-    /// Deletes a group with its offsets and retries. Its dead letters stay.
+    /// Deletes a group with its offsets, request modes and retries. Its dead letters stay.
     pub(crate) fn delete_group(&self, group: &str) -> Result<(), DeleteError> {
         let deleted = self.delete(|| {
             let mut topics = self.retry_topics(|owner| *owner.group == *group);
@@ -243,6 +245,7 @@ impl Deleter {
             self.groups.delete(group);
             saved = saved.and(self.groups.save());
         }
+        saved = saved.and(self.request_modes.remove_groups(&targets.groups));
         saved = saved.and(self.topics.delete_all(&targets.topics));
         // Before the deletion is recorded, so that no buffered pop writes its checkpoint after it.
         self.popper.forget(targets);

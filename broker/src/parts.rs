@@ -558,6 +558,7 @@ impl Parts {
             static_topics: self.static_topics.clone(),
             groups: self.groups.clone(),
             offsets: self.offsets.clone(),
+            request_modes: self.request_modes.clone(),
             popper: self.popper.clone(),
             lite: self.lite().clone(),
             stats: self.stats.clone(),

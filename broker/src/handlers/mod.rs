@@ -14,6 +14,7 @@ mod lite;
 mod message_rights;
 mod messages;
 mod on_shadow;
+mod retry_topic;
 mod route;
 mod router;
 mod topic_route;

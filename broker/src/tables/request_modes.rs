@@ -1,7 +1,7 @@
 //! Request modes: whether a group gets the messages of a topic by pull or by pop. The table is
 //! `config/messageRequestMode.json`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use remoting::body::request_mode::{MessageRequestMode, MessageRequestModes};
@@ -46,6 +46,22 @@ impl RequestModes {
             Some(modes)
         });
         self.persist()
+    }
+
+    /// Removes the modes of deleted groups, and saves the table if it has changed.
+    pub(crate) fn remove_groups(&self, groups: &BTreeSet<String>) -> Result<(), StoreError> {
+        {
+            let mut table = self.table.write();
+            let affected = table.iter().filter(|(_, modes)| groups.iter().any(|group| modes.contains_key(group)));
+            for topic in affected.map(|(topic, _)| topic.clone()).collect::<Vec<_>>() {
+                table.update(&topic, |modes, _| {
+                    let mut modes = modes?;
+                    modes.retain(|group, _| !groups.contains(group));
+                    Some(modes).filter(|modes| !modes.is_empty())
+                });
+            }
+        }
+        self.save()
     }
 
     /// Replaces the table by a copy of the master's, and saves it.

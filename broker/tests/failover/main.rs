@@ -31,6 +31,7 @@ mod retry_transfer;
 mod reused_offsets;
 mod shadow;
 mod shadow_promotion;
+mod short_jobs;
 mod subscriptions;
 mod tables;
 mod tier;

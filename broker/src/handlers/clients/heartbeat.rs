@@ -7,7 +7,7 @@ use std::time::Instant;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
 use remoting::body::heartbeat::{ConsumeType, ConsumerData, HeartbeatData};
-use remoting::body::topic::{FLAG_UNIT_SUB, PERM_READ, PERM_WRITE, TopicConfig};
+use remoting::body::topic::{FLAG_UNIT_SUB, TopicConfig};
 use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome, Protocol};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
@@ -17,10 +17,10 @@ use crate::authorization::{Authorizer, Principal};
 use crate::clients::{Client, Clients, Subscriptions};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::bad_body;
+use crate::handlers::retry_topic;
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
 use crate::message::refusal::Refusal;
-use crate::names;
 use crate::pop::Popper;
 use crate::stats::{Counter, Stats, now_millis};
 use crate::tables::groups::Groups;
@@ -93,13 +93,10 @@ impl Heartbeat {
     fn create<'d>(&self, principal: &Principal, groups: impl Iterator<Item = &'d ConsumerData>) {
         let retry = groups.filter_map(|data| {
             let group = self.groups.find_or_create(&data.group_name)?;
-            let name = names::retry_topic(&data.group_name);
-            // A later heartbeat creates the topics beyond the quota.
-            self.authorizer.admit_topic(principal, &name).ok()?;
             Some(TopicConfig {
                 order: data.subscription_data_set.iter().any(|data| self.topics.is_ordered(&data.topic)),
                 topic_sys_flag: if data.unit_mode { FLAG_UNIT_SUB } else { 0 },
-                ..TopicConfig::new(name, group.retry_queue_nums, PERM_READ | PERM_WRITE)
+                ..retry_topic::admit(&self.authorizer, principal, &group)?
             })
         });
         self.topics.create_all_for_send_back(retry.collect());

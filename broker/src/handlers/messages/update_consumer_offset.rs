@@ -7,13 +7,18 @@ use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{RequestCode, ResponseCode};
 use store::Store;
+use store::lmq::is_lmq;
 
+use crate::authorization::Authorizer;
 use crate::handlers::access::{Access, Action, Names};
+use crate::handlers::retry_topic;
 use crate::handlers::route::{self, OnReplica, Route};
+use crate::names;
 use crate::static_topics::{Commit, LogicalOffsets};
 use crate::tables::groups::Groups;
 use crate::tables::offsets::Offsets;
 use crate::tables::topics::TopicTable;
+use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_CONSUMER_OFFSET,
@@ -31,6 +36,8 @@ pub(super) const ROUTE: Route = Route {
             offsets: parts.offsets.clone(),
             store: parts.store.clone(),
             logical: parts.logical.clone(),
+            users: parts.users.clone(),
+            authorizer: Authorizer::new(&parts.identity.cluster, parts.quotas.clone(), parts.topics.clone()),
         })
     },
 };
@@ -53,6 +60,23 @@ struct UpdateConsumerOffset {
     offsets: Arc<Offsets>,
     store: Arc<Store>,
     logical: Arc<LogicalOffsets>,
+    users: Arc<Users>,
+    authorizer: Authorizer,
+}
+
+impl UpdateConsumerOffset {
+    /// Creates the group's retry topic, because a short job can commit and end before its first heartbeat.
+    fn create_retry_topic(&self, cx: &Cx<'_>, group: &str) {
+        let is_exempt = is_lmq(group) || names::is_system_group(group);
+        if !is_exempt
+            && !self.topics.contains(&names::retry_topic(group))
+            && let Some(group) = self.groups.get(group)
+            && let Some(topic) =
+                retry_topic::admit(&self.authorizer, &self.users.principal(cx.conn(), cx.request()), &group)
+        {
+            self.topics.create_all_for_send_back(vec![topic]);
+        }
+    }
 }
 
 impl Handler for UpdateConsumerOffset {
@@ -98,6 +122,7 @@ impl Handler for UpdateConsumerOffset {
         if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {
             return cx.write(ResponseCode::SYSTEM_ERROR, Some(&exceeded.to_string()), &Empty, &[]);
         }
+        self.create_retry_topic(cx, group);
         cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
     }
 }
