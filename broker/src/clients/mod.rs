@@ -8,6 +8,7 @@ mod locks;
 mod producers;
 mod revocation;
 mod subscriptions;
+mod transaction_topics;
 
 use std::sync::Arc;
 

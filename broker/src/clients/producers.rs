@@ -8,6 +8,7 @@ use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
 use remoting::server::ConnHandle;
 
+use super::transaction_topics::TransactionTopics;
 use super::{Client, Member};
 use crate::limits::{self, LimitExceeded, MEMBERS, Reservation};
 
@@ -17,6 +18,7 @@ pub struct Producers {
     table: RwLock<Table>,
     /// Selects the members of a group in turn for [`Producers::available`].
     turn: AtomicUsize,
+    pub(crate) transaction_topics: TransactionTopics,
 }
 
 #[derive(Default)]
@@ -47,7 +49,12 @@ enum Claim {
 impl Producers {
     /// An empty table.
     pub fn new(config: Arc<Live<BrokerConfig>>) -> Producers {
-        Producers { config, table: RwLock::default(), turn: AtomicUsize::new(0) }
+        Producers {
+            config,
+            table: RwLock::default(),
+            turn: AtomicUsize::new(0),
+            transaction_topics: TransactionTopics::default(),
+        }
     }
 
     /// Applies the heartbeat of a group member.
@@ -91,6 +98,7 @@ impl Producers {
 
     /// Removes a closed connection from all its groups.
     pub fn closed(&self, conn: &ConnHandle) {
+        self.transaction_topics.remove(conn);
         let mut table = self.table.write();
         let Some(connection) = table.by_conn.get_mut(&conn.id()) else { return };
         for group in std::mem::take(&mut connection.groups).into_keys() {
@@ -140,6 +148,23 @@ impl Producers {
         let mut in_turn = members.values().cycle().skip(first).take(members.len());
         let member = in_turn.find(|member| member.client.conn.is_open() && is_suitable(&member.client))?;
         Some(member.client.conn.clone())
+    }
+
+    /// As [`Producers::available`], among the members that are the most likely to know the transactions of a topic.
+    pub(crate) fn for_transaction_check(
+        &self,
+        group: &str,
+        topic: &str,
+        is_suitable: impl Fn(&Client) -> bool,
+    ) -> Option<ConnHandle> {
+        let table = self.table.read();
+        let clients = table.groups.get(group)?.values().map(|member| &member.client);
+        let candidates = clients.filter(|client| client.conn.is_open() && is_suitable(client));
+        let mut ranked: Vec<_> =
+            candidates.map(|client| (self.transaction_topics.familiarity(&client.conn, topic), &client.conn)).collect();
+        let best = ranked.iter().map(|(familiarity, _)| *familiarity).min()?;
+        ranked.retain(|(familiarity, _)| *familiarity == best);
+        Some(ranked[self.turn.fetch_add(1, Ordering::Relaxed) % ranked.len()].1.clone())
     }
 
     /// The members of a group; `None` if no member is connected.

@@ -35,4 +35,5 @@ mod short_jobs;
 mod subscriptions;
 mod tables;
 mod tier;
+mod transaction_checks;
 mod users;

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use remoting::RequestCode;
-use remoting::header::{SendMessage, SendMessageV2};
+use remoting::header::{SendMessage, SendMessageV2, SendRequest};
 use remoting::server::{Cx, Handler, Lane, Outcome};
+use store::record::sys_flag;
 
+use crate::clients::Producers;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::light_queues;
 use crate::handlers::route::{Commit, OnReplica, Route};
+use crate::parts::Parts;
 use crate::send::Sender;
 
 pub(super) const ROUTE: Route = Route {
@@ -20,7 +23,7 @@ pub(super) const ROUTE: Route = Route {
         Access::Topic(Names::Field("topic"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "topic", "properties", "batch")),
     ],
-    create: |parts| Arc::new(Send { sender: parts.sender.clone() }),
+    create: |parts| Arc::new(Send::new(parts)),
 };
 
 pub(super) const ROUTE_V2: Route = Route {
@@ -32,7 +35,7 @@ pub(super) const ROUTE_V2: Route = Route {
         Access::Topic(Names::Field("b"), &[Action::Pub]),
         Access::LightQueues(|request| light_queues::of_send(request, "b", "i", "m")),
     ],
-    create: |parts| Arc::new(SendV2 { sender: parts.sender.clone() }),
+    create: |parts| Arc::new(SendV2(Send::new(parts))),
 };
 
 pub(super) const BATCH: Route = Route {
@@ -47,25 +50,38 @@ pub(super) const BATCH: Route = Route {
 /// The request with long field names.
 struct Send {
     sender: Arc<Sender>,
+    producers: Arc<Producers>,
+}
+
+impl Send {
+    fn new(parts: &Parts) -> Send {
+        Send { sender: parts.sender.clone(), producers: parts.clients.producers.clone() }
+    }
+
+    #[inline]
+    fn send(&self, cx: &mut Cx<'_>, request: SendRequest<'_>) -> Outcome {
+        if request.sys_flag & sys_flag::TRANSACTION == sys_flag::TRANSACTION_PREPARED {
+            self.producers.transaction_topics.record(cx.conn(), &request.topic);
+        }
+        self.sender.answer_send(cx, request)
+    }
 }
 
 impl Handler for Send {
     type Request<'a> = SendMessage<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        self.sender.answer_send(cx, request.into())
+        self.send(cx, request.into())
     }
 }
 
 /// The request with field names of one letter; a batch is one of its fields.
-struct SendV2 {
-    sender: Arc<Sender>,
-}
+struct SendV2(Send);
 
 impl Handler for SendV2 {
     type Request<'a> = SendMessageV2<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        self.sender.answer_send(cx, request.into())
+        self.0.send(cx, request.into())
     }
 }

@@ -166,7 +166,7 @@ impl Checker {
             !notes.deaf.contains(&producer.conn.id())
                 && self.parts.users.may_publish(producer.user.as_deref(), producer.conn.peer().ip(), topic)
         };
-        let Some(producer) = self.parts.producers.available(group, is_suitable) else {
+        let Some(producer) = self.parts.producers.for_transaction_check(group, topic, is_suitable) else {
             notes.unasked += 1;
             if notes.unasked <= LOGGED {
                 tracing::warn!(
