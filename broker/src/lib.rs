@@ -16,6 +16,7 @@ mod downloads;
 pub mod failover;
 pub mod filter;
 pub mod forward;
+mod group_start;
 pub mod group_topics;
 mod grpc;
 pub mod handlers;

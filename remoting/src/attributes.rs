@@ -63,6 +63,16 @@ pub fn retention(attributes: &Attributes, has_tier: bool) -> Option<Duration> {
 /// The delivery order of a topic's messages.
 pub const CLEANUP: &str = "cleanup.policy";
 
+/// The attribute that decides where a new consumer group starts in a topic.
+const CONSUME_START: &str = "consume.start";
+const REQUESTED: &str = "REQUESTED";
+
+/// Whether a new consumer group starts where its client asks, even if the topic's first messages are recent.
+#[doc(hidden)]
+pub fn starts_as_requested(attributes: &Attributes) -> bool {
+    attributes.get(CONSUME_START).is_some_and(|value| value == REQUESTED)
+}
+
 /// The attributes of topics.
 pub const TOPIC: &[Attribute] = &[
     Attribute { name: "queue.type", changeable: false, values: Values::OneOf(&["BatchCQ", "SimpleCQ"]) },
@@ -73,9 +83,10 @@ pub const TOPIC: &[Attribute] = &[
         values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
     },
     Attribute { name: RESERVE_TIME, changeable: true, values: Values::Range(-1, i64::MAX) },
-    // The next two attributes do not exist in Java, which keeps unknown attributes unchanged.
+    // The next three attributes do not exist in Java, which keeps unknown attributes unchanged.
     Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
     Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },
+    Attribute { name: CONSUME_START, changeable: true, values: Values::OneOf(&[REQUESTED]) },
     Attribute { name: "lite.topic.expiration", changeable: true, values: Values::Range(-1, 30 * 24 * 60) },
 ];
 

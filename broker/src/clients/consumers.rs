@@ -10,7 +10,7 @@ use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData, Mes
 use remoting::server::{ConnHandle, Protocol};
 
 use super::subscriptions::{GroupSubscriptions, TopicChange};
-use super::{BroadcastMember, Client, Member};
+use super::{BroadcastMember, Client, Member, RequestedStart};
 use crate::filter::ConsumerFilters;
 use crate::limits::{self, LimitExceeded, MEMBERS, Priority, Reservation};
 use crate::push::ids_changed;
@@ -55,6 +55,8 @@ pub(crate) enum Departure {
 #[derive(Default)]
 struct Group {
     members: BTreeMap<u64, Member>,
+    /// What else is known of each member, by connection.
+    details: BTreeMap<u64, MemberDetails>,
     /// The members that broadcast, by connection.
     broadcasters: BTreeMap<u64, Arc<BroadcastMember>>,
     /// The number of members by client id.
@@ -63,6 +65,13 @@ struct Group {
     consume_type: Option<ConsumeType>,
     message_model: Option<MessageModel>,
     from_where: Option<ConsumeFromWhere>,
+}
+
+#[derive(Clone, Copy)]
+struct MemberDetails {
+    /// The time of the member's first heartbeat, in ms since the epoch.
+    joined_at: i64,
+    start: RequestedStart,
 }
 
 /// The subscriptions in a heartbeat.
@@ -161,6 +170,8 @@ impl Consumers {
             group.consume_type = data.consume_type;
             group.message_model = data.message_model;
             group.from_where = data.consume_from_where;
+            let start = RequestedStart::of(data);
+            group.details.entry(id).or_insert(MemberDetails { joined_at: now, start }).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
@@ -273,6 +284,13 @@ impl Consumers {
             subscription: group.subscriptions.get(topic, conn).cloned(),
         };
         Some((found, conn.filter(|_| group.is_broadcasting()).and_then(|conn| group.broadcasters.get(&conn).cloned())))
+    }
+
+    /// Returns where the member on a connection wants to start in a queue without an offset.
+    pub(crate) fn requested_start(&self, group: &str, conn: &ConnHandle) -> RequestedStart {
+        let table = self.table.read();
+        let details = table.groups.get(group).and_then(|group| group.details.get(&conn.id()));
+        details.map_or(RequestedStart::Unknown, |details| details.start)
     }
 
     /// The subscription of a connected group to a topic.
@@ -460,6 +478,7 @@ impl Group {
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {
+        self.details.remove(&conn);
         self.broadcasters.remove(&conn);
         self.subscriptions.remove(conn);
         self.members.remove(&conn).inspect(|removed| self.release_client_id(&removed.client.id))

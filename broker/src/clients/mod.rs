@@ -13,6 +13,7 @@ mod transaction_topics;
 use std::sync::Arc;
 
 use remoting::Language;
+use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData};
 use remoting::server::ConnHandle;
 
 pub(crate) use broadcaster::{BroadcastMember, BroadcastPosition, PullSource};
@@ -51,5 +52,27 @@ impl Member {
     /// Whether the last heartbeat is older than `timeout` (ms), or from before the clock was set back by more.
     pub fn is_expired(&self, now: i64, timeout: i64) -> bool {
         (now - self.seen).abs() > timeout
+    }
+}
+
+/// Where a member has asked to start in a queue in which its group has no offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestedStart {
+    FirstMessage,
+    End,
+    /// The heartbeat does not say which time.
+    Time,
+    Unknown,
+}
+
+impl RequestedStart {
+    fn of(heartbeat: &ConsumerData) -> RequestedStart {
+        // The heartbeat of Java's pull consumers names the end, whatever the application has chosen.
+        match heartbeat.consume_from_where.filter(|_| heartbeat.consume_type == Some(ConsumeType::Passively)) {
+            Some(ConsumeFromWhere::FirstOffset) => RequestedStart::FirstMessage,
+            Some(ConsumeFromWhere::LastOffset) => RequestedStart::End,
+            Some(ConsumeFromWhere::Timestamp) => RequestedStart::Time,
+            _ => RequestedStart::Unknown,
+        }
     }
 }

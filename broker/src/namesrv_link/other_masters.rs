@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, Live};
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
@@ -16,7 +17,6 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::NamesrvLink;
-use super::routes::RouteError;
 use crate::identity::Identity;
 
 /// How long the masters' addresses are used, as in Java.
@@ -25,6 +25,12 @@ const FRESH: Duration = Duration::from_secs(5);
 const RECENT: Duration = Duration::from_millis(500);
 /// The id of a master.
 const MASTER: i64 = 0;
+/// The timeout for the route of a topic, and again for its brokers. Both together are below a client's timeout of 5 s.
+const QUERY_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a server gets no query after a timeout. A client asks for its queues one by one, and would wait for each.
+const QUERY_BACKOFF: Duration = Duration::from_secs(5);
+/// The key of the name servers among the servers that have timed out.
+const NAME_SERVERS: &str = "";
 
 /// Why another broker gave no usable answer. The first two texts are Java's.
 #[derive(Debug, Error)]
@@ -43,15 +49,11 @@ pub enum PeerError {
     Client(#[from] ClientError),
 }
 
-/// Why some broker of a topic cannot be queried now.
-#[derive(Debug, Error)]
-pub(crate) enum QueryError {
-    #[error("no name server reports the route: {0}")]
-    Route(#[from] RouteError),
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("the broker at {0} is busy or has no master")]
-    Unavailable(String),
+/// Which brokers of a topic have responded to a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    AllBrokers,
+    SomeBrokers,
 }
 
 /// The masters of other brokers.
@@ -60,6 +62,8 @@ pub struct OtherMasters {
     link: Arc<NamesrvLink>,
     config: Arc<Live<BrokerConfig>>,
     masters: tokio::sync::Mutex<Masters>,
+    /// The time at which a query to an address has timed out.
+    timeouts: Mutex<HashMap<String, Instant>>,
 }
 
 #[derive(Default)]
@@ -71,7 +75,13 @@ struct Masters {
 impl OtherMasters {
     /// Creates the client; the name servers of `link` are asked for addresses when the first request is sent.
     pub fn new(who: &Identity, config: Arc<Live<BrokerConfig>>, link: Arc<NamesrvLink>) -> OtherMasters {
-        OtherMasters { client: who.client_for_brokers(), link, config, masters: tokio::sync::Mutex::default() }
+        OtherMasters {
+            client: who.client_for_brokers(),
+            link,
+            config,
+            masters: tokio::sync::Mutex::default(),
+            timeouts: Mutex::default(),
+        }
     }
 
     /// Sends a request to the master with a broker name and returns its answer, whatever the code. The limit is
@@ -118,35 +128,49 @@ impl OtherMasters {
         route.inspect_err(|error| tracing::warn!(topic, %error, "no name server reports the route of a topic")).ok()?
     }
 
-    /// Sends a query to each replica group in a topic's route besides `own`: to its master, or else to a slave.
-    ///
-    /// # Errors
-    /// A failure that may pass. Lasting rejections, such as those of Java's brokers, are among the responses.
-    pub(crate) async fn query_brokers_of(
-        &self,
-        topic: &str,
-        own: &str,
-        query: &Command,
-    ) -> Result<Vec<Command>, QueryError> {
-        const TRANSIENT: [ResponseCode; 3] =
-            [ResponseCode::SYSTEM_ERROR, ResponseCode::SYSTEM_BUSY, ResponseCode::SERVICE_NOT_AVAILABLE];
+    /// Sends a query to each replica group in a topic's route besides `own`: to its master, or else to a slave. Returns the
+    /// responses that arrive quickly. Lasting rejections, such as those of Java's brokers, are among them.
+    pub(crate) async fn query_brokers_of(&self, topic: &str, own: &str, query: &Command) -> (Vec<Command>, Coverage) {
         if self.link.servers.addresses().is_empty() {
-            return Ok(Vec::new());
+            return (Vec::new(), Coverage::AllBrokers);
         }
-        let mut others = self.link.route(topic).await?.map(|route| route.broker_datas).unwrap_or_default();
+        let Some(Ok(route)) = self.unless_slow(NAME_SERVERS, self.link.route(topic)).await else {
+            return (Vec::new(), Coverage::SomeBrokers);
+        };
+        let mut others = route.map(|route| route.broker_datas).unwrap_or_default();
         others.retain(|broker| broker.broker_name.as_deref() != Some(own));
         let replicas = others.into_iter().filter_map(|broker| broker.broker_addrs.into_iter().min());
         let calls = replicas.map(|(_, address)| async move {
-            match self.client.call(&address, query.clone(), self.timeout()).await {
-                Ok(response) if TRANSIENT.contains(&ResponseCode(response.code)) => {
-                    Err(QueryError::Unavailable(address))
-                }
-                // The address is not in `haAddresses`.
-                Err(ClientError::Connect { source, .. }) if source.kind() == ErrorKind::PermissionDenied => Ok(None),
-                response => Ok(Some(response?)),
-            }
+            // The call outlasts the timeout of the query, so that the backoff begins.
+            self.unless_slow(&address, self.client.call(&address, query.clone(), 2 * QUERY_TIMEOUT)).await
         });
-        Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+        let mut responses = Vec::new();
+        let mut coverage = Coverage::AllBrokers;
+        for result in join_all(calls).await {
+            match result {
+                Some(Ok(response)) if !ResponseCode(response.code).is_transient_failure() => responses.push(response),
+                // The address is not in `haAddresses`.
+                Some(Err(ClientError::Connect { source, .. })) if source.kind() == ErrorKind::PermissionDenied => {}
+                _ => coverage = Coverage::SomeBrokers,
+            }
+        }
+        (responses, coverage)
+    }
+
+    /// Returns the result of a call to a server, unless this call or a recent one has timed out.
+    async fn unless_slow<T>(&self, server: &str, call: impl Future<Output = T>) -> Option<T> {
+        if self.timeouts.lock().get(server).is_some_and(|time| time.elapsed() < QUERY_BACKOFF) {
+            return None;
+        }
+        let result = tokio::time::timeout(QUERY_TIMEOUT, call).await.ok();
+        if result.is_none() {
+            let server_name = if server == NAME_SERVERS { "the name server" } else { server };
+            tracing::warn!(server = server_name, "a server does not respond, so new groups start without its offsets");
+            let mut timeouts = self.timeouts.lock();
+            timeouts.retain(|_, time| time.elapsed() < QUERY_BACKOFF);
+            timeouts.insert(server.to_owned(), Instant::now());
+        }
+        result
     }
 
     fn timeout(&self) -> Duration {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use config::BrokerConfig;
+use remoting::attributes::starts_as_requested;
 use store::queue::Bound;
 use store::{Queue, ReadError, ReadRequest, ReadResult, ReadStatus};
 
@@ -219,10 +220,12 @@ impl<'a> Scan<'a> {
         let from_earliest = self.fetch.initial_position == InitialPosition::Earliest || source.kind.is_retry();
         let store = &self.popper.parts.store;
         let is_new = || store.with_downloads(|| source.positions.is_new_queue(store, queue));
-        let offset = match from_earliest || is_new()? || self.starts_in_memory(queue) {
+        let is_requested = starts_as_requested(&source.topic.attributes);
+        // By default the last message is delivered, as in Java.
+        let latest = (queue.max_offset() - i64::from(!is_requested)).max(0);
+        let offset = match from_earliest || is_new()? || !is_requested && self.starts_in_memory(queue) {
             true => min,
-            // As in Java the last message is delivered.
-            false => (queue.max_offset() - 1).max(0).min(self.first_since_creation(source)?.unwrap_or(i64::MAX)),
+            false => latest.min(self.first_since_creation(source)?.unwrap_or(i64::MAX)),
         };
         // After a crash the group must not count as new, or it would skip to the end once more. One record is enough
         // for all queues that it reads from their first message on.

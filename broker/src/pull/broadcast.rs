@@ -12,12 +12,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use remoting::header::PullMessage;
-use store::{All, Queue, ReadRequest, ReadResult, ReadStatus, Store};
+use store::Queue;
 
 use super::{Checked, Puller, Request};
 use crate::clients::{BroadcastMember, BroadcastPosition as Position, PullSource as Source};
+use crate::group_start::starts_in_memory;
 use crate::limits::{self, Priority, STATISTICS};
 use crate::monotonic_clock;
+use crate::tables::topics::Topic;
 
 /// The `requestSource` of a proxy that pulls for a broadcasting client.
 const PROXY_FOR_BROADCAST: i32 = 1;
@@ -37,6 +39,7 @@ struct QueuePositions {
 
 /// A broadcasting client that pulls from a queue.
 pub(super) struct Broadcaster<'a> {
+    topic: &'a Topic,
     queue: &'a Arc<Queue>,
     group: &'a str,
     id: &'a str,
@@ -67,7 +70,7 @@ impl Puller {
             _ => checked.broadcaster.as_deref().map(|member| (&*member.id, Source::Direct, Some(member)))?,
         };
         let cached = member.and_then(|member| member.position(Arc::as_ptr(queue).addr()));
-        Some(Broadcaster { queue, group: request.group, id, source, member, cached })
+        Some(Broadcaster { topic: &checked.topic, queue, group: request.group, id, source, member, cached })
     }
 
     /// The offset at which a client must continue instead of `requested`.
@@ -90,7 +93,7 @@ impl Puller {
         };
         let queue = client.queue;
         let committed = self.parts.offsets.query(&offset_group(client.group), queue.topic(), queue.id());
-        let initial = || if starts_in_memory(&self.parts.store, queue) { 0 } else { queue.max_offset() };
+        let initial = || if starts_in_memory(&self.parts.store, client.topic, queue) { 0 } else { queue.max_offset() };
         Some(committed.filter(|offset| *offset >= 0).or(lowest).unwrap_or_else(initial))
     }
 
@@ -167,15 +170,4 @@ impl Puller {
 
 fn offset_group(group: &str) -> String {
     format!("{group}@broadcast")
-}
-
-/// Whether the message at offset 0 exists and is recent, so that a new consumer may start there.
-pub(crate) fn starts_in_memory(store: &Store, queue: &Queue) -> bool {
-    if queue.local_min_offset() > 0 {
-        return false;
-    }
-    let first = ReadRequest { offset: 0, max_messages: 1, max_bytes: i32::MAX };
-    let mut read = ReadResult::default();
-    let is_unavailable = store.read_queue(queue, &first, &All, &mut read).is_err();
-    (is_unavailable || read.status == ReadStatus::Found) && !read.suggest_slave
 }

@@ -40,7 +40,6 @@ use crate::tables::offsets::Offsets;
 use crate::tables::static_topics::StaticTopics;
 use crate::tables::topics::TopicTable;
 use broadcast::BroadcastOffsets;
-pub(crate) use broadcast::starts_in_memory;
 pub use check::{Checked, Rejection};
 pub use page::{Page, Status};
 pub use read::Messages;

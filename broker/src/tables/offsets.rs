@@ -35,7 +35,7 @@ pub(crate) use self::changes::Tracker;
 use self::loaded::LoadedFile;
 pub(crate) use self::pages::LiteOffsetList;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
-pub(crate) use self::positions::{Epoch, Position, Positions, Rewinds};
+pub(crate) use self::positions::{Epoch, Joined, Position, Positions, Rewinds};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
 use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;
@@ -140,7 +140,7 @@ impl Offsets {
         let committed = Table::new();
         let load = |key: &str, change: &dyn Fn(&mut Entry)| {
             if let Some((topic, group)) = split_key(key) {
-                committed.with_created(group, topic, 0, |entry| change(&mut entry.lock()));
+                committed.with_created(group, topic, Joined::default(), |entry| change(&mut entry.lock()));
             }
         };
         for (key, queues) in shape.offset_table.0 {
@@ -152,6 +152,11 @@ impl Offsets {
                     entry.set(LMQ_QUEUE, offset);
                 }
             });
+        }
+        for (key, time) in shape.join_times.0 {
+            if let Some((topic, group)) = split_key(&key) {
+                committed.with(group, topic, |entry| entry.lock().joined.time = Some(time));
+            }
         }
         let offsets = Offsets {
             config,
@@ -228,7 +233,12 @@ impl Offsets {
             return Ok(positions);
         }
         check_new_entry(group, topic, queues)?;
-        Ok(Positions { offsets: self, entry: self.committed.get_or_create(group, topic, self.log_end()) })
+        Ok(Positions { offsets: self, entry: self.committed.get_or_create(group, topic, self.joins_now(topic)) })
+    }
+
+    fn joins_now(&self, topic: &str) -> Joined {
+        // There can be millions of light queues, and each is on one broker only.
+        Joined { log_offset: self.log_end(), time: (!is_lmq(topic)).then(store::clock::now_millis) }
     }
 
     fn log_end(&self) -> u64 {
@@ -242,7 +252,7 @@ impl Offsets {
 
     /// Sets a position of the broker's own services, or one that recovery has found. No memory limit applies.
     pub(crate) fn set(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
-        self.change(group, topic, 0, |entry| entry.set(queue_id, offset));
+        self.change(group, topic, Joined::default(), |entry| entry.set(queue_id, offset));
         self.mark_changed();
         self.count_commit();
     }
@@ -304,7 +314,7 @@ impl Offsets {
             Some(stored) => stored?,
             None => {
                 check_new_entry(group, topic, 1)?;
-                self.committed.with_created(group, topic, self.log_end(), store)?
+                self.committed.with_created(group, topic, self.joins_now(topic), store)?
             }
         };
         if before.is_some_and(|before| offset < before) {
@@ -433,7 +443,7 @@ impl Offsets {
     /// Replaces the committed offsets of a topic by those of another broker or tool.
     pub fn replace(&self, group: &str, topic: &str, queues: QueueOffsets) {
         // In place, because pops hold a reference.
-        self.change(group, topic, 0, |entry| entry.replace(queues));
+        self.change(group, topic, Joined::default(), |entry| entry.replace(queues));
         self.file.changed();
     }
 
@@ -535,7 +545,7 @@ impl Offsets {
         // Held until the offset is stored: a pull that takes the reset commits a later one.
         let mut waiting = resets.lock();
         waiting.insert(queue_id, Reset::Operator(offset));
-        self.change(group, topic, self.log_end(), |entry| entry.set(queue_id, offset));
+        self.change(group, topic, self.joins_now(topic), |entry| entry.set(queue_id, offset));
         drop(waiting);
         // What the group has pulled is no longer in flight.
         self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));

@@ -17,7 +17,8 @@ const HOUR_MILLIS: i64 = 60 * MINUTE_MILLIS;
 const LEVELS: &str = "messageDelayLevel=1s 2h";
 const LITE_TOPICS: &str = "enableLmq=true\nenableMultiDispatch=true\nminLiteTTl=0\nliteTtlCheckInterval=20";
 
-async fn start(builder: Builder) -> Cluster {
+/// Starts a cluster whose brokers' clocks can be stepped.
+pub async fn start(builder: Builder) -> Cluster {
     let mut cluster = builder.without_starting_brokers().await;
     cluster.all().for_each(|broker| cluster.broker(broker).set_clock_offset(0));
     cluster.start_brokers().await;

@@ -15,6 +15,7 @@ mod disks;
 mod elections;
 mod forwarding;
 mod group_address;
+mod group_start;
 mod handover;
 mod job_panics;
 mod large_tables;

@@ -1,12 +1,14 @@
 //! SYNC_GROUP_CREATION_TIME (900007): the gRPC service asks when a group was created, or names an earlier time that
-//! another broker has.
+//! another broker has. Other brokers ask since when the group has consumed a topic.
 
 use std::sync::Arc;
 
-use remoting::header::{GROUP_CREATED_AT, GetConsumeStats, HAS_OFFSETS};
+use remoting::header::{CONSUMING_FOR_MILLIS, GROUP_CREATED_AT, GetConsumeStats, HAS_OFFSETS};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
+use store::clock::now_millis;
 
+use crate::group_start::join_time;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
@@ -40,7 +42,10 @@ impl Handler for SyncCreationTime {
             self.groups.backdate(&group, time);
         }
         let has_offsets = self.offsets.positions(&group, &topic).is_some_and(|positions| !positions.is_empty());
-        let reply = Reply::ok().field(HAS_OFFSETS, has_offsets);
+        let mut reply = Reply::ok().field(HAS_OFFSETS, has_offsets);
+        if let Some(time) = join_time(&self.offsets, &self.groups, &group, &topic) {
+            reply = reply.field(CONSUMING_FOR_MILLIS, now_millis().saturating_sub(time).max(0));
+        }
         match self.groups.created_at(&group) {
             Some(time) => reply.field(GROUP_CREATED_AT, time).into(),
             None => reply.into(),

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::positions::Entry;
+use super::positions::{Entry, Joined};
 use super::{Offsets, QueueOffsets, split_key};
 
 /// A reader of changes.
@@ -60,8 +60,11 @@ impl Key {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct EntryValue {
     pub(crate) offsets: QueueOffsets,
-    /// See [`super::Positions::is_new_queue`].
+    /// See [`Joined::log_offset`].
     pub(crate) joined_at: u64,
+    /// See [`Joined::time`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) join_time: Option<i64>,
     /// Resets by an operator that no pull has reported yet.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) resets: QueueOffsets,
@@ -125,9 +128,9 @@ impl Offsets {
         let Some(value) = value else { return self.remove_entry(group, topic) };
         self.replace_resets(group, topic, &value.resets, &value.restarted);
         self.add_reuses(group, topic, &value.reused);
-        self.change(group, topic, 0, |entry| {
+        self.change(group, topic, Joined::default(), |entry| {
             entry.replace(value.offsets);
-            entry.joined_at = value.joined_at;
+            entry.joined = Joined { log_offset: value.joined_at, time: value.join_time };
         });
         self.mark_changed();
     }
@@ -143,22 +146,23 @@ impl Offsets {
 
     fn value(&self, key: &Key, entry: &Mutex<Entry>) -> EntryValue {
         let entry = entry.lock();
-        let (offsets, joined_at) = (entry.committed(), entry.joined_at);
+        let offsets = entry.committed();
+        let Joined { log_offset: joined_at, time: join_time } = entry.joined;
         // A reset locks the entry while it holds the lock of the resets.
         drop(entry);
         let (resets, restarted) = self.pending_resets(key.group(), key.topic());
-        EntryValue { offsets, joined_at, resets, restarted, reused: self.reuses(key.group(), key.topic()) }
+        EntryValue { offsets, joined_at, join_time, resets, restarted, reused: self.reuses(key.group(), key.topic()) }
     }
 
-    /// Changes an entry and tracks that. A new one gets `joined_at`.
+    /// Changes an entry and tracks that. A new one gets `joined`.
     pub(super) fn change<T>(
         &self,
         group: &str,
         topic: &str,
-        joined_at: u64,
+        joined: Joined,
         change: impl FnOnce(&mut Entry) -> T,
     ) -> T {
-        self.committed.with_created(group, topic, joined_at, |entry| {
+        self.committed.with_created(group, topic, joined, |entry| {
             let mut entry = entry.lock();
             self.track(&mut entry);
             change(&mut entry)

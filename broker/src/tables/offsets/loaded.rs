@@ -16,6 +16,7 @@ use super::snapshot::PopSnapshot;
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct LoadedFile {
     pub(super) data_version: DataVersion,
+    pub(super) join_times: Pairs<Box<str>, i64>,
     pub(super) journal_id: Option<u64>,
     pub(super) lite_horizon: Option<u64>,
     pub(super) lmq_offset_table: Option<BTreeMap<String, i64>>,

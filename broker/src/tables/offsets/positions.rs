@@ -22,7 +22,7 @@ pub(super) const QUEUE_BYTES: usize = 80;
 
 /// As [`QUEUE_BYTES`], for a pair of group and topic.
 pub(super) fn pair_bytes(group: &str, topic: &str) -> usize {
-    640 + 6 * (group.len() + topic.len())
+    672 + 7 * (group.len() + topic.len())
 }
 
 /// Changes whenever a commit or a reset sets a position. A pop that began in an earlier epoch must not move it.
@@ -67,6 +67,16 @@ impl Position {
     }
 }
 
+/// When a group got its first position in a topic on this broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Joined {
+    /// The end of the commit log at that moment. It is not saved, and so is 0 for a group that joined before startup.
+    pub(crate) log_offset: u64,
+    /// The time in ms since the epoch. It is unknown for light queues, and for offsets that were copied, or were saved by
+    /// Java or by a release before 0.6.0.
+    pub(crate) time: Option<i64>,
+}
+
 /// The table's entry for a group and a topic.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -74,24 +84,23 @@ pub(super) struct Entry {
     pub(super) notified: Notified,
     /// Sorted by queue id.
     queues: Vec<(i32, Position)>,
-    /// The end of the commit log when the group got its first position; 0 if that was before startup.
-    pub(super) joined_at: u64,
+    pub(super) joined: Joined,
     rewinds: Rewinds,
     pair_bytes: usize,
     memory: Reservation,
 }
 
 impl Entry {
-    pub(super) fn new(group: &str, topic: &str, joined_at: u64) -> Mutex<Entry> {
+    pub(super) fn new(group: &str, topic: &str, joined: Joined) -> Mutex<Entry> {
         let pair_bytes = pair_bytes(group, topic);
         let (key, memory) = (Key::new(group, topic), MEMORY.reserve(pair_bytes));
         let (notified, rewinds) = (Notified::default(), Rewinds::default());
-        Mutex::new(Entry { key, notified, queues: Vec::new(), joined_at, rewinds, pair_bytes, memory })
+        Mutex::new(Entry { key, notified, queues: Vec::new(), joined, rewinds, pair_bytes, memory })
     }
 
     /// The entry of a lite topic that was parked with this offset.
     pub(super) fn unparked(group: &str, topic: &str, offset: i64) -> Mutex<Entry> {
-        let mut entry = Entry::new(group, topic, 0);
+        let mut entry = Entry::new(group, topic, Joined::default());
         entry.get_mut().queues = vec![(QUEUE_ID, Position::parked(offset))];
         entry
     }
@@ -158,14 +167,19 @@ impl Positions<'_> {
         self.entry.lock().queues.is_empty()
     }
 
+    /// Returns when the group began to consume the topic; `None` if it has no position yet.
+    pub(crate) fn joined(&self) -> Option<Joined> {
+        Some(self.entry.lock()).filter(|entry| !entry.queues.is_empty()).map(|entry| entry.joined)
+    }
+
     /// Whether all messages of a queue arrived after the group had begun to consume the topic. The group then starts at
     /// the first of them. The queues that a new group finds are not such queues: there its client chooses the start.
     ///
     /// # Errors
     /// The first message is unavailable. The call waits for no download.
     pub(crate) fn is_new_queue(&self, store: &Store, queue: &Queue) -> Result<bool, ReadError> {
-        let joined_at = Some(self.entry.lock()).filter(|entry| !entry.queues.is_empty()).map(|entry| entry.joined_at);
-        let (Some(joined_at), min) = (joined_at, queue.min_offset()) else { return Ok(false) };
+        let Some(Joined { log_offset: joined_at, .. }) = self.joined() else { return Ok(false) };
+        let min = queue.min_offset();
         if min >= queue.local_min_offset() {
             return Ok(queue.entry(min).and_then(|first| u64::try_from(first.unit.phys).ok()) >= Some(joined_at));
         }

@@ -127,6 +127,9 @@ struct File<'a> {
     tables: Tables<'a>,
     #[serde(flatten)]
     extras: Option<&'a Extras>,
+    /// Only FerroMQ has this member too. A patch changes its rows one by one, so it is not among the extras.
+    #[serde(rename = "joinTimes", skip_serializing_if = "BTreeMap::is_empty")]
+    join_times: BTreeMap<&'a str, i64>,
 }
 
 impl Offsets {
@@ -185,13 +188,19 @@ impl Offsets {
         for group in lite_groups.iter().filter(|_| extras.is_none()) {
             tables.group_topic_map.entry(group).or_default().lite = Some((table, group));
         }
-        encode(&File { tables, extras }, pretty)
+        let saved_rows = rows.iter().filter(|_| extras.is_some());
+        let join_times = saved_rows.filter_map(|(key, entry)| Some((key.as_str(), entry.lock().joined.time?)));
+        encode(&File { tables, extras, join_times: join_times.collect() }, pretty)
     }
 
     /// The entries that have changed since the last save. What is not read back is left out.
     fn encode_changes(&self, extras: &Extras) -> Patch {
         let mut patch = Patch::default();
         self.take_changes(Tracker::Journal, |key, value| {
+            if !is_lmq(key.topic()) {
+                let join_time = value.as_ref().and_then(|value| value.join_time);
+                patch.set_row("joinTimes", key.as_str(), join_time.map(|time| time.to_string()));
+            }
             let mut queues = value.map(|value| value.offsets);
             if self.light && is_lmq(key.group()) {
                 patch.set_row(

@@ -12,7 +12,7 @@ use store::lmq::{QUEUE_ID, split_lite};
 
 use super::QueueOffsets;
 use super::changes::Key;
-use super::positions::{Entry, Position};
+use super::positions::{Entry, Joined, Position};
 use crate::group_topics::GroupTopics;
 use crate::limits::{LITE_OFFSETS, Reservation, lite_offset_bytes};
 
@@ -140,18 +140,18 @@ impl Table {
         &self,
         group: &str,
         topic: &str,
-        joined_at: u64,
+        joined: Joined,
         call: impl FnOnce(&Mutex<Entry>) -> T,
     ) -> T {
         if !is_lite(topic) {
-            return call(&self.get_or_create(group, topic, joined_at));
+            return call(&self.get_or_create(group, topic, joined));
         }
         let mut groups = self.lite.lock();
         let known = groups.entry(group.into()).or_insert_with(LiteGroup::new);
         if let Some(slot) = known.slots.get_mut(topic) {
             return slot.change(group, topic, call);
         }
-        let entry = Entry::new(group, topic, joined_at);
+        let entry = Entry::new(group, topic, joined);
         let result = call(&entry);
         known.insert(group, topic, Slot::of(entry));
         result
@@ -175,14 +175,14 @@ impl Table {
     }
 
     /// As [`Table::get`], with a new entry if there is none.
-    pub(super) fn get_or_create(&self, group: &str, topic: &str, joined_at: u64) -> Arc<Mutex<Entry>> {
+    pub(super) fn get_or_create(&self, group: &str, topic: &str, joined: Joined) -> Arc<Mutex<Entry>> {
         if !is_lite(topic) {
-            return self.ordinary.get_or_insert_with(group, topic, || Entry::new(group, topic, joined_at));
+            return self.ordinary.get_or_insert_with(group, topic, || Entry::new(group, topic, joined));
         }
         let mut groups = self.lite.lock();
         let known = groups.entry(group.into()).or_insert_with(LiteGroup::new);
         known.slots.get_mut(topic).map(|slot| slot.unpark(group, topic)).unwrap_or_else(|| {
-            let entry = Arc::new(Entry::new(group, topic, joined_at));
+            let entry = Arc::new(Entry::new(group, topic, joined));
             known.insert(group, topic, Slot::Active(entry.clone()));
             entry
         })
