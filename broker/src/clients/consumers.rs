@@ -9,6 +9,7 @@ use remoting::body::diagnostics::SubscriptionSummary;
 use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData, MessageModel, SubscriptionData};
 use remoting::server::{ConnHandle, Protocol};
 
+use super::reported::ReportedSubscriptions;
 use super::subscriptions::{GroupSubscriptions, TopicChange};
 use super::{BroadcastMember, Client, Member, RequestedStart};
 use crate::filter::ConsumerFilters;
@@ -29,6 +30,8 @@ pub struct Consumers {
     table: RwLock<Table>,
     /// Groups whose members get a notice in the next round: large ones, or all (`realTimeNotifyConsumerChange=false`).
     waiting: Mutex<HashMap<String, Vec<ConnHandle>>>,
+    /// The subscriptions that no heartbeat has brought yet.
+    pub(crate) reported: ReportedSubscriptions,
 }
 
 #[derive(Default)]
@@ -112,7 +115,13 @@ pub struct Membership {
 impl Consumers {
     /// An empty table.
     pub fn new(config: Arc<Live<BrokerConfig>>, filters: Arc<ConsumerFilters>) -> Consumers {
-        Consumers { config, filters, table: RwLock::default(), waiting: Mutex::default() }
+        Consumers {
+            config,
+            filters,
+            table: RwLock::default(),
+            waiting: Mutex::default(),
+            reported: ReportedSubscriptions::default(),
+        }
     }
 
     /// Sets the listener that gets group and client id when the last member with that id leaves. It is called under the table's lock.

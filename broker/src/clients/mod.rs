@@ -6,6 +6,7 @@ mod consumers;
 mod housekeeping;
 mod locks;
 mod producers;
+mod reported;
 mod revocation;
 mod subscriptions;
 mod transaction_topics;

@@ -195,7 +195,7 @@ fn fingerprint(sorted: &[&SubscriptionData]) -> Fingerprint {
 }
 
 /// The approximate bytes of a subscription in memory.
-fn subscription_size(data: &SubscriptionData) -> usize {
+pub(super) fn subscription_size(data: &SubscriptionData) -> usize {
     const FIXED: usize = 460;
     /// The first nodes of the sets of tags and codes.
     const SETS: usize = 350;

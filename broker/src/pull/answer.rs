@@ -8,14 +8,14 @@ use remoting::{Reply, ResponseCode};
 use store::{Missing, Queue, ReadError, Store};
 use tokio::sync::Semaphore;
 
+use super::before_heartbeat::ClientHints;
 use super::logical::Located;
+use super::request::COMMIT;
 use super::wait::deadline;
 use super::{Messages, Page, Puller, Rejection, Request, Status, Subscription, Waiter};
 use crate::authorization::Principal;
 use crate::message::refusal::{FETCH_TIMEOUT, Refusal};
 
-/// Flag: `commitOffset` is valid.
-const COMMIT: i32 = 1;
 /// Flag: the pull may wait for messages.
 const SUSPEND: i32 = 1 << 1;
 /// Flag: the request contains its subscription.
@@ -66,9 +66,9 @@ impl Puller {
         if self.parts.identity.role.is_slave() && !config.slave_read_enable && !config.enable_controller_mode {
             return Refusal::busy().into();
         }
-        let checked = match self.check(&config, &request) {
+        let checked = match self.check_with_hints(&config, &request, ClientHints::of(header)) {
             Ok(checked) => checked,
-            Err(Rejection { code, remark, header }) => return cx.write(code, Some(&remark), &header, &[]),
+            Err(rejection) => return self.reject_or_ask(cx, &config, header, &request, rejection),
         };
         let broadcaster = self.broadcaster(header, &request, &checked);
         let broadcaster = broadcaster.filter(|_| config.enable_broadcast_offset_store && logical.is_none());
@@ -140,6 +140,7 @@ impl Puller {
                 queue,
                 group: checked.group,
                 filter: checked.filter,
+                hints: checked.hints,
                 offset: request.offset,
                 checked: request.offset,
                 group_subscription: request.subscription.group_version(),

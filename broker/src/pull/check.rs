@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use config::BrokerConfig;
 use remoting::ResponseCode;
-use remoting::body::heartbeat::{ConsumeType, MessageModel};
+use remoting::body::heartbeat::{ConsumeType, MessageModel, SubscriptionData};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::{FieldSink, WriteHeader};
 use store::Queue;
 
+use super::before_heartbeat::ClientHints;
 use super::{Client, Puller, Request, Subscription};
 use crate::clients::{BroadcastMember, Found};
 use crate::filter::{ConsumerFilter, Filter, SqlFilter, TagFilter, tags};
@@ -24,6 +25,8 @@ pub struct Checked {
     /// `None`: a lite topic without messages.
     pub(super) queue: Option<Arc<Queue>>,
     pub(super) filter: Filter,
+    /// The hints that the choice of the filter has needed. They say nothing if a heartbeat has brought the subscription.
+    pub(super) hints: ClientHints,
     /// The statistics and the pull offset of the group.
     pub(super) group_pulls: Arc<GroupPulls>,
     /// The sender, if it is a broadcasting push consumer.
@@ -72,6 +75,16 @@ impl Puller {
     /// # Errors
     /// It may not.
     pub fn check(&self, config: &BrokerConfig, request: &Request<'_>) -> Result<Checked, Rejection> {
+        self.check_with_hints(config, request, ClientHints::default())
+    }
+
+    /// As [`Puller::check`], for a pull that may have arrived [before its heartbeat](super::before_heartbeat).
+    pub(super) fn check_with_hints(
+        &self,
+        config: &BrokerConfig,
+        request: &Request<'_>,
+        client_hints: ClientHints,
+    ) -> Result<Checked, Rejection> {
         if config.broker_permission & PERM_READ == 0 {
             return forbid(BY_BROKER, format!("the broker[{}] pulling message is forbidden", config.broker_ip1));
         }
@@ -98,17 +111,17 @@ impl Puller {
             return reject(ResponseCode::INVALID_PARAMETER, remark);
         }
         let mut broadcaster = None;
+        let mut hints = ClientHints::default();
         let filter = match request.subscription {
             Subscription::Parsed(filter) => filter.clone(),
             Subscription::Expression { text, kind } => self.filter_of_expression(config, request, text, kind)?,
             Subscription::OfGroup { version } => {
                 let found = self.parts.consumers.find_for_pull(request.group, request.topic, request.client.conn);
-                let Some((found, member)) = found else {
-                    let remark = format!("the consumer's group info not exist{FAQ}");
-                    return reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark);
-                };
-                broadcaster = member;
-                self.filter_of_group(config, request, &group, found, version)?
+                let (found, member) = found.unzip();
+                broadcaster = member.flatten();
+                let filter;
+                (filter, hints) = self.filter_of_group(config, request, &group, found, version, client_hints)?;
+                filter
             }
         };
         if config.reject_pull_consumer_enable && self.is_unknown(&request.client, request.group) {
@@ -126,35 +139,61 @@ impl Puller {
             Some(lite) => store.queue(&lite, request.queue_id),
         };
         let group_pulls = topic.pull_cache.of(request.topic, &group, &self.parts.offsets, &self.parts.stats);
-        Ok(Checked { topic, group, queue, filter, group_pulls, broadcaster })
+        Ok(Checked { topic, group, queue, filter, hints, group_pulls, broadcaster })
     }
 
-    /// The filter of the group's subscription.
+    /// Returns the filter of the group's subscription, and the hints that were needed.
     fn filter_of_group(
         &self,
         config: &BrokerConfig,
         request: &Request<'_>,
         group: &SubscriptionGroupConfig,
-        found: Found,
+        found: Option<Found>,
         version: i64,
-    ) -> Result<Filter, Rejection> {
-        if !group.consume_broadcast_enable && found.message_model == Some(MessageModel::Broadcasting) {
-            let remark = format!("the consumer group[{}] can not consume by broadcast way", request.group);
-            return forbid(BY_BROADCAST, remark);
+        hints: ClientHints,
+    ) -> Result<(Filter, ClientHints), Rejection> {
+        let no_heartbeat =
+            || reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, format!("the consumer's group info not exist{FAQ}"));
+        if !group.consume_broadcast_enable {
+            match &found {
+                Some(Found { message_model: Some(MessageModel::Broadcasting), .. }) => {
+                    let remark = format!("the consumer group[{}] can not consume by broadcast way", request.group);
+                    return forbid(BY_BROADCAST, remark);
+                }
+                None if !hints.is_clustering => return no_heartbeat(),
+                _ => {}
+            }
         }
         if self.parts.groups.is_read_forbidden(request.group, request.topic) {
             let remark = format!("the consumer group[{}] is forbidden for topic[{}]", request.group, request.topic);
             return forbid(BY_SUBSCRIPTION, remark);
         }
-        let Some(subscription) = found.subscription else {
-            let remark = format!("the consumer's subscription not exist{FAQ}");
-            return reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark);
-        };
-        if subscription.sub_version < version {
-            return reject(ResponseCode::SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest");
+        let known = found.as_ref().map(|found| found.subscription.as_deref());
+        if let Some(subscription) = known.flatten().filter(|subscription| subscription.sub_version >= version) {
+            return Ok((self.filter_of_subscription(config, request, subscription, version)?, ClientHints::default()));
         }
+        match (self.filter_before_heartbeat(config, request, version, hints), known) {
+            (Some(filter), _) => Ok((filter?, hints)),
+            (None, None) => no_heartbeat(),
+            (None, Some(None)) => {
+                reject(ResponseCode::SUBSCRIPTION_NOT_EXIST, format!("the consumer's subscription not exist{FAQ}"))
+            }
+            (None, Some(Some(_))) => {
+                reject(ResponseCode::SUBSCRIPTION_NOT_LATEST, "the consumer's subscription not latest")
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn filter_of_subscription(
+        &self,
+        config: &BrokerConfig,
+        request: &Request<'_>,
+        subscription: &SubscriptionData,
+        version: i64,
+    ) -> Result<Filter, Rejection> {
         if subscription.is_tag_type() {
-            return self.filter_by_tags(TagFilter::of(&subscription));
+            return self.filter_by_tags(TagFilter::of(subscription));
         }
         let (kind, text) =
             (subscription.expression_type.as_deref(), subscription.sub_string.as_deref().unwrap_or_default());

@@ -53,6 +53,7 @@ impl Puller {
                     queue: queue.clone(),
                     group: checked.group.clone(),
                     filter: checked.filter.clone(),
+                    hints: checked.hints,
                     offset: request.offset,
                     checked: request.offset,
                     group_subscription: request.subscription.group_version(),

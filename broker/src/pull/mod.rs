@@ -6,6 +6,7 @@
 //! answer.
 
 mod answer;
+mod before_heartbeat;
 mod broadcast;
 mod check;
 mod cold;

@@ -1,5 +1,6 @@
 //! How a read ended: status and offsets, with Java's codes and remarks.
 
+use config::BrokerConfig;
 use remoting::{FieldSink, ResponseCode, WriteHeader};
 use store::ReadStatus;
 
@@ -91,6 +92,19 @@ pub struct Page {
 }
 
 impl Page {
+    /// Returns the page that makes a client repeat its pull at once, from the same offset.
+    pub(super) fn pull_again(config: &BrokerConfig, checked: &Checked, offset: i64) -> Page {
+        let status = Status::NoMatchedMessage;
+        let mut page = Page { status, next: offset, code: status.code(offset), ..Page::empty(checked) };
+        if let Some(queue) = &checked.queue {
+            (page.min, page.max) = (queue.min_offset(), queue.max_offset());
+        }
+        if config.slave_read_enable {
+            page.suggest = checked.group.broker_id;
+        }
+        page
+    }
+
     /// The end of a read that has not begun.
     pub(super) fn empty(checked: &Checked) -> Page {
         Page {

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::answer::{send, send_rejection};
 use super::check::Checked;
-use super::page::{Page, Status};
+use super::page::Page;
 use super::waiter::{Waiter, queue_key};
 use super::{Messages, Puller, Request};
 
@@ -115,14 +115,14 @@ impl Puller {
             waiter.reply_to.send(&refusal.into());
             return None;
         }
-        let checked = match self.check(config, &waiter.request()) {
+        let checked = match self.check_with_hints(config, &waiter.request(), waiter.hints) {
             Ok(checked) => checked,
             Err(rejection) => {
                 send_rejection(waiter.reply_to, &rejection);
                 return None;
             }
         };
-        if waiter.is_outdated(&checked.filter) {
+        if waiter.is_outdated(&checked) {
             self.let_pull_again(config, waiter, &checked);
             return None;
         }
@@ -133,15 +133,7 @@ impl Puller {
     /// filter the messages by its old tags and drop some that the new subscription includes. Java sends them,
     /// and they are lost.
     fn let_pull_again(&self, config: &BrokerConfig, waiter: Waiter, checked: &Checked) {
-        let mut page = Page::empty(checked);
-        (page.status, page.next) = (Status::NoMatchedMessage, waiter.offset);
-        page.code = page.status.code(waiter.offset);
-        if let Some(queue) = &checked.queue {
-            (page.min, page.max) = (queue.min_offset(), queue.max_offset());
-        }
-        if config.slave_read_enable {
-            page.suggest = checked.group.broker_id;
-        }
+        let page = Page::pull_again(config, checked, waiter.offset);
         self.send(waiter, Messages::none(page));
     }
 

@@ -8,8 +8,9 @@ use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::server::ReplyTo;
 use store::Queue;
 
+use super::before_heartbeat::ClientHints;
 use super::logical::LogicalWait;
-use super::{Request, Subscription};
+use super::{Checked, Request, Subscription};
 use crate::authorization::Principal;
 use crate::filter::Filter;
 use crate::long_polling::Waiting;
@@ -23,6 +24,8 @@ pub(super) struct Waiter {
     /// Only its name is used.
     pub(super) group: Arc<SubscriptionGroupConfig>,
     pub(super) filter: Filter,
+    /// See [`Checked::hints`].
+    pub(super) hints: ClientHints,
     /// The requested offset.
     pub(super) offset: i64,
     /// All messages before this offset are known not to match.
@@ -61,9 +64,11 @@ impl Waiter {
         }
     }
 
-    /// Whether the tags of the group's subscription have changed since the request.
-    pub(super) fn is_outdated(&self, now: &Filter) -> bool {
-        match (&self.filter, now) {
+    /// Whether the tags of the group's subscription may have changed since the request.
+    pub(super) fn is_outdated(&self, now: &Checked) -> bool {
+        match (&self.filter, &now.filter) {
+            // The broker has never known the tags of the request, so it cannot compare them with the heartbeat's.
+            _ if self.hints.filters_by_tags => !now.hints.filters_by_tags,
             (Filter::Tags(asked), Filter::Tags(now)) => !asked.is_all() && asked != now,
             (Filter::Tags(asked), _) => !asked.is_all(),
             // Clients do not filter by expression again.

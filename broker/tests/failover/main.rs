@@ -12,6 +12,7 @@ mod clocks;
 mod completeness;
 mod consumers;
 mod disks;
+mod early_pulls;
 mod elections;
 mod forwarding;
 mod group_address;

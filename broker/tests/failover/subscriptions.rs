@@ -11,7 +11,7 @@ use test_cluster::{Cluster, TestClient, sdk};
 use test_support::eventually;
 
 /// A tag of one letter has its character code as its hash.
-fn heartbeat(id: &str, version: i64, topics: &[&str], filter: &str) -> Command {
+pub fn heartbeat(id: &str, version: i64, topics: &[&str], filter: &str) -> Command {
     let mut body: Value = serde_json::from_slice(&requests::heartbeat(id, "G", topics).body).unwrap();
     let data = &mut body["consumerDataSet"][0]["subscriptionDataSet"][0];
     (data["subString"], data["subVersion"]) = (filter.into(), version.into());

@@ -331,10 +331,12 @@ async fn p_05_pull_subscription_check() {
         let answer = peer.call(ask("GSV", "T1", version)).await;
         assert_eq!((answer.code, records(&answer.body).len()), (0, 1), "{version}");
     }
-    let answer = peer.call(ask("GSV", "T1", 101)).await;
+    // A pull that names the type TAG is served, because its client filters again.
+    let without_type = |topic, version| requests::without(ask("GSV", topic, version), "expressionType");
+    let answer = peer.call(without_type("T1", 101)).await;
     assert_eq!((answer.code, answer.remark.as_deref()), (25, Some("the consumer's subscription not latest")));
     assert!(answer.fields.is_empty());
-    let answer = peer.call(ask("GSV", "T2", 100)).await;
+    let answer = peer.call(without_type("T2", 100)).await;
     assert_eq!(answer.code, 24);
     assert!(answer.remark.unwrap().starts_with("the consumer's subscription not exist"));
     broker.stop().await;

@@ -1,0 +1,136 @@
+//! Pulls of push consumers that arrive before the heartbeat with their subscription.
+
+use remoting::{Command, RequestCode, ResponseCode};
+use serde_json::json;
+use test_cluster::requests::{self, set, without};
+use test_cluster::responses::{number, records};
+use test_cluster::{Cluster, TestClient};
+
+use crate::subscriptions::heartbeat;
+
+const COMMIT: i32 = 1;
+const SUSPEND: i32 = 2;
+
+/// Starts a broker and a proxy. The topic `T` has the messages `a`, `b` and `c`, each with its body as its tag.
+async fn start() -> Cluster {
+    let cluster = Cluster::builder().proxies(1).key("enablePropertyFilter", true).start().await;
+    cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+    for tag in ["a", "b", "c"] {
+        cluster.client(0).send("T", 0, &format!("TAGS={tag}"), tag).await;
+    }
+    cluster
+}
+
+/// Builds the pull of a push consumer, which does not contain its subscription.
+fn pull(kind: &str, version: i64) -> Command {
+    let pull = without(set(requests::pull("G", "T", 0, 0, ""), "sysFlag", 0), "subscription");
+    set(set(pull, "expressionType", kind), "subVersion", version)
+}
+
+async fn bodies(client: &TestClient, pull: Command) -> String {
+    records(&client.ok(pull).await.body).into_iter().map(|message| message.body).collect()
+}
+
+/// Responds to the broker's request for the client's state, whose other members are not standard JSON.
+async fn report(client: &TestClient, version: i64, expression: &str) {
+    let request = client.next_request_of(RequestCode::GET_CONSUMER_RUNNING_INFO).await;
+    assert_eq!(request.get("consumerGroup"), Some("G"));
+    let subscription = json!({"topic": "T", "subString": expression, "subVersion": version, "expressionType": "SQL92"});
+    let queues = r#"{{"brokerName":"bk1","queueId":0,"topic":"T"}:{"commitOffset":0}}"#;
+    let body = format!(r#"{{"mqTable":{queues},"subscriptionSet":[{subscription}]}}"#);
+    client.respond(&request, Command { code: 0, ..request.clone() }.body(body)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tag_pull_gets_all_messages_until_its_heartbeat_arrives() {
+    let mut cluster = start().await;
+    for client in [cluster.client(0), cluster.proxy(0).client()] {
+        assert_eq!(bodies(&client, pull("TAG", 100)).await, "abc", "before the first heartbeat");
+        client.ok(heartbeat("c", 100, &["T"], "a")).await;
+        assert_eq!(bodies(&client, pull("TAG", 100)).await, "a");
+        assert_eq!(bodies(&client, pull("TAG", 101)).await, "abc", "the tags may have changed");
+        client.ok(heartbeat("c", 101, &["T"], "b")).await;
+        assert_eq!(bodies(&client, pull("TAG", 101)).await, "b");
+        client
+            .ok(requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "c"), ("consumerGroup", "G")]))
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pull_without_a_version_is_rejected_because_the_go_client_sends_it_for_sql92() {
+    let cluster = start().await;
+    assert_eq!(cluster.client(0).call(pull("TAG", 0)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unfiltered_long_poll_is_repeated_after_a_heartbeat() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    let long_poll = |offset| {
+        let pull = set(set(pull("TAG", 100), "queueOffset", offset), "sysFlag", SUSPEND);
+        set(pull, "suspendTimeoutMillis", 60_000)
+    };
+    let waiting = client.write(long_poll(3)).await;
+    client.send("T", 0, "TAGS=d", "d").await;
+    assert_eq!(records(&client.response(waiting).await.body)[0].body, "d");
+
+    // The client would filter the response by the tags of version 100, and so drop the message.
+    let waiting = client.write(long_poll(4)).await;
+    client.ok(heartbeat("c", 101, &["T"], "e")).await;
+    client.send("T", 0, "TAGS=e", "e").await;
+    let response = client.response(waiting).await;
+    assert_eq!(
+        (ResponseCode(response.code), number(&response, "nextBeginOffset")),
+        (ResponseCode::PULL_RETRY_IMMEDIATELY, 4)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_of_a_group_apply_before_its_heartbeat() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    client.ok(requests::create_group("G", r#","consumeBroadcastEnable":false"#)).await;
+    assert_eq!(client.call(pull("TAG", 100)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0, "it may broadcast");
+    let committing = set(pull("TAG", 100), "sysFlag", COMMIT);
+    assert_eq!(bodies(&client, committing.clone()).await, "abc");
+    let fields = [("group", "G"), ("topic", "T"), ("readable", "false")];
+    client.ok(requests::request(RequestCode::UPDATE_AND_GET_GROUP_FORBIDDEN, &fields)).await;
+    assert_eq!(client.call(committing).await.code, ResponseCode::NO_PERMISSION.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_sql92_pull_gets_the_expression_that_its_client_reports() {
+    let mut cluster = start().await;
+    for client in [cluster.client(0), cluster.proxy(0).client()] {
+        for (version, tag) in [(100, "a"), (101, "c")] {
+            // The pulls of all queues share one request.
+            let pulls = [client.write(pull("SQL92", version)).await, client.write(pull("SQL92", version)).await];
+            report(&client, version, &format!("TAGS = '{tag}'")).await;
+            for opaque in pulls {
+                let response = client.response(opaque).await;
+                // The second pull may have arrived after the report.
+                if response.code != ResponseCode::SUCCESS.0 {
+                    assert_eq!(ResponseCode(response.code), ResponseCode::PULL_RETRY_IMMEDIATELY);
+                    assert_eq!(number(&response, "nextBeginOffset"), 0);
+                }
+            }
+            assert_eq!(bodies(&client, pull("SQL92", version)).await, tag);
+            client.ok(heartbeat("c", 100, &["T"], "TAGS = 'a'")).await;
+        }
+        client
+            .ok(requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "c"), ("consumerGroup", "G")]))
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_sql92_pull_is_rejected_if_the_report_is_useless() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    client.ok(heartbeat("c", 100, &["T"], "TAGS = 'a'")).await;
+    let waiting = client.write(pull("SQL92", 101)).await;
+    let request = client.next_request_of(RequestCode::GET_CONSUMER_RUNNING_INFO).await;
+    client.respond(&request, Command { code: 0, ..request.clone() }.body("{")).await;
+    assert_eq!(client.response(waiting).await.code, ResponseCode::SUBSCRIPTION_NOT_LATEST.0);
+}
