@@ -1,6 +1,6 @@
 //! Connected consumer groups: members, subscriptions, and notices of changes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
@@ -201,9 +201,15 @@ impl Consumers {
         filters.map(|()| true)
     }
 
-    /// Removes a client from a group on its request.
+    /// Removes a client from a group on its request, together with the connections that it has lost.
     pub fn unregister(&self, group: &str, conn: &ConnHandle, notify: bool) {
-        let members = self.table.write().leave(group, conn.id(), Departure::Unregistered);
+        let members = {
+            let mut table = self.table.write();
+            for lost in table.groups.get(group).map(|group| group.lost_connections(conn)).unwrap_or_default() {
+                table.leave(group, lost, Departure::Disconnected);
+            }
+            table.leave(group, conn.id(), Departure::Unregistered)
+        };
         self.forget_filters(group);
         if let Some(members) = members.filter(|_| notify) {
             self.tell(group, members);
@@ -344,12 +350,15 @@ impl Consumers {
     }
 
     /// The ids of the members among which queues are divided; `None` if there are none. gRPC clients take no part in a
-    /// rebalance, so their queues would have no consumer.
+    /// rebalance, so their queues would have no consumer. Each id occurs once, although a client that has reconnected, or
+    /// that also uses a replica, has two connections. Otherwise the queues of the second entry would have no consumer either.
     pub(crate) fn rebalancing_ids(&self, group: &str) -> Option<Vec<String>> {
         let table = self.table.read();
         let clients = table.groups.get(group)?.members.values().map(|member| &member.client);
         let clients = clients.filter(|client| client.conn.protocol() == Protocol::Remoting);
-        Some(clients.map(|client| client.id.to_string()).collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+        let mut listed = HashSet::new();
+        let ids = clients.filter(|client| listed.insert(&client.id)).map(|client| client.id.to_string());
+        Some(ids.collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
     }
 
     /// The topics of a group's members, each with the time since which it has been subscribed to (ms since the epoch).
@@ -388,6 +397,14 @@ impl Consumers {
     /// The names of all connected groups.
     pub fn names(&self) -> Vec<String> {
         self.table.read().groups.keys().cloned().collect()
+    }
+
+    /// Asks the members of a group to rebalance.
+    pub(super) fn request_rebalance(&self, group: &str) {
+        let members = self.table.read().groups.get(group).map(Group::connections);
+        if let Some(members) = members {
+            self.tell(group, members);
+        }
     }
 
     /// Sends the delayed notices.
@@ -484,6 +501,20 @@ impl Group {
         if let Some(former) = own.map(|(conn, _)| *conn).rfind(|conn| self.subscriptions.contains(*conn)) {
             self.subscriptions.inherit(client.conn.id(), former);
         }
+    }
+
+    /// Returns the other connections of the client on `conn` that have sent no heartbeat since it joined over `conn`.
+    fn lost_connections(&self, conn: &ConnHandle) -> Vec<u64> {
+        let Some((own, details)) = self.members.get(&conn.id()).zip(self.details.get(&conn.id())) else {
+            return Vec::new();
+        };
+        let is_lost = |other: &Member| {
+            other.client.id == own.client.id
+                && other.client.user == own.client.user
+                && other.client.conn.protocol() == Protocol::Remoting
+                && other.seen <= details.joined_at
+        };
+        self.members.range(..conn.id()).filter(|(_, other)| is_lost(other)).map(|(id, _)| *id).collect()
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {

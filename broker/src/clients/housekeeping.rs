@@ -5,7 +5,7 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live};
 use remoting::server::ConnHandle;
 
-use super::{Consumers, Producers, QueueLocks, lock_time};
+use super::{Consumers, Producers, QueueLocks};
 use crate::filter::ConsumerFilters;
 use crate::limits;
 
@@ -78,7 +78,8 @@ impl Clients {
                 conn.close();
             }
         }
-        self.locks.sweep(lock_time());
+        self.expire_locks();
+        self.consumers.reported.sweep();
     }
 }
 

@@ -18,6 +18,9 @@ const LOCK_BYTES: usize = 320;
 /// The lifetime of a lock that is not renewed (ms).
 pub const LOCK_LIFE: i64 = 60_000;
 
+/// How long a rebalance that was under way may still ask for locks after its client has unregistered.
+const DEPARTURE_MEMORY_MILLIS: i64 = 10_000;
+
 /// Returns the current time for [`QueueLocks`], in milliseconds. It starts at the wall clock's time, but ignores that clock's
 /// steps, which would give a queue two owners.
 pub(crate) fn lock_time() -> i64 {
@@ -62,6 +65,13 @@ pub(crate) struct Locked {
     pub(crate) exceeded: Option<LimitExceeded>,
 }
 
+/// Says whether another client was refused one of the locks that have been released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Demand {
+    Unwanted,
+    Wanted,
+}
+
 /// A lock: the group, and the queue without its broker.
 pub(crate) type LockId = (String, MessageQueue);
 
@@ -75,6 +85,8 @@ struct Table {
     changed: HashMap<LockId, Option<Reservation>>,
     last_grant: Grant,
     last_replicated: Grant,
+    /// The [`lock_time`] at which a client has unregistered, by group and client id.
+    departures: HashMap<(String, String), (i64, Reservation)>,
 }
 
 struct Holder {
@@ -82,6 +94,7 @@ struct Holder {
     /// The [`lock_time`] of the last renewal.
     at: i64,
     grant: Grant,
+    demand: Demand,
     memory: Reservation,
 }
 
@@ -121,7 +134,7 @@ impl QueueLocks {
             return None;
         }
         let mut table = self.table.lock();
-        let Table { groups, len, changed, last_grant, last_replicated } = &mut *table;
+        let Table { groups, len, changed, last_grant, last_replicated, .. } = &mut *table;
         let holders = groups.entry(group.to_owned()).or_default();
         let client: Arc<str> = client.into();
         let requested = queues.len();
@@ -130,6 +143,7 @@ impl QueueLocks {
             let grant = match holders.get_mut(&key) {
                 Some(holder) if holder.client != client && !holder.is_expired(now) => {
                     tracing::debug!(group, %client, ?queue, %holder.client, "the queue is locked by another client");
+                    holder.demand = Demand::Wanted;
                     continue;
                 }
                 Some(holder) if holder.client == client => {
@@ -152,7 +166,8 @@ impl QueueLocks {
                     }
                     let Ok(memory) = memory.inspect_err(|error| locked.exceeded = Some(*error)) else { continue };
                     last_grant.0 += 1;
-                    holders.insert(key, Holder { client: client.clone(), at: now, grant: *last_grant, memory });
+                    let demand = Demand::Unwanted;
+                    holders.insert(key, Holder { client: client.clone(), at: now, grant: *last_grant, demand, memory });
                     *len += 1;
                     *last_grant
                 }
@@ -169,16 +184,33 @@ impl QueueLocks {
 
     /// Releases the client's locks on these queues.
     pub fn unlock(&self, group: &str, client: &str, queues: &BTreeSet<MessageQueue>) {
+        self.release(group, client, queues);
+    }
+
+    /// As [`QueueLocks::unlock`], with the demand for the released locks.
+    pub(super) fn release(&self, group: &str, client: &str, queues: &BTreeSet<MessageQueue>) -> Demand {
+        let role = self.role();
+        self.table.lock().release(role, group, client, queues.iter().map(key))
+    }
+
+    /// Releases all locks of a client that has unregistered, and remembers its departure for [`QueueLocks::has_left`].
+    pub(super) fn release_all(&self, group: &str, client: &str, now: i64) -> Demand {
         let role = self.role();
         let mut table = self.table.lock();
-        for key in queues.iter().map(key).filter(|_| role != LockRole::Replica) {
-            if table.holder(group, &key).is_some_and(|holder| &*holder.client == client)
-                && let Some(holder) = table.remove(group, &key)
-                && role == LockRole::Master
-            {
-                table.changed.insert((group.to_owned(), key), Some(holder.memory));
-            }
+        if let Ok(memory) = QUEUE_LOCKS.try_reserve(LOCK_BYTES + group.len() + client.len(), Priority::Bulk) {
+            table.departures.insert((group.to_owned(), client.to_owned()), (now, memory));
         }
+        let holders = table.groups.get(group).into_iter().flatten();
+        let keys: Vec<_> =
+            holders.filter(|(_, holder)| &*holder.client == client).map(|(key, _)| key.clone()).collect();
+        table.release(role, group, client, keys)
+    }
+
+    /// Whether a client has unregistered from a group a moment ago.
+    pub(super) fn has_left(&self, group: &str, client: &str, now: i64) -> bool {
+        let table = self.table.lock();
+        let departure = table.departures.get(&(group.to_owned(), client.to_owned()));
+        departure.is_some_and(|(time, _)| now - time < DEPARTURE_MEMORY_MILLIS)
     }
 
     /// Whether no queue of the group is locked.
@@ -189,14 +221,22 @@ impl QueueLocks {
 
     /// Removes expired locks, so that the table does not grow with deleted queues and groups.
     pub fn sweep(&self, now: i64) {
+        self.expire(now);
+    }
+
+    /// As [`QueueLocks::sweep`]. Returns the groups in which a client waits for one of the removed locks.
+    pub(super) fn expire(&self, now: i64) -> BTreeSet<String> {
         let role = self.role();
+        let mut waiting = BTreeSet::new();
         let mut table = self.table.lock();
-        let Table { groups, len, changed, .. } = &mut *table;
+        let Table { groups, len, changed, departures, .. } = &mut *table;
+        departures.retain(|_, (time, _)| now - *time < DEPARTURE_MEMORY_MILLIS);
+        limits::shrink_if_sparse(departures);
         if role != LockRole::Master {
             *changed = HashMap::new();
         }
         if role == LockRole::Replica {
-            return;
+            return waiting;
         }
         for (group, holders) in groups.iter_mut() {
             let expired = holders.extract_if(|_, holder| {
@@ -204,13 +244,19 @@ impl QueueLocks {
                 holder.at = holder.at.min(now);
                 holder.is_expired(now)
             });
-            for (key, holder) in expired.filter(|_| role == LockRole::Master) {
-                changed.insert((group.clone(), key), Some(holder.memory));
+            for (key, holder) in expired {
+                if holder.demand == Demand::Wanted {
+                    waiting.insert(group.clone());
+                }
+                if role == LockRole::Master {
+                    changed.insert((group.clone(), key), Some(holder.memory));
+                }
             }
             limits::shrink_if_sparse(holders);
         }
         groups.retain(|_, holders| !holders.is_empty());
         *len = groups.values().map(HashMap::len).sum();
+        waiting
     }
 }
 
@@ -258,7 +304,9 @@ impl QueueLocks {
         table.remove(&group, &key);
         if let Some(client) = owner {
             let memory = QUEUE_LOCKS.reserve(size(&group, &key, client));
-            let holder = Holder { client: client.into(), at: now, grant: Grant::default(), memory };
+            // Only the master knows which clients were refused.
+            let holder =
+                Holder { client: client.into(), at: now, grant: Grant::default(), demand: Demand::Wanted, memory };
             table.groups.entry(group).or_default().insert(key, holder);
             table.len += 1;
         }
@@ -273,6 +321,27 @@ impl QueueLocks {
 impl Table {
     fn holder(&self, group: &str, key: &MessageQueue) -> Option<&Holder> {
         self.groups.get(group)?.get(key)
+    }
+
+    fn release(
+        &mut self,
+        role: LockRole,
+        group: &str,
+        client: &str,
+        keys: impl IntoIterator<Item = MessageQueue>,
+    ) -> Demand {
+        let mut demand = Demand::Unwanted;
+        for key in keys.into_iter().filter(|_| role != LockRole::Replica) {
+            if self.holder(group, &key).is_some_and(|holder| &*holder.client == client)
+                && let Some(holder) = self.remove(group, &key)
+            {
+                demand = demand.max(holder.demand);
+                if role == LockRole::Master {
+                    self.changed.insert((group.to_owned(), key), Some(holder.memory));
+                }
+            }
+        }
+        demand
     }
 
     fn remove(&mut self, group: &str, key: &MessageQueue) -> Option<Holder> {
@@ -320,6 +389,26 @@ mod tests {
         assert_eq!(locks.lock("GL", "C", queues(&[7]), 0), queues(&[7]));
         assert_eq!(locks.lock("GL", "D", queues(&[7]), 0), queues(&[]));
         assert_eq!(locks.lock("GL", "D", queues(&[7]), 60_001), queues(&[7]));
+    }
+
+    #[test]
+    fn an_expired_lock_reports_its_group_if_another_client_was_refused() {
+        let locks = QueueLocks::new(MOST);
+        locks.lock("Wanted", "A", queues(&[0]), 0);
+        locks.lock("Unwanted", "A", queues(&[0]), 0);
+        locks.lock("Wanted", "B", queues(&[0]), 1);
+        assert_eq!(locks.expire(LOCK_LIFE), BTreeSet::new());
+        assert_eq!(locks.expire(LOCK_LIFE + 1), BTreeSet::from(["Wanted".to_owned()]));
+    }
+
+    #[test]
+    fn a_departure_is_forgotten() {
+        let locks = QueueLocks::new(MOST);
+        locks.release_all("G", "A", 0);
+        assert!(locks.has_left("G", "A", 1) && !locks.has_left("H", "A", 1));
+        assert!(!locks.has_left("G", "A", DEPARTURE_MEMORY_MILLIS));
+        locks.sweep(DEPARTURE_MEMORY_MILLIS);
+        assert!(locks.table.lock().departures.is_empty());
     }
 
     #[test]

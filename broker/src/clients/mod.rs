@@ -4,6 +4,7 @@ pub mod assignment;
 mod broadcaster;
 mod consumers;
 mod housekeeping;
+mod lock_handover;
 mod locks;
 mod producers;
 mod reported;

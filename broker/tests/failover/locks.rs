@@ -28,7 +28,7 @@ pub async fn lock(broker: &TestClient, client: &str, queues: &[i64]) -> Vec<i64>
     granted(broker, request(RequestCode::LOCK_BATCH_MQ, client, queues, false)).await
 }
 
-async fn unlock(broker: &TestClient, client: &str, queues: &[i64]) {
+pub async fn unlock(broker: &TestClient, client: &str, queues: &[i64]) {
     broker.ok(request(RequestCode::UNLOCK_BATCH_MQ, client, queues, false)).await;
 }
 

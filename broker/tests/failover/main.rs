@@ -23,6 +23,7 @@ mod large_tables;
 mod lite_topics;
 mod locate;
 mod locks;
+mod member_changes;
 mod messages;
 mod operating;
 mod peers;

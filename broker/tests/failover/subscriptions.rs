@@ -88,7 +88,9 @@ async fn a_heartbeat_without_subscriptions_keeps_only_those_of_its_own_client() 
     assert!(must_resend(&reconnected, requests::heartbeat("one", "G", &[]), true).await);
     assert!(must_resend(&other, requests::heartbeat("other", "G", &[]), true).await);
     first.close();
-    eventually(async || other.members("G").await.unwrap().len() == 2).await;
+    let connections = requests::request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G")]);
+    let count = async || json(&other.ok(connections.clone()).await)["connectionSet"].as_array().unwrap().len();
+    eventually(async || count().await == 2).await;
     assert_eq!(pull(&reconnected, "T").await, "a");
     reconnected.close();
     eventually(async || other.members("G").await.unwrap() == ["other"]).await;

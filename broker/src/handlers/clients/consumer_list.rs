@@ -18,16 +18,12 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::PreferMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Sub, Action::Get])],
-    create: |parts| {
-        Arc::new(ListConsumers { consumers: parts.clients.consumers.clone(), is_relayed: parts.send_relay.is_some() })
-    },
+    create: |parts| Arc::new(ListConsumers { consumers: parts.clients.consumers.clone() }),
 };
 
 /// Answers with the client ids of a group's members.
 struct ListConsumers {
     consumers: Arc<Consumers>,
-    /// Whether a client may be connected both directly and through a replica.
-    is_relayed: bool,
 }
 
 impl Handler for ListConsumers {
@@ -35,13 +31,7 @@ impl Handler for ListConsumers {
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         match self.consumers.rebalancing_ids(&request.consumer_group) {
-            Some(mut consumer_id_list) => {
-                if self.is_relayed {
-                    consumer_id_list.sort_unstable();
-                    consumer_id_list.dedup();
-                }
-                json(&ConsumerList { consumer_id_list }).into()
-            }
+            Some(consumer_id_list) => json(&ConsumerList { consumer_id_list }).into(),
             None => {
                 let remark = format!("no consumer for this group, {}", request.consumer_group);
                 Reply::error(ResponseCode::SYSTEM_ERROR, remark).into()

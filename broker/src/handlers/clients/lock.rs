@@ -9,7 +9,7 @@ use remoting::header::LockBatchMq;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
-use crate::clients::{LockRole, Locked, QueueLocks, lock_time};
+use crate::clients::{Clients, LockRole, Locked, lock_time};
 use crate::failover::{LockQuorum, LockQuorumParts};
 use crate::handlers::access::{Access, Action, Names, Unreadable};
 use crate::handlers::answers::{bad_body, json};
@@ -31,7 +31,7 @@ pub(super) const ROUTE: Route = Route {
     access: &[Access::Group(Names::Read(group), &[Action::Sub]), Access::Topic(Names::Read(topics), &[Action::Sub])],
     create: |parts| {
         Arc::new(Lock {
-            locks: parts.clients.locks.clone(),
+            clients: parts.clients.clone(),
             quorum: quorum(parts),
             state_log: parts.state_log().cloned(),
             identity: parts.identity.clone(),
@@ -78,7 +78,7 @@ pub(super) fn topics(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 /// Locks the free queues that exist, and answers with all queues that the client holds. In controller mode a new lock is
 /// replicated first; a renewal does not wait.
 struct Lock {
-    locks: Arc<QueueLocks>,
+    clients: Clients,
     quorum: Option<Arc<LockQuorum>>,
     state_log: Option<Arc<StateLog>>,
     identity: Arc<Identity>,
@@ -123,14 +123,17 @@ impl Handler for Lock {
             }
             queues.retain(|queue| self.exists(queue));
         }
+        if self.clients.has_just_left(group, client) {
+            queues.clear();
+        }
         let Some(Locked { mut held, mut pending, last_grant, exceeded }) =
-            self.locks.try_lock(group, client, queues, lock_time())
+            self.clients.locks.try_lock(group, client, queues, lock_time())
         else {
             return Refusal::from(CommitError::NotMaster).into();
         };
         let mut failure = exceeded.map(Refusal::from);
         if let Some(state_log) = self.state_log.as_ref().filter(|_| !pending.is_empty()) {
-            let (committed, locks) = (state_log.commit(), self.locks.clone());
+            let (committed, locks) = (state_log.commit(), self.clients.locks.clone());
             return Outcome::Later(Box::pin(async move {
                 let _memory = memory;
                 match committed.await {

@@ -8,7 +8,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 
 use super::lock;
-use crate::clients::QueueLocks;
+use crate::clients::Clients;
 use crate::failover::LockQuorum;
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::answers::bad_body;
@@ -24,12 +24,12 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Read(lock::group), &[Action::Sub]),
         Access::Topic(Names::Read(lock::topics), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Unlock { locks: parts.clients.locks.clone(), quorum: lock::quorum(parts) }),
+    create: |parts| Arc::new(Unlock { clients: parts.clients.clone(), quorum: lock::quorum(parts) }),
 };
 
 /// Releases the client's locks on the named queues.
 struct Unlock {
-    locks: Arc<QueueLocks>,
+    clients: Clients,
     quorum: Option<Arc<LockQuorum>>,
 }
 
@@ -42,7 +42,7 @@ impl Handler for Unlock {
             Err(error) => return bad_body(&error).into(),
         };
         let group = body.consumer_group.as_deref().unwrap_or_default();
-        self.locks.unlock(group, body.client_id.as_deref().unwrap_or_default(), &body.mq_set);
+        self.clients.unlock(group, body.client_id.as_deref().unwrap_or_default(), &body.mq_set);
         let Some(quorum) = self.quorum.clone().filter(|quorum| quorum.is_needed_for(&body)) else {
             return Reply::ok().into();
         };

@@ -20,7 +20,7 @@ pub(super) const ROUTE: Route = Route {
     create: |parts| Arc::new(Unregister { clients: parts.clients.clone(), groups: parts.groups.clone() }),
 };
 
-/// Removes the client from the named groups.
+/// Removes the client from the named groups, and releases its queue locks.
 struct Unregister {
     clients: Clients,
     groups: Arc<Groups>,
@@ -37,6 +37,9 @@ impl Handler for Unregister {
             let settings = self.groups.get(&group);
             let notify = settings.is_none_or(|settings| settings.notify_consumer_ids_changed_enable);
             self.clients.consumers.unregister(&group, cx.conn(), notify);
+            if let Some(client_id) = request.client_id {
+                self.clients.unlock_after_departure(&group, &client_id);
+            }
         }
         Reply::ok().into()
     }
