@@ -51,6 +51,7 @@ func main() {
 	registerAdmin()
 	registerSettings()
 	registerRestart()
+	registerDepartures()
 	sort.Slice(scenarios, func(i, j int) bool { return scenarios[i].name < scenarios[j].name })
 	if len(os.Args) == 2 && os.Args[1] == "list" {
 		for _, each := range scenarios {

@@ -7,6 +7,7 @@ mod controlled_brokers;
 mod controller;
 mod crash;
 mod crash_rounds;
+mod departures;
 mod dledger;
 mod examples;
 mod failover_clients;

@@ -13,12 +13,9 @@ fn rebalance(configured: impl Fn(Scenarios) -> Scenarios) {
     servers.stop();
 }
 
-/// A client of 5.5.0 assigns queues one second after its start, at the time of its first regular heartbeat. It
-/// then may not send the new version of its subscription, and no broker may serve its pulls before the next
-/// heartbeat. A shorter pause avoids this.
 #[test]
 fn queues_move_at_once_with_the_5_5_0_client() {
-    rebalance(|scenarios| scenarios.jvm("-Drocketmq.client.rebalance.minInterval=200"));
+    rebalance(|scenarios| scenarios);
 }
 
 #[test]

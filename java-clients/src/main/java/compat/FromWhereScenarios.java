@@ -27,6 +27,7 @@ final class FromWhereScenarios {
         Scenario.core("from-where-broadcast", 120, FromWhereScenarios::broadcast);
         Scenario.core("from-where-young", 120, FromWhereScenarios::young);
         Scenario.part("from-where-deleted", 240, FromWhereScenarios::deleted);
+        Scenario.part("from-where-requested", 120, FromWhereScenarios::requested);
     }
 
     /** A time at a whole second, as clients specify it, with messages shortly before and after it. */
@@ -150,6 +151,18 @@ final class FromWhereScenarios {
         Start time = new Start(context, topic, "time", ConsumeFromWhere.CONSUME_FROM_TIMESTAMP, border.text, false);
         time.check(context, "a group from " + border.text, all);
         return all.size() + " messages";
+    }
+
+    /** The setting of a group applies to a new queue if its topic (the option {@code topic}) has {@code consume.start=REQUESTED}. */
+    private static String requested(Context context) throws Exception {
+        String topic = context.option("topic");
+        context.awaitRoute(topic);
+        DefaultMQProducer producer = context.producer();
+        Border border = new Border(context, producer, topic);
+        Start first = new Start(context, topic, "first", ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET, null, false);
+        Start last = new Start(context, topic, "last", ConsumeFromWhere.CONSUME_FROM_LAST_OFFSET, null, false);
+        Start time = new Start(context, topic, "time", ConsumeFromWhere.CONSUME_FROM_TIMESTAMP, border.text, false);
+        return finish(context, producer, topic, border, border.before, first, last, time);
     }
 
     /**
