@@ -15,6 +15,8 @@ use crate::recording::{ByName, text};
 pub const NAMESRV: &str = "mqnamesrv";
 pub const CONTROLLER: &str = "mqcontroller";
 pub const BROKER: &str = "mqbroker";
+/// The port of a shadow's lost source.
+pub const SOURCE: &str = "source";
 
 /// The configuration of each program. Values may contain `{dir}` and `{NAME}` for a port.
 pub type Settings = ByName<ByName<Value>>;
@@ -39,12 +41,16 @@ impl Files {
         for (program, keys) in settings {
             let mut content: String = keys.iter().map(|(key, value)| format!("{key}={}\n", text(value))).collect();
             content = content.replace("{dir}", dir.to_str().unwrap());
-            for name in [NAMESRV, CONTROLLER, BROKER, "replication", "broker_metrics", "controller_metrics"] {
+            for name in [NAMESRV, CONTROLLER, BROKER, "replication", "broker_metrics", "controller_metrics", SOURCE] {
                 let port = ports.entry(name.to_owned()).or_insert_with(|| reserved.push_mut(free_port()).number());
                 content = content.replace(&format!("{{{name}}}"), &port.to_string());
             }
-            let more = if program == BROKER { TEST_SETTINGS } else { "" };
-            std::fs::write(dir.join(format!("{program}.conf")), content + more).unwrap();
+            if program == BROKER {
+                // The settings of a shadow stand for the flags of `ferromq shadow`, which override its file.
+                let shadow_file = std::fs::read_to_string(dir.join("store/shadow.conf")).unwrap_or_default();
+                content = shadow_file + &content + TEST_SETTINGS;
+            }
+            std::fs::write(dir.join(format!("{program}.conf")), content).unwrap();
         }
         Files { dir: dir.to_owned(), settings: settings.clone(), ports, _reserved: reserved }
     }
@@ -61,6 +67,10 @@ impl Files {
         self.settings.contains_key(program).then(|| self.dir.join(format!("{program}.conf")))
     }
 
+    pub fn broker_setup(&self) -> BrokerSetup {
+        BrokerSetup::read(self.path(BROKER).as_deref()).unwrap().0
+    }
+
     /// Starts the controller, if the cluster has one.
     pub async fn start_controller(&self) -> Option<controller::Running> {
         Some(controller::start(ControllerSetup::read(Some(&self.path(CONTROLLER)?)).unwrap().0).await.unwrap())
@@ -69,7 +79,7 @@ impl Files {
     /// Starts the broker, and waits until it has its role and is registered.
     pub async fn start_broker(&self) -> broker::Running {
         test_support::fail_on_server_panic();
-        let broker = broker::start(BrokerSetup::read(self.path(BROKER).as_deref()).unwrap().0).await.unwrap();
+        let broker = broker::start(self.broker_setup()).await.unwrap();
         eventually(async || broker.parts().link.why_unregistered().is_none()).await;
         broker
     }

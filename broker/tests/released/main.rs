@@ -5,6 +5,7 @@ mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod recording;
+mod shadow;
 mod stores;
 mod surface;
 

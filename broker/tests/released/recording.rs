@@ -47,6 +47,12 @@ pub struct Manifest {
     /// Whether the archive has each of these paths.
     #[serde(default)]
     pub files: ByName<bool>,
+    /// A text that each of these files of the archive contains.
+    #[serde(default)]
+    pub texts: ByName<String>,
+    /// Values that the broker takes from its store, because `settings` lacks their keys.
+    #[serde(default)]
+    pub config: ByName<String>,
     pub topics: ByName<Value>,
     pub groups: ByName<Value>,
     pub routes: ByName<Value>,
@@ -63,6 +69,8 @@ pub struct Manifest {
     #[serde(default)]
     pub acls: ByName<ByName<Value>>,
     pub controller: Option<ControllerState>,
+    pub shadow: Option<Shadow>,
+    pub tier: Option<Tier>,
 }
 
 #[derive(Debug, Deserialize, PartialEq)]
@@ -125,6 +133,24 @@ pub struct ControllerState {
     pub group: ByName<Value>,
     /// Epochs with their start offsets.
     pub epochs: Vec<(i64, i64)>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Shadow {
+    pub source_address: String,
+    /// Settings of the source that a promotion must apply.
+    pub inherited_keys: ByName<String>,
+}
+
+/// The newest commit of a tier.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Tier {
+    /// The log offset before which the tier has all messages.
+    pub end: u64,
+    pub writer_host: String,
+    pub writer_store: String,
 }
 
 /// `surface.json`: the interfaces of a release, by program.

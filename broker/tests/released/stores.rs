@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use config::properties::Properties;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
@@ -18,9 +19,10 @@ use test_cluster::requests::{request, with_json};
 use test_support::{LIMIT, eventually, until};
 use tokio::runtime::Handle;
 
-use crate::cluster::{BROKER, Cluster, Files, NAMESRV, commit, pop};
+use crate::cluster::{BROKER, Cluster, Files, NAMESRV, SOURCE, commit, pop};
 use crate::common::{TestClient, json, message, number, pull};
-use crate::recording::{self, ByName, Manifest, Message, Permissions, text};
+use crate::recording::{self, ByName, Manifest, Message, Permissions, Tier, text};
+use crate::shadow;
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
@@ -51,6 +53,18 @@ async fn released_stores_open_after_a_process_crash() {
                 .is_some()
         });
         check(stores).await;
+    }
+}
+
+/// A store in another directory first waits for a response of the recorded writer, which takes more than five seconds.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn released_stores_continue_the_uploads_to_their_tiers() {
+    let _clock = crate::CLOCK.lock().await;
+    let archives = recording::releases().into_iter().flat_map(|release| recording::archives(&release));
+    for store in archives.filter(|archive| manifest_of(archive).tier.is_some()).map(Store::unpack) {
+        clock::manual::set(store.manifest.ended + SECOND_MS);
+        each(vec![store], Store::check_uploads).await;
     }
 }
 
@@ -97,17 +111,25 @@ impl Store {
         let dir = tempfile::tempdir().unwrap();
         let status = std::process::Command::new("tar").arg("xzf").arg(&archive).current_dir(&dir).status().unwrap();
         assert!(status.success(), "{}", archive.display());
-        let manifest: Manifest = recording::read(&archive.with_extension("").with_extension("json"));
+        let manifest = manifest_of(&archive);
         for (path, exists) in &manifest.files {
             assert_eq!(dir.path().join(path).exists(), *exists, "{path} in {}", archive.display());
         }
+        for (path, text) in &manifest.texts {
+            let content = std::fs::read(dir.path().join(path)).unwrap();
+            assert!(String::from_utf8_lossy(&content).contains(text), "{path} in {}", archive.display());
+        }
         let files = Files::write(dir.path(), &manifest.settings, &ByName::new());
+        if let Some(recorded) = &manifest.shadow {
+            shadow::redirect_source(&dir.path().join("store"), recorded, files.port(SOURCE));
+        }
         restore_backup(dir.path());
         Store { archive, manifest, files, cluster: None, dir }
     }
 
     async fn check_recorded_state(mut self) -> Store {
         self.check_controller().await;
+        self.check_tier_owner();
         self.cluster = Some(Cluster::start(&self.files).await);
         self.check_epochs().await;
         self.check_metadata().await;
@@ -116,6 +138,7 @@ impl Store {
         assert!(findings.is_empty(), "files were rebuilt instead of read: {findings:?}");
         self.check_users().await;
         self.check_pops_in_flight().await;
+        self.promote_shadow().await;
         self
     }
 
@@ -137,6 +160,19 @@ impl Store {
             let popped = self.admin().await.call(pop(&recorded.group, &recorded.topic)).await;
             assert_nothing_popped(&popped);
         }
+        self.cluster.take().unwrap().stop().await;
+        self
+    }
+
+    async fn check_uploads(mut self) -> Store {
+        self.cluster = Some(Cluster::start(&self.files).await);
+        let broker = self.admin().await;
+        broker.send("Plain", 0, "", "uploaded").await;
+        let status = async || json(&broker.ok(Command::request(RequestCode::GET_BROKER_RUNTIME_INFO)).await);
+        eventually(async || status().await["table"]["tierUploadLagBytes"] == "0").await;
+        let report = self.describe_tier();
+        assert!(report.contains(&format!("(store {})", self.dir.path().join("store").display())), "{report}");
+        self.check_messages(&ByName::from([("Plain/0".to_owned(), vec!["uploaded".to_owned()])])).await;
         self.cluster.take().unwrap().stop().await;
         self
     }
@@ -184,6 +220,26 @@ impl Store {
         controller.stop().await;
     }
 
+    /// Returns what `--check` reports about the tier. It panics unless the tier belongs to the store.
+    fn describe_tier(&self) -> String {
+        tier::check(&self.files.broker_setup()).unwrap().expect("tiered storage")
+    }
+
+    fn check_tier_owner(&self) {
+        let Some(Tier { end, writer_host, writer_store }) = &self.manifest.tier else { return };
+        let report = self.describe_tier();
+        let expected = format!("up to {end}, last written by {writer_host} (store {writer_store})");
+        assert!(report.contains(&expected), "{report}");
+    }
+
+    /// A shadow delivers its pending messages only as a master.
+    async fn promote_shadow(&mut self) {
+        let Some(recorded) = &self.manifest.shadow else { return };
+        let mut cluster = self.cluster.take().unwrap();
+        cluster.broker = shadow::check_and_promote(cluster.broker, &self.dir.path().join("store"), recorded).await;
+        self.cluster = Some(cluster);
+    }
+
     async fn check_epochs(&self) {
         let Some(recorded) = &self.manifest.controller else { return };
         let cache = json(&self.admin().await.ok(Command::request(RequestCode::GET_BROKER_EPOCH_CACHE)).await);
@@ -203,6 +259,11 @@ impl Store {
             for (name, recorded) in recorded {
                 assert!(contains(&all[table][name], recorded), "{name}: {} is not {recorded}", all[table][name]);
             }
+        }
+        for (key, value) in &self.manifest.config {
+            let listed = broker.ok(Command::request(RequestCode::GET_BROKER_CONFIG)).await;
+            let listed = Properties::parse(&listed.body).unwrap();
+            assert_eq!(listed.get(key), Some(value.as_str()), "{key}");
         }
         for (name, offset) in &self.manifest.offsets {
             let (topic, group) = name.split_once('@').unwrap();
@@ -322,6 +383,10 @@ impl Store {
             }
         }
     }
+}
+
+fn manifest_of(archive: &Path) -> Manifest {
+    recording::read(&archive.with_extension("").with_extension("json"))
 }
 
 /// Verifies the archive's backup, if it has one, and restores it as its store.
