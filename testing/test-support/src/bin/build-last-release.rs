@@ -1,7 +1,9 @@
-//! Builds the servers of the last release before the slow tests start, so that the build does not count towards their timeouts.
+//! Builds the servers of the releases that the slow tests start, so that the builds do not count towards their timeouts.
 
-use test_support::revisions::{LAST_RELEASE, server};
+use test_support::revisions::{TESTED_RELEASES, server};
 
 fn main() {
-    println!("{}", server(LAST_RELEASE, "mqbroker").display());
+    for commit in TESTED_RELEASES {
+        println!("{}", server(commit, "mqbroker").display());
+    }
 }
