@@ -77,15 +77,11 @@ pub fn parse(text: &str) -> Option<i64> {
 /// Checks that a time is not a typing mistake. Text that is no time passes.
 ///
 /// # Errors
-/// A number is not in milliseconds, a small one after `now-` has no unit, or the time is in the next two years. The usual
-/// stand-ins for the start and the end pass, such as 0 and the year 2099.
+/// A number is not in milliseconds, or a small one after `now-` has no unit. The usual stand-ins for the start and the end
+/// pass, such as 0 and a date in the future.
 pub fn check_plausible(text: &str) -> Result<(), Error> {
     if seconds_ago_without_unit(text).is_some_and(|seconds| seconds < 60.0) {
         return Err(Error::InvalidInput(format!("{text} has no unit; write {text}s, {text}m, {text}h or {text}d")));
-    }
-    let near_future = Duration::from_hours(25)..Duration::from_hours(2 * 366 * 24);
-    if parse(text).is_some_and(|timestamp| near_future.contains(&between(now(), timestamp))) {
-        return Err(Error::InvalidInput(format!("{text} is in the future; write `now` for the end of the queues")));
     }
     match text.parse::<i64>() {
         Ok(-1..=1000 | 1_000_000_000_000..10_000_000_000_000 | i64::MAX) | Err(_) => Ok(()),
@@ -95,6 +91,17 @@ pub fn check_plausible(text: &str) -> Result<(), Error> {
             with_seconds(timestamp)
         ))),
     }
+}
+
+/// Returns the warning about a plausible time that may still be a mistake: it has no unit, or is in the next two years.
+#[doc(hidden)]
+pub fn warning(text: &str) -> Option<String> {
+    if let Some(seconds) = seconds_ago_without_unit(text) {
+        return Some(format!("now-{seconds} has no unit, and counts as now-{seconds}s"));
+    }
+    let near_future = Duration::from_hours(25)..Duration::from_hours(2 * 366 * 24);
+    let is_near_future = near_future.contains(&between(now(), parse(text)?));
+    is_near_future.then(|| format!("{text} is in the future, so it stands for the end of the queues"))
 }
 
 /// Returns the number in a time like `now-90`, which [`parse`] reads as seconds.
@@ -151,6 +158,17 @@ mod tests {
             assert_eq!(parse(text), None, "{text}");
         }
         assert_eq!(with_millis(i64::MAX), i64::MAX.to_string());
+    }
+
+    #[test]
+    fn a_future_time_is_plausible_and_gets_a_warning_in_the_next_two_years() {
+        for (days, has_warning) in [(-365, false), (0, false), (2, true), (365, true), (730, true), (3650, false)] {
+            let timestamp = now() + days * 86_400_000;
+            for text in [timestamp.to_string(), as_option(timestamp), with_seconds(timestamp)] {
+                assert!(check_plausible(&text).is_ok(), "{text}");
+                assert_eq!(warning(&text).is_some(), has_warning, "{text}");
+            }
+        }
     }
 
     #[test]

@@ -127,8 +127,8 @@ impl Context {
                 return Err(Failure::usage(format!("invalid {}: {error}", self.spelling(key))));
             }
             self.warn(error);
-        } else if let Some(seconds) = self.get(key).and_then(admin::time::seconds_ago_without_unit) {
-            self.warn(format_args!("now-{seconds} has no unit, and counts as now-{seconds}s"));
+        } else if let Some(warning) = self.get(key).and_then(admin::time::warning) {
+            self.warn(warning);
         }
         Ok(timestamp)
     }

@@ -15,8 +15,6 @@ async fn implausible_values_are_rejected_and_lists_add_up() {
     for line in ["deleteTopic -c C1 -t orders,other", "deleteSubGroup -c C1 -g billing,other"] {
         assert_has(&mqadmin.exits(2, line).await.stderr, &["one name"]);
     }
-    let next_year = admin::time::as_option(admin::time::now() + 365 * 86_400_000);
-    assert_has(&mqadmin.exits(2, &format!("{reset} {next_year}")).await.stderr, &["in the future"]);
     assert_has(&mqadmin.exits(2, &format!("{reset} now-1")).await.stderr, &["no unit", "now-1h"]);
     assert_has(&mqadmin.ok(&format!("{reset} now-3600")).await.stderr, &["counts as now-3600s"]);
     let both = mqadmin.ok(&format!("updateSubGroup -g new -c C1 -b {}", cluster.addr(0))).await;
@@ -41,6 +39,18 @@ async fn implausible_values_are_rejected_and_lists_add_up() {
     assert_has(&mqadmin.ok("diff -c C1 -f m.yaml").await.stderr, &["the file omits", "Topic:payroll", "Topic:orders"]);
     assert_has(&mqadmin.ok("topicList orders").await.stderr, &["warning: unexpected word 'orders'"]);
     assert_has(&mqadmin.run("tail -t orders --sql (KEYS)LIKE'A-%'").await.stderr, &["invalid SQL92", "LIKE"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_to_the_next_year_warns_and_skips_the_lag() {
+    let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
+    let next_year = admin::time::as_option(admin::time::now() + 365 * 86_400_000);
+    let reset = format!("resetOffsetByTime -g billing -t orders -s {next_year}");
+    for (command, end) in [(format!("{reset} -b {} -q 0", cluster.addr(0)), 3), (reset, 6)] {
+        fill(&cluster, 0, "orders", 1, 3).await;
+        assert_has(&mqadmin.ok(&command).await.stderr, &["warning", "in the future"]);
+        assert_eq!(cluster.client(0).offset("billing", "orders", 0).await, Some(end), "{command}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,6 +39,14 @@ fn from_the_first_message_to_a_reset_a_crash_and_a_deletion() {
     let undo = client.submit(&reset, "/group/reset", &[]);
     client.submit(undo.assert(200, "consumes 7 messages again"), "/group/reset", &[]).assert(200, "Lag 7 messages");
 
+    // A reset to the next year warns, and skips the lag.
+    let next_year = admin::time::with_seconds(admin::time::now() + 365 * 86_400_000);
+    let future = [("topic", "orders"), ("position", "time"), ("time", &next_year)];
+    let preview = client.submit(&form, "/group/reset", &future);
+    let reset = client.submit(preview.assert(200, "is in the future"), "/group/reset", &[]);
+    let undo = client.submit(reset.assert(200, "Lag 0 messages"), "/group/reset", &[]);
+    client.submit(&undo, "/group/reset", &[]).assert(200, "Lag 7 messages");
+
     // The name server forgets a killed broker at once; the console must not.
     servers.restart();
     until("the restarted broker", || client.get("/group?name=billing").text().contains("Lag 7 messages"));

@@ -41,7 +41,15 @@ pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
     // A reset of unknown effect is not offered.
     let plan = planned.complete()?;
     let title = format!("Reset {} in {}", reset.group, reset.topic);
-    let preview = Preview::new(title, effect(&plan), commands, "Reset offsets", Url::group(&reset.group));
+    let warning = match reset.position {
+        Position::Time(_) => time::warning(request.required("time")?),
+        _ => None,
+    };
+    let body = html! {
+        @if let Some(warning) = warning { (ui::notice(Tone::Warning, format!("{warning}."))) }
+        (effect(&plan))
+    };
+    let preview = Preview::new(title, body, commands, "Reset offsets", Url::group(&reset.group));
     Ok(match reset.position {
         // A relative time would move on until the user confirms.
         Position::Time(timestamp) => preview.field("time", timestamp),
