@@ -79,7 +79,9 @@ impl Admin {
     }
 
     /// Returns a client for another cluster, with the same credentials.
-    pub(crate) fn with_name_servers(&self, list: &str) -> Admin {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_name_servers(&self, list: &str) -> Admin {
         let settings = Settings { name_servers: crate::split_addresses(list), ..Settings::clone(&self.settings) };
         Admin { settings: Arc::new(settings), name_server: Arc::default(), ..self.clone() }
     }

@@ -97,9 +97,12 @@ fn find(program: &str, name: &str) -> Result<&'static Command, Failure> {
 }
 
 fn execute(command: &'static Command, arguments: Arguments) -> Result<(), Failure> {
-    let context = Context::new(command, arguments);
+    let mut context = Context::new(command, arguments);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on((command.run)(&context));
+    let result = runtime.block_on(async {
+        context.select_servers().await?;
+        (command.run)(&context).await
+    });
     // A blocked read of stdin or a DNS lookup must not delay the exit.
     runtime.shutdown_background();
     let result = if context.is_json() && !context.has_emitted() { result.map_err(print_as_json) } else { result };
@@ -122,6 +125,7 @@ fn print_as_json(failure: Failure) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::command::Repetition;
 
     fn parse_line(line: &str) -> Result<Arguments, Failure> {
         match parse("mqadmin", &Vec::from_iter(line.split(' ').map(str::to_owned)))? {
@@ -162,10 +166,21 @@ mod tests {
                 continue;
             }
             assert_eq!(used(&format!("{name} x")).value(key), Some("x"));
-            assert!(option.separator.is_some() || !option.about.contains("separated"), "{line}");
-            match option.separator {
-                Some(separator) => assert_eq!(used(&format!("{name} y")).value(key), Some(&*format!("x{separator}y"))),
-                None => assert_reported(&format!("{name} y")),
+            let names_servers = matches!(option.long, "namesrvAddr" | "nameserverAddr" | "controllerAddress");
+            let names_cluster = option.long.starts_with("cluster");
+            match option.repetition {
+                Repetition::List(separator) => {
+                    assert!(!names_servers && !names_cluster, "{line}");
+                    assert_eq!(used(&format!("{name} y")).value(key), Some(&*format!("x{separator}y")));
+                }
+                Repetition::Servers(_) => {
+                    let arguments = used(&format!("{name} y"));
+                    assert_eq!((arguments.value(key), arguments.later_servers(key)), (Some("x"), vec!["y".to_owned()]));
+                }
+                Repetition::Mistake => {
+                    assert!(names_cluster || !option.about.contains("separated"), "{line}");
+                    assert_reported(&format!("{name} y"));
+                }
             }
         }
     }
@@ -179,6 +194,7 @@ mod tests {
             ("drain -b broker-b status", "(did you mean --status?)"),
             ("produce -t orders hello", "unexpected word 'hello'"),
             ("updateBrokerConfig -c C -k a -v 1 -k b -v 2", "option -k is given twice"),
+            ("remappingStaticTopic -t T -c TEST -c PRODUCTION", "option -c is given twice"),
             ("createUser -c C -u U -p my secret", "unexpected word after the value of -p"),
             ("queryMsgById -t T -i A B -g G -d C", "unexpected word 'B'"),
             ("queryMsgById -t T -i A B -s true", "unexpected word 'B'"),

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use crate::servers::ServerKind;
 use crate::{Context, Failure};
 
 /// The function of a command.
@@ -113,8 +114,18 @@ pub(crate) struct Opt {
     pub(crate) is_added: bool,
     /// Whether it makes a read-only command change something.
     pub(crate) is_mutating: bool,
-    /// The separator, if the value is a list. The values of a repeated list option add up.
-    pub(crate) separator: Option<char>,
+    pub(crate) repetition: Repetition,
+}
+
+/// What a second value of an option means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    /// It is a mistake, unless it equals the first value.
+    Mistake,
+    /// The values add up to one list with this separator. An option that selects a cluster is never such a list.
+    List(char),
+    /// The values are lists of servers, which add up only within one cluster; see [`crate::servers`].
+    Servers(ServerKind),
 }
 
 impl Opt {
@@ -148,12 +159,20 @@ impl Opt {
             is_required: false,
             is_added: true,
             is_mutating: false,
-            separator: None,
+            repetition: Repetition::Mistake,
         }
     }
 
     pub(crate) const fn list(self, separator: char) -> Opt {
-        Opt { separator: Some(separator), ..self }
+        Opt { repetition: Repetition::List(separator), ..self }
+    }
+
+    pub(crate) const fn name_servers(self) -> Opt {
+        Opt { repetition: Repetition::Servers(ServerKind::NameServer), ..self }
+    }
+
+    pub(crate) const fn controllers(self) -> Opt {
+        Opt { repetition: Repetition::Servers(ServerKind::Controller), ..self }
     }
 
     pub(crate) const fn mutating(self) -> Opt {
@@ -183,7 +202,7 @@ impl Opt {
 /// The options of every command.
 pub(crate) const COMMON: &[Opt] = &[
     Opt::value("n", "namesrvAddr", "the name servers, as HOST:PORT separated by semicolons; default: NAMESRV_ADDR")
-        .list(';'),
+        .name_servers(),
     Opt::added_flag("json", "prints JSON instead of text"),
     Opt::added("request-timeout", "the timeout of each request, such as 500ms or 30s; default: 5s"),
     Opt::added("tls-ca", "connects with TLS, and verifies servers with this CA file; default: ROCKETMQ_TLS_CA"),

@@ -8,7 +8,9 @@ use std::time::Duration;
 use admin::{Admin, Broker, Outcomes, Partial, Replicas, Settings, Target};
 use serde::Serialize;
 
+use crate::command::Repetition;
 use crate::parser::Arguments;
+use crate::servers::{self, ServerKind};
 use crate::{Command, Failure, Out, java, output};
 
 /// The environment of a running command. Options are named by their keys: the short name, or the long name of an
@@ -48,6 +50,27 @@ impl Context {
         }
         let warn = |warning: &str| output::report(format_args!("warning: {warning}"));
         Ok(self.admin.get_or_init(|| Admin::new(settings).with_warning_handler(warn)))
+    }
+
+    /// Adds the servers of repeated options to the first value if they belong to its cluster, and warns of the others.
+    pub(crate) async fn select_servers(&mut self) -> Result<(), Failure> {
+        for option in self.command.all_options() {
+            let Repetition::Servers(kind) = option.repetition else { continue };
+            let later = self.arguments.later_servers(option.key());
+            if later.is_empty() {
+                continue;
+            }
+            let selection = servers::select(self.admin()?, kind, self.required(option.key())?, &later).await;
+            for (address, reason) in &selection.ignored {
+                self.warn(format_args!("{} {address} is ignored, because {reason}", option.spelling()));
+            }
+            let list = selection.addresses.join(";");
+            if kind == ServerKind::NameServer {
+                self.admin = self.admin()?.with_name_servers(&list).into();
+            }
+            self.arguments.replace_value(option.key(), list);
+        }
+        Ok(())
     }
 
     /// Adds the likely mistake in the connection settings to a failure.

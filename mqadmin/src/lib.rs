@@ -14,6 +14,7 @@ mod failure;
 mod help;
 mod java;
 mod parser;
+mod servers;
 #[cfg(test)]
 mod tests;
 

@@ -4,9 +4,10 @@
 //! A value in a word of its own loses a pair of double quotes, and may begin with a dash unless it looks like an
 //! option of the command. Other words are operands. Added options are only `--name` and `--name=VALUE`.
 //!
-//! Java ignores operands and repeated options. This parser adds up lists, and reports each other word that it cannot use.
+//! Java ignores operands and repeated options. This parser adds up lists, sets further lists of servers aside, and
+//! reports each other word that it cannot use.
 
-use crate::command::COMMON;
+use crate::command::{COMMON, Repetition};
 use crate::{Command, Failure, Opt};
 
 /// The options and operands of a command line.
@@ -14,6 +15,8 @@ use crate::{Command, Failure, Opt};
 pub(crate) struct Arguments {
     /// Keys with values, in the order given. A flag has an empty value.
     values: Vec<(&'static str, String)>,
+    /// The values after the first one of each option that names servers.
+    later_servers: Vec<(&'static str, String)>,
     pub(crate) operands: Vec<String>,
     /// A sentence for each word that has no effect, or not the intended one.
     pub(crate) mistakes: Vec<String>,
@@ -96,8 +99,8 @@ impl Arguments {
         let Some((_, known)) = self.values.iter_mut().find(|(key, _)| *key == option.key()) else {
             return self.values.push((option.key(), value.to_owned()));
         };
-        match option.separator {
-            Some(separator) => {
+        match option.repetition {
+            Repetition::List(separator) => {
                 for item in value.split(separator).map(str::trim).filter(|item| !item.is_empty()) {
                     if known.split(separator).all(|other| other.trim() != item) {
                         known.extend(Some(separator).filter(|_| !known.is_empty() && !known.ends_with(separator)));
@@ -105,8 +108,23 @@ impl Arguments {
                     }
                 }
             }
-            None if known.trim() == value.trim() => {}
-            None => self.mistakes.push(format!("option {} is given twice, with different values", option.spelling())),
+            _ if known.trim() == value.trim() => {}
+            Repetition::Servers(_) => self.later_servers.push((option.key(), value.to_owned())),
+            Repetition::Mistake => {
+                self.mistakes.push(format!("option {} is given twice, with different values", option.spelling()))
+            }
+        }
+    }
+
+    /// Returns the values of an option for servers that follow its first [value](Arguments::value).
+    pub(crate) fn later_servers(&self, key: &str) -> Vec<String> {
+        self.later_servers.iter().filter(|(given, _)| *given == key).map(|(_, value)| value.clone()).collect()
+    }
+
+    /// Replaces the value of an option that is given.
+    pub(crate) fn replace_value(&mut self, key: &str, value: String) {
+        if let Some((_, known)) = self.values.iter_mut().find(|(given, _)| *given == key) {
+            *known = value;
         }
     }
 

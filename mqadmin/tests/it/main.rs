@@ -11,6 +11,7 @@ mod old_versions;
 mod plain_acl;
 mod produce;
 mod production;
+mod targets;
 
 use remoting::RequestCode;
 use serde_json::Value;

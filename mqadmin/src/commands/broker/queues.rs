@@ -67,7 +67,9 @@ pub(super) const CHECK_ROCKSDB_CQ_WRITE_PROGRESS: Command = Command::query(
 )
 .options(&[
     Opt::value("c", "cluster", "the masters of this cluster").required(),
-    Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons").list(';').required(),
+    Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons")
+        .name_servers()
+        .required(),
     Opt::value("t", "topic", "the topic; default: all"),
     Opt::value("cf", "checkFrom", "compares the messages stored after this time; default: 30 days ago"),
 ]);

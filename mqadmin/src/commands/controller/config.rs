@@ -10,8 +10,9 @@ use crate::{Command, Context, Failure, Opt, java};
 /// The initial capacity of the table by which Java orders controllers.
 const TABLE_CAPACITY: usize = 4;
 
-const CONTROLLERS: Opt =
-    Opt::value("a", "controllerAddress", "the controllers, as HOST:PORT separated by semicolons").list(';').required();
+const CONTROLLERS: Opt = Opt::value("a", "controllerAddress", "the controllers, as HOST:PORT separated by semicolons")
+    .controllers()
+    .required();
 
 pub(super) const GET_CONTROLLER_CONFIG: Command =
     Command::query("getControllerConfig", "Shows the configuration of controllers", |context| Box::pin(get(context)))

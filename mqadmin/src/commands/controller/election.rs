@@ -12,7 +12,7 @@ use crate::{Command, Context, Failure, Opt, Out};
 
 const CONTROLLER: Opt =
     Opt::value("a", "controllerAddress", "controllers as HOST:PORT separated by semicolons; one is enough")
-        .list(';')
+        .controllers()
         .required();
 const BROKER_NAME: Opt = Opt::value("bn", "brokerName", "the broker name of the replica group").required();
 

@@ -44,7 +44,8 @@ pub(super) const ROCKSDB_CONFIG_TO_JSON: Command =
         Opt::value("p", "configPath", "the directory config/ of the broker's store"),
         Opt::value("e", "exportFile", "with -p, writes this file instead of printing; the old one becomes FILE.bak"),
         Opt::value("j", "jsonEnable", "with -p, false prints a line for each entry"),
-        Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons; needs -c").list(';'),
+        Opt::value("n", "nameserverAddr", "the name servers, as HOST:PORT separated by semicolons; needs -c")
+            .name_servers(),
         Opt::value("c", "cluster", "the masters of this cluster"),
         Opt::value("b", "brokerAddr", "one broker, as HOST:PORT"),
     ]);
