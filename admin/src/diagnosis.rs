@@ -326,6 +326,8 @@ causes! {
     WrongAdvertisedAddress = "wrong-advertised-address", "Wrong advertised address";
     /// The broker is a read-only shadow. That is a warning only while it lags.
     Shadow = "shadow", "Shadow";
+    /// Pull consumers read messages, but have not committed an offset for a long time.
+    NotCommitting = "not-committing", "Not committing";
 }
 
 impl Serialize for Cause {

@@ -9,6 +9,7 @@ mod details;
 mod diagnostics;
 mod fallback;
 mod merge;
+mod pull_consumers;
 mod take;
 
 use std::fmt;
@@ -349,6 +350,7 @@ pub struct QueueState {
     #[serde(rename = "lagSeconds", serialize_with = "seconds")]
     pub lag_time: Option<Duration>,
     /// For how long a message has waited. A popped one that is not acknowledged does not, because it blocks no others.
+    /// Neither does one that a pull consumer has read, because its application chooses when to commit.
     #[serde(rename = "waitSeconds", serialize_with = "seconds")]
     pub wait_time: Option<Duration>,
     /// For how long snapshots have shown lag and the same consumer offset.
@@ -356,8 +358,16 @@ pub struct QueueState {
     pub stalled_time: Option<Duration>,
     /// Messages per second that arrive.
     pub input_rate: Option<f64>,
-    /// Messages per second by which the consumer offset advances.
+    /// Messages per second by which the consumer offset advances, or the pull offset of pull consumers if that is faster.
     pub output_rate: Option<f64>,
+}
+
+impl QueueState {
+    /// Whether pull consumers have read the oldest message, and not yet committed it. Unless the group `pops` the topic,
+    /// nothing else makes the wait shorter than the age of that message.
+    pub(crate) fn awaits_commit(&self, pops: bool) -> bool {
+        !pops && self.wait_time.zip(self.lag_time).is_some_and(|(wait, age)| wait < age)
+    }
 }
 
 fn seconds<S: Serializer>(duration: &Option<Duration>, output: S) -> Result<S::Ok, S::Error> {

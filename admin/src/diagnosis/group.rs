@@ -17,6 +17,7 @@ const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
 /// A connection without heartbeats for so long may be one that its client has replaced.
 const STALE_HEARTBEAT_MS: u64 = 45_000;
 /// A stall counts after so long even if other lagging queues advance. Before, they may just take all threads.
+/// Pull consumers that keep reading get as long to commit, because a stream job commits only at its checkpoints.
 const LONG_STALL: Duration = Duration::from_secs(300);
 /// A hot queue gets so many times the mean input of the queues that do not lag.
 const SKEW_FACTOR: f64 = 3.0;
@@ -33,7 +34,7 @@ pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, threshol
     let faults = [case.disabled(), case.no_members(), case.duplicate_ids(), case.mismatch(), case.throttled()];
     let mut findings: Vec<_> = faults.into_iter().flatten().collect();
     if findings.is_empty() {
-        findings.extend(case.stuck());
+        findings.extend([case.stuck(), case.not_committing()].into_iter().flatten());
     }
     if findings.is_empty() {
         findings.extend([case.skew(), case.idle_members()].into_iter().flatten());
@@ -58,18 +59,22 @@ struct Case<'a> {
     group: &'a GroupState,
     snapshot: Option<&'a Snapshot>,
     members: &'a [MemberReport],
+    max_lag: Duration,
     /// The queues in which a message has waited too long, the longest wait first.
     lagging: Vec<(&'a GroupTopic, &'a QueueState)>,
 }
 
 impl<'a> Case<'a> {
     fn new(group: &'a GroupState, thresholds: &Thresholds) -> Case<'a> {
-        let lags = |queue: &QueueState| queue.lag > 0 && queue.wait_time.is_some_and(|time| time >= thresholds.max_lag);
+        let lags = |topic, queue: &QueueState| {
+            queue.lag > 0 && wait_time(topic, queue).is_some_and(|time| time >= thresholds.max_lag)
+        };
         // Broadcasting members have their own offsets, of which a broker sees only the latest pull.
-        let queues = group.queues().filter(|(_, queue)| group.mode != Mode::Broadcast && lags(queue));
+        let queues = group.queues().filter(|&(topic, queue)| group.mode != Mode::Broadcast && lags(topic, queue));
         let mut lagging: Vec<_> = queues.collect();
-        lagging.sort_by_key(|(_, queue)| Reverse(queue.wait_time));
-        Case { group, snapshot: None, members: group.members.as_deref().unwrap_or_default(), lagging }
+        lagging.sort_by_key(|(topic, queue)| Reverse(wait_time(topic, queue)));
+        let members = group.members.as_deref().unwrap_or_default();
+        Case { group, snapshot: None, members, max_lag: thresholds.max_lag, lagging }
     }
 
     fn past_retention(&self) -> Option<Finding> {
@@ -229,14 +234,13 @@ impl<'a> Case<'a> {
     }
 
     fn stuck(&self) -> Option<Finding> {
-        let stalled = |queue: &QueueState| queue.stalled_time.unwrap_or_default();
         let advancing = self.lagging.iter().filter(|(_, queue)| stalled(queue) < OBSERVATION_TIME);
         let advancing: BTreeSet<_> = advancing.map(|(topic, _)| &topic.name).collect();
         let limit = |topic: &GroupTopic| if advancing.contains(&topic.name) { LONG_STALL } else { OBSERVATION_TIME };
-        let stuck: Vec<_> =
-            self.lagging.iter().copied().filter(|(topic, queue)| stalled(queue) >= limit(topic)).collect();
+        let unread = self.lagging.iter().copied().filter(|(topic, queue)| !self.is_being_read(topic, queue));
+        let stuck: Vec<_> = unread.filter(|(topic, queue)| stalled(queue) >= limit(topic)).collect();
         let &(topic, queue) = stuck.first()?;
-        let (place, wait) = (name(topic, queue), duration(queue.wait_time.unwrap_or_default()));
+        let (place, wait) = (name(topic, queue), duration(wait_time(topic, queue).unwrap_or_default()));
         let summary = match stuck.len() {
             1 => format!("{place} is stuck at offset {}, with messages that have waited for {wait}.", oldest(queue)),
             count => format!("{count} queues are stuck, with messages that have waited for up to {wait}."),
@@ -264,6 +268,26 @@ impl<'a> Case<'a> {
                 .advice(advice)
                 .commands([message.option("-i", queue.queue_id).option("-o", oldest(queue))])
                 .commands([self.command("consumerStatus").flag("-s")]),
+        )
+    }
+
+    fn not_committing(&self) -> Option<Finding> {
+        // A job that works off old messages may have committed just before the observation began.
+        let limit = |queue: &QueueState| if self.has_read_all(queue) { OBSERVATION_TIME } else { LONG_STALL };
+        let read = self.lagging.iter().copied().filter(|(topic, queue)| self.is_being_read(topic, queue));
+        let uncommitted: Vec<_> = read.filter(|(_, queue)| stalled(queue) >= limit(queue)).collect();
+        let &(_, queue) = uncommitted.first()?;
+        let age = duration(queue.lag_time.unwrap_or_default());
+        let summary = format!("It reads messages, but does not commit them; the oldest is {age} old.");
+        Some(
+            self.finding(Cause::NotCommitting, Severity::Warning, summary)
+                .evidence(self.queue_lines(&uncommitted))
+                .evidence([format!("the consumer offset has not moved for at least {}", duration(stalled(queue)))])
+                .advice(
+                    "Check that the application polls and commits; a stream job commits when a checkpoint completes. \
+                     If it commits this rarely on purpose, raise --max-lag of doctor above that interval.",
+                )
+                .commands([self.command("consumerProgress")]),
         )
     }
 
@@ -395,6 +419,17 @@ impl<'a> Case<'a> {
         self.group.members.as_ref().is_some_and(Vec::is_empty) && !self.group.topics.iter().any(is_active)
     }
 
+    /// Whether pull consumers keep up with a queue or advance in it, whatever they commit.
+    fn is_being_read(&self, topic: &GroupTopic, queue: &QueueState) -> bool {
+        let advances = queue.output_rate.is_some_and(|rate| rate > 0.0);
+        queue.awaits_commit(topic.pops) && (advances || self.has_read_all(queue))
+    }
+
+    /// Whether no unread message has waited too long.
+    fn has_read_all(&self, queue: &QueueState) -> bool {
+        queue.wait_time.is_some_and(|time| time < self.max_lag)
+    }
+
     fn is_observed(&self) -> bool {
         self.group.observed_time.is_some_and(|time| time >= OBSERVATION_TIME)
     }
@@ -417,7 +452,8 @@ impl<'a> Case<'a> {
 
     /// `None` if the group does not lag.
     fn lag_line(&self) -> Option<String> {
-        let wait = duration(self.lagging.first()?.1.wait_time?);
+        let (topic, queue) = self.lagging.first()?;
+        let wait = duration(wait_time(topic, queue)?);
         Some(format!("the lag is {}, and the oldest has waited for {wait}", self.messages()))
     }
 
@@ -431,11 +467,20 @@ impl<'a> Case<'a> {
             let in_flight = queue.in_flight.map(|count| format!(" ({} in flight)", number(count))).unwrap_or_default();
             let rates = queue.input_rate.zip(queue.output_rate);
             let rates = rates.map(|(input, output)| format!(", in {}, out {}", rate(input), rate(output)));
-            let (lag, wait) = (number(queue.lag), duration(queue.wait_time.unwrap_or_default()));
+            let (lag, wait) = (number(queue.lag), duration(wait_time(topic, queue).unwrap_or_default()));
             format!("{}: lag {lag}{in_flight}, waiting for {wait}{}", name(topic, queue), rates.unwrap_or_default())
         };
         queues.iter().map(line).collect()
     }
+}
+
+/// For how long a message has waited. After [`LONG_STALL`], that includes one that pull consumers have read.
+fn wait_time(topic: &GroupTopic, queue: &QueueState) -> Option<Duration> {
+    queue.lag_time.filter(|age| queue.awaits_commit(topic.pops) && *age >= LONG_STALL).or(queue.wait_time)
+}
+
+fn stalled(queue: &QueueState) -> Duration {
+    queue.stalled_time.unwrap_or_default()
 }
 
 fn name(topic: &GroupTopic, queue: &QueueState) -> String {

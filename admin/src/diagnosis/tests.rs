@@ -5,6 +5,7 @@ use remoting::body::ha::{HaConnectionInfo, HaStatus};
 use super::Cause::*;
 use super::*;
 use crate::brokers::RuntimeStats;
+use crate::history::History;
 use crate::snapshot::{BrokerState, Count, Gap, GroupTopic, Missing, Mode, NameServer, QueueState};
 
 const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
@@ -117,6 +118,49 @@ fn each_state_of_a_group_has_its_cause() {
         assert_eq!(causes(&findings), *expected, "{case}");
         let is_explained = |it: &Finding| !it.evidence.is_empty() && !it.advice.is_empty() && !it.commands.is_empty();
         assert!(findings.iter().all(is_explained), "{case}: {findings:?}");
+    }
+}
+
+/// Returns the committed offset and the pull offset at a second.
+type Offsets = fn(u64) -> (u64, u64);
+
+/// A pull consumer of a queue in which the message with the offset N arrives at second N.
+fn pull_consumer(second: u64, offsets: Offsets) -> Snapshot {
+    let (committed, pulled) = offsets(second);
+    let queue = QueueState {
+        max_offset: second,
+        consumer_offset: committed,
+        lag: second - committed,
+        in_flight: Some(pulled - committed),
+        lag_time: Some(Duration::from_secs(second - committed)),
+        wait_time: Some(Duration::from_secs(second - pulled)),
+        ..QueueState::default()
+    };
+    let mut group = GroupState { lag: Count::Exact(queue.lag), members: Some(vec![member(0)]), ..busy() };
+    group.topics[0].queues = vec![queue];
+    Snapshot { timestamp: second as i64 * 1000, groups: vec![group], ..Snapshot::default() }
+}
+
+#[test]
+fn a_pull_consumer_is_judged_by_its_reads_until_a_commit_is_overdue() {
+    // The observation begins at second 1000, and has the given length.
+    let cases: &[(&str, u64, Offsets, &[Cause])] = &[
+        ("committed 35 s ago", 10, |now| (975, now), &[]),
+        ("committed almost 5 min ago", 290, |now| (1000, now), &[]),
+        ("committed over 5 min ago", 10, |now| (700, now), &[NotCommitting]),
+        ("committed over 5 min ago, and just seen", 0, |now| (600, now), &[Lagging]),
+        ("reads nothing", 10, |_| (900, 900), &[StuckQueue]),
+        ("has stopped reading", 10, |_| (900, 950), &[StuckQueue]),
+        ("stops reading while it is observed", 40, |now| (900, now.min(1004)), &[StuckQueue]),
+        ("works off old messages between two commits", 10, |now| (0, 5 * (now - 990)), &[CatchingUp]),
+        ("works off old messages, and never commits", 300, |now| (0, 2 * (now - 990)), &[NotCommitting]),
+        ("commits slowly what it has pulled at once", 10, |now| (now / 2, 700), &[InputAboveOutput]),
+    ];
+    for (case, seconds, offsets, expected) in cases {
+        let mut history = History::new(0);
+        let snapshots = (1000..=1000 + seconds).step_by(2).map(|now| history.record(pull_consumer(now, *offsets)));
+        let findings = diagnose_group(&snapshots.last().unwrap().groups[0], &Thresholds::default());
+        assert_eq!(causes(&findings), *expected, "{case}");
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use crate::diagnosis::OBSERVATION_TIME;
 use crate::snapshot::{BrokerState, GroupState, GroupTopic, Snapshot, TopicKind};
 
 /// The weight of an interval falls to a third in this time.
@@ -26,6 +27,7 @@ enum Key<'a> {
     Topic { broker: &'a str, topic: &'a str },
     QueueEnd { broker: &'a str, group: &'a str, topic: &'a str, id: i32 },
     Consumed { broker: &'a str, group: &'a str, topic: &'a str, id: i32 },
+    Pulled { broker: &'a str, group: &'a str, topic: &'a str, id: i32 },
     InFlight { broker: &'a str, group: &'a str, topic: &'a str },
     ConsumedSum { broker: &'a str, group: &'a str, topic: &'a str },
     Delivered { broker: &'a str, group: &'a str, topic: &'a str },
@@ -127,6 +129,7 @@ impl Step<'_> {
         let mut observed = None::<Duration>;
         for topic in &mut state.topics {
             let (jumped, is_retry) = (self.jumped_brokers(group, topic), topic.is_retry());
+            let pops = topic.pops;
             // The sum of lite topics has no offsets.
             for queue in topic.queues.iter_mut().filter(|queue| queue.queue_id >= 0) {
                 let (broker, topic, id) = (queue.broker.as_str(), topic.name.as_str(), queue.queue_id);
@@ -144,6 +147,11 @@ impl Step<'_> {
                 }
                 (queue.input_rate, queue.output_rate) = (end.rate(), consumed.rate());
                 queue.stalled_time = consumed.rate().map(|_| consumed.unchanged);
+                if queue.awaits_commit(pops) {
+                    let pull_offset = queue.consumer_offset.saturating_add(queue.in_flight.unwrap_or(0));
+                    let pulled = self.advance(Key::Pulled { broker, group, topic, id }, pull_offset);
+                    queue.output_rate = pull_consumer_rate(consumed, pulled);
+                }
                 if !is_retry {
                     observed = observed.into_iter().chain([consumed.observed]).min();
                 }
@@ -193,6 +201,13 @@ impl Step<'_> {
         }
         jumped
     }
+}
+
+/// The output of pull consumers, which may commit rarely, or pull in rare batches. Smoothing must not hide that both stop.
+fn pull_consumer_rate(committed: Meter, pulled: Meter) -> Option<f64> {
+    let has_stopped = committed.unchanged.min(pulled.unchanged) >= OBSERVATION_TIME;
+    let rate = committed.rate()?.max(pulled.rate().unwrap_or(0.0));
+    Some(if has_stopped { 0.0 } else { rate })
 }
 
 fn cluster_input(snapshot: &Snapshot) -> Option<f64> {

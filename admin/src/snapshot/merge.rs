@@ -39,11 +39,13 @@ pub(super) struct GroupPart {
     pub(super) is_native: bool,
     pub(super) has_members: bool,
     pub(super) has_dead_letters: bool,
+    /// Whether its members are known to pull and commit when their application says so, unlike push consumers.
+    pub(super) has_pull_consumers: bool,
 }
 
 impl GroupPart {
     pub(super) fn complete(report: GroupReport) -> GroupPart {
-        GroupPart { report, is_native: true, has_members: true, has_dead_letters: true }
+        GroupPart { report, is_native: true, has_members: true, has_dead_letters: true, has_pull_consumers: false }
     }
 }
 
@@ -107,7 +109,7 @@ fn group(name: String, parts: Vec<(&BrokerState, GroupPart)>, mut rest: Count) -
     let mut group = GroupState { name, dead_letters: rest, ..GroupState::default() };
     let is_broadcast = parts.iter().any(|(_, part)| part.report.broadcasting);
     let mut topics = BTreeMap::<String, GroupTopic>::new();
-    for (broker, GroupPart { report, is_native, has_members, has_dead_letters }) in parts {
+    for (broker, GroupPart { report, is_native, has_members, has_dead_letters, has_pull_consumers }) in parts {
         group.dead_letters = group.dead_letters + has_dead_letters.then_some(report.dead_letters).into();
         group.dead_letter_ends.extend(has_dead_letters.then(|| (broker.name.clone(), report.dead_letters_end)));
         group.disabled_by.extend(report.disabled_by.into_iter().map(|block| (broker.address.clone(), block)));
@@ -129,7 +131,12 @@ fn group(name: String, parts: Vec<(&BrokerState, GroupPart)>, mut rest: Count) -
             topic.idle_time = topic.idle_time.into_iter().chain(progress.request_age.map(Duration::from_millis)).min();
             topic.delivered.extend(progress.delivered.map(|count| (broker.name.clone(), count)));
             let queues = progress.queues.iter().filter(|_| has_offsets);
-            topic.queues.extend(queues.map(|report| queue(&broker.name, report, progress.pops, is_native)));
+            let wait = |report: &QueueProgress| match () {
+                () if progress.pops => report.ready_age,
+                () if has_pull_consumers => report.ready_age.or(report.age),
+                () => report.age,
+            };
+            topic.queues.extend(queues.map(|report| queue(&broker.name, report, wait(report), is_native)));
         }
     }
     group.topics = topics.into_values().collect();
@@ -148,7 +155,7 @@ fn group(name: String, parts: Vec<(&BrokerState, GroupPart)>, mut rest: Count) -
     group
 }
 
-fn queue(broker: &str, progress: &QueueProgress, pops: bool, is_native: bool) -> QueueState {
+fn queue(broker: &str, progress: &QueueProgress, wait_millis: Option<u64>, is_native: bool) -> QueueState {
     QueueState {
         broker: broker.to_owned(),
         queue_id: progress.id,
@@ -159,7 +166,7 @@ fn queue(broker: &str, progress: &QueueProgress, pops: bool, is_native: bool) ->
         expired: progress.expired,
         oldest_offset: progress.oldest,
         lag_time: progress.age.map(Duration::from_millis),
-        wait_time: if pops { progress.ready_age } else { progress.age }.map(Duration::from_millis),
+        wait_time: wait_millis.map(Duration::from_millis),
         ..QueueState::default()
     }
 }

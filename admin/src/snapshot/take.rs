@@ -111,6 +111,7 @@ impl Admin {
                     contents.restricted |= topics.as_ref().is_some_and(|report| report.restricted);
                     contents.topics = topics.map(|report| report.topics.into_iter().map(TopicPart::complete).collect());
                 }
+                self.mark_pull_consumers(&address, contents.groups.as_deref_mut().unwrap_or_default()).await;
             }
             Err(error) if error.is_unreachable() => {
                 broker.unreachable = Some(error.to_string());

@@ -11,6 +11,7 @@ mod old_versions;
 mod plain_acl;
 mod produce;
 mod production;
+mod stream_jobs;
 mod targets;
 
 use remoting::RequestCode;
