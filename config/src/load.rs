@@ -34,7 +34,10 @@ use crate::{secret, spelling, unsupported};
 /// address server.
 pub(crate) const ADDRESS_SERVER: [&str; 2] = ["rmqAddressServerDomain", "rmqAddressServerSubGroup"];
 
-/// The memory limit for the texts of warnings, see [`Warning::about`].
+/// Many files for brokers have the proxy's name for this key, `tlsTestModeEnable`.
+const TLS_TEST_MODE: &str = "tls.test.mode.enable";
+
+/// The memory limit for the texts of warnings, see [`Reason::blank`].
 const MAX_LEAKED_BYTES: usize = 16 << 20;
 
 /// Why a file could not be used.
@@ -121,14 +124,19 @@ pub enum Reason {
     },
 }
 
-impl Warning {
+impl Reason {
     /// Creates a [`Reason::Blank`]. That holds a static text, so `text` is leaked: a server loads its files once.
     /// A process that loads many gets a general text once it has leaked [`MAX_LEAKED_BYTES`].
-    fn about(file: &Path, entry: &Entry, text: String) -> Self {
+    pub(crate) fn blank(text: String) -> Self {
         static LEAKED_BYTES: AtomicUsize = AtomicUsize::new(0);
         let fits = LEAKED_BYTES.fetch_add(text.capacity(), Ordering::Relaxed) < MAX_LEAKED_BYTES;
-        let reason = Reason::Blank { counts: if fits { text.leak() } else { "the line may not mean what it shows" } };
-        Self { file: file.to_owned(), line: entry.line, key: entry.key.clone(), reason }
+        Reason::Blank { counts: if fits { text.leak() } else { "the line may not mean what it shows" } }
+    }
+}
+
+impl Warning {
+    fn about(file: &Path, entry: &Entry, text: String) -> Self {
+        Self { file: file.to_owned(), line: entry.line, key: entry.key.clone(), reason: Reason::blank(text) }
     }
 }
 
@@ -226,6 +234,7 @@ pub fn parse(
         if let Reason::Unknown { similar: Some(meant) } = reason
             && let Some(protected) = critical::protects(meant)
             && !is_harmless(entry, meant, targets)
+            && !(meant == TLS_TEST_MODE && is_test_mode_irrelevant(&properties, targets))
         {
             let cause =
                 format!("unknown key {key}, did you mean {meant}? A misspelt {protected} setting is not ignored");
@@ -286,6 +295,19 @@ fn switched_on(entry: &Entry) -> Option<&'static str> {
 fn is_harmless(entry: &Entry, meant: &str, targets: &[&mut dyn Target]) -> bool {
     let is_switch = critical::CASE_INSENSITIVE.iter().any(|key| key.eq_ignore_ascii_case(&entry.key));
     is_switch || !entry.value.is_empty() && values(targets).get(meant).is_some_and(|value| value == entry.value.trim())
+}
+
+/// Whether the test mode of TLS is off, and there is no certificate for it to replace. A certificate under an unknown key,
+/// such as the proxy's `tlsCertPath`, counts too, because its author expects that the server uses it.
+fn is_test_mode_irrelevant(properties: &Properties, targets: &[&mut dyn Target]) -> bool {
+    let values = values(targets);
+    let in_file = properties.entries().map(|entry| (&entry.key, &entry.value));
+    let names_certificate = |(key, value): (&String, &String)| {
+        let key = spelling::letters(key);
+        key.contains("tls") && (key.ends_with("certpath") || key.ends_with("keypath")) && !value.trim().is_empty()
+    };
+    values.get(TLS_TEST_MODE).is_none_or(|value| value != "true")
+        && !values.iter().chain(in_file).any(names_certificate)
 }
 
 /// Returns the key of an entry without a value that has become part of it, as after a full-width `＝`. That value may

@@ -1,6 +1,7 @@
 //! The keys of `rmq-proxy.json`: [`ProxyConfig`].
 
 mod json;
+mod letter_case;
 mod setup;
 
 pub use setup::ProxySetup;

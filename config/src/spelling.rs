@@ -22,6 +22,7 @@ pub fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Opti
     close.min_by_key(|(distance, _)| *distance).map(|(_, name)| name)
 }
 
-fn letters(word: &str) -> String {
+/// Returns the letters and digits of a word in lower case.
+pub(crate) fn letters(word: &str) -> String {
     word.chars().filter(char::is_ascii_alphanumeric).map(|char| char.to_ascii_lowercase()).collect()
 }

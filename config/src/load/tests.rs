@@ -286,6 +286,33 @@ fn other_misspellings_are_warnings() {
 }
 
 #[test]
+fn a_misspelt_test_mode_stops_startup_only_if_it_may_drop_a_protection() {
+    for text in [
+        "tlsTestModeEnable = false",
+        "tlsTestModeEnable=true",
+        "tls.test.mode.enabled=false",
+        "tlsTestModeEnable=false\ntls.server.certPath=",
+    ] {
+        let warnings = broker(text).unwrap().warnings;
+        assert!(
+            warnings.starts_with("b.conf:1: unknown key tls") && warnings.contains("tls.test.mode.enable?"),
+            "{text}"
+        );
+    }
+    for protection in [
+        "tls.server.certPath=a.crt",
+        "tls.client.keyPath=a.key",
+        "tls.client.trustCertPath=ca.crt",
+        "tlsCertPath=a.crt",
+        "tls.test.mode.enable=true",
+        "tlsServerMode=enforcing",
+    ] {
+        let error = broker(format!("tlsTestModeEnable = false\n{protection}")).unwrap_err();
+        assert!(error.contains("A misspelt security setting is not ignored"), "{protection}: {error}");
+    }
+}
+
+#[test]
 fn a_rewritten_file_gives_the_same_values() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("broker.conf");

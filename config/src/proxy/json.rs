@@ -5,7 +5,7 @@ use crate::properties::unescape;
 use crate::text::{self, LineError};
 
 /// A member of the object.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) line: usize,
     pub(super) key: String,

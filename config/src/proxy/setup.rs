@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::ProxyConfig;
 use super::json::{self, Member};
+use super::letter_case::{self, Corrected};
 use crate::load::{self, LoadError, Reason, Target, Warning};
 use crate::registry::{BadValue, Config, Effect, Key};
 use crate::setup::{self, AddressServer};
@@ -135,8 +136,10 @@ impl ProxySetup {
 
     fn parse(&mut self, file: &Path, bytes: &[u8]) -> Result<Vec<Warning>, LineError> {
         let decoded = text::decode_json(bytes)?;
-        let members = json::members(&decoded.text)?;
-        let mut findings = Vec::new();
+        let names: Vec<_> = self.targets().iter().flat_map(|target| target.keys()).map(|row| row.name).collect();
+        let Corrected { members, findings: respelt } =
+            letter_case::correct(json::members(&decoded.text)?, &names, is_critical)?;
+        let mut findings: Vec<_> = respelt.iter().map(|(member, reason)| (member, reason.clone())).collect();
         let mut seen = HashMap::new();
         for member @ Member { line, key, value } in &members {
             let Some(value) = value else { continue };
@@ -215,6 +218,10 @@ impl ProxySetup {
     }
 }
 
+fn is_critical(name: &str) -> bool {
+    SECURITY.contains(&name) || load::protects(name).is_some()
+}
+
 /// Returns the warning about an unknown key, or an error if ignoring it could weaken security.
 fn unknown(
     line: usize,
@@ -224,10 +231,10 @@ fn unknown(
     values: &BTreeMap<String, String>,
 ) -> Result<Reason, LineError> {
     // RocketMQ 5.5.1 limits the pings of clients with these keys. FerroMQ accepts every ping.
-    if matches!(key, "grpcServerPermitKeepAliveTimeMillis" | "grpcServerPermitKeepAliveWithoutCalls") {
+    let ping_limits = ["grpcServerPermitKeepAliveTimeMillis", "grpcServerPermitKeepAliveWithoutCalls"];
+    if ping_limits.iter().any(|name| name.eq_ignore_ascii_case(key)) {
         return Ok(Reason::NoEffect { value: value.to_owned() });
     }
-    let is_critical = |name: &str| SECURITY.contains(&name) || load::protects(name).is_some();
     let is_authenticating = values.get("authenticationEnabled").is_some_and(|value| value == "true");
     if let Some((name, remedy)) = FOREIGN_SWITCHES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))
         && !value.trim().eq_ignore_ascii_case("false")
@@ -256,7 +263,7 @@ fn unknown(
 /// Whether a nested JSON text mentions a key with anything but the boolean value that the key has anyway.
 fn would_change(nested: &str, key: &str, values: &BTreeMap<String, String>) -> bool {
     let current = values.get(key).filter(|value| value.parse::<bool>().is_ok());
-    nested.split(key).skip(1).any(|rest| {
+    nested.to_ascii_lowercase().split(&key.to_ascii_lowercase()).skip(1).any(|rest| {
         let value = rest.trim_start_matches(|char: char| char.is_whitespace() || "\":".contains(char));
         current.is_none_or(|current| !value.starts_with(current))
     })
@@ -331,6 +338,68 @@ mod tests {
     }
 
     #[test]
+    fn a_key_in_another_letter_case_counts_with_a_warning() {
+        let (setup, warnings) = parse(
+            r#"{"nameSrvAddr": "a:1", "AUTHENTICATIONENABLED": true, "TlsTestModeEnable": false,
+                "TLSCertPath": "a.crt", "tls.server.keypassword": "s3cret", "namesrvAddr": null}"#,
+        )
+        .unwrap();
+        assert_eq!(setup.proxy.get("namesrvAddr").unwrap(), "a:1");
+        assert!(setup.auth.authentication_enabled);
+        assert_eq!([setup.tls.server_cert_path.unwrap(), setup.tls.server_key_password.unwrap()], ["a.crt", "s3cret"]);
+        assert!(warnings[0].starts_with("f:1: nameSrvAddr: the key is read as namesrvAddr."), "{warnings:?}");
+        assert!(warnings.len() == 5 && !warnings.concat().contains("s3cret"), "{warnings:?}");
+    }
+
+    #[test]
+    fn of_two_spellings_the_exact_one_wins_or_else_the_last() {
+        for (keys, used, warning) in [
+            (
+                ["namesrvAddr", "nameSrvAddr"],
+                "a:1",
+                "f:2: nameSrvAddr: this line is ignored, because namesrvAddr in line 1",
+            ),
+            (
+                ["nameSrvAddr", "namesrvAddr"],
+                "b:2",
+                "f:1: nameSrvAddr: this line is ignored, because namesrvAddr in line 2",
+            ),
+            (
+                ["nameSrvAddr", "NamesrvAddr"],
+                "b:2",
+                "f:1: nameSrvAddr: this line is ignored, because NamesrvAddr in line 2",
+            ),
+        ] {
+            let (setup, warnings) = parse(&format!("{{{}: 'a:1',\n{}: 'b:2'}}", keys[0], keys[1])).unwrap();
+            assert_eq!(setup.proxy.get("namesrvAddr").unwrap(), used, "{keys:?}");
+            assert!(warnings[0].starts_with(warning), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn two_spellings_of_a_security_key_must_agree() {
+        for members in [
+            "authenticationEnabled: false, AuthenticationEnabled: true",
+            "AuthenticationEnabled: false, authenticationEnabled: true",
+            "AuthenticationEnabled: true, authenticationenabled: false",
+            "tlsKeyPassword: 's3cret', TlsKeyPassword: 'other'",
+        ] {
+            let error = parse(&format!("{{{members}}}")).unwrap_err();
+            assert!(error.contains("a security setting different values") && !error.contains("s3cret"), "{error}");
+        }
+        let (setup, warnings) = parse("{authenticationEnabled: 'TRUE', AuthenticationEnabled: true}").unwrap();
+        assert!(setup.auth.authentication_enabled && warnings.len() == 1, "{warnings:?}");
+    }
+
+    #[test]
+    fn no_two_keys_differ_only_in_letter_case() {
+        let mut names = HashMap::new();
+        for row in ProxySetup::default().targets().iter().flat_map(|target| target.keys()) {
+            assert_eq!(*names.entry(row.name.to_ascii_lowercase()).or_insert(row.name), row.name);
+        }
+    }
+
+    #[test]
     fn bad_files_name_the_line_and_the_cause() {
         for (text, error) in [
             ("", "line 1: expected a JSON object"),
@@ -345,7 +414,9 @@ mod tests {
             ("{\"remotingAccessAddr\": \"a:8080\"}", "line 1: remotingAccessAddr=a:8080: expected a host"),
             ("{\"messageDelayLevel\": \"1x\"}", "line 1: messageDelayLevel=1x: expected times"),
             ("{\"authenticationEnabled\": \"yes\"}", "line 1: authenticationEnabled=yes: expected true or false"),
-            ("{\"AuthenticationEnabled\": true}", "line 1: unknown key AuthenticationEnabled, did you mean"),
+            ("{\"Authentication_Enabled\": true}", "line 1: unknown key Authentication_Enabled, did you mean"),
+            ("{\"NameSrvAddr\": \"a\"}", "line 1: namesrvAddr=a: expected addresses"),
+            ("{\"auth\": {\"AuthenticationEnabled\": true}}", "line 1: unknown key auth contains"),
             ("{\"tlsTestModeEnabled\": false}", "line 1: unknown key tlsTestModeEnabled, did you mean"),
             ("{\"auth\": {\"authenticationEnabled\": true}}", "line 1: unknown key auth contains"),
             ("{\"enableACL\": true}", "line 1: enableACL is not supported"),
