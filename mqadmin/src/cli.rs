@@ -167,10 +167,9 @@ mod tests {
             }
             assert_eq!(used(&format!("{name} x")).value(key), Some("x"));
             let names_servers = matches!(option.long, "namesrvAddr" | "nameserverAddr" | "controllerAddress");
-            let names_cluster = option.long.starts_with("cluster");
             match option.repetition {
                 Repetition::List(separator) => {
-                    assert!(!names_servers && !names_cluster, "{line}");
+                    assert!(!names_servers, "{line}");
                     assert_eq!(used(&format!("{name} y")).value(key), Some(&*format!("x{separator}y")));
                 }
                 Repetition::Servers(_) => {
@@ -178,7 +177,7 @@ mod tests {
                     assert_eq!((arguments.value(key), arguments.later_servers(key)), (Some("x"), vec!["y".to_owned()]));
                 }
                 Repetition::Mistake => {
-                    assert!(names_cluster || !option.about.contains("separated"), "{line}");
+                    assert!(!option.about.contains("separated"), "{line}");
                     assert_reported(&format!("{name} y"));
                 }
             }
@@ -194,7 +193,6 @@ mod tests {
             ("drain -b broker-b status", "(did you mean --status?)"),
             ("produce -t orders hello", "unexpected word 'hello'"),
             ("updateBrokerConfig -c C -k a -v 1 -k b -v 2", "option -k is given twice"),
-            ("remappingStaticTopic -t T -c TEST -c PRODUCTION", "option -c is given twice"),
             ("createUser -c C -u U -p my secret", "unexpected word after the value of -p"),
             ("queryMsgById -t T -i A B -g G -d C", "unexpected word 'B'"),
             ("queryMsgById -t T -i A B -s true", "unexpected word 'B'"),

@@ -122,7 +122,7 @@ pub(crate) struct Opt {
 pub(crate) enum Repetition {
     /// It is a mistake, unless it equals the first value.
     Mistake,
-    /// The values add up to one list with this separator. An option that selects a cluster is never such a list.
+    /// The values add up to one list with this separator. They name the objects of a command.
     List(char),
     /// The values are lists of servers, which add up only within one cluster; see [`crate::servers`].
     Servers(ServerKind),

@@ -12,7 +12,7 @@ use super::TOPIC;
 use crate::commands::settings::read_file;
 use crate::{Command, Context, Failure, Opt, java};
 
-const CLUSTERS: Opt = Opt::value("c", "clusters", "the clusters whose brokers get queues, comma-separated");
+const CLUSTERS: Opt = Opt::value("c", "clusters", "the clusters whose brokers get queues, comma-separated").list(',');
 const BROKERS: Opt = Opt::value("b", "brokers", "the names of the brokers that get queues, comma-separated").list(',');
 const FILE: Opt = Opt::value("mf", "mapFile", "applies this mapping file instead of a new plan");
 const FORCE: Opt = Opt::value("fr", "forceReplace", "true lets the mapping file replace a conflicting mapping");
