@@ -12,7 +12,7 @@
 name: ferromq
 
 x-server: &server
-  image: ${FERROMQ_IMAGE:-ferromq:0.5.0}
+  image: ${FERROMQ_IMAGE:-ferromq:0.6.0}
   restart: unless-stopped
   stop_grace_period: 2m
   read_only: true
