@@ -4,6 +4,7 @@
 //! the record into the response. Invalid UTF-8 becomes U+FFFD, because SDKs reject a whole response that contains any.
 
 mod compression;
+mod limits;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -19,6 +20,8 @@ use prost::DecodeError;
 use prost::encoding::{self, DecodeContext, WireType};
 use store::record::{MessageId, RecordView, sys_flag};
 
+use self::limits::MAX_MESSAGE_SIZE;
+pub(super) use self::limits::SdkLimits;
 use self::writer::Writer;
 use super::namespaces;
 use crate::Error;
@@ -31,6 +34,8 @@ const BODY_FIELD: u32 = 4;
 const MESSAGE_FIELD: u32 = 2;
 /// Enough for the fields that do not come from properties.
 const FIXED_FIELDS_SIZE: usize = 320;
+/// The same with the longest names of a topic and a broker.
+const MAX_FIXED_FIELDS_SIZE: usize = 2048;
 
 /// One message of a response stream. It encodes as `M`, and cannot be decoded.
 #[derive(Debug)]
@@ -46,11 +51,14 @@ pub(crate) struct StoredMessage {
     /// The encoded fields before the body.
     head: Vec<u8>,
     body: Body,
+    /// The body is corrupt, or too large to be decompressed.
+    has_unreadable_body: bool,
 }
 
 enum Body {
     InRecord(Record, Range<usize>),
-    Decompressed(Vec<u8>),
+    /// Decompressed, or compressed with gzip.
+    Converted(Vec<u8>),
 }
 
 /// What a receive adds to a message.
@@ -68,13 +76,15 @@ impl StoredMessage {
         topic: Option<&str>,
         namespace: Option<&str>,
         receipt: Option<Receipt<'_>>,
+        limits: SdkLimits,
         config: &ProxyConfig,
     ) -> Result<StoredMessage, Error> {
         let view = parse(&record)?;
         let is_compressed = view.sys_flag() & sys_flag::COMPRESSED != 0;
-        let decompressed = is_compressed.then(|| compression::decompress(&view, config)).flatten();
+        let mut converted = is_compressed.then(|| compression::decompress(&view, config)).flatten();
+        let has_unreadable_body = is_compressed && converted.is_none();
         // SDKs treat a body that they cannot decompress either as a failed consumption.
-        let encoding = if is_compressed && decompressed.is_none() { Encoding::Gzip } else { Encoding::Identity };
+        let mut encoding = if has_unreadable_body { Encoding::Gzip } else { Encoding::Identity };
 
         let topic = topic.unwrap_or(view.topic());
         let mut head = Writer::with_capacity(FIXED_FIELDS_SIZE + topic.len() + view.property_bytes().len());
@@ -95,13 +105,33 @@ impl StoredMessage {
                 });
             }
         }
-        let body = decompressed.as_deref().unwrap_or(view.body());
+        if limits == SdkLimits::CompressedSize && !has_unreadable_body {
+            let plain = converted.as_deref().unwrap_or(view.body());
+            // A property is encoded with a few bytes more, and an invalid byte becomes three.
+            let max_head_size = MAX_FIXED_FIELDS_SIZE + 3 * view.property_bytes().len();
+            if plain.len() + max_head_size > MAX_MESSAGE_SIZE
+                && let Some(gzip) = compression::gzip(plain)
+            {
+                converted = Some(gzip);
+                encoding = Encoding::Gzip;
+            }
+        }
+        let body = converted.as_deref().unwrap_or(view.body());
         head.nested(3, |fields| write_system_properties(fields, &view, &known, body, encoding, receipt));
 
         let start = view.body().as_ptr().addr() - record.as_ptr().addr();
         let range = start..start + view.body().len();
-        let body = decompressed.map_or_else(|| Body::InRecord(record, range), Body::Decompressed);
-        Ok(StoredMessage { head: head.into_bytes(), body })
+        let body = converted.map_or_else(|| Body::InRecord(record, range), Body::Converted);
+        Ok(StoredMessage { head: head.into_bytes(), body, has_unreadable_body })
+    }
+
+    /// Whether the message makes an SDK fail the whole call.
+    pub(super) fn exceeds(&self, limits: SdkLimits) -> bool {
+        match limits {
+            SdkLimits::None => false,
+            SdkLimits::CompressedSize => self.has_unreadable_body || self.encoded_len() > MAX_MESSAGE_SIZE,
+            SdkLimits::Size => self.encoded_len() > MAX_MESSAGE_SIZE,
+        }
     }
 
     /// The generated type, for telemetry commands.
@@ -113,7 +143,7 @@ impl StoredMessage {
     fn body(&self) -> &[u8] {
         match &self.body {
             Body::InRecord(record, range) => &record[range.clone()],
-            Body::Decompressed(bytes) => bytes,
+            Body::Converted(bytes) => bytes,
         }
     }
 

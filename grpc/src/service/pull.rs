@@ -12,7 +12,7 @@ use remoting::{Command, RequestCode, ResponseCode};
 use store::record::sys_flag;
 use tokio::time::Instant;
 
-use super::message::{self, StoredMessage, Streamed};
+use super::message::{self, SdkLimits, StoredMessage, Streamed};
 use super::offsets::{Queue, check_offset};
 use super::request::{BROKER_TIMEOUT, number};
 use super::{Responses, Service, millis, validate};
@@ -87,9 +87,11 @@ impl Service {
 
         let other = |content| Ok(Streamed::Other(PullMessageResponse { content: Some(content) }));
         let (config, namespace) = (self.config.clone(), caller.namespace.clone());
+        let limits = SdkLimits::of(caller);
         // Converted as the client reads, because decompressed bodies can be large.
         let messages = records.into_iter().map(move |record| {
-            let message = StoredMessage::new(Record::Received(record), None, namespace.as_deref(), None, &config);
+            let message =
+                StoredMessage::new(Record::Received(record), None, namespace.as_deref(), None, limits, &config);
             message.map(Streamed::Message).map_err(|error| tonic::Status::internal(error.message))
         });
         let end = other(Content::NextOffset(next_offset?));

@@ -7,7 +7,7 @@ use config::ProxyConfig;
 use remoting::{Command, Reply, RequestCode, ResponseCode};
 use serde_json::json;
 
-use super::message::StoredMessage;
+use super::message::{SdkLimits, StoredMessage};
 use super::sessions::Session;
 use super::transaction::TransactionId;
 use crate::backend::{BoxFuture, Inbox, Record};
@@ -19,6 +19,7 @@ use crate::{Caller, Error};
 pub(super) struct Relay {
     session: Weak<Session>,
     namespace: Option<Arc<str>>,
+    limits: SdkLimits,
     config: Arc<ProxyConfig>,
 }
 
@@ -39,7 +40,12 @@ impl Inbox for Relay {
 
 impl Relay {
     pub(super) fn new(session: &Arc<Session>, caller: &Caller, config: Arc<ProxyConfig>) -> Relay {
-        Relay { session: Arc::downgrade(session), namespace: caller.namespace.clone(), config }
+        Relay {
+            session: Arc::downgrade(session),
+            namespace: caller.namespace.clone(),
+            limits: SdkLimits::of(caller),
+            config,
+        }
     }
 
     async fn relay(&self, broker: &str, request: &Command) -> Result<Reply, Error> {
@@ -117,7 +123,7 @@ impl Relay {
     }
 
     fn message(&self, request: &Command) -> Result<proto::Message, Error> {
-        StoredMessage::new(Record::Received(request.body.clone()), None, self.namespace.as_deref(), None, &self.config)?
-            .to_proto()
+        let record = Record::Received(request.body.clone());
+        StoredMessage::new(record, None, self.namespace.as_deref(), None, self.limits, &self.config)?.to_proto()
     }
 }

@@ -49,7 +49,7 @@ pub struct Cluster {
     pub ports: ProxyOptions,
     proxy: Option<Proxy>,
     nginx: Option<LoadBalancer>,
-    second_master: Option<Broker>,
+    pub second_master: Option<Broker>,
 }
 
 impl Cluster {
@@ -156,6 +156,12 @@ impl Cluster {
             let route = namesrv.call(&Frame::request(GET_ROUTE).field("topic", name));
             self.masters().iter().all(|address| String::from_utf8_lossy(&route.body).contains(address))
         });
+    }
+
+    /// Sends a body to the first queue of the first master, as a remoting producer does.
+    pub fn send_remoting(&self, topic: &str, sys_flag: i32, body: Vec<u8>) {
+        let response = call(&self.servers.broker(), Frame::message(topic, 0, body).field("sysFlag", sys_flag));
+        assert_eq!(response.code, 0, "{:?}", response.remark);
     }
 
     /// Returns the number of messages for each queue id of a topic.

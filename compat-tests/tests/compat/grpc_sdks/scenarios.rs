@@ -1,10 +1,13 @@
-//! What applications do with an SDK. Every scenario also passes against Java's proxy and broker.
+//! What applications do with an SDK. A scenario also passes against Java's proxy and broker, unless it excludes them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::sdk::{Client, Kind, Message, Outcome, Sdk};
 use compat_tests::harness::{ClientVersion, Scenarios, Scratch, ServerKind, until};
+use flate2::write::ZlibEncoder;
+use store::record::sys_flag;
 use test_support::by_level;
 
 use super::cluster::{Access, Cluster, FrontEnd, Topic, USER};
@@ -37,10 +40,14 @@ const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "compressed_body",
         // Java's proxy labels zlib as gzip, which these SDKs cannot decompress.
-        applies: |run| {
-            run.cluster.front_end != FrontEnd::Proxy(ServerKind::Java) || !matches!(run.sdk, Sdk::OldJava | Sdk::Node)
-        },
+        applies: |run| !run.has_java_proxy() || !matches!(run.sdk, Sdk::OldJava | Sdk::Node),
         run: compressed_body,
+    },
+    Scenario { name: "expanding_body", applies: |run| !run.has_java_proxy(), run: expanding_body },
+    Scenario {
+        name: "incompressible_body",
+        applies: |run| run.sdk == Sdk::Node && !run.has_java_proxy(),
+        run: incompressible_body,
     },
     Scenario { name: "lite_topics", applies: |run| run.sdk != Sdk::OldJava, run: lite_topics },
     Scenario { name: "denied", applies: |run| run.cluster.access == Access::Protected, run: denied },
@@ -65,6 +72,10 @@ pub fn run_all(cluster: &Cluster, sdks: &[Sdk]) {
 }
 
 impl Run<'_> {
+    fn has_java_proxy(&self) -> bool {
+        self.cluster.front_end == FrontEnd::Proxy(ServerKind::Java)
+    }
+
     #[track_caller]
     fn client(&self, kind: Kind, topic: &Topic) -> Client {
         self.cluster.client(self.sdk, kind, topic, &[])
@@ -224,8 +235,8 @@ fn large_body(run: &Run) {
     const MAX_BODY: usize = 4 << 20;
     let (_, producer, consumer) = run.clients("NORMAL", Kind::Simple);
     let text = "0123456789abcdefghijklmnopqrstuvwxyz-".repeat(MAX_BODY / 32);
-    // The Node.js SDK accepts responses of at most 4 MiB, including all other fields.
-    let body = &text[..if run.sdk == Sdk::Node { MAX_BODY - 4096 } else { MAX_BODY }];
+    // The Node.js SDK accepts responses of at most 4 MiB, and Java's proxy does not compress them.
+    let body = &text[..if run.sdk == Sdk::Node && run.has_java_proxy() { MAX_BODY - 4096 } else { MAX_BODY }];
     producer.send(body, &[]);
     assert!(take(&consumer, 1)[0].body() == body, "the body differs");
     let error = producer.try_send(&text[..=MAX_BODY], &[]).unwrap_err();
@@ -245,6 +256,37 @@ fn compressed_body(run: &Run) {
     producer.option("count", 1).option("size", SIZE).run("produce");
     let expected: String = "p-0 ".chars().chain(('a'..='z').cycle().take(SIZE).skip(4)).collect();
     assert!(take(&run.client(Kind::Simple, &topic), 1)[0].body() == expected, "the body differs");
+}
+
+/// A compressed body that expands beyond 4 MiB arrives, and so do the messages around it.
+fn expanding_body(run: &Run) {
+    let topic = run.cluster.topic(run.sdk, "NORMAL");
+    let large = "01234567".repeat((5 << 20) / 8);
+    let mut zlib = ZlibEncoder::new(Vec::new(), flate2::Compression::fast());
+    zlib.write_all(large.as_bytes()).expect("compression");
+    run.cluster.send_remoting(&topic.name, 0, "00".into());
+    run.cluster.send_remoting(&topic.name, sys_flag::COMPRESSED, zlib.finish().expect("compression"));
+    run.cluster.send_remoting(&topic.name, 0, "02".into());
+    assert!(bodies(&take(&run.client(Kind::Simple, &topic), 3)) == ["00", &large, "02"], "the bodies differ");
+}
+
+/// A message that exceeds the SDK's limit even as gzip fails only its own receives, and becomes a dead letter.
+fn incompressible_body(run: &Run) {
+    let topic = run.cluster.topic(run.sdk, "NORMAL");
+    let random = std::iter::repeat_with(|| fastrand::u8(..)).take(4 << 20).collect();
+    for body in ["00".into(), random, "02".into()] {
+        run.cluster.send_remoting(&topic.name, 0, body);
+    }
+    let consumer = run.client(Kind::Simple, &topic);
+    let mut received = Vec::new();
+    until("the small messages and the dead letter", || {
+        match consumer.try_receive(Duration::from_secs(10)) {
+            Ok(messages) => received.extend(messages.into_iter().inspect(|message| consumer.ack(message))),
+            Err(error) => assert!(error.contains("RESOURCE_EXHAUSTED"), "{error}"),
+        }
+        received.len() == 2 && run.dead_letters(&topic) == 1
+    });
+    assert_eq!(bodies(&received), ["00", "02"]);
 }
 
 /// A consumer gets the lite topics that it subscribes to, each in order, until another consumer takes one over.

@@ -44,7 +44,8 @@ fn record(pairs: &[(&str, &[u8])], body: &[u8], sys_flag: i32, born_timestamp: i
 /// What a client decodes.
 fn received(record: Record, redeliveries: i32) -> proto::Message {
     let receipt = Receipt { handle: &HANDLE.parse().unwrap(), redeliveries };
-    let message = StoredMessage::new(record, Some("T"), None, Some(receipt), &ProxyConfig::default()).unwrap();
+    let message =
+        StoredMessage::new(record, Some("T"), None, Some(receipt), SdkLimits::None, &ProxyConfig::default()).unwrap();
     let converted = message.to_proto().unwrap();
     let response = Streamed::<proto::ReceiveMessageResponse>::Message(message);
     let bytes = response.encode_to_vec();
@@ -167,6 +168,24 @@ fn compressed_bodies_are_decompressed() {
         let message = received(record(&[], truncated, flag, 0), 0);
         assert_eq!(message.body, truncated, "{algorithm}");
         assert_eq!(message.system_properties.unwrap().body_encoding(), Encoding::Gzip);
+    }
+}
+
+#[test]
+fn a_body_above_the_limit_of_an_sdk_becomes_gzip_with_the_digest_of_the_compressed_bytes() {
+    let body = vec![b'x'; 4 << 20];
+    for stored in [record(&[], &body, 0, 0), record(&[], &zlib(&body), sys_flag::COMPRESSED, 0)] {
+        let limits = SdkLimits::CompressedSize;
+        let message = StoredMessage::new(stored, None, None, None, limits, &ProxyConfig::default()).unwrap();
+        assert!(!message.exceeds(limits));
+        let message = message.to_proto().unwrap();
+        let fields = message.system_properties.unwrap();
+        assert_eq!(fields.body_encoding(), Encoding::Gzip);
+        let digest: String = Md5::digest(&message.body).iter().map(|byte| format!("{byte:02X}")).collect();
+        assert_eq!(fields.body_digest.unwrap().checksum, digest);
+        let mut decoder = flate2::write::GzDecoder::new(Vec::new());
+        decoder.write_all(&message.body).unwrap();
+        assert!(decoder.finish().unwrap() == body, "the body differs");
     }
 }
 

@@ -1,6 +1,9 @@
 //! The response stream of a receive that found messages: status, messages, delivery timestamp.
 //!
 //! SDKs discard an incomplete stream, so if it is dropped before its end, all its messages become visible again.
+//!
+//! A message that exceeds the limits of the SDK gets a stream of its own. That call fails and counts as a delivery
+//! attempt, so the message ends as a dead letter, and the messages around it arrive.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use crate::backend::{Broker, Delivery, Filter, Lease, Redelivery, TopicKind};
 use crate::proto::receive_message_response::Content;
 use crate::proto::{Code, ReceiveMessageResponse, Status};
 use crate::service::groups::Group;
-use crate::service::message::{self, Receipt, StoredMessage, Streamed};
+use crate::service::message::{self, Receipt, SdkLimits, StoredMessage, Streamed};
 use crate::service::sessions::{self, Session};
 use crate::service::{Service, dead_letter, millis, validate};
 use crate::{Caller, Error};
@@ -43,10 +46,19 @@ pub(super) struct Batch {
     recipient: Recipient,
     /// Empty once the stream has ended.
     deliveries: Vec<Delivery>,
-    /// The number of responses so far.
-    position: usize,
+    next: Part,
+    limits: SdkLimits,
     /// With automatic renewal, what the session gets at the end of the stream.
     receipt: Option<(Arc<Session>, sessions::Receipt)>,
+}
+
+/// A part of the stream.
+#[derive(Clone, Copy)]
+enum Part {
+    Status,
+    /// The message with this index, or the delivery timestamp after the last one.
+    Message(usize),
+    End,
 }
 
 /// What happens to a message that the client does not get.
@@ -59,7 +71,7 @@ enum Disposal {
 
 impl Batch {
     pub(super) fn new(recipient: Recipient, deliveries: Vec<Delivery>) -> Batch {
-        Batch { recipient, deliveries, position: 0, receipt: None }
+        Batch { limits: SdkLimits::of(&recipient.caller), recipient, deliveries, next: Part::Status, receipt: None }
     }
 
     /// Removes the messages whose tag only has the hash of a subscribed one, and those without attempts left.
@@ -109,8 +121,36 @@ impl Batch {
             Some(topic),
             caller.namespace.as_deref(),
             Some(receipt),
+            self.limits,
             &service.config,
         )
+    }
+
+    /// The message at `index`; `None` if the stream has no more messages.
+    fn next_message(&mut self, index: usize) -> Result<Option<StoredMessage>, Error> {
+        let Some(delivery) = self.deliveries.get(index) else { return Ok(None) };
+        let message = self.message(delivery)?;
+        if !message.exceeds(self.limits) {
+            return Ok(Some(message));
+        }
+        if index > 0 {
+            self.release_from(index);
+            return Ok(None);
+        }
+        let Recipient { group, topic, .. } = &self.recipient;
+        tracing::warn!(group, topic, handle = %delivery.handle, "a message is too large for the consumer's SDK, or corrupt");
+        self.release_from(1);
+        // The SDK cancels the call. If that released the message, the attempt would not count.
+        self.deliveries.clear();
+        // Nobody would acknowledge it, so it must not be renewed.
+        self.receipt = None;
+        Ok(Some(message))
+    }
+
+    /// Makes the messages from `index` on visible again.
+    fn release_from(&mut self, index: usize) {
+        let released = self.deliveries.drain(index..).map(|delivery| (delivery, Disposal::Release));
+        self.recipient.dispose_later(released.collect());
     }
 }
 
@@ -119,28 +159,37 @@ impl Stream for Batch {
 
     fn poll_next(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let other = |content| Some(Ok(Streamed::Other(ReceiveMessageResponse { content: Some(content) })));
-        let (position, count) = (self.position, self.deliveries.len());
-        self.position += 1;
-        Poll::Ready(if position == 0 {
-            other(Content::Status(Status::ok()))
-        } else if let Some(delivery) = self.deliveries.get(position - 1) {
-            Some(self.message(delivery).map(Streamed::Message).map_err(|error| tonic::Status::internal(error.message)))
-        } else if position == count + 1 {
-            other(Content::DeliveryTimestamp(validate::proto_timestamp(store::clock::now_millis())))
-        } else {
-            self.deliveries.clear();
-            let is_awaited = self.recipient.caller.deadline.is_none_or(|deadline| Instant::now() < deadline);
-            if let Some((session, receipt)) = self.receipt.take().filter(|_| is_awaited) {
-                session.add_receipt(receipt);
+        Poll::Ready(match self.next {
+            Part::Status => {
+                self.next = Part::Message(0);
+                other(Content::Status(Status::ok()))
             }
-            None
+            Part::Message(index) => {
+                self.next = Part::Message(index + 1);
+                match self.next_message(index) {
+                    Ok(Some(message)) => Some(Ok(Streamed::Message(message))),
+                    Ok(None) => {
+                        self.next = Part::End;
+                        other(Content::DeliveryTimestamp(validate::proto_timestamp(store::clock::now_millis())))
+                    }
+                    Err(error) => Some(Err(tonic::Status::internal(error.message))),
+                }
+            }
+            Part::End => {
+                self.deliveries.clear();
+                let is_awaited = self.recipient.caller.deadline.is_none_or(|deadline| Instant::now() < deadline);
+                if let Some((session, receipt)) = self.receipt.take().filter(|_| is_awaited) {
+                    session.add_receipt(receipt);
+                }
+                None
+            }
         })
     }
 }
 
 impl Drop for Batch {
     fn drop(&mut self) {
-        self.recipient.dispose_later(self.deliveries.drain(..).map(|delivery| (delivery, Disposal::Release)).collect());
+        self.release_from(0);
     }
 }
 

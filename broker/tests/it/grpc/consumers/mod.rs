@@ -1,6 +1,7 @@
 //! Consumers and client sessions, on a broker with short minimum times.
 
 mod dead_letters;
+mod large_messages;
 mod lite;
 mod receive;
 mod sessions;
