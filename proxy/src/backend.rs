@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use auth::{Level, Refusal};
 use config::ProxyConfig;
-use grpc::backend::{Access, Backend, Broker, Pending, ShardedRoute, TopicRoute};
+use grpc::backend::{Access, Backend, BoxFuture, Broker, BrokerRoute, MasterStatus, Pending, ShardedRoute, TopicRoute};
 use grpc::proto::Code;
 use grpc::remote::Remote;
 use grpc::{Caller, Error};
@@ -71,6 +71,10 @@ impl Backend for CheckedBackend {
 
     fn broker<'a>(&'a self, name: &'a str, topic: &'a str) -> Pending<'a, Arc<dyn Broker>> {
         self.remote.broker(name, topic)
+    }
+
+    fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
+        self.remote.master_status(topic, broker)
     }
 
     fn local(&self) -> Option<Arc<dyn Broker>> {

@@ -4,7 +4,9 @@ use std::future::ready;
 use std::sync::Arc;
 
 use config::ProxyConfig;
-use grpc::backend::{Access, Backend, Broker, Pending, ShardedRoute, TopicRoute};
+use grpc::backend::{
+    Access, Backend, BoxFuture, Broker, BrokerRoute, GrpcPort, MasterStatus, Pending, ShardedRoute, TopicRoute,
+};
 use grpc::proto::Code;
 use grpc::{Caller, Error};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -108,6 +110,17 @@ impl Backend for BrokerBackend {
                 }
             }),
         }
+    }
+
+    fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
+        match broker.name == *self.own.name() && !self.own.master.identity.role.is_slave() {
+            true => Box::pin(ready(MasterStatus::Up)),
+            false => self.others.signed.master_status(topic, broker),
+        }
+    }
+
+    fn grpc_port<'a>(&'a self, broker: &'a BrokerRoute, status: MasterStatus) -> BoxFuture<'a, GrpcPort> {
+        self.others.signed.grpc_port(broker, status)
     }
 
     fn local(&self) -> Option<Arc<dyn Broker>> {

@@ -42,7 +42,8 @@ impl OtherBrokers {
                 name_servers: Box::new(move || link.servers.addresses()),
                 name_server_client: parts.identity.client_options(),
                 broker_client,
-                needs_grpc_ports: true,
+                // Only route queries need them, and a send must not wait for a master that hangs.
+                needs_grpc_ports: false,
             }
         };
         let client = || parts.identity.options_for_brokers();

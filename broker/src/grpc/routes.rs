@@ -11,7 +11,6 @@ use grpc::backend::{Backend, BrokerRoute, ShardedRoute, TopicRoute, TopicType};
 use grpc::proto::Code;
 use parking_lot::RwLock;
 use remoting::ResponseCode;
-use remoting::body::route::TopicRouteData;
 use remoting::sharding::QueueLayout;
 use store::lmq::is_lmq;
 use tokio::time::{Instant, timeout_at};
@@ -262,13 +261,8 @@ impl Routes {
             remote.invalidate_route(topic);
             data = remote.route_data(topic).await?;
         }
-        let mut data = TopicRouteData::clone(&data);
-        let mut brokers = BrokerRoute::all(&data);
-        // A master need not ask itself for its gRPC port.
-        brokers.retain(|broker| self.is_own(broker) && !self.identity.role.is_slave());
-        data.queue_datas.retain(|queues| brokers.iter().all(|own| *own.name != queues.broker_name));
-        brokers.extend(remote.broker_routes(&data).await);
-        Ok(Registered { brokers, order_conf: data.order_topic_conf, version: Some(version) })
+        let brokers = BrokerRoute::all(&data);
+        Ok(Registered { brokers, order_conf: data.order_topic_conf.clone(), version: Some(version) })
     }
 
     fn merge(&self, topic: &Topic, registered: &Registered) -> TopicRoute {

@@ -22,6 +22,8 @@ pub use consume::{Delivery, Filter, FilterKind, Lease, Receive, ReceiveId, Recei
 pub use handle::{ReceiptHandle, TopicKind};
 pub use remoting::sharding::queue_of_sharding_key;
 pub use route::{BrokerRoute, ShardedRoute, TopicRoute, TopicType, WriteQueue};
+#[doc(hidden)]
+pub use route::{GrpcPort, MasterStatus};
 
 use crate::{Caller, Error};
 
@@ -51,6 +53,18 @@ pub trait Backend: Send + Sync + 'static {
 
     /// The broker with this name. `topic` is one that it has, by which an unknown name is looked up.
     fn broker<'a>(&'a self, name: &'a str, topic: &'a str) -> Pending<'a, Arc<dyn Broker>>;
+
+    /// The status of the master of a broker in the route of `topic`. It takes at most a second.
+    #[doc(hidden)]
+    fn master_status<'a>(&'a self, _topic: &'a str, _broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
+        Box::pin(async { MasterStatus::Up })
+    }
+
+    /// The gRPC port of a broker's master. The master is asked only if its `status` is up.
+    #[doc(hidden)]
+    fn grpc_port<'a>(&'a self, broker: &'a BrokerRoute, _status: MasterStatus) -> BoxFuture<'a, GrpcPort> {
+        Box::pin(async { broker.grpc_port.map_or(GrpcPort::NotReported, GrpcPort::Known) })
+    }
 
     /// The broker in this process, if there is one.
     fn local(&self) -> Option<Arc<dyn Broker>>;

@@ -70,6 +70,30 @@ pub struct BrokerRoute {
     pub permission: i32,
 }
 
+/// Whether the master of a broker name serves requests, as far as this server can tell.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MasterStatus {
+    /// It has just responded.
+    Up,
+    /// It hangs or has stopped.
+    Down,
+    /// This server cannot connect to it. It is still registered, so clients may reach it.
+    Unreachable,
+}
+
+/// The port on which a master serves gRPC.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GrpcPort {
+    /// The master has reported it.
+    Known(u16),
+    /// The master has responded without a port, as Java's brokers do.
+    NotReported,
+    /// The master has not responded.
+    Unknown,
+}
+
 /// A writable queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriteQueue {

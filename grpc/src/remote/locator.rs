@@ -141,9 +141,9 @@ impl Locator {
         }
     }
 
-    /// Whether a name server has ever listed a broker.
-    pub(super) fn knows_brokers(&self) -> bool {
-        self.brokers.peek("").is_some()
+    /// The brokers that a name server has listed last, however long ago.
+    pub(super) fn known_brokers(&self) -> Option<Arc<ClusterInfo>> {
+        Some(self.brokers.peek("")?.value)
     }
 
     /// The address of a broker's master. Without one it is that of the replica with the lowest id, which may serve
@@ -166,18 +166,24 @@ impl Locator {
     }
 
     pub(super) async fn route(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicRouteData>, Error> {
-        let load = || {
-            let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
-            let (locator, last) = (self.clone(), self.routes.peek(topic));
-            async move {
-                let decode = |body: &[u8]| fastjson::from_slice(body).map_err(malformed);
-                let route = locator.load(request, decode, last.as_ref()).await?;
-                locator.learn_brokers_of(&route.value).await;
-                locator.has_new_route.fetch_or(last.is_none_or(|last| last.value != route.value), Ordering::Relaxed);
-                Ok(route)
-            }
-        };
-        Ok(self.routes.get(topic, load).await?.value)
+        Ok(self.routes.get(topic, || self.clone().load_route(topic.to_owned())).await?.value)
+    }
+
+    /// As [`Locator::route`], but asks the name servers now. The cached route is used only if they do not respond.
+    pub(super) async fn current_route(self: &Arc<Self>, topic: &str) -> Result<Arc<TopicRouteData>, Error> {
+        let now = Instant::now();
+        let load = || self.clone().load_route(topic.to_owned());
+        Ok(self.routes.replace_outdated(topic, |route| route.confirmed >= now, load).await?.value)
+    }
+
+    async fn load_route(self: Arc<Self>, topic: String) -> Result<Listed<TopicRouteData>, LoadError> {
+        let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", &topic);
+        let last = self.routes.peek(&topic);
+        let decode = |body: &[u8]| fastjson::from_slice(body).map_err(malformed);
+        let route = self.load(request, decode, last.as_ref()).await?;
+        self.learn_brokers_of(&route.value).await;
+        self.has_new_route.fetch_or(last.is_none_or(|last| last.value != route.value), Ordering::Relaxed);
+        Ok(route)
     }
 
     /// Makes the next request look up the brokers again, and the route of `topic`.

@@ -10,6 +10,7 @@
 //! | `long_poll` | the cancellation of a long poll |
 //! | `link` | a connection that follows failovers |
 //! | `locator` | the name servers |
+//! | `probe` | whether a master responds |
 //! | `cache` | the cache for all metadata |
 
 mod broker;
@@ -20,17 +21,20 @@ mod locator;
 mod long_poll;
 pub(crate) mod notification;
 pub mod pop;
+mod probe;
 mod renewal;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::ProxyConfig;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
-use parking_lot::RwLock;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::{Mutex, RwLock};
 use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -42,7 +46,7 @@ use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
 use remoting::sharding::{LAYOUT_TIMEOUT, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
-use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
 
 use broker::RemoteBroker;
 pub use cache::{Cache, LoadError};
@@ -50,8 +54,12 @@ pub use link::Link;
 use link::Target;
 use locator::Locator;
 pub(crate) use locator::is_unregistered;
+use probe::Prober;
 
-use crate::backend::{Access, Backend, Broker, BrokerRoute, Pending, ShardedRoute, TopicRoute, TopicType};
+use crate::backend::{
+    Access, Backend, BoxFuture, Broker, BrokerRoute, GrpcPort, MasterStatus, Pending, ShardedRoute, TopicRoute,
+    TopicType,
+};
 use crate::proto::Code;
 use crate::{Caller, Error, Rpc, millis};
 
@@ -61,6 +69,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a route waits for the gRPC ports of its brokers.
 const MAX_PORT_WAIT: Duration = Duration::from_secs(1);
+/// How long a broker has for a request for metadata before the next one is asked too.
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
+/// The same for a broker that has exceeded its delay and has not responded since. One call may need several requests.
+const SLOW_BROKER_HEDGE_DELAY: Duration = Duration::from_millis(50);
 
 /// Returns whether the service authenticates and authorizes the callers of a method.
 type IsAuthorized = dyn Fn(Rpc) -> bool + Send + Sync;
@@ -103,7 +115,11 @@ struct Shared {
     types: Cache<TopicType>,
     groups: Cache<Arc<SubscriptionGroupConfig>>,
     /// By address, because the next master of a replica group may have another port.
-    grpc_ports: Option<Cache<GrpcEndpoint>>,
+    grpc_ports: Cache<GrpcEndpoint>,
+    needs_grpc_ports: bool,
+    prober: Arc<Prober>,
+    /// The names of the brokers that get [`SLOW_BROKER_HEDGE_DELAY`].
+    slow_brokers: Mutex<HashSet<String>>,
 }
 
 /// What a master reports about its gRPC service.
@@ -144,9 +160,12 @@ impl Remote {
         let client = |options| Client::with(ClientOptions { serialize: SerializeType::Json, ..options });
         let routes = count(config.topic_route_service_cache_max_num);
         let refresh = seconds(config.topic_route_service_cache_refresh_seconds);
+        let locator = Arc::new(Locator::new(&config, options.name_servers, client(options.name_server_client)));
+        let template = client(options.broker_client);
         Remote(Arc::new(Shared {
-            locator: Arc::new(Locator::new(&config, options.name_servers, client(options.name_server_client))),
-            template: client(options.broker_client),
+            prober: Prober::new(template.fork(None), locator.clone()),
+            locator,
+            template,
             brokers: RwLock::default(),
             fixed_brokers: RwLock::default(),
             // Built from the other caches, so a short interval costs no requests.
@@ -161,7 +180,9 @@ impl Remote {
                 count(config.subscription_group_config_cache_max_num),
                 seconds(config.subscription_group_config_cache_refresh_seconds),
             ),
-            grpc_ports: options.needs_grpc_ports.then(|| Cache::new(routes, refresh)),
+            grpc_ports: Cache::new(routes, refresh),
+            needs_grpc_ports: options.needs_grpc_ports,
+            slow_brokers: Mutex::default(),
             config,
         }))
     }
@@ -190,14 +211,12 @@ impl Remote {
     /// The brokers of a name server's route, with their gRPC ports if [`Options::needs_grpc_ports`] is set.
     pub async fn broker_routes(&self, data: &TopicRouteData) -> Vec<BrokerRoute> {
         let mut brokers = BrokerRoute::all(data);
-        let mut lookups = JoinSet::new();
-        for (index, broker) in brokers.iter().enumerate().filter(|_| self.0.grpc_ports.is_some()) {
-            let (remote, broker) = (self.clone(), broker.clone());
-            let lookup = async move { (index, remote.grpc_endpoint(&broker).await) };
-            lookups.spawn(tokio::time::timeout(MAX_PORT_WAIT, lookup));
-        }
-        for (index, endpoint) in lookups.join_all().await.into_iter().flatten() {
-            brokers[index].grpc_port = endpoint.and_then(|endpoint| endpoint.port_in(&brokers[index]));
+        if self.0.needs_grpc_ports {
+            let lookups = brokers.iter_mut().map(|broker| async {
+                let endpoint = self.grpc_endpoint(broker, MasterStatus::Up).await;
+                broker.grpc_port = endpoint.and_then(|endpoint| endpoint.port_in(broker));
+            });
+            join_all(lookups).await;
         }
         brokers
     }
@@ -221,7 +240,7 @@ impl Remote {
     }
 
     /// Sends a request to one broker after another until `accept` takes a response. The brokers are those of `topic`,
-    /// or else those of `rocketMQClusterName`, or else all.
+    /// or else those of `rocketMQClusterName`, or else all. The next broker is also asked if one is slow to respond.
     ///
     /// # Errors
     /// The last error of `accept`, or if no broker responds that of the last request.
@@ -246,14 +265,38 @@ impl Remote {
         // A fixed order keeps a value stable if brokers disagree.
         names.sort_unstable();
         let mut failure = LoadError::from(Error::new(Code::InternalServerError, "no broker is available"));
-        for name in names {
-            match (self.request(&name, request.clone()).await.map_err(LoadError::from).and_then(&accept), &failure) {
+        let mut names = names.iter().peekable();
+        let mut requests = FuturesUnordered::new();
+        loop {
+            let newest = names.next();
+            requests.extend(newest.map(|name| self.request_metadata(name, request.clone())));
+            let response = match newest.filter(|_| names.peek().is_some()) {
+                None => requests.next().await,
+                Some(name) => match tokio::time::timeout(self.hedge_delay(name), requests.next()).await {
+                    Ok(response) => response,
+                    Err(_) => {
+                        self.0.slow_brokers.lock().insert(name.clone());
+                        continue;
+                    }
+                },
+            };
+            let Some(response) = response else { return Err(failure) };
+            match (response.and_then(&accept), &failure) {
                 (Ok(value), _) => return Ok(value),
                 (Err(LoadError::Unavailable(_)), LoadError::Absent(_)) => {}
                 (Err(error), _) => failure = error,
             }
         }
-        Err(failure)
+    }
+
+    fn hedge_delay(&self, broker: &str) -> Duration {
+        if self.0.slow_brokers.lock().contains(broker) { SLOW_BROKER_HEDGE_DELAY } else { HEDGE_DELAY }
+    }
+
+    async fn request_metadata(&self, broker: &str, request: Command) -> Result<Command, LoadError> {
+        let response = self.request(broker, request).await?;
+        self.0.slow_brokers.lock().remove(broker);
+        Ok(response)
     }
 
     /// Sends a request for metadata to a broker, and returns the response whatever its code.
@@ -277,13 +320,25 @@ impl Remote {
         Ok(self.0.brokers.write().entry(name.into()).or_insert_with(create).clone())
     }
 
-    async fn grpc_endpoint(&self, broker: &BrokerRoute) -> Option<GrpcEndpoint> {
-        let cluster = self.cluster().await.ok()?;
+    /// What a master has reported last. It is asked again if that is due and the master is up.
+    async fn grpc_endpoint(&self, broker: &BrokerRoute, status: MasterStatus) -> Option<GrpcEndpoint> {
+        let deadline = Instant::now() + MAX_PORT_WAIT;
+        if status == MasterStatus::Up {
+            let _ = timeout_at(deadline, self.cluster()).await;
+        }
+        let cluster = self.0.locator.known_brokers()?;
         // The route may be newer than the list, or have the address of the replica group.
         let listed = || Some(cluster.broker_addr_table.get(&*broker.name)?.broker_addrs.values());
         let address = listed()?.find(|it| Some(*it) == broker.addresses.get(&0)).or(listed()?.next())?;
-        let (client, master) = (self.0.template.fork(None), address.clone());
-        let load = || async move {
+        if status == MasterStatus::Up {
+            let _ = timeout_at(deadline, self.0.grpc_ports.get(address, || self.load_port(address))).await;
+        }
+        self.0.grpc_ports.peek(address)
+    }
+
+    fn load_port(&self, address: &str) -> impl Future<Output = Result<GrpcEndpoint, LoadError>> + use<> {
+        let (client, master) = (self.0.template.fork(None), address.to_owned());
+        async move {
             let request = Command::request(RequestCode::GET_BROKER_RUNTIME_INFO);
             let response = client.call(&master, request, REQUEST_TIMEOUT).await.map_err(unreachable)?;
             let info =
@@ -291,8 +346,7 @@ impl Remote {
             let mut table = info.unwrap_or_default().table;
             let port = table.get("grpcPort").and_then(|port| port.parse().ok());
             Ok(GrpcEndpoint { port, group_address: table.remove(REPLICA_GROUP_ADDRESS) })
-        };
-        self.0.grpc_ports.as_ref()?.get(address, load).await.ok()
+        }
     }
 
     async fn load_type(self, topic: String) -> Result<TopicType, LoadError> {
@@ -388,12 +442,33 @@ impl Backend for Remote {
         Box::pin(async move { Ok(self.find(name).await? as Arc<dyn Broker>) })
     }
 
+    fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
+        Box::pin(async move {
+            match broker.addresses.get(&0) {
+                Some(address) => self.0.prober.status(topic, address).await,
+                None => MasterStatus::Down,
+            }
+        })
+    }
+
+    fn grpc_port<'a>(&'a self, broker: &'a BrokerRoute, status: MasterStatus) -> BoxFuture<'a, GrpcPort> {
+        Box::pin(async move {
+            if let Some(port) = broker.grpc_port {
+                return GrpcPort::Known(port);
+            }
+            match self.grpc_endpoint(broker, status).await {
+                Some(endpoint) => endpoint.port_in(broker).map_or(GrpcPort::NotReported, GrpcPort::Known),
+                None => GrpcPort::Unknown,
+            }
+        })
+    }
+
     fn local(&self) -> Option<Arc<dyn Broker>> {
         None
     }
 
     fn is_ready(&self) -> bool {
-        self.0.locator.knows_brokers()
+        self.0.locator.known_brokers().is_some()
     }
 }
 

@@ -133,6 +133,12 @@ impl Service {
         }
         let links = session.live_links(millis(self.config.channel_expired_timeout));
         let results = join_all(links.iter().map(|link| register(caller, session, &profile, link))).await;
+        for (link, result) in links.iter().zip(&results) {
+            if result.as_ref().is_err_and(|error| error.code == Code::ProxyTimeout) {
+                // A send to this broker would use up the client's timeout.
+                self.queue_selector.avoid(&link.broker);
+            }
+        }
         results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }
 

@@ -85,7 +85,7 @@ impl Service {
         };
         let named_broker = queue.broker.as_ref().map_or("", |broker| &broker.name);
         let route = self.backend.route(topic).await?;
-        let broker = self.readable_broker(topic, &route, named_broker).await?;
+        let mut broker = self.readable_broker(topic, &route, named_broker).await?;
         let group = self.consumer_group(group_name, Some(topic)).await?;
         let is_lite = group.lite_parent().is_some();
         let mode = if is_lite {
@@ -97,6 +97,13 @@ impl Service {
         } else {
             ReceiveMode::Concurrent
         };
+        let consumer = Consumer { caller, session: &session, group: group_name, topic, route: &route };
+        let has_other_brokers = route.brokers.len() > 1 && !is_lite;
+        // A push consumer has a receive open for each broker.
+        let watches_other_brokers = has_other_brokers && !request.auto_renew;
+        if watches_other_brokers && !consumer.has_started_on(broker.name()) {
+            broker = Box::pin(self.responsive_broker(consumer, broker)).await?;
+        }
         let mut renewal = Renewal::Manual;
         if !session.is_terminated() {
             self.register_consumer(caller, &session, group_name, client_type(is_lite, request.auto_renew), &broker)
@@ -107,8 +114,6 @@ impl Service {
             }
         }
 
-        let consumer = Consumer { caller, session: &session, group: group_name, topic, route: &route };
-        let has_other_brokers = route.brokers.len() > 1 && !is_lite;
         if has_other_brokers {
             self.sync_group_start(consumer, &broker, start + polling_time).await?;
         }
@@ -129,8 +134,7 @@ impl Service {
             filter,
             mode,
         };
-        // A push consumer has a receive open for each broker.
-        let received = match has_other_brokers && !request.auto_renew {
+        let received = match watches_other_brokers {
             true => Box::pin(self.receive_from_any_broker(consumer, broker, &receive)).await,
             false => broker.receive(caller, &receive).await.map(|deliveries| (broker, deliveries)),
         };

@@ -2,18 +2,22 @@
 //!
 //! Every server forwards requests for other brokers. So the endpoints that the client dialled are always valid, also
 //! behind port mapping and load balancers. A broker's own address only saves a network hop.
+//!
+//! SDKs connect to all endpoints of a route before they start. So a master that is down keeps its queues, but gets the
+//! dialled endpoints.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use auth::Action;
+use futures_util::future::join_all;
 use prost::Message;
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::groups::Group;
 use super::receive::{is_readable, no_readable_queue};
 use super::{Service, namespaces, validate};
-use crate::backend::{Broker, BrokerRoute, TopicRoute, TopicType};
+use crate::backend::{Broker, BrokerRoute, GrpcPort, MasterStatus, TopicRoute, TopicType};
 use crate::proto::{self, Address, AddressScheme, Code, Endpoints, MessageQueue, MessageType, Permission, Status};
 use crate::{Caller, Error};
 
@@ -34,11 +38,11 @@ impl Service {
         let route = self.backend.route(topic).await?;
         let dialled = dialled(caller, request.endpoints);
         let mut queues = QueueList::default();
-        for broker in &route.brokers {
+        for (broker, direct) in route.brokers.iter().zip(self.direct_endpoints(caller, topic, &route, &dialled).await) {
             // SDKs use only masters, but connect to all endpoints. So slaves have the master's.
-            let endpoints = self.endpoints(&route, broker, &dialled);
+            let endpoints = direct.as_ref().unwrap_or(&dialled);
             for &id in broker.addresses.keys() {
-                let mut template = queue_template(&request.topic, broker, id, &endpoints);
+                let mut template = queue_template(&request.topic, broker, id, endpoints);
                 template.accept_message_types = accepted_types(route.topic_type).iter().map(|&it| it.into()).collect();
                 queues.add(&template, (0..i32::MAX).zip(permissions(broker)))?;
             }
@@ -63,11 +67,11 @@ impl Service {
         };
         let dialled = dialled(caller, request.endpoints);
         let mut queues = QueueList::default();
-        for broker in &route.brokers {
+        for (broker, direct) in route.brokers.iter().zip(self.direct_endpoints(caller, topic, &route, &dialled).await) {
             if !is_readable(broker) || !broker.addresses.contains_key(&MASTER_ID) {
                 continue;
             }
-            let template = queue_template(&request.topic, broker, MASTER_ID, &self.endpoints(&route, broker, &dialled));
+            let template = queue_template(&request.topic, broker, MASTER_ID, direct.as_ref().unwrap_or(&dialled));
             let permission = if broker.permission & PERM_WRITE == 0 { Permission::Read } else { Permission::ReadWrite };
             let ids = if is_per_queue { 0..broker.read_queues } else { ANY_QUEUE..0 };
             queues.add(&template, ids.map(|id| (id, permission)))?;
@@ -85,19 +89,39 @@ impl Service {
         self.backend.local().filter(|_| !self.config.use_endpoint_port_from_request)
     }
 
-    /// Where the client reaches a broker.
-    fn endpoints(&self, route: &TopicRoute, broker: &BrokerRoute, dialled: &Endpoints) -> Endpoints {
+    /// The own endpoints of each broker in a route; `None` where the client is to use those that it has dialled.
+    async fn direct_endpoints(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        route: &TopicRoute,
+        dialled: &Endpoints,
+    ) -> Vec<Option<Endpoints>> {
         let is_direct = self.direct_broker().is_some_and(|local| {
-            let is_only_this = route.brokers.len() == 1 && broker.name == *local.name() && dialled.addresses.len() == 1;
-            !is_only_this || self.backend.is_slave()
+            let is_only_this = matches!(&route.brokers[..], [only] if only.name == *local.name());
+            !is_only_this || dialled.addresses.len() != 1 || self.backend.is_slave()
         });
-        match broker.addresses.get(&MASTER_ID).and_then(|address| address.rsplit_once(':')) {
-            Some((host, _)) if is_direct => endpoints_of(
-                host.trim_matches(['[', ']']),
-                broker.grpc_port.map_or(self.config.grpc_server_port, i32::from),
-            ),
-            _ => dialled.clone(),
+        if !is_direct {
+            return vec![None; route.brokers.len()];
         }
+        join_all(route.brokers.iter().map(|broker| self.master_endpoints(caller, topic, broker))).await
+    }
+
+    /// `None` if the broker has no master, or if its master is down.
+    async fn master_endpoints(&self, caller: &Caller, topic: &str, broker: &BrokerRoute) -> Option<Endpoints> {
+        let (host, remoting_port) = broker.addresses.get(&MASTER_ID)?.rsplit_once(':')?;
+        let status = self.backend.master_status(topic, broker).await;
+        if status == MasterStatus::Down {
+            return None;
+        }
+        let proxy_port = self.config.grpc_server_port;
+        let port = match self.backend.grpc_port(broker, status).await {
+            GrpcPort::Known(port) => port.into(),
+            // Every FerroMQ broker serves gRPC on its remoting port, but not every one opens the proxy's port.
+            GrpcPort::Unknown if i32::from(caller.peer.local.port()) != proxy_port => remoting_port.parse().ok()?,
+            GrpcPort::Unknown | GrpcPort::NotReported => proxy_port,
+        };
+        Some(endpoints_of(host.trim_matches(['[', ']']), port))
     }
 }
 

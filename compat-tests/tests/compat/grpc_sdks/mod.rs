@@ -2,6 +2,7 @@
 //! other front end; `COMPAT_SDKS=all` runs the whole matrix.
 
 mod cluster;
+mod outages;
 mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet};

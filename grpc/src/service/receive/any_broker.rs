@@ -7,9 +7,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep};
 
-use super::Consumer;
+use super::{Consumer, is_readable};
 use crate::Error;
-use crate::backend::{Broker, Delivery, Receive};
+use crate::backend::{Broker, Delivery, MasterStatus, Receive};
 use crate::remote::notification::{self, Availability};
 use crate::service::Service;
 
@@ -22,6 +22,26 @@ const RETRY_DELAY: Duration = Duration::from_millis(300);
 type Received = (Arc<dyn Broker>, Vec<Delivery>);
 
 impl Service {
+    /// `named`, or another broker if `named` does not respond. A client's first receive from a broker needs several
+    /// requests before the other brokers are watched.
+    pub(super) async fn responsive_broker(
+        &self,
+        consumer: Consumer<'_>,
+        named: Arc<dyn Broker>,
+    ) -> Result<Arc<dyn Broker>, Error> {
+        let Consumer { topic, route, .. } = consumer;
+        let (first, rest): (Vec<_>, Vec<_>) =
+            route.brokers.iter().filter(|broker| is_readable(broker)).partition(|broker| broker.name == *named.name());
+        for broker in first.into_iter().chain(rest) {
+            // A slave may serve the receives of a broker that has no master.
+            if !broker.addresses.contains_key(&0) || self.backend.master_status(topic, broker).await == MasterStatus::Up
+            {
+                return self.backend.broker(&broker.name, topic).await;
+            }
+        }
+        Ok(named)
+    }
+
     /// Receives from `named`, unless another broker has messages first. Only errors of `named` are reported.
     pub(super) async fn receive_from_any_broker(
         &self,

@@ -51,7 +51,7 @@ impl QueueSelector {
     }
 
     /// Prefers other brokers for a while.
-    pub(super) fn avoid(&self, broker: &str) {
+    pub(in crate::service) fn avoid(&self, broker: &str) {
         let until = self.created.elapsed() + FAILURE_BACKOFF;
         self.avoided_until[slot(broker)].store(until.as_millis() as u64, Relaxed);
     }

@@ -27,6 +27,7 @@ mod lite_topics;
 mod model;
 mod namespaces;
 mod order;
+mod outages;
 mod receives;
 mod retirement;
 mod site;

@@ -60,27 +60,6 @@ async fn a_group_gets_all_that_was_stored_since_its_creation_on_any_broker(layou
     }
 }
 
-in_every_layout!(a_first_receive_waits_for_a_slow_broker);
-async fn a_first_receive_waits_for_a_slow_broker(layout: Layout) {
-    let mut site = Site::start(layout, two_masters(), json!({})).await;
-    site.create_topic(topic("T", "NORMAL"), site.groups()).await;
-    for broker in site.all() {
-        site.client(broker).create_group("G").await;
-    }
-    site.client(0).send("T", 0, "", "m").await;
-    let client = site.connect(0, "c1").await;
-    site.wait_for_route(&client, "T", 2).await;
-    site.broker(1).freeze();
-    // Longer than the timeout of other requests to a broker.
-    let resume = async {
-        tokio::time::sleep(Duration::from_secs(4)).await;
-        site.broker(1).resume();
-    };
-    let request = receive_request("bk1", "G", "T");
-    let ((status, messages), ()) = tokio::join!(receive(&client, &request), resume);
-    assert_eq!((status, messages.iter().map(body).collect()), (Code::Ok, vec!["m".to_owned()]));
-}
-
 in_every_layout!(a_cancelled_receive_takes_no_message with load balancers);
 async fn a_cancelled_receive_takes_no_message(layout: Layout) {
     let (site, client) = Site::with_topic(layout, two_masters(), "NORMAL").await;
