@@ -110,7 +110,7 @@ impl StoredMessage {
             // A property is encoded with a few bytes more, and an invalid byte becomes three.
             let max_head_size = MAX_FIXED_FIELDS_SIZE + 3 * view.property_bytes().len();
             if plain.len() + max_head_size > MAX_MESSAGE_SIZE
-                && let Some(gzip) = compression::gzip(plain)
+                && let Some(gzip) = compression::gzip(&view, plain)
             {
                 converted = Some(gzip);
                 encoding = Encoding::Gzip;

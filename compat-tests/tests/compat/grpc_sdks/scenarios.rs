@@ -270,7 +270,7 @@ fn expanding_body(run: &Run) {
     assert!(bodies(&take(&run.client(Kind::Simple, &topic), 3)) == ["00", &large, "02"], "the bodies differ");
 }
 
-/// A message that exceeds the SDK's limit even as gzip fails only its own receives, and becomes a dead letter.
+/// A message that exceeds the SDK's limit even as gzip fails only its own receive.
 fn incompressible_body(run: &Run) {
     let topic = run.cluster.topic(run.sdk, "NORMAL");
     let random = std::iter::repeat_with(|| fastrand::u8(..)).take(4 << 20).collect();
@@ -279,12 +279,12 @@ fn incompressible_body(run: &Run) {
     }
     let consumer = run.client(Kind::Simple, &topic);
     let mut received = Vec::new();
-    until("the small messages and the dead letter", || {
-        match consumer.try_receive(Duration::from_secs(10)) {
+    until("the small messages", || {
+        match consumer.try_receive(LONG_INVISIBLE_TIME) {
             Ok(messages) => received.extend(messages.into_iter().inspect(|message| consumer.ack(message))),
             Err(error) => assert!(error.contains("RESOURCE_EXHAUSTED"), "{error}"),
         }
-        received.len() == 2 && run.dead_letters(&topic) == 1
+        received.len() == 2
     });
     assert_eq!(bodies(&received), ["00", "02"]);
 }

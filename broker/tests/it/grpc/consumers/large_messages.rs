@@ -25,16 +25,16 @@ async fn send_compressed(admin: &TestClient, size: usize) {
 /// Receives and acknowledges as an SDK does that fails a call with a message above its limit. Returns the ids of the
 /// first `count` messages that arrive.
 async fn take_with_limit(client: &Client, count: usize) -> Vec<String> {
-    let request = proto::ReceiveMessageRequest { invisible_duration: millis(1000).try_into().ok(), ..simple() };
     let mut ids = Vec::new();
     eventually(async || {
-        let messages = receive(client, &polling(millis(300), request.clone())).await.1;
-        if messages.iter().any(|message| fields(message).message_id == "large") {
-            assert_eq!(messages.len(), 1, "other messages are lost with the large one");
-            return false;
-        }
+        let messages = receive(client, &polling(millis(300), simple())).await.1;
         for message in &messages {
-            if ack(client, "G", message).await == Code::Ok {
+            if fields(message).message_id == "large" {
+                assert_eq!(messages.len(), 1, "other messages are lost with the large one");
+                // This stands for the end of its invisible time.
+                change(client, message, millis(100)).await.unwrap();
+            } else {
+                assert_eq!(ack(client, "G", message).await, Code::Ok);
                 ids.push(fields(message).message_id.clone());
             }
         }
