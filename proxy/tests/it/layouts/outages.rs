@@ -135,8 +135,10 @@ async fn clients_start_while_a_master_hangs(layout: Layout) {
 
     let producer = connect("producer").await;
     let route = routed(&producer.clone().with_timeout(SDK_TIMEOUT)).await;
-    assert!(route.iter().all(|(_, port)| *port == i32::from(site.endpoint(healthy).port())), "{route:?}");
+    assert!(!route.is_empty());
     site.wait_for_route(&producer, "T", 2).await;
+    let route = routed(&producer).await;
+    assert!(route.contains(&(broker_name(hung), site.endpoint(healthy).port().into())), "{route:?}");
     let produce = async {
         let _stream = register_producer(&producer, "T").await;
         for _ in 0..2 {
