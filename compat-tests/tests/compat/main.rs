@@ -8,6 +8,7 @@ mod controller;
 mod crash;
 mod crash_rounds;
 mod departures;
+mod deployment;
 mod dledger;
 mod examples;
 mod failover_clients;

@@ -8,6 +8,7 @@ mod client;
 mod cluster;
 mod half;
 mod metadata;
+mod relay;
 pub mod requests;
 pub mod responses;
 pub mod sdk;
@@ -20,3 +21,4 @@ pub use cluster::{
 };
 pub use half::Half;
 pub use metadata::read_metadata;
+pub use relay::Relay;

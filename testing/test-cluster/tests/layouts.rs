@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use remoting::ResponseCode;
 use test_cluster::requests::{self, create_topic, message, pull};
-use test_cluster::{Cluster, Fault};
+use test_cluster::{Cluster, Fault, Relay, TestClient};
 use test_support::http_get;
 
 const APP: (&str, &str) = ("app", "app-secret");
@@ -139,4 +139,29 @@ async fn a_logged_panic_fails_the_test() {
 #[tokio::test]
 async fn an_expected_panic_does_not_fail_the_test() {
     cluster_with_a_logged_panic().await.broker(0).expect_panic();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_relay_rewrites_routes_and_silences_only_open_connections() {
+    let cluster = Cluster::builder().start().await;
+    cluster.create_topic(create_topic("T", 1), [0]).await;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let relay = Relay::new("app", log.path());
+    let name_server = TestClient::new(relay.relay_cluster(cluster.name_server_addr(), &[cluster.addr(0)]));
+    let route = name_server.route("T").await.unwrap();
+    let broker = route.broker_datas[0].broker_addrs[&0].parse().unwrap();
+    assert_ne!(broker, cluster.addr(0));
+    let old = TestClient::connect(broker).await;
+    old.heartbeat("old", "G", &["T"]).await;
+
+    // The broker learns neither of the next heartbeat nor of the closed connection.
+    relay.silence_connections();
+    old.write(requests::heartbeat("unheard", "H", &["T"])).await;
+    old.close();
+    let new = TestClient::connect(broker).await;
+    new.heartbeat("new", "G", &["T"]).await;
+    assert_eq!(new.members("G").await.unwrap(), ["new", "old"]);
+    assert!(new.members("H").await.is_err());
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains(" G GET_CONSUMER_LIST_BY_GROUP"), "{log}");
 }

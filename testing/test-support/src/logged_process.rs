@@ -68,6 +68,7 @@ impl LoggedProcess {
     pub fn start_java_with_input(name: &str, mut java: Java, log: &Path) -> (Self, ChildStdin) {
         java.command.stdin(Stdio::piped());
         let mut process = Self::spawn(name, java.command, None, log);
+        process.archive = java.archive;
         let input = process.child.0.stdin.take().expect("a pipe");
         (process, input)
     }

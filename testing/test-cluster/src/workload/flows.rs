@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use Consumer::{Broadcast, Fifo, LitePush, OrderedPop, Orderly, Pull};
+use Consumer::{Broadcast, Fifo, JavaOrderly, LitePush, OrderedPop, Orderly, Pull};
 
 use crate::workload::message::SendId;
 
@@ -85,6 +85,12 @@ pub enum Consumer {
     Churn,
     /// The push consumer of the official gRPC SDK.
     JavaSdk,
+    /// Java's remoting push consumer with a concurrent listener.
+    JavaPush,
+    /// Java's remoting push consumer with an orderly listener.
+    JavaOrderly,
+    /// Java's lite pull consumer.
+    JavaLitePull,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -182,7 +188,9 @@ impl Flow {
 
     pub(super) fn order(&self, group: usize) -> Order {
         match self.groups[group].consumer {
-            Pull | Broadcast | Orderly | OrderedPop | Fifo | LitePush if self.is_stored_in_order() => Order::ByKey,
+            Pull | Broadcast | Orderly | JavaOrderly | OrderedPop | Fifo | LitePush if self.is_stored_in_order() => {
+                Order::ByKey
+            }
             _ => Order::Any,
         }
     }

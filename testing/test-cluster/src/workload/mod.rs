@@ -21,6 +21,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use self::checker::CLOCK_TOLERANCE;
 pub use self::checker::audit::{AuditReport, FoundMessage, StorePosition};
+pub use self::checker::pauses::{EventReport, Impact};
+pub use self::checker::starts::{Start, StartReport};
 pub use self::checker::{Checker, FlowCounts, GroupId, LossWindows, SendOutcome};
 pub use self::clients::RunningClients;
 pub use self::clients::connection::Connection;

@@ -11,6 +11,8 @@ const MAX_LINES_PER_KIND: u64 = 200;
 #[non_exhaustive]
 pub enum Violation {
     Lost,
+    /// A group has consumed a message from before the position at which it asked to start.
+    Replayed,
     Reordered,
     StoredTwice,
     /// A message is not at the position that the broker has acknowledged.

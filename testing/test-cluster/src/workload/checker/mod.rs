@@ -5,6 +5,8 @@
 //! calls [`Checker::advance`] has no deadlines, and the checker forgets nothing.
 
 pub(super) mod audit;
+pub(super) mod pauses;
+pub(super) mod starts;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +15,8 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use self::audit::StorePosition;
+use self::pauses::Timeline;
+use self::starts::{Entitlement, GroupStart};
 use crate::workload::flows::{Consumer, Flow, Order};
 use crate::workload::message::SendId;
 use crate::workload::violations::{Violation, Violations};
@@ -29,7 +33,7 @@ const MAX_SAVE_DELAY: Duration = Duration::from_secs(30);
 pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_millis(20);
 
 /// A consumer group, as indexes into the flows and the flow's groups.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GroupId {
     pub(super) flow: usize,
     pub(super) index: usize,
@@ -93,6 +97,7 @@ pub struct Checker {
     flows: Vec<Ledger>,
     uptime: Duration,
     crashes: VecDeque<Duration>,
+    timeline: Timeline,
     /// The periods in which a failover may undo pops, acks and commits.
     pub loss_windows: LossWindows,
     /// What the deliveries and deadlines have shown so far. An audit adds nothing here.
@@ -123,6 +128,8 @@ impl LossWindows {
 /// The recent messages of a flow.
 struct Ledger {
     flow: &'static Flow,
+    /// The start position of each group.
+    starts: Vec<GroupStart>,
     /// The number of `messages[0]`.
     first: u64,
     messages: VecDeque<Message>,
@@ -139,6 +146,8 @@ struct Message {
     outcome: SendOutcome,
     sent_at: Instant,
     sent_uptime: Duration,
+    /// The time of [`Checker::stored`].
+    stored_at: Option<Instant>,
     acked_position: Option<StorePosition>,
     delivered: bool,
     position: Option<(i32, i64)>,
@@ -160,12 +169,13 @@ struct Progress {
 impl Checker {
     /// Creates a checker that knows no message.
     pub fn new(flows: &'static [Flow]) -> Checker {
-        let ledger = |flow| {
+        let ledger = |flow: &'static Flow| {
+            let starts = vec![GroupStart::default(); flow.groups.len()];
             let (first, messages, open, highest, last_stored, counts) = Default::default();
-            Ledger { flow, first, messages, open, highest, last_stored, counts }
+            Ledger { flow, starts, first, messages, open, highest, last_stored, counts }
         };
-        let (uptime, crashes, loss_windows, violations) = Default::default();
-        Checker { flows: flows.iter().map(ledger).collect(), uptime, crashes, loss_windows, violations }
+        let (uptime, crashes, timeline, loss_windows, violations) = Default::default();
+        Checker { flows: flows.iter().map(ledger).collect(), uptime, crashes, timeline, loss_windows, violations }
     }
 
     /// Registers the next message of a flow, before it is sent.
@@ -177,6 +187,7 @@ impl Checker {
             outcome: SendOutcome::Pending,
             sent_at: now,
             sent_uptime: self.uptime,
+            stored_at: None,
             acked_position: None,
             delivered: false,
             position: None,
@@ -203,6 +214,14 @@ impl Checker {
             }
             SendOutcome::Void => ledger.counts.void += 1,
             SendOutcome::Pending | SendOutcome::Unknown => ledger.counts.unknown += 1,
+        }
+    }
+
+    /// Records an acknowledged send with the time of the response, which start positions and pauses need.
+    pub fn stored(&mut self, id: SendId, now: Instant) {
+        self.sent(id, SendOutcome::Acked);
+        if let Some(message) = self.flows[id.flow].message(id.number) {
+            message.stored_at = Some(now);
         }
     }
 
@@ -391,9 +410,10 @@ impl Ledger {
     }
 
     /// Whether a group has yet to consume the message. After the timeout it is reported as lost instead.
-    fn is_open(&mut self, number: u64, now: Duration, violations: &mut Violations) -> bool {
+    fn is_open(&self, number: u64, now: Duration, violations: &mut Violations) -> bool {
         let flow = self.flow;
-        let Some(message) = self.message(number) else { return false };
+        let message = number.checked_sub(self.first).and_then(|index| self.messages.get(index as usize));
+        let Some(message) = message else { return false };
         match message.outcome {
             SendOutcome::Pending => return true,
             SendOutcome::Void => return false,
@@ -402,7 +422,8 @@ impl Ledger {
             SendOutcome::Unknown | SendOutcome::Acked => {}
         }
         let mut waiting = (0..flow.groups.len())
-            .filter(|index| message.groups[*index].consumed.is_none() && flow.groups[*index].filter.accepts(number));
+            .filter(|index| message.groups[*index].consumed.is_none() && flow.groups[*index].filter.accepts(number))
+            .filter(|index| self.starts[*index].entitlement(message) == Entitlement::Owed);
         if now - message.sent_uptime <= DELIVERY_TIMEOUT {
             return waiting.next().is_some();
         }

@@ -227,3 +227,138 @@ fn an_audit_finds_a_dropped_message_and_each_other_change_of_a_queue() {
         assert_eq!(audit(&[(0, 0), (2, 1), (number, 2)], 0..4), [violation]);
     }
 }
+
+/// Start positions and pauses, for one orderly group on two queues.
+mod deployments {
+    use super::*;
+    use crate::workload::Start;
+
+    const FLOWS: &[Flow] =
+        &[Flow::new("Orders", Producer::Remoting, FlowKind::Normal, &[all(Consumer::JavaOrderly)]).queues(2)];
+    const GROUP: GroupId = GroupId::new(0, 0);
+
+    impl Fixture {
+        fn deployment() -> Fixture {
+            let mut it = Fixture { checker: Checker::new(FLOWS), now: Instant::now() };
+            it.checker.event_begins("start", it.now);
+            it
+        }
+
+        /// Stores a message, with a second before and after it.
+        fn store(&mut self) -> SendId {
+            self.wait(SECOND);
+            let id = self.checker.begin(0, self.now);
+            self.checker.stored(id, self.now);
+            self.wait(SECOND);
+            id
+        }
+
+        fn process(&mut self, id: SendId) {
+            self.checker.processed(GROUP, id.body(0).as_bytes(), self.now);
+        }
+
+        /// Returns the skipped and the replayed messages.
+        fn check_start(&mut self) -> (Vec<u64>, Vec<u64>) {
+            let report = self.checker.check_start(GROUP);
+            (report.skipped, report.replayed)
+        }
+
+        /// Returns each event's pauses in seconds, by queue.
+        fn pauses(&self) -> Vec<Vec<u64>> {
+            let seconds = |pause: &Range<Instant>| (pause.end - pause.start).as_secs();
+            let impacts = self.checker.events().iter().map(|event| event.impacts.get(&GROUP));
+            impacts.map(|impact| impact.iter().flat_map(|it| it.pauses.values()).map(seconds).collect()).collect()
+        }
+    }
+
+    #[test]
+    fn a_group_that_asks_for_the_first_message_is_owed_every_stored_one() {
+        let mut it = Fixture::deployment();
+        let [skipped, consumed] = [(); 2].map(|()| it.store());
+        it.send(GROUP, SendOutcome::Unknown);
+        it.process(consumed);
+        assert_eq!(it.check_start(), (vec![skipped.number], vec![]));
+        it.expect(&[(Violation::Lost, 1)]);
+        it.process(skipped);
+        it.check_start();
+        it.expect(&[]);
+    }
+
+    #[test]
+    fn a_timestamp_separates_excluded_messages_from_owed_ones() {
+        let mut it = Fixture::deployment();
+        let [replayed, _excluded] = [(); 2].map(|()| it.store());
+        it.checker.starts_at(GROUP, Start::Timestamp(it.now));
+        let [consumed, skipped] = [(); 2].map(|()| it.store());
+        it.process(replayed);
+        it.process(consumed);
+        assert_eq!(it.check_start(), (vec![skipped.number], vec![replayed.number]));
+        it.expect(&[(Violation::Lost, 1), (Violation::Replayed, 1)]);
+    }
+
+    #[test]
+    fn a_group_that_asks_for_the_end_is_owed_messages_only_after_its_first_commit() {
+        let mut it = Fixture::deployment();
+        let old = it.store();
+        it.checker.starts_at(GROUP, Start::Last(it.now));
+        let [optional, _skipped_by_the_client] = [(); 2].map(|()| it.store());
+        it.process(optional);
+        it.checker.has_committed(GROUP, it.now);
+        assert_eq!(it.check_start(), (vec![], vec![]));
+        let owed = it.store();
+        assert_eq!(it.checker.outstanding(0), [owed.number].into());
+        it.process(old);
+        assert_eq!(it.check_start(), (vec![owed.number], vec![old.number]));
+    }
+
+    #[test]
+    fn an_orderly_group_may_repeat_messages_but_not_overtake_them() {
+        let mut it = Fixture::deployment();
+        let [first, overtaken, second, overtaking] = [(); 4].map(|()| it.store());
+        [first, second, first, second].into_iter().for_each(|id| it.process(id));
+        it.expect(&[]);
+        assert_eq!(it.checker.events()[0].impacts[&GROUP].duplicates, 2);
+        [overtaking, overtaken].into_iter().for_each(|id| it.process(id));
+        it.expect(&[(Violation::Reordered, 1)]);
+    }
+
+    #[test]
+    fn a_queue_pauses_only_while_a_message_waits() {
+        let mut it = Fixture::deployment();
+        for _ in 0..4 {
+            it.wait(60 * SECOND);
+            let id = it.store();
+            it.process(id);
+        }
+        assert_eq!(it.pauses(), [[1, 1]]);
+    }
+
+    #[test]
+    fn a_pause_belongs_to_the_event_in_which_it_ends_and_a_duplicate_does_not_end_it() {
+        let mut it = Fixture::deployment();
+        let [first, _, second] = [(); 3].map(|()| it.store());
+        it.process(first);
+        it.wait(10 * SECOND);
+        it.checker.event_begins("crash", it.now);
+        it.process(first);
+        it.wait(20 * SECOND);
+        it.process(second);
+        assert_eq!(it.pauses(), [[5], [30]]);
+    }
+
+    #[test]
+    fn old_messages_wait_only_from_the_event_that_starts_their_consumer() {
+        let mut it = Fixture::deployment();
+        let old = it.store();
+        it.wait(60 * SECOND);
+        let joined_at = it.now;
+        it.checker.event_begins("join", joined_at);
+        it.wait(3 * SECOND);
+        it.process(old);
+        assert_eq!(it.pauses(), [vec![], vec![3]]);
+        assert!(!it.checker.has_reached(GROUP, 0, joined_at));
+        let [_, new] = [(); 2].map(|()| it.store());
+        it.process(new);
+        assert!(it.checker.has_reached(GROUP, 0, joined_at) && !it.checker.has_reached(GROUP, 1, joined_at));
+    }
+}

@@ -76,7 +76,7 @@ fn spawn_group(workload: &'static Workload, group: GroupId) {
     let flow = &workload.flows[group.flow];
     let consumer = flow.groups[group.index].consumer;
     let members = match consumer {
-        Consumer::Churn | Consumer::JavaSdk => 0,
+        Consumer::Churn | Consumer::JavaSdk | Consumer::JavaPush | Consumer::JavaOrderly | Consumer::JavaLitePull => 0,
         Consumer::Orderly | Consumer::OrderedPop | Consumer::Push | Consumer::Fifo => 2,
         Consumer::Pop if flow.topics == 1 => 2,
         _ => 1,

@@ -1,0 +1,137 @@
+//! Runs `Member.java` and `GrpcMember.java`: application processes with consumers of one client.
+//!
+//! The arguments are the member's name, its name server or endpoint, the topic and the journal. A command is a line of
+//! words that tabs separate:
+//!
+//! - `start GROUP CONSUMER POSITION FILTER_TYPE FILTER BROKER`. The position is `first`, `last` or Unix milliseconds.
+//!   Until a second member joins, the consumer takes only the queues of `BROKER`, unless that is `*`.
+//! - `stop GROUP` shuts one consumer down. `exit` shuts all of them down, and ends the process.
+//!
+//! All members append to one journal, so its lines are in the order of their events: `MILLIS MEMBER WORD GROUP TEXT`.
+//! The words are `READY`, `STARTING`, `STARTED`, `CONSUMED` with the body, `STOPPED` and `FAILED`.
+
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::ChildStdin;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime};
+
+use compat_tests::harness::maven;
+use test_support::LoggedProcess;
+use test_support::java::{ClassPath, Java};
+
+const JOURNAL_FILE: &str = "journal.log";
+/// The file to which the relays of all members log.
+pub(super) const REQUESTS_FILE: &str = "requests.log";
+
+/// One moment on both clocks.
+static ORIGIN: LazyLock<(Instant, SystemTime)> = LazyLock::new(|| (Instant::now(), SystemTime::now()));
+
+/// Converts a time to that of the journal and the other logs.
+pub(super) fn unix_millis(time: Instant) -> u64 {
+    let (instant, wall_clock) = *ORIGIN;
+    let time = wall_clock + time.saturating_duration_since(instant) - instant.saturating_duration_since(time);
+    time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_millis() as u64
+}
+
+pub(super) fn instant(unix_millis: u64) -> Instant {
+    let (instant, wall_clock) = *ORIGIN;
+    match (SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis)).duration_since(wall_clock) {
+        Ok(later) => instant + later,
+        Err(earlier) => instant - earlier.duration(),
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Client {
+    V4_9,
+    V5_5,
+    Grpc,
+}
+
+impl Client {
+    pub(super) const ALL: [Client; 3] = [Client::V4_9, Client::V5_5, Client::Grpc];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Client::V4_9 => "4.9.8",
+            Client::V5_5 => "5.5.0",
+            Client::Grpc => "gRPC",
+        }
+    }
+
+    /// Builds the program if it has changed.
+    pub(super) fn classes(self) -> ClassPath {
+        match self {
+            Client::V4_9 | Client::V5_5 => maven::scenarios(self.name()),
+            Client::Grpc => maven::grpc_program("GrpcMember", &maven::grpc_client(), &maven::grpc_client()),
+        }
+    }
+}
+
+pub(super) struct Member {
+    pub(super) name: String,
+    pub(super) client: Client,
+    pub(super) process: LoggedProcess,
+    input: ChildStdin,
+}
+
+impl Member {
+    /// Starts a JVM without a consumer. The client writes its logs below `directory`.
+    pub(super) fn spawn(instance: &str, client: Client, server: SocketAddr, topic: &str, directory: &Path) -> Member {
+        let name = format!("{instance}-{}", client.name());
+        let home = directory.join(&name);
+        std::fs::create_dir(&home).unwrap();
+        let mut options = Java::options_for(client.name(), &home);
+        options.extend(["-Xmx256m", "-XX:-UsePerfData"].map(str::to_owned));
+        let java = match client {
+            Client::V4_9 | Client::V5_5 => Java::short(&client.classes(), "compat.Member", &options),
+            // A class archive cannot have a directory in its class path.
+            Client::Grpc => {
+                options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned));
+                Java::long(&client.classes(), "GrpcMember", &options)
+            }
+        };
+        let java = java.arguments([&name, &server.to_string(), topic]).arguments([directory.join(JOURNAL_FILE)]);
+        let (process, input) = LoggedProcess::start_java_with_input(&name, java.directory(&home), &home.join("output"));
+        Member { name, client, process, input }
+    }
+
+    pub(super) fn command(&mut self, words: &[&str]) {
+        let result = writeln!(self.input, "{}", words.join("\t"));
+        result.unwrap_or_else(|error| panic!("{} has exited: {error}", self.name));
+    }
+}
+
+pub(super) struct Entry {
+    pub(super) time: Instant,
+    pub(super) member: String,
+    pub(super) word: String,
+    pub(super) group: String,
+    pub(super) text: String,
+}
+
+pub(super) struct Journal {
+    file: BufReader<File>,
+    /// The beginning of a line that is still being written.
+    line: String,
+}
+
+impl Journal {
+    pub(super) fn create(directory: &Path) -> Journal {
+        let file = File::create_new(directory.join(JOURNAL_FILE)).unwrap();
+        Journal { file: BufReader::new(file), line: String::new() }
+    }
+
+    /// Returns the next entry that has been written. It panics if a member has failed.
+    pub(super) fn next_entry(&mut self) -> Option<Entry> {
+        self.file.read_line(&mut self.line).unwrap();
+        let words = Vec::from_iter(self.line.strip_suffix('\n')?.splitn(5, ' ').map(str::to_owned));
+        let [millis, member, word, group, text] = words.try_into().expect("five words");
+        self.line.clear();
+        assert_ne!(word, "FAILED", "{member}: {text}");
+        Some(Entry { time: instant(millis.parse().unwrap()), member, word, group, text })
+    }
+}

@@ -1,0 +1,71 @@
+//! Real Java consumers go through the starts, rollouts and faults of an ordinary deployment.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `DEPLOYMENT_SEED=17` | chooses the start positions and the order of the events; 0 by default |
+//! | `DEPLOYMENT_EVENTS=Rollout,Rollout` | replaces the seed's events with these variants of [`plan::Event`] |
+//! | `DEPLOYMENT_SERVERS=FerroMq` | runs only `FerroMq` or only `Java` |
+
+mod consumer_starts;
+mod member;
+mod plan;
+mod producer;
+mod report;
+mod run;
+mod servers;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use compat_tests::harness::{ServerKind, java_servers};
+use test_support::{block_on, target};
+
+use self::member::Client;
+use self::plan::Plan;
+use self::run::Run;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A name server, three brokers and a proxy.
+const JAVA_SERVERS: usize = 5;
+
+/// Runs a test against each implementation. The runs mostly wait for the clients' timers, so they run at the same time.
+fn on_each_implementation<T: Send>(test: impl AsyncFn(ServerKind) -> T + Sync) -> Vec<(ServerKind, T)> {
+    let mut kinds = vec![ServerKind::FerroMq, ServerKind::Java];
+    if let Ok(name) = std::env::var("DEPLOYMENT_SERVERS") {
+        kinds.retain(|kind| format!("{kind:?}") == name);
+        assert!(!kinds.is_empty(), "DEPLOYMENT_SERVERS must be FerroMq or Java");
+    }
+    let _permits = kinds.contains(&ServerKind::Java).then(|| java_servers(JAVA_SERVERS));
+    std::thread::scope(|scope| {
+        let test = &test;
+        let threads = Vec::from_iter(kinds.iter().map(|&kind| scope.spawn(move || (kind, block_on(test(kind))))));
+        threads.into_iter().map(|thread| thread.join().expect("a finished run")).collect()
+    })
+}
+
+/// Returns an empty directory for the logs of a run, which stays until the next run with that name.
+fn log_directory(name: &str, kind: ServerKind) -> PathBuf {
+    let directory = target().join(format!("deployment/{name}-{kind:?}"));
+    _ = std::fs::remove_dir_all(&directory);
+    std::fs::create_dir_all(&directory).unwrap();
+    directory
+}
+
+/// Java's column is a comparison, so its violations are printed and do not fail the test.
+#[test]
+#[ignore = "slow"]
+fn no_group_skips_a_message() {
+    let plan = Plan::from_environment();
+    println!("{plan:?}");
+    for client in Client::ALL {
+        client.classes();
+    }
+    let mut outcomes = on_each_implementation(async |kind| {
+        Run::execute(kind, &plan, log_directory(&format!("seed-{}", plan.seed), kind)).await
+    });
+    report::print(&plan, &mut outcomes);
+    for (_, outcome) in outcomes.iter().filter(|(kind, _)| *kind == ServerKind::FerroMq) {
+        let violations = outcome.checker.violations.counts();
+        assert_eq!(violations, [], "seed {}; the logs are in {}", plan.seed, outcome.directory.display());
+    }
+}
