@@ -50,6 +50,7 @@ public final class GrpcMember {
 
     /** The only commands are one {@code start} and then {@code exit}. */
     private void run() throws ClientException, IOException {
+        loadClasses();
         record("READY", "-", "-");
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         String[] words = input.readLine().split("\t");
@@ -62,6 +63,16 @@ public final class GrpcMember {
         if (input.readLine() != null) {
             consumer.close();
             record("STOPPED", group, "-");
+        }
+    }
+
+    /** Starts a producer, so that the startup of the JVM does not count as a pause. */
+    private void loadClasses() throws IOException {
+        try {
+            SDK.newProducerBuilder().setClientConfiguration(configuration).setTopics(topic).build().close();
+        } catch (ClientException | IllegalStateException e) {
+            // The classes are loaded after a timeout too.
+            e.printStackTrace();
         }
     }
 

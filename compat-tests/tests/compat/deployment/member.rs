@@ -26,6 +26,14 @@ const JOURNAL_FILE: &str = "journal.log";
 /// The file to which the relays of all members log.
 pub(super) const REQUESTS_FILE: &str = "requests.log";
 
+/// A JVM starts faster without verification. On a busy machine it still needs more than the default 3 s to connect.
+const JVM_OPTIONS: [&str; 4] = [
+    "-Xmx256m",
+    "-XX:-UsePerfData",
+    "-XX:-BytecodeVerificationRemote",
+    "-Dcom.rocketmq.remoting.client.connect.timeout=60000",
+];
+
 /// One moment on both clocks.
 static ORIGIN: LazyLock<(Instant, SystemTime)> = LazyLock::new(|| (Instant::now(), SystemTime::now()));
 
@@ -85,7 +93,7 @@ impl Member {
         let home = directory.join(&name);
         std::fs::create_dir(&home).unwrap();
         let mut options = Java::options_for(client.name(), &home);
-        options.extend(["-Xmx256m", "-XX:-UsePerfData"].map(str::to_owned));
+        options.extend(JVM_OPTIONS.map(str::to_owned));
         let java = match client {
             Client::V4_9 | Client::V5_5 => Java::short(&client.classes(), "compat.Member", &options),
             // A class archive cannot have a directory in its class path.

@@ -16,6 +16,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
+import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.MessageSelector;
@@ -25,17 +26,19 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.exception.MQClientException;
+import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * The remoting consumers of one application process in the deployment test. All timers of the client keep their defaults.
+ * The remoting consumers of one application process in the deployment test. A running client has its default timers.
  * {@code compat-tests/tests/compat/deployment/member.rs} describes the arguments, the commands and the journal.
  */
 public final class Member {
     private static final long PROCESSING_MILLIS = 20;
+    private static final int START_TIMEOUT_MILLIS = 60_000;
 
     private final String name;
     private final String nameServer;
@@ -67,14 +70,18 @@ public final class Member {
     private void loadClasses() throws MQClientException {
         DefaultMQProducer producer = new DefaultMQProducer("warm-up");
         producer.setNamesrvAddr(nameServer);
+        producer.setMqClientApiTimeout(START_TIMEOUT_MILLIS);
         producer.start();
-        try {
-            producer.fetchPublishMessageQueues(topic);
-        } catch (MQClientException e) {
-            // A cold JVM on a busy machine can exceed the request's timeout. The classes are loaded all the same.
-            e.printStackTrace();
-        }
+        producer.fetchPublishMessageQueues(topic);
         producer.shutdown();
+    }
+
+    /** Starts a client with a long request timeout, because a cold JVM on a busy machine would fail with the default. */
+    private static void start(ClientConfig client, Starter starter) throws MQClientException {
+        int timeout = client.getMqClientApiTimeout();
+        client.setMqClientApiTimeout(START_TIMEOUT_MILLIS);
+        starter.start();
+        MQClientManager.getInstance().getOrCreateMQClientInstance(client).getClientConfig().setMqClientApiTimeout(timeout);
     }
 
     private void execute(String[] words) {
@@ -125,7 +132,7 @@ public final class Member {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
-        consumer.start();
+        start(consumer, consumer::start);
         return consumer::shutdown;
     }
 
@@ -139,7 +146,7 @@ public final class Member {
         consumer.setConsumeTimestamp(timestamp(words[3]));
         consumer.setAllocateMessageQueueStrategy(new Allocation(words[6]));
         consumer.subscribe(topic, words[5]);
-        consumer.start();
+        start(consumer, consumer::start);
         AtomicBoolean isRunning = new AtomicBoolean(true);
         // A poll commits the messages of earlier polls, so one thread must both poll and process.
         Thread poller = new Thread(() -> {
@@ -190,6 +197,10 @@ public final class Member {
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+    }
+
+    private interface Starter {
+        void start() throws MQClientException;
     }
 
     /** The default allocation, except that it can keep to one broker until a second member has joined. */
