@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::harness::ServerKind;
 use remoting::ResponseCode;
-use test_cluster::requests::create_topic;
+use test_cluster::requests::{create_topic, message};
 use test_cluster::{Cluster, Relay};
 use test_support::LoggedProcess;
 
@@ -78,7 +78,7 @@ async fn measure(kind: ServerKind) -> Vec<ConsumerStart> {
     let cluster = builder.start().await;
     cluster.create_topic(create_topic(TOPIC, 1), FIRST_BROKERS).await;
     for broker in FIRST_BROKERS {
-        cluster.client(broker).send(TOPIC, 0, "TAGS=A;digit=1;", &broker.to_string()).await;
+        cluster.client(broker).ok(message(TOPIC, 0, "TAGS=A;digit=1;", &broker.to_string())).await;
     }
     let mut starts = Vec::new();
     for client in CLIENTS {
@@ -108,6 +108,7 @@ async fn start_consumers(cluster: &Cluster, client: Client, directory: &Path) ->
     let mut last_entry_at = Instant::now();
     while waits.len() < STARTS_PER_CLIENT {
         let Some(entry) = journal.next_entry() else {
+            member.assert_running();
             assert!(last_entry_at.elapsed() < LoggedProcess::TIMEOUT, "{:?} get no message", running.keys());
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;

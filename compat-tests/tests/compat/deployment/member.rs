@@ -27,9 +27,10 @@ const JOURNAL_FILE: &str = "journal.log";
 pub(super) const REQUESTS_FILE: &str = "requests.log";
 
 /// A JVM starts faster without verification. On a busy machine it still needs more than the default 3 s to connect.
-const JVM_OPTIONS: [&str; 4] = [
+const JVM_OPTIONS: [&str; 5] = [
     "-Xmx256m",
     "-XX:-UsePerfData",
+    "-XX:+UnlockDiagnosticVMOptions",
     "-XX:-BytecodeVerificationRemote",
     "-Dcom.rocketmq.remoting.client.connect.timeout=60000",
 ];
@@ -105,6 +106,10 @@ impl Member {
         let java = java.arguments([&name, &server.to_string(), topic]).arguments([directory.join(JOURNAL_FILE)]);
         let (process, input) = LoggedProcess::start_java_with_input(&name, java.directory(&home), &home.join("output"));
         Member { name, client, process, input }
+    }
+
+    pub(super) fn assert_running(&mut self) {
+        assert_eq!(self.process.ended(), None, "{} has exited", self.name);
     }
 
     pub(super) fn command(&mut self, words: &[&str]) {

@@ -278,6 +278,7 @@ impl Run<'_> {
         let start = Instant::now();
         while start.elapsed() < timeout {
             self.read_journal();
+            self.instances.iter_mut().flat_map(|instance| &mut instance.members).for_each(Member::assert_running);
             if condition(self).await {
                 return true;
             }

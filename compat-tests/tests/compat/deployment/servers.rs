@@ -5,17 +5,17 @@ use std::path::Path;
 
 use compat_tests::harness::{Proxy, ProxyOptions, ServerKind};
 use futures_util::future::join_all;
-use test_cluster::requests::{create_group, create_topic};
+use test_cluster::requests::{create_group, create_topic, message};
 use test_cluster::{Builder, CLUSTER_NAME, Cluster};
 use test_support::{LoggedProcess, eventually_within};
 
 use super::plan::{BROKERS, Group, QUEUES_PER_BROKER, topic};
 
+const COMMIT_LOG_FILE_BYTES: usize = 1 << 20;
 /// With these ratios no message is recent, so FerroMQ's added broker cannot answer from memory either.
 const KEYS: &str = "\
 accessMessageInMemoryMaxRatio=0
 accessMessageInMemoryHotRatio=0
-mappedFileSizeCommitLog=1048576
 maxHashSlotNum=1000
 maxIndexNum=40000";
 pub(super) const FIRST_BROKERS: [usize; 2] = [0, 1];
@@ -26,16 +26,19 @@ pub(super) fn builder(kind: ServerKind) -> Builder {
 
 /// Starts two masters, whose queues have lost their first message to retention.
 pub(super) async fn start(kind: ServerKind) -> Cluster {
-    let builder = builder(kind).masters(BROKERS).keys(KEYS);
+    let builder = builder(kind).masters(BROKERS).keys(KEYS).key("mappedFileSizeCommitLog", COMMIT_LOG_FILE_BYTES);
     let mut cluster = builder.without_starting_brokers().await;
     start_brokers(&mut cluster, &FIRST_BROKERS).await;
     cluster.create_topic(create_topic(&topic(), QUEUES_PER_BROKER as i32), FIRST_BROKERS).await;
     for broker in FIRST_BROKERS {
         let client = cluster.client(broker);
         for queue in 0..QUEUES_PER_BROKER as i32 {
-            client.send(&topic(), queue, "", "expired").await;
+            client.ok(message(&topic(), queue, "", "expired")).await;
         }
-        cluster.roll_log(broker).await;
+        // `Cluster::roll_log` polls the broker's status, which costs Java a second of CPU time for each request.
+        for _ in 0..2 {
+            client.ok(message("Filler", 0, "", &"x".repeat(COMMIT_LOG_FILE_BYTES * 2 / 3))).await;
+        }
     }
     // Java treats every existing message as recent, and deletes no file in its first minute.
     for broker in FIRST_BROKERS {
