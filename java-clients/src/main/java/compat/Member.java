@@ -67,12 +67,21 @@ public final class Member {
     }
 
     /** Looks up a route, so that the startup of the JVM does not count as a pause. */
-    private void loadClasses() throws MQClientException {
+    private void loadClasses() throws MQClientException, InterruptedException {
         DefaultMQProducer producer = new DefaultMQProducer("warm-up");
         producer.setNamesrvAddr(nameServer);
         producer.setMqClientApiTimeout(START_TIMEOUT_MILLIS);
         producer.start();
-        producer.fetchPublishMessageQueues(topic);
+        while (true) {
+            try {
+                producer.fetchPublishMessageQueues(topic);
+                break;
+            } catch (MQClientException e) {
+                // The client waits only three seconds for another of its threads to connect.
+                e.printStackTrace();
+                Thread.sleep(100);
+            }
+        }
         producer.shutdown();
     }
 
