@@ -71,7 +71,7 @@ pub(super) struct Run<'p> {
 impl Run<'_> {
     pub(super) async fn execute(kind: ServerKind, plan: &Plan, directory: PathBuf) -> Outcome {
         let cluster = servers::start(kind).await;
-        let (_proxy, proxy) = servers::start_proxy(kind, &cluster);
+        let (_proxy, proxy) = servers::start_proxy(kind, &cluster).await;
         let checker = Arc::new(Mutex::new(Checker::new(FLOWS)));
         let mut producer = Producer::new(checker.clone());
         FIRST_BROKERS.iter().for_each(|_| producer.add_broker(&cluster));
