@@ -19,8 +19,9 @@ const CLIENTS: [Client; 2] = [Client::V4_9, Client::V5_5];
 const FILTERS: [(&str, &str); 2] = [("TAG", "A || B"), ("SQL92", "digit < 4")];
 const STARTS_PER_CLIENT: usize = 200;
 const CONCURRENT_STARTS: usize = 8;
-/// A start with rejected pulls has waited for a heartbeat if it took so long. Heartbeats come every 30 s.
-const HEARTBEAT_WAIT: Duration = Duration::from_secs(15);
+/// A pull can overtake a heartbeat that is on its way. The client repeats a rejected pull every 3 s, so more rejections
+/// than these mean that it waits for its next periodic heartbeat.
+const MAX_REJECTED_PULLS: usize = 2 * FIRST_BROKERS.len();
 const REJECTIONS: [ResponseCode; 2] = [ResponseCode::SUBSCRIPTION_NOT_EXIST, ResponseCode::SUBSCRIPTION_NOT_LATEST];
 
 struct ConsumerStart {
@@ -28,12 +29,12 @@ struct ConsumerStart {
     filter_type: &'static str,
     /// The time from the consumer's creation until it had a message of each master.
     wait: Duration,
-    had_rejected_pulls: bool,
+    rejected_pulls: usize,
 }
 
 impl ConsumerStart {
     fn has_waited_for_heartbeat(&self) -> bool {
-        self.had_rejected_pulls && self.wait > HEARTBEAT_WAIT
+        self.rejected_pulls > MAX_REJECTED_PULLS
     }
 }
 
@@ -68,7 +69,7 @@ fn distribution(mut starts: Vec<&ConsumerStart>) -> Vec<String> {
     let mut cells = vec![starts.len().to_string()];
     cells.extend([50, 90, 99, 100].map(|percent| format!("{:.1} s", percentile(percent))));
     cells.push(count(|start| start.wait > report::TARGET));
-    cells.push(count(|start| start.had_rejected_pulls));
+    cells.push(count(|start| start.rejected_pulls > 0));
     cells.push(count(ConsumerStart::has_waited_for_heartbeat));
     cells
 }
@@ -136,9 +137,9 @@ async fn start_consumers(cluster: &Cluster, client: Client, directory: &Path) ->
     let rejections = Vec::from_iter(requests.lines().filter(is_rejection));
     let result = |number| {
         let group = group(client, number);
-        let is_own = |line: &&str| line.contains(&group) && line.contains(&format!("topic={TOPIC} "));
-        let had_rejected_pulls = rejections.iter().any(is_own);
-        ConsumerStart { client, filter_type: filter(number).0, wait: waits[&group], had_rejected_pulls }
+        let is_own = |line: &&&str| line.contains(&group) && line.contains(&format!("topic={TOPIC} "));
+        let rejected_pulls = rejections.iter().filter(is_own).count();
+        ConsumerStart { client, filter_type: filter(number).0, wait: waits[&group], rejected_pulls }
     };
     (0..STARTS_PER_CLIENT).map(result).collect()
 }
