@@ -201,14 +201,23 @@ impl Consumers {
         filters.map(|()| true)
     }
 
-    /// Removes a client from a group on its request, together with the connections that it has lost.
+    /// Removes a client from a group on its request.
     pub fn unregister(&self, group: &str, conn: &ConnHandle, notify: bool) {
+        self.leave_on_request(group, [conn.id()], notify);
+    }
+
+    /// As [`Consumers::unregister`], together with the connections that the client has lost before. The request may be the
+    /// first one after a reconnection.
+    pub(crate) fn unregister_client(&self, group: &str, sender: &Client, notify: bool) {
+        let lost = self.table.read().groups.get(group).map(|group| group.lost_connections(sender));
+        self.leave_on_request(group, lost.into_iter().flatten().chain([sender.conn.id()]), notify);
+    }
+
+    fn leave_on_request(&self, group: &str, connections: impl IntoIterator<Item = u64>, notify: bool) {
         let members = {
             let mut table = self.table.write();
-            for lost in table.groups.get(group).map(|group| group.lost_connections(conn)).unwrap_or_default() {
-                table.leave(group, lost, Departure::Disconnected);
-            }
-            table.leave(group, conn.id(), Departure::Unregistered)
+            let left = connections.into_iter().map(|conn| table.leave(group, conn, Departure::Unregistered));
+            left.fold(None, |earlier, remaining| remaining.or(earlier))
         };
         self.forget_filters(group);
         if let Some(members) = members.filter(|_| notify) {
@@ -503,18 +512,17 @@ impl Group {
         }
     }
 
-    /// Returns the other connections of the client on `conn` that have sent no heartbeat since it joined over `conn`.
-    fn lost_connections(&self, conn: &ConnHandle) -> Vec<u64> {
-        let Some((own, details)) = self.members.get(&conn.id()).zip(self.details.get(&conn.id())) else {
-            return Vec::new();
-        };
+    /// Returns the older connections of a client that have sent no heartbeat since it joined over its present one. If one
+    /// has, it belongs to another process with the same id.
+    fn lost_connections(&self, client: &Client) -> Vec<u64> {
+        let joined_at = self.details.get(&client.conn.id()).map_or(i64::MAX, |details| details.joined_at);
         let is_lost = |other: &Member| {
-            other.client.id == own.client.id
-                && other.client.user == own.client.user
+            other.client.id == client.id
+                && other.client.user == client.user
                 && other.client.conn.protocol() == Protocol::Remoting
-                && other.seen <= details.joined_at
+                && other.seen <= joined_at
         };
-        self.members.range(..conn.id()).filter(|(_, other)| is_lost(other)).map(|(id, _)| *id).collect()
+        self.members.range(..client.conn.id()).filter(|(_, other)| is_lost(other)).map(|(id, _)| *id).collect()
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {

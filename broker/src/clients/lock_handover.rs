@@ -1,7 +1,8 @@
 //! Hands a queue lock to the next member without a wait for a timer.
 //!
 //! A client of RocketMQ 4 asks for a refused lock again only at its next rebalance, which can be 20 s away. A client that
-//! shuts down does not unlock a queue that a rebalance has just taken from it, or given to it. That lock would last 60 s.
+//! shuts down can leave locks behind, which would last 60 s: a renewal or a rebalance that was under way locks queues after
+//! its last unlock, and that unlock omits the queues that a rebalance has just removed.
 //! A lost connection releases nothing, because its client may still be consuming.
 
 use std::collections::BTreeSet;

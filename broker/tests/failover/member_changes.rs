@@ -38,6 +38,23 @@ async fn a_client_that_has_reconnected_is_listed_once_and_leaves_with_both_conne
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_its_own_user_can_unregister_a_client_over_a_new_connection() {
+    let permissions = &[("Topic:T", "Sub"), ("Group:G", "Sub")];
+    let cluster =
+        start(Cluster::builder().user(("app", "secret"), permissions).user(("other", "secret"), permissions)).await;
+    let connect = |user| cluster.client(0).as_user(user, "secret");
+    let lost = join(connect("app"), "A").await;
+    assert_eq!(lock(&lost, "A", &[0]).await, [0]);
+    let other = connect("other");
+    other.ok(unregister("A")).await;
+    assert_eq!(other.members("G").await.unwrap(), ["A"]);
+    assert_eq!(lock(&other, "B", &[0]).await, [0; 0]);
+    connect("app").ok(unregister("A")).await;
+    assert!(other.members("G").await.is_err());
+    assert_eq!(lock(&other, "B", &[0]).await, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_process_keeps_its_locks_when_an_older_one_with_the_same_id_leaves() {
     let cluster = start(Cluster::builder()).await;
     let older = join(TestClient::new(cluster.addr(0)), "A").await;

@@ -247,8 +247,8 @@ async fn a_client_id_registered_twice() {
     assert_eq!(a.take_notices(1).await, ["GTWO"]);
     b.heartbeat("cid", "GTWO", &["T1"]).await;
     assert_eq!((a.take_notices(1).await, b.take_notices(1).await), (vec!["GTWO".to_owned()], vec!["GTWO".to_owned()]));
-    assert_eq!(admin.members("GTWO").await.unwrap(), ["cid", "cid"]);
-    // The id is removed only for the connection that sends the request.
+    assert_eq!(admin.members("GTWO").await.unwrap(), ["cid"]);
+    // The newer connection stays a member.
     let fields = [("clientID", "cid"), ("consumerGroup", "GTWO")];
     assert_eq!(a.call(request(RequestCode::UNREGISTER_CLIENT, &fields)).await.code, 0);
     assert_eq!(b.take_notices(1).await, ["GTWO"]);

@@ -6,10 +6,11 @@ use remoting::header::UnregisterClient;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 
-use crate::clients::Clients;
+use crate::clients::{Client, Clients};
 use crate::handlers::access::{Access, Action, Names};
 use crate::handlers::route::{Commit, OnReplica, Route};
 use crate::tables::groups::Groups;
+use crate::users::Users;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UNREGISTER_CLIENT,
@@ -17,13 +18,20 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::Mirror,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Optional("consumerGroup"), &[Action::Sub])],
-    create: |parts| Arc::new(Unregister { clients: parts.clients.clone(), groups: parts.groups.clone() }),
+    create: |parts| {
+        Arc::new(Unregister {
+            clients: parts.clients.clone(),
+            groups: parts.groups.clone(),
+            users: parts.users.clone(),
+        })
+    },
 };
 
 /// Removes the client from the named groups, and releases its queue locks.
 struct Unregister {
     clients: Clients,
     groups: Arc<Groups>,
+    users: Arc<Users>,
 }
 
 impl Handler for Unregister {
@@ -36,10 +44,15 @@ impl Handler for Unregister {
         if let Some(group) = request.consumer_group {
             let settings = self.groups.get(&group);
             let notify = settings.is_none_or(|settings| settings.notify_consumer_ids_changed_enable);
-            self.clients.consumers.unregister(&group, cx.conn(), notify);
-            if let Some(client_id) = request.client_id {
-                self.clients.unlock_after_departure(&group, &client_id);
-            }
+            let sender = Client {
+                conn: cx.conn().clone(),
+                id: request.client_id.unwrap_or_default().into(),
+                language: cx.request().language,
+                version: cx.request().version,
+                user: self.users.principal(cx.conn(), cx.request()).user().map(Into::into),
+            };
+            self.clients.consumers.unregister_client(&group, &sender, notify);
+            self.clients.unlock_after_departure(&group, &sender.id);
         }
         Reply::ok().into()
     }
