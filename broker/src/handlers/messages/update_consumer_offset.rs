@@ -66,8 +66,9 @@ struct UpdateConsumerOffset {
 
 impl UpdateConsumerOffset {
     /// Creates the group's retry topic, because a short job can commit and end before its first heartbeat.
-    fn create_retry_topic(&self, cx: &Cx<'_>, group: &str) {
-        let is_exempt = is_lmq(group) || names::is_system_group(group);
+    fn create_retry_topic(&self, cx: &Cx<'_>, group: &str, consumed_topic: &str) {
+        // Light queues and light groups exist without entries in the tables.
+        let is_exempt = is_lmq(group) || is_lmq(consumed_topic) || names::is_system_group(group);
         if !is_exempt
             && !self.topics.contains(&names::retry_topic(group))
             && let Some(group) = self.groups.get(group)
@@ -122,7 +123,7 @@ impl Handler for UpdateConsumerOffset {
         if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {
             return cx.write(ResponseCode::SYSTEM_ERROR, Some(&exceeded.to_string()), &Empty, &[]);
         }
-        self.create_retry_topic(cx, group);
+        self.create_retry_topic(cx, group, topic);
         cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
     }
 }
