@@ -265,6 +265,7 @@ impl Running {
     async fn close(self, hurry: CancellationToken) {
         let unhurried = async {
             // 2. The ports close, and requests that have arrived are answered.
+            self.parts.puller.reject_waiters();
             self.listeners.stop().await;
             if let Some(handover) = &self.handover {
                 handover.prepare().await;

@@ -23,6 +23,7 @@ mod wait;
 mod waiter;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use store::Store;
@@ -93,6 +94,8 @@ pub struct Puller {
     broadcast: BroadcastOffsets,
     /// Empty outside controller mode.
     inherited: Arc<InheritedTail>,
+    /// No pull may wait any more, because the broker is about to close its connections.
+    is_stopping: AtomicBool,
 }
 
 impl Puller {
@@ -100,7 +103,15 @@ impl Puller {
     pub fn new(parts: PullerParts) -> Puller {
         let [held, disk] = [cold::MOST_HELD, DISK_READS].map(|permits| Arc::new(Semaphore::new(permits)));
         let broadcast = BroadcastOffsets::default();
-        Puller { parts, long_polling: LongPolling::new(), held, disk, broadcast, inherited: Arc::default() }
+        Puller {
+            parts,
+            long_polling: LongPolling::new(),
+            held,
+            disk,
+            broadcast,
+            inherited: Arc::default(),
+            is_stopping: AtomicBool::new(false),
+        }
     }
 
     /// Makes pulls end at the confirm offset, also where the store has dispatched more.

@@ -1,10 +1,11 @@
 //! Pulls that wait for messages.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use config::BrokerConfig;
-use remoting::ResponseCode;
+use remoting::{Reply, ResponseCode};
 use store::Arrival;
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +45,15 @@ impl Puller {
         }
     }
 
+    /// Rejects all waiters, also later ones. A client of version 4 ignores a closed connection until its pull times out after
+    /// 30 s. After an error it pauses for 3 s, so no new pull crosses the closing of the connection.
+    #[cold]
+    pub(crate) fn reject_waiters(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        let rejection = Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the broker is stopping");
+        self.long_polling.take_all().into_iter().for_each(|waiter| waiter.reply_to.send(&rejection));
+    }
+
     /// The number of waiting pulls.
     pub fn waiting(&self) -> usize {
         self.long_polling.len()
@@ -59,6 +69,10 @@ impl Puller {
     fn park_unless_moved(&self, waiter: Waiter) -> Option<Waiter> {
         let (queue, checked, deadline) = (Arc::clone(&waiter.queue), waiter.checked, waiter.deadline);
         let ticket = self.long_polling.add(waiter, deadline);
+        // The lock of the waiters orders this load after the store of a call that has missed this waiter.
+        if self.is_stopping.load(Ordering::Relaxed) {
+            self.reject_waiters();
+        }
         if self.max_offset(&queue) <= checked {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Pulls of push consumers that arrive before the heartbeat with their subscription.
+//! Pulls of push consumers around a start or a restart, when they arrive before the heartbeat with their subscription.
 
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::json;
@@ -133,4 +133,16 @@ async fn an_sql92_pull_is_rejected_if_the_report_is_useless() {
     let request = client.next_request_of(RequestCode::GET_CONSUMER_RUNNING_INFO).await;
     client.respond(&request, Command { code: 0, ..request.clone() }.body("{")).await;
     assert_eq!(client.response(waiting).await.code, ResponseCode::SUBSCRIPTION_NOT_LATEST.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_broker_responds_to_waiting_pulls() {
+    let mut cluster = start().await;
+    let client = cluster.client(0);
+    let long_poll = set(set(pull("TAG", 100), "queueOffset", 3), "sysFlag", SUSPEND);
+    let waiting = client.write(set(long_poll, "suspendTimeoutMillis", 60_000)).await;
+    // The broker handles the requests of a connection in their order.
+    client.max_offset("T", 0).await;
+    cluster.broker(0).stop().await;
+    assert_eq!(client.response(waiting).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
 }
