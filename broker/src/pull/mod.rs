@@ -13,6 +13,7 @@ mod cold;
 pub mod cold_limits;
 mod confirmed;
 mod download;
+mod first_pull;
 mod logical;
 mod page;
 mod read;

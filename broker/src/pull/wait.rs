@@ -168,6 +168,7 @@ impl Puller {
         self.parts.offsets.record_pull(pulls, request.queue_id, next, || {
             if let Some(queue) = &checked.queue {
                 self.check_first_pull(request.group, &request.client.address, queue, request.offset.min(next));
+                self.commit_first_pull(request, &checked.topic, queue);
             }
         });
         if let super::Subscription::Expression { text, kind } = request.subscription {

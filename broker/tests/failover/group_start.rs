@@ -249,6 +249,21 @@ async fn with_the_attribute_other_members_choose_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_a_pull_consumer_keeps_the_start_of_its_first_pull() {
+    let cluster = Cluster::builder().start().await;
+    cluster.create_topic(requested_topic(), [0]).await;
+    let admin = cluster.client(0);
+    admin.send("T", 0, "", "old").await;
+    let consumer = member(&cluster, 0, "G", PULL, LAST).await;
+    consumer.call(requests::pull("G", "T", 0, 1, "*")).await;
+    admin.send("T", 0, "", "new").await;
+    consumer.ok(requests::pull("G", "T", 0, 0, "*")).await;
+    assert_eq!(start(&member(&cluster, 0, "G", PULL, LAST).await, "G", 0).await, Some(1));
+    admin.ok(requests::pull("Tool", "T", 0, 0, "*")).await;
+    assert_eq!(admin.offset("Tool", "T", 0).await, None, "for a group without members");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn with_the_attribute_a_pop_from_the_end_gets_only_new_messages() {
     let mut cluster = clocks::start(Cluster::builder()).await;
     cluster.create_topic(requested_topic(), [0]).await;
