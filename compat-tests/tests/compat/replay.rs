@@ -14,7 +14,7 @@ use compat_tests::replay::{
     Addresses, Arranger, Contents, Ledger, Memory, Pops, Preparation, Replay, Session, Surroundings, Target, Verdict,
     catch_up, levels, load_area,
 };
-use remoting::{Command, RequestCode};
+use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::json;
 
 /// Addresses of the recording.
@@ -154,12 +154,25 @@ fn play_clients(
         catch_up(&levels(session, &contents), &contents, &broker, &mut replay.memory);
         // A client's pop begins at a random queue. The sessions of `play_pops` have results that can be compared.
         session.remove_exchanges(|frame| frame.request == "POP_MESSAGE");
+        remove_pulls_before_their_heartbeat(session);
         let place = format!("{area}/{}", session.name);
         verdicts.extend(replay.play(&place, session).into_iter().map(|verdict| (place.clone(), verdict)));
     }
     drop(broker);
     servers.stop();
     verdicts
+}
+
+/// Java has rejected these pulls. FerroMQ intentionally serves them, which `broker/tests/failover/early_pulls.rs` tests.
+fn remove_pulls_before_their_heartbeat(session: &mut Session) {
+    let rejections = [ResponseCode::SUBSCRIPTION_NOT_EXIST.0, ResponseCode::SUBSCRIPTION_NOT_LATEST.0];
+    let mut exchanges = session.exchanges();
+    exchanges.retain(|(request, response)| {
+        request.field("subVersion").parse::<i64>().is_ok_and(|version| version > 0)
+            && rejections.contains(&response.code)
+    });
+    let opaques = Vec::from_iter(exchanges.iter().map(|(request, _)| request.opaque));
+    session.remove_exchanges(|frame| frame.request == "PULL_MESSAGE" && opaques.contains(&frame.opaque));
 }
 
 fn target(servers: &Servers) -> Target {

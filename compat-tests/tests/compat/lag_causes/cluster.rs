@@ -67,7 +67,7 @@ async fn what_a_user_may_not_see_or_a_broker_does_not_report_is_unknown() {
     assert_eq!([check(&app, "-g payroll"), check(&unauthenticated, "")], [nothing.clone(), nothing]);
     let restricted = admin.with_credentials(Credentials::new("app", "app-password"));
     let snapshot = restricted.snapshot(&Scope::Cluster, None).await;
-    assert_eq!(snapshot.topics.iter().map(|topic| &topic.name).collect::<Vec<_>>(), ["orders"]);
+    assert_eq!(snapshot.topics.iter().map(|topic| &topic.name).collect::<Vec<_>>(), ["%RETRY%billing", "orders"]);
     assert!(snapshot.restricted && snapshot.brokers.iter().all(|broker| broker.runtime.is_none()));
     assert!(restricted.rejections(&a.address()).await.unwrap_err().is_denied());
     assert!(restricted.config_report(&a.address()).await.unwrap_err().is_denied());
