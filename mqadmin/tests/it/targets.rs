@@ -92,28 +92,28 @@ async fn only_the_controllers_of_one_group_add_up() {
     let start = |controllers| Cluster::replica_group().controllers(controllers).without_starting_brokers();
     let (mut test, mut production) = tokio::join!(start(3), start(1));
     let [first, second, third] = [0, 1, 2].map(|number| test.controller(number).addr());
-    let stranger = production.controller(0).addr();
+    let foreign = production.controller(0).addr();
     let mqadmin = test.mqadmin();
     let is_changed = async |controller: SocketAddr| {
         mqadmin.ok(&format!("getControllerConfig -a {controller}")).await.stdout.contains("54321")
     };
-    for controller in [first, second, third, stranger] {
+    for controller in [first, second, third, foreign] {
         let responds =
             async || (mqadmin.run(&format!("getControllerMetaData -a {controller}")).await.code == 0).then_some(());
         test.wait("a controller's response", responds).await;
     }
 
     let update = "updateControllerConfig -k scanNotActiveBrokerInterval -v 54321";
-    let output = mqadmin.ok(&format!("{update} -a {first} -a {stranger} -a {second}")).await;
-    assert_has(&output.stderr, &[&format!("-a {stranger} is ignored"), "the same controllers"]);
-    for (controller, expected) in [(first, true), (second, true), (third, false), (stranger, false)] {
+    let output = mqadmin.ok(&format!("{update} -a {first} -a {foreign} -a {second}")).await;
+    assert_has(&output.stderr, &[&format!("-a {foreign} is ignored"), "the same controllers"]);
+    for (controller, expected) in [(first, true), (second, true), (third, false), (foreign, false)] {
         assert_eq!(is_changed(controller).await, expected, "{controller}");
     }
 
     // Elections go to the first controller that responds.
     test.stop_controllers().await;
     for command in ["getControllerMetaData", "electMaster -c C1 -bn bk1 -b 1", "cleanBrokerMetadata -c C1 -bn bk1"] {
-        let output = mqadmin.exits(1, &format!("{command} -a {first} -a {stranger}")).await;
-        assert_has(&output.stderr, &[&format!("-a {stranger} is ignored"), &first.to_string()]);
+        let output = mqadmin.exits(1, &format!("{command} -a {first} -a {foreign}")).await;
+        assert_has(&output.stderr, &[&format!("-a {foreign} is ignored"), &first.to_string()]);
     }
 }

@@ -68,7 +68,7 @@ fn distribution(mut starts: Vec<&ConsumerStart>) -> Vec<String> {
     let count = |condition: fn(&ConsumerStart) -> bool| starts.iter().filter(|it| condition(it)).count().to_string();
     let mut cells = vec![starts.len().to_string()];
     cells.extend([50, 90, 99, 100].map(|percent| format!("{:.1} s", percentile(percent))));
-    cells.push(count(|start| start.wait > report::TARGET));
+    cells.push(count(|start| start.wait > report::MAX_UNEXPLAINED_PAUSE));
     cells.push(count(|start| start.rejected_pulls > 0));
     cells.push(count(ConsumerStart::has_waited_for_heartbeat));
     cells

@@ -37,7 +37,7 @@ const ROWS: [(&str, Duration); 9] = [
     (ADD_BROKER, Duration::from_secs(30)),
 ];
 /// A pause is *long* if it exceeds the explained one by more than this.
-pub(super) const TARGET: Duration = Duration::from_secs(5);
+pub(super) const MAX_UNEXPLAINED_PAUSE: Duration = Duration::from_secs(5);
 /// The evidence of a pause includes this time before it, in which its locks were last renewed.
 const LOCK_INTERVAL: Duration = Duration::from_secs(20);
 
@@ -66,7 +66,10 @@ pub(super) fn print(plan: &Plan, outcomes: &mut [(ServerKind, Outcome)]) {
         println!("{kind:?} has the violations {violations:?}. Its logs are in {}", outcome.directory.display());
     }
     println!("\nSeed {}: the longest pause of any queue in seconds / the number of duplicates.", plan.seed);
-    println!("! marks a pause that exceeds the explained one by more than {TARGET:?}.\n\n{}", table(&rows));
+    println!(
+        "! marks a pause that exceeds the explained one by more than {MAX_UNEXPLAINED_PAUSE:?}.\n\n{}",
+        table(&rows)
+    );
 }
 
 /// Formats rows as a Markdown table. The first row is the header.
@@ -98,7 +101,11 @@ fn impacts<'c>(checker: &'c Checker, event: &str, group: Group) -> Vec<&'c Impac
 fn cell(impacts: &[&Impact], explained: Duration) -> String {
     let Some(pause) = impacts.iter().map(|impact| impact.longest_pause()).max() else { return "stalled".to_owned() };
     let duplicates: u64 = impacts.iter().map(|impact| impact.duplicates).sum();
-    format!("{:.1}{} / {duplicates}", pause.as_secs_f64(), if pause > explained + TARGET { "!" } else { "" })
+    format!(
+        "{:.1}{} / {duplicates}",
+        pause.as_secs_f64(),
+        if pause > explained + MAX_UNEXPLAINED_PAUSE { "!" } else { "" }
+    )
 }
 
 /// Writes the longest pause of each queue in each event to `pauses.log`. A long one is followed by the group's requests
@@ -115,7 +122,7 @@ fn save_pauses(plan: &Plan, Outcome { checker, directory }: &Outcome) {
                 let length = pause.end - pause.start;
                 let start = unix_millis(pause.start);
                 writeln!(text, "{}, {}, {queue}: {length:.1?} from {start}", event.name, title(*group)).unwrap();
-                if length > explained + TARGET {
+                if length > explained + MAX_UNEXPLAINED_PAUSE {
                     text += &excerpt(&requests, &broker, &group.name(), pause.start - LOCK_INTERVAL..pause.end);
                 }
             }
