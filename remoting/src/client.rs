@@ -244,6 +244,16 @@ impl Client {
         self.connection(addr, timeout).await.map(drop)
     }
 
+    /// Whether the connection to `addr` is open.
+    #[doc(hidden)]
+    pub fn is_connected(&self, addr: &str) -> bool {
+        self.open_connection(addr).is_some()
+    }
+
+    fn open_connection(&self, addr: &str) -> Option<ConnHandle> {
+        self.inner.slots.lock().get(addr)?.try_lock().ok()?.clone().filter(ConnHandle::is_open)
+    }
+
     /// Closes all connections; a later call opens new ones.
     pub fn close(&self) {
         self.inner.slots.lock().values().for_each(close_slot);
@@ -256,8 +266,7 @@ impl Client {
     }
 
     async fn connection(&self, addr: &str, timeout: Duration) -> Result<ConnHandle, ClientError> {
-        let open = |slot: &Slot| slot.try_lock().ok()?.clone().filter(ConnHandle::is_open);
-        if let Some(conn) = self.inner.slots.lock().get(addr).and_then(open) {
+        if let Some(conn) = self.open_connection(addr) {
             return Ok(conn);
         }
         let slot = self.inner.slots.lock().entry(addr.to_owned()).or_default().clone();

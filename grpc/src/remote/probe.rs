@@ -19,7 +19,7 @@ use crate::proto::Code;
 
 /// How long a probe takes at most. SDKs wait 3 s for a route.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a response proves that a master is up.
+/// How long a response proves that a master is up, unless its connection closes.
 const MAX_RESPONSE_AGE: Duration = Duration::from_millis(100);
 /// After a failure, calls do not wait for the next probe unless the failure is twice as old as this.
 const FAILURE_REFRESH: Duration = Duration::from_secs(5);
@@ -62,7 +62,11 @@ impl Prober {
             self.results.expire(address);
             self.results.get(address, load).await
         } else {
-            self.results.replace_outdated(address, |last| last.ended.elapsed() < MAX_RESPONSE_AGE, load).await
+            let is_current = |last: &ProbeResult| {
+                last.ended.elapsed() < MAX_RESPONSE_AGE
+                    && (last.status != MasterStatus::Up || self.client.is_connected(address))
+            };
+            self.results.replace_outdated(address, is_current, load).await
         };
         result.map_or(MasterStatus::Unreachable, |result| result.status)
     }
