@@ -68,6 +68,8 @@ struct Group {
     consume_type: Option<ConsumeType>,
     message_model: Option<MessageModel>,
     from_where: Option<ConsumeFromWhere>,
+    /// The group's `notifyConsumerIdsChangedEnable` at its last heartbeat.
+    wants_notices: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -179,6 +181,7 @@ impl Consumers {
             group.consume_type = data.consume_type;
             group.message_model = data.message_model;
             group.from_where = data.consume_from_where;
+            group.wants_notices = notify;
             let start = RequestedStart::of(data);
             group.details.entry(id).or_insert(MemberDetails { joined_at: now, start }).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
@@ -408,9 +411,9 @@ impl Consumers {
         self.table.read().groups.keys().cloned().collect()
     }
 
-    /// Asks the members of a group to rebalance.
+    /// Asks the members of a group to rebalance, unless the group has disabled such notices.
     pub(super) fn request_rebalance(&self, group: &str) {
-        let members = self.table.read().groups.get(group).map(Group::connections);
+        let members = self.table.read().groups.get(group).filter(|it| it.wants_notices).map(Group::connections);
         if let Some(members) = members {
             self.tell(group, members);
         }

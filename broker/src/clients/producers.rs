@@ -142,12 +142,7 @@ impl Producers {
 
     /// A connected member of a group that is suitable, another one each time.
     pub fn available(&self, group: &str, is_suitable: impl Fn(&Client) -> bool) -> Option<ConnHandle> {
-        let table = self.table.read();
-        let members = table.groups.get(group)?;
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % members.len().max(1);
-        let mut in_turn = members.values().cycle().skip(first).take(members.len());
-        let member = in_turn.find(|member| member.client.conn.is_open() && is_suitable(&member.client))?;
-        Some(member.client.conn.clone())
+        self.next_in_turn(group, is_suitable, |_| ())
     }
 
     /// As [`Producers::available`], among the members that are the most likely to know the transactions of a topic.
@@ -157,13 +152,22 @@ impl Producers {
         topic: &str,
         is_suitable: impl Fn(&Client) -> bool,
     ) -> Option<ConnHandle> {
+        self.next_in_turn(group, is_suitable, |client| self.transaction_topics.familiarity(&client.conn, topic))
+    }
+
+    /// Rotates over the suitable members with the lowest rank.
+    fn next_in_turn<Rank: Copy + Ord>(
+        &self,
+        group: &str,
+        is_suitable: impl Fn(&Client) -> bool,
+        rank: impl Fn(&Client) -> Rank,
+    ) -> Option<ConnHandle> {
         let table = self.table.read();
         let clients = table.groups.get(group)?.values().map(|member| &member.client);
         let candidates = clients.filter(|client| client.conn.is_open() && is_suitable(client));
-        let mut ranked: Vec<_> =
-            candidates.map(|client| (self.transaction_topics.familiarity(&client.conn, topic), &client.conn)).collect();
-        let best = ranked.iter().map(|(familiarity, _)| *familiarity).min()?;
-        ranked.retain(|(familiarity, _)| *familiarity == best);
+        let mut ranked: Vec<_> = candidates.map(|client| (rank(client), &client.conn)).collect();
+        let best = ranked.iter().map(|(rank, _)| *rank).min()?;
+        ranked.retain(|(rank, _)| *rank == best);
         Some(ranked[self.turn.fetch_add(1, Ordering::Relaxed) % ranked.len()].1.clone())
     }
 

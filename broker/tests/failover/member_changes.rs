@@ -81,6 +81,19 @@ async fn a_member_is_told_when_the_lock_that_it_was_refused_is_free() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_without_notices_gets_none_for_a_free_lock() {
+    let cluster = start(Cluster::builder()).await;
+    let member = TestClient::new(cluster.addr(0));
+    member.ok(requests::create_group("G", r#","notifyConsumerIdsChangedEnable":false"#)).await;
+    member.heartbeat("new", "G", &["T"]).await;
+    assert_eq!(lock(&member, "old", &[0]).await, [0]);
+    assert_eq!(lock(&member, "new", &[0]).await, [0; 0]);
+    unlock(&member, "old", &[0]).await;
+    assert_eq!(lock(&member, "new", &[0]).await, [0]);
+    assert_eq!(member.take_notices(0).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_unregisters_keeps_no_lock() {
     let cluster = start(Cluster::builder()).await;
     let old = join(TestClient::new(cluster.addr(0)), "old").await;
