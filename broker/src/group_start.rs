@@ -169,17 +169,30 @@ impl GroupStarts {
             };
             starts.push((queue_id, start));
         }
-        let _no_deletion = self.topics.deletion_lock.shared([name]);
-        let is_same_topic = self.topics.get(name).is_some_and(|current| Arc::ptr_eq(&current, topic));
-        if !is_same_topic || !self.groups.contains(group) || self.identity.role.is_slave() {
-            return Ok(());
-        }
-        let positions = self.offsets.positions_or_create(group, name, starts.len())?;
-        for (queue_id, start) in starts {
-            positions.initialize::<LimitExceeded>(queue_id, start, || Ok(()))?;
+        if !self.identity.role.is_slave() {
+            commit_starts(&self.topics, &self.groups, &self.offsets, group, topic, &starts)?;
         }
         Ok(())
     }
+}
+
+/// Commits the starts of a group, which are pairs of a queue id and an offset. The call keeps existing offsets, and does
+/// nothing if the topic or the group is deleted meanwhile.
+pub(crate) fn commit_starts(
+    topics: &TopicTable,
+    groups: &Groups,
+    offsets: &Offsets,
+    group: &str,
+    topic: &Arc<Topic>,
+    starts: &[(i32, i64)],
+) -> Result<(), LimitExceeded> {
+    let name = topic.topic_name.as_str();
+    let Some(_no_deletion) = topics.deletion_lock.try_shared([name, &names::retry_topic(group)]) else { return Ok(()) };
+    if !groups.contains(group) || !topics.get(name).is_some_and(|current| Arc::ptr_eq(&current, topic)) {
+        return Ok(());
+    }
+    let positions = offsets.positions_or_create(group, name, starts.len())?;
+    starts.iter().try_for_each(|&(queue_id, start)| positions.initialize(queue_id, start, || Ok(())).map(drop))
 }
 
 /// Returns when a group began to consume a topic on this broker, in ms since the epoch. For offsets without that time, the

@@ -102,6 +102,16 @@ impl DeletionLock {
         SharedGuard(self)
     }
 
+    /// As [`DeletionLock::shared`], but returns `None` instead of waiting.
+    pub(crate) fn try_shared<'n>(&self, topics: impl IntoIterator<Item = &'n str>) -> Option<SharedGuard<'_>> {
+        let mut state = self.state.lock();
+        if topics.into_iter().any(|topic| state.deleting.contains(topic)) {
+            return None;
+        }
+        state.shared_guards += 1;
+        Some(SharedGuard(self))
+    }
+
     /// Waits for work in progress, and begins the deletion of what `select` returns. The caller holds `running`.
     pub(crate) fn exclusive(&self, select: impl FnOnce() -> Targets) -> DeletionGuard<'_> {
         let mut state = self.state.lock();
