@@ -51,6 +51,8 @@ pub mod secret;
 pub mod setup;
 mod shadow;
 pub mod spelling;
+#[doc(hidden)]
+pub mod store_layout;
 pub mod text;
 mod tier;
 mod tls;
