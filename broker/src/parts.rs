@@ -15,6 +15,7 @@ use config::{BrokerConfig, BrokerSetup, Live, LiveFile, MessageStoreConfig, Prot
 use remoting::SerializeType;
 use remoting::body::topic::DataVersion;
 use store::Store;
+use store::rollback_point::RollbackPoint;
 
 use crate::arrivals::Arrivals;
 use crate::clients::Clients;
@@ -243,6 +244,13 @@ impl Parts {
             true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
             false => None,
         };
+        if controller_mode.is_none() || offsets.saved_log_offset().is_none() {
+            RollbackPoint::discard(&store_config.load().root_dir())?;
+        }
+        if let Some(controller_mode) = controller_mode.as_ref().map(Arc::downgrade) {
+            store.set_confirmed_end(move || controller_mode.upgrade().map_or(0, |it| it.confirmed_end()));
+            offsets.keep_rollback_point(&store, &store_config.load().root_dir());
+        }
         let ha = Ha::new(HaParts {
             identity: identity.clone(),
             store_config: store_config.clone(),

@@ -100,6 +100,8 @@ pub(crate) struct Core {
     checkpointing: Mutex<()>,
     /// Called when the log may have grown, see [`crate::Store::on_growth`].
     pub(crate) on_growth: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// See [`crate::Store::set_confirmed_end`].
+    pub(crate) confirmed_end: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
     pub(crate) retention: Retention,
     /// Recovery has filled queues that are not flushed yet.
     checkpoint_pending: bool,
@@ -178,6 +180,7 @@ impl Core {
             scrubbed: AtomicU64::new(0),
             checkpointing: Mutex::default(),
             on_growth: OnceLock::new(),
+            confirmed_end: OnceLock::new(),
             retention: Retention::default(),
             checkpoint_pending: false,
             checkpoint,

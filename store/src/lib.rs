@@ -14,6 +14,8 @@ mod compacted;
 mod compaction;
 mod copied_log;
 mod corruption;
+#[doc(hidden)]
+pub mod coverage;
 pub mod ctl;
 pub mod deletions;
 mod dirs;
@@ -34,6 +36,8 @@ pub mod lmq;
 pub mod lock;
 mod log_dirs_file;
 pub mod loss_mark;
+#[doc(hidden)]
+pub mod marker;
 mod name_case;
 mod open;
 mod options;
@@ -54,6 +58,8 @@ pub mod restore_mark;
 mod retention;
 mod retention_gate;
 mod rocksdb_queues;
+#[doc(hidden)]
+pub mod rollback_point;
 mod scrub;
 pub mod segment;
 pub mod store;

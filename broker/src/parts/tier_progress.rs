@@ -64,8 +64,7 @@ impl ServiceProgress {
 
     /// Restores and saves all but the timer.
     pub(super) fn restore_offsets(self, schedule: &Schedule, offsets: &Offsets) -> Result<(), StoreError> {
-        schedule.restore(self.delay_levels);
-        schedule.save()?;
+        schedule.replace_saved(self.delay_levels)?;
         offsets.set(GROUP, OP_HALF_TOPIC, 0, self.op_offset);
         offsets.set(GROUP, HALF_TOPIC, 0, self.half_offset);
         offsets.persist()

@@ -253,6 +253,11 @@ impl ControllerMode {
         if self.is_alone() { end } else { self.confirm_offset.get() }
     }
 
+    /// The log offset before which this broker does not truncate without an operator. It outlasts a restart.
+    pub(crate) fn confirmed_end(&self) -> u64 {
+        self.confirm_offset().max(self.confirmed.get().offset)
+    }
+
     /// The confirm offset, with `SYNC_FLUSH` as far as the log is on disk.
     pub(crate) fn durable_confirm_offset(&self) -> u64 {
         let flushed = if self.store.is_sync_flush() { self.store.flushed().get() } else { u64::MAX };

@@ -22,7 +22,7 @@ use workers::{Job, NextRun, Now, Runner, Worker};
 use super::deadlines::Deadlines;
 use super::deliver::{Delivery, Next};
 use super::progress::{DelayProgress, State, Unrecorded};
-use crate::forward::{Forwarder, MAX_SCAN_BYTES, wait_until_durable};
+use crate::forward::{Forwarder, MAX_SCAN_BYTES};
 use crate::message::delay_levels::DelayLevels;
 use crate::names;
 use crate::stats::{Stats, now_millis};
@@ -193,7 +193,7 @@ impl Schedule {
     /// Whether the deliveries so far survive a power loss and a failover. The call waits briefly for that.
     pub(crate) fn are_deliveries_durable(&self) -> bool {
         let end = self.state.lock().delivered_until;
-        wait_until_durable(&self.parts.store, end.min(self.parts.store.wrote().get()), CONFIRM_TIMEOUT)
+        self.parts.store.wait_until_durable(end.min(self.parts.store.wrote().get()), CONFIRM_TIMEOUT)
     }
 
     /// The due time (ms since the epoch) of each level's next message, with the number 1.
@@ -247,6 +247,13 @@ impl Schedule {
         self.worker.while_stopped(restore).is_some()
     }
 
+    /// Replaces the progress at startup, as if the file had it, and saves it.
+    pub(crate) fn replace_saved(&self, progress: DelayProgress) -> Result<(), StoreError> {
+        self.restore(progress);
+        self.state.lock().delivered_until = 0;
+        self.save()
+    }
+
     /// Saves the offsets if they have changed. An error is logged; the next call tries again.
     pub fn persist(&self) {
         self.persist_as(|version| version.next(0));
@@ -273,7 +280,7 @@ impl Schedule {
             let (progress, delivered_until) = (state.progress(store), state.delivered_until);
             drop(state);
             // Offsets that pass a delivery which a crash or a truncation removes would lose its message.
-            if !wait_until_durable(store, delivered_until, CONFIRM_TIMEOUT) {
+            if !store.wait_until_durable(delivered_until, CONFIRM_TIMEOUT) {
                 let source = std::io::Error::other("the delivered messages are not flushed or not replicated yet");
                 return Err(StoreError::Io { path: self.file.path().to_owned(), source });
             }

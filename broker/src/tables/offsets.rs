@@ -20,14 +20,15 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, Once, OnceLock, Weak};
 
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
-use store::StoreError;
 use store::lmq::{PREFIX as LMQ_PREFIX, QUEUE_ID as LMQ_QUEUE, is_lmq, split_lite};
+use store::rollback_point::RollbackPoint;
+use store::{Store, StoreError};
 
 use self::ahead::AheadFile;
 use self::changes::Changes;
@@ -76,6 +77,8 @@ pub struct Offsets {
     light: bool,
     /// See [`Offsets::set_barrier`].
     barrier: OnceLock<Box<Barrier>>,
+    /// It is set in controller mode.
+    rollback_point: OnceLock<(RollbackPoint, Weak<Store>)>,
     source: OnceLock<Box<dyn SnapshotSource>>,
     saved: Mutex<Option<PopSnapshot>>,
     /// See [`Offsets::set_copied_at`].
@@ -172,6 +175,7 @@ impl Offsets {
             gone: AtomicU64::new(0),
             light,
             barrier: OnceLock::new(),
+            rollback_point: OnceLock::new(),
             source: OnceLock::new(),
             copied_at: Mutex::default(),
             old_journal_removal: Once::new(),
@@ -205,6 +209,11 @@ impl Offsets {
     /// the offsets are saved apart then, see [`Offsets::take_ahead`]. Later calls have no effect.
     pub fn set_barrier(&self, barrier: impl Fn() -> Result<(), u64> + Send + Sync + 'static) {
         let _ = self.barrier.set(Box::new(barrier));
+    }
+
+    /// Makes the saved offsets go back with a truncation of this store's log. Later calls have no effect.
+    pub(crate) fn keep_rollback_point(&self, store: &Arc<Store>, root: &Path) {
+        let _ = self.rollback_point.set((RollbackPoint::open(root, store.log_range().end), Arc::downgrade(store)));
     }
 
     /// Takes the offsets that the last broker saved while its log was not on disk, if the recovered log, which ends at

@@ -1,7 +1,8 @@
 //! Saves the progress of the timer.
 //!
 //! The order is: timer log, wheel, commitlog up to the deliveries that the checkpoint covers, checkpoint. So a
-//! checkpoint never claims more than the disk has, and after a crash only later deliveries have to be searched. After a
+//! checkpoint never claims more than the disk has, and after a crash only later deliveries have to be searched. In
+//! controller mode those deliveries must also be confirmed, because a truncation takes no checkpoint back. After a
 //! failed sync of the timer's files no checkpoint is written, see [`store::timer::TimerFiles::sync`].
 
 use std::time::{Duration, Instant};
@@ -23,6 +24,9 @@ const RENEW: Duration = Duration::from_secs(10);
 const CLEAN: Duration = Duration::from_secs(30);
 /// Time limit for the flush of the commitlog.
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);
+/// A save waits so long for the replicas, and repeats that wait unless the timer stops.
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
+const MAX_CONFIRM_WAITS: usize = 20;
 
 /// The progress of the master's timer, on a broker that does not deliver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +62,8 @@ pub(super) struct Progress {
     pub(super) phys: u64,
     /// As `phys`, but before all deliveries of the slot at `read_time`, which a replica cannot follow one by one.
     pub(super) slot_phys: u64,
+    /// The deliveries that this progress covers are before this offset of the commit log.
+    pub(super) deliveries_end: u64,
     /// The number of slots that were delivered since startup.
     pub(super) slots_done: u64,
     /// The total of the wheel.
@@ -82,6 +88,7 @@ impl Progress {
             logged_from: found.logged_from,
             phys,
             slot_phys: phys,
+            deliveries_end: 0,
             slots_done: 0,
             waiting,
             caught_up: false,
@@ -103,6 +110,14 @@ impl Progress {
         }
         now
     }
+}
+
+/// The result of an attempt to write the checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Saved,
+    /// The previous checkpoint stays, and the next startup finds the later deliveries in the log.
+    Unconfirmed,
 }
 
 /// See the module documentation.
@@ -150,7 +165,10 @@ impl CheckpointWriter {
         if !dirty && (now.read_time, now.queue_offset, now.phys) == self.state.lock().saved {
             return Ok(());
         }
-        self.write(timer, false)?;
+        if self.write(timer, false)? == Outcome::Unconfirmed {
+            self.state.lock().dirty = true;
+            return Ok(());
+        }
         let config = timer.parts.store_config.load();
         let interval = Duration::from_millis(u64::try_from(config.timer_wheel_snapshot_interval_ms).unwrap_or(0));
         if config.timer_wheel_snapshot_flush && dirty && snapshot.elapsed() >= interval {
@@ -161,12 +179,17 @@ impl CheckpointWriter {
     }
 
     /// Saves everything; `stopped`: there will be no further progress.
-    pub(super) fn write(&self, timer: &Timer, stopped: bool) -> Result<(), StoreError> {
+    pub(super) fn write(&self, timer: &Timer, stopped: bool) -> Result<Outcome, StoreError> {
         let now = timer.progress.lock().now(timer);
         timer.update_downgrade_guard(&now);
         timer.files.sync()?;
         timer.counts.persist();
         timer.parts.store.sync_log(FLUSH_LIMIT)?;
+        let mut waits = (0..MAX_CONFIRM_WAITS).take_while(|wait| *wait == 0 || !stopped && !self.worker.is_stopping());
+        if !waits.any(|_| timer.parts.store.wait_until_durable(now.deliveries_end, CONFIRM_TIMEOUT)) {
+            tracing::info!("the timer keeps its last checkpoint until the replicas confirm its deliveries");
+            return Ok(Outcome::Unconfirmed);
+        }
         let ours = Ours {
             delivered: now.delivered,
             phys: now.phys,
@@ -180,13 +203,13 @@ impl CheckpointWriter {
         let mut state = self.state.lock();
         state.version = marks.version;
         state.saved = (now.read_time, now.queue_offset, now.phys);
-        Ok(())
+        Ok(Outcome::Saved)
     }
 
     /// The last save, after the worker has ended.
     pub(super) fn finish(&self, timer: &Timer) {
-        let saved = self.write(timer, true).and_then(|()| {
-            if !timer.parts.store_config.load().timer_wheel_snapshot_flush {
+        let saved = self.write(timer, true).and_then(|outcome| {
+            if outcome == Outcome::Unconfirmed || !timer.parts.store_config.load().timer_wheel_snapshot_flush {
                 return Ok(());
             }
             timer.files.wheel.snapshot(timer.files.log.flushed())

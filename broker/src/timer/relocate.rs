@@ -15,7 +15,7 @@ use super::fetch::prefetch_waiting;
 use super::postponement::Postponement;
 use super::service::Timer;
 use super::take::stored_tick;
-use crate::forward::{Forwarded, wait_until_durable};
+use crate::forward::Forwarded;
 use crate::names;
 use crate::stats::now_millis;
 
@@ -112,7 +112,7 @@ impl Relocator {
     fn finish(&mut self, timer: &Timer) -> Option<u64> {
         let read_time = timer.read_time();
         self.unfinished.take_if(|it| {
-            wait_until_durable(&timer.parts.store, it.copies_end, CONFIRM_TIMEOUT) && it.last_slot_time < read_time
+            timer.parts.store.wait_until_durable(it.copies_end, CONFIRM_TIMEOUT) && it.last_slot_time < read_time
         });
         self.unfinished.map(|it| it.start)
     }

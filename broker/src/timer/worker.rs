@@ -108,6 +108,7 @@ impl<'t> TimerJob<'t> {
         runner.run(&mut self);
         let limit = Instant::now() + FINISH;
         while self.run.is_some() && Instant::now() < limit && self.deliver(now_millis()) == Some(true) {
+            self.progress.deliveries_end = self.timer.parts.store.appended();
             self.publish(false);
         }
         self.publish(false);
@@ -121,6 +122,7 @@ impl<'t> TimerJob<'t> {
         }
         let floor = self.timer.files.wheel.floor(now);
         let done = self.steps(now, floor);
+        self.progress.deliveries_end = self.timer.parts.store.appended();
         if std::mem::take(&mut self.appended) {
             self.timer.parts.store.dispatch();
         }

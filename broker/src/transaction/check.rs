@@ -22,7 +22,7 @@ use super::half_states::State;
 use super::rules::{Rules, Verdict};
 use super::{GROUP, Half, HalfStates, OpLog, op_topic};
 use crate::clients::Producers;
-use crate::forward::{Forwarded, Forwarder, wait_until_durable};
+use crate::forward::{Forwarded, Forwarder};
 use crate::identity::Identity;
 use crate::message::properties::Properties;
 use crate::names;
@@ -182,7 +182,7 @@ impl Checker {
     /// Sets the position of the last pass once its records are durable. Returns false if they are not.
     fn finish_pending(&mut self) -> bool {
         let Some((position, end)) = self.pending else { return true };
-        if !wait_until_durable(&self.parts.store, end, CONFIRM_TIMEOUT) {
+        if !self.parts.store.wait_until_durable(end, CONFIRM_TIMEOUT) {
             tracing::warn!(position, "the transaction check stops here until the log is flushed and replicated");
             return false;
         }

@@ -39,4 +39,5 @@ mod subscriptions;
 mod tables;
 mod tier;
 mod transaction_checks;
+mod truncation;
 mod users;

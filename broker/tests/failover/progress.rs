@@ -102,13 +102,13 @@ async fn check_offsets(master: &TestClient, round: i64, fault: Fault) {
     assert_eq!(redirect, (ResponseCode::PULL_OFFSET_MOVED, round % 3), "the pending reset after {fault:?}");
 }
 
-async fn join_producer_group(producer: &TestClient) {
+pub async fn join_producer_group(producer: &TestClient) {
     let body = r#"{"clientID":"p","consumerDataSet":[],"producerDataSet":[{"groupName":"PG"}]}"#;
     assert_eq!(producer.call(Command::request(RequestCode::HEART_BEAT).body(body.as_bytes().to_vec())).await.code, 0);
 }
 
 /// The body and the new position of the half message in the next transaction check.
-async fn next_check(producer: &TestClient) -> (String, Half) {
+pub async fn next_check(producer: &TestClient) -> (String, Half) {
     let check = producer.next(LIMIT).await.expect("a transaction check");
     let body = String::from_utf8(RecordView::parse(&check.body).unwrap().body().to_vec()).unwrap();
     (body, Half::of_check(&check))

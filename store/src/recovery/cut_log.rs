@@ -47,6 +47,7 @@ fn remove_from(config: &MessageStoreConfig, offset: u64, keeps: bool) -> Result<
     if abort.read()?.is_none() {
         abort.create(end)?;
     }
+    crate::rollback_point::restore(&root)?;
     let checkpoint = Checkpoint::open(&root.join("checkpoint"))?;
     let Checkpoint { logics_phys_offset, confirm_phys_offset, recovery_point, .. } = &checkpoint;
     for (field, kept) in [(logics_phys_offset, last_record), (confirm_phys_offset, end), (recovery_point, end)] {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use program::off_worker;
 use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
 use serde::ser::SerializeMap;
@@ -273,12 +274,14 @@ impl Offsets {
     /// # Errors
     /// The file cannot be written, or the log is not on disk; the next call tries again.
     pub fn persist(&self) -> Result<(), StoreError> {
-        self.file.save_changes(|extent| {
+        let rollback_point = self.rollback_point.get().and_then(|(point, store)| Some((point, store.upgrade()?)));
+        let collect = |extent| {
             let is_tracked = self.is_tracked(Tracker::Journal);
             let extras = self.extras();
             if extent == Extent::Changes && is_tracked && self.change_count(Tracker::Journal) <= MAX_PATCH_ENTRIES {
                 let patch = self.encode_changes(&extras);
-                return self.pass_barrier(&extras).map(|()| Update::Changes(patch)).map_err(|_| self.not_flushed());
+                self.pass_barrier(&extras).map_err(|_| self.not_flushed())?;
+                return Ok(Update::Changes(patch));
             }
             // Commits to a small table are not tracked.
             if extent == Extent::Changes {
@@ -291,7 +294,13 @@ impl Offsets {
                 return Err(self.not_flushed());
             }
             Ok(Update::Whole(text))
+        };
+        self.file.save_changes(|extent| {
+            let update = collect(extent)?;
+            rollback_point.iter().try_for_each(|(point, store)| point.prepare_save(store, self.file.path()))?;
+            Ok(update)
         })?;
+        rollback_point.iter().try_for_each(|(point, store)| off_worker(|| point.remove_if_confirmed(store)))?;
         if self.light {
             self.old_journal_removal.call_once(|| old_journal::remove(self.file.path()));
         }
