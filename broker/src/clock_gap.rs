@@ -2,15 +2,13 @@
 //!
 //! The file `clockGap` has the size of the jump in seconds. It exists only while retention ignores that jump.
 
-use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use config::replace::replace;
+use config::store_layout;
 use store::lock::StoreLock;
+use store::marker::Marker;
 use workers::clock::{distrust_gap, host_millis, untrusted_step};
-
-const FILE_NAME: &str = "clockGap";
 
 /// Distrusts the downtime and a jump from before it. The store must not be open yet.
 pub(crate) fn restore(root: &Path) {
@@ -22,18 +20,18 @@ pub(crate) fn restore(root: &Path) {
 
 /// Updates the file if the gap has changed.
 pub(crate) fn save(root: &Path) {
-    let (gap, path) = (untrusted_step(), root.join(FILE_NAME));
+    let gap = untrusted_step();
+    let marker = Marker::new(root, store_layout::CLOCK_GAP);
     if gap.abs_diff(saved_gap(root)) > Duration::from_secs(2) {
-        let saved =
-            if gap.is_zero() { fs::remove_file(path) } else { replace(&path, gap.as_secs().to_string().as_bytes()) };
+        let saved = if gap.is_zero() { marker.remove() } else { marker.write(gap.as_secs().to_string().as_bytes()) };
         if let Err(error) = saved {
-            tracing::warn!(%error, "the file {FILE_NAME} cannot be updated");
+            tracing::warn!(%error, "the file clockGap cannot be updated");
         }
     }
 }
 
 fn saved_gap(root: &Path) -> Duration {
-    let seconds = fs::read_to_string(root.join(FILE_NAME)).ok().and_then(|text| text.parse::<u32>().ok());
+    let seconds = Marker::new(root, store_layout::CLOCK_GAP).read_number().and_then(|it| u32::try_from(it).ok());
     Duration::from_secs(seconds.unwrap_or(0).into())
 }
 

@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 
-use config::{BrokerRole, BrokerSetup};
+use config::{BrokerRole, BrokerSetup, store_layout};
+use store::marker::Marker;
 
-const MARKER: &str = "config/from-rocketmq-4";
 const MARKER_TEXT: &str =
     "While this file exists, FerroMQ applies the defaults of RocketMQ 4. See docs/migration.md.\n";
 
@@ -25,25 +25,29 @@ pub(crate) enum StoreOrigin {
 impl StoreOrigin {
     /// Inspects the store without changing it.
     pub(crate) fn of(root: &Path) -> StoreOrigin {
-        let has_old_topics = || lacks_member(&root.join("config/topics.json"), "dataVersion", "stateVersion");
+        let has_old_topics = || lacks_member(&store_layout::TOPICS.path(root), "dataVersion", "stateVersion");
         // One table is not enough, because a person may have written it. A converted DLedger store has two.
         let has_old_tables =
-            || match lacks_member(&root.join("config/consumerOffset.json"), "offsetTable", "dataVersion") {
+            || match lacks_member(&store_layout::CONSUMER_OFFSETS.path(root), "offsetTable", "dataVersion") {
                 Some(true) => store::check::was_last_used_by_java(root) || has_old_topics() == Some(true),
                 Some(false) => false,
                 None => store::check::was_last_used_by_java(root) && has_old_topics() == Some(true),
             };
-        if root.join(MARKER).exists() || has_old_tables() { StoreOrigin::RocketMq4 } else { StoreOrigin::Current }
+        if store_layout::FROM_ROCKETMQ_4.path(root).exists() || has_old_tables() {
+            StoreOrigin::RocketMq4
+        } else {
+            StoreOrigin::Current
+        }
     }
 
     /// Keeps the origin for later startups.
     pub(crate) fn save(self, root: &Path) {
-        let path = root.join(MARKER);
+        let marker = Marker::new(root, store_layout::FROM_ROCKETMQ_4);
         if self == StoreOrigin::RocketMq4
-            && !path.exists()
-            && let Err(error) = config::replace::replace(&path, MARKER_TEXT.as_bytes())
+            && !marker.exists()
+            && let Err(error) = marker.write(MARKER_TEXT.as_bytes())
         {
-            let path = path.display();
+            let path = marker.path().display();
             tracing::error!(%path, %error, "cannot create the file, so a restart may lose the defaults of RocketMQ 4");
         }
     }

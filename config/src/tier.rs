@@ -6,6 +6,7 @@ use std::path::Path;
 
 use crate::properties::Properties;
 use crate::registry::{BadValue, Config, Effect};
+use crate::store_layout;
 use crate::unsupported::Unsupported;
 use crate::value::trim;
 use crate::{BrokerConfig, MessageStoreConfig, config_keys, secret};
@@ -87,7 +88,7 @@ pub struct TierConfig {
 
 impl TierConfig {
     /// The file in a store that names the tier which has its older messages.
-    pub const MARKER_FILE: &str = "config/tier.json";
+    pub const MARKER_FILE: &str = store_layout::TIER.relative_path;
     /// The file in a store that lists the segments of a Java broker's tier.
     pub const JAVA_METADATA_FILE: &str = "config/tieredStoreMetadata.json";
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use thiserror::Error;
 
+use crate::store_layout;
 use crate::{environment, tier};
 
 /// A value that stops the start.
@@ -83,11 +84,11 @@ pub const KEYS: &[Row] = &[
 /// Tables in RocksDB, below the store, and the JSON file that holds the same table here. A table without its
 /// file was never exported.
 pub const TABLES: &[(&str, &str)] = &[
-    ("config/topics", "config/topics.json"),
-    ("config/subscriptionGroups", "config/subscriptionGroup.json"),
-    ("config/consumerOffsets", "config/consumerOffset.json"),
-    ("config/metadata", "config/topics.json"),
-    ("config/rdb", "config/topics.json"),
+    ("config/topics", store_layout::TOPICS.relative_path),
+    ("config/subscriptionGroups", store_layout::GROUPS.relative_path),
+    ("config/consumerOffsets", store_layout::CONSUMER_OFFSETS.relative_path),
+    ("config/metadata", store_layout::TOPICS.relative_path),
+    ("config/rdb", store_layout::TOPICS.relative_path),
 ];
 
 /// The configuration or the store needs something that this version does not support.

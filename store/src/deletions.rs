@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use config::store_layout;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -232,7 +233,7 @@ impl Deletions {
     }
 
     fn read(root: &Path) -> Result<(JsonFile, Table), StoreError> {
-        let file = JsonFile::new(root.join("config/deletions.json"));
+        let file = JsonFile::new(store_layout::DELETIONS.path(root));
         let table = match file.load_with(|text| serde_json::from_str(text).map_err(|error| error.to_string()))? {
             Parsed::Text { value, .. } => value,
             Parsed::Missing | Parsed::Damaged => Table::default(),

@@ -4,18 +4,20 @@
 //! the master, or has become an in-sync replica.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::dirs::sync_parent;
+use config::store_layout;
+
+use crate::marker::Marker;
 
 /// The mark of one store.
 #[derive(Debug)]
-pub struct LossMark(PathBuf);
+pub struct LossMark(Marker);
 
 impl LossMark {
     /// For the store in a root directory.
     pub fn new(root: &Path) -> LossMark {
-        LossMark(root.join("commitlog-behind"))
+        LossMark(Marker::new(root, store_layout::LOG_BEHIND))
     }
 
     /// Whether the store has the mark.
@@ -28,7 +30,7 @@ impl LossMark {
     /// # Errors
     /// The disk.
     pub fn create(&self) -> io::Result<()> {
-        if self.exists() { Ok(()) } else { std::fs::write(&self.0, []).and_then(|()| sync_parent(&self.0)) }
+        self.0.create()
     }
 
     /// Removes the mark, if there is one.
@@ -36,6 +38,6 @@ impl LossMark {
     /// # Errors
     /// The disk.
     pub fn remove(&self) -> io::Result<()> {
-        if self.exists() { std::fs::remove_file(&self.0) } else { Ok(()) }
+        self.0.remove()
     }
 }

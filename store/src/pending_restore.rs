@@ -4,17 +4,15 @@
 //! Crash: the empty file `queues-incomplete` is durable before a checkpoint accepts the remaining queues, and is removed
 //! when the restored ones are durable.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use config::store_layout;
 use parking_lot::Mutex;
 
-use crate::dirs::sync_parent;
 use crate::error::{StoreError, io_error};
-use crate::failpoint::{self, Event};
-use crate::segment::remove;
+use crate::marker::Marker;
 use crate::watermark::Watermark;
 
 /// The values of the watermark that readers wait for.
@@ -24,7 +22,7 @@ const ENDED: u64 = 1;
 /// The state of the restore of a store's queues.
 #[derive(Debug)]
 pub(crate) struct PendingRestore {
-    marker: PathBuf,
+    marker: Marker,
     state: Watermark,
     /// The local log began at this offset when the restore began.
     log_start: AtomicI64,
@@ -43,9 +41,8 @@ pub(crate) struct SavedPosition {
 
 impl PendingRestore {
     pub(crate) fn new(root: &Path) -> PendingRestore {
-        let marker = root.join("queues-incomplete");
         PendingRestore {
-            marker,
+            marker: Marker::new(root, store_layout::QUEUES_INCOMPLETE),
             state: Watermark::new(ENDED),
             log_start: AtomicI64::new(0),
             positions: Mutex::default(),
@@ -71,9 +68,7 @@ impl PendingRestore {
 
     /// Creates the marker file. Only [`PendingRestore::begin_if_marked`] gives it an effect, so tools ignore it.
     pub(crate) fn mark(&self) -> std::io::Result<()> {
-        File::create(&self.marker)?;
-        failpoint::tell(Event::Created(&self.marker));
-        sync_parent(&self.marker)
+        self.marker.create()
     }
 
     pub(crate) fn begin_if_marked(&self, log_start: u64) {
@@ -87,9 +82,7 @@ impl PendingRestore {
     }
 
     pub(crate) fn end(&self) -> Result<(), StoreError> {
-        if self.marker.exists() {
-            remove(&self.marker).map_err(|source| io_error(&self.marker, source))?;
-        }
+        self.marker.remove().map_err(|source| io_error(self.marker.path(), source))?;
         self.state.advance(ENDED);
         Ok(())
     }

@@ -3,13 +3,14 @@
 
 use std::path::Path;
 
+use config::store_layout;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::error::{Error, Result};
 
 /// Written by `roll-forward`, and removed by the next startup.
-const RESTORED_FILE: &str = "config/tierProgress.json";
+const RESTORED_FILE: &str = store_layout::TIER_PROGRESS.relative_path;
 
 /// The progress at one moment. The commit log tells what has happened since.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

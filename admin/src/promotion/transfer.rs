@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use config::store_layout;
 use remoting::body::shadow::{PromotionPlan, PromotionStep, SOURCE_SETTINGS_FILE, SourceState};
 use store::ctl::{CtlError, StoppedLog};
 use store::lock::StoreLock;
@@ -60,8 +61,8 @@ impl Promotion<'_> {
             let bytes = std::fs::read(&path).map_err(|source| store_error(CtlError::Read { path, source }))?;
             self.step(step, end, bytes).await.map(drop)
         };
-        send_table(PromotionStep::Topics, "topics.json", end).await?;
-        send_table(PromotionStep::Groups, "subscriptionGroup.json", end).await?;
+        send_table(PromotionStep::Topics, store_layout::TOPICS.name(), end).await?;
+        send_table(PromotionStep::Groups, store_layout::GROUPS.name(), end).await?;
         loop {
             let records = log.records_from(end).map_err(store_error)?;
             let bytes = records.len() as u64;
@@ -71,7 +72,7 @@ impl Promotion<'_> {
             self.step(PromotionStep::Log, end, records).await?;
             end += bytes;
         }
-        send_table(PromotionStep::Offsets, "consumerOffset.json", end).await?;
+        send_table(PromotionStep::Offsets, store_layout::CONSUMER_OFFSETS.name(), end).await?;
         if plan.source_state != SourceState::Slave && StoreLock::is_held(store) {
             return Err(Error::Failed("the old master is starting again; repeat the command".to_owned()));
         }

@@ -6,9 +6,10 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::path::PathBuf;
 
+use config::store_layout;
 use program::off_worker;
+use store::marker::Marker;
 use store::{All, ReadRequest, ReadResult};
 
 use super::compacted_copy::{Method, verified_records};
@@ -41,13 +42,13 @@ impl MetadataSync {
     }
 
     pub(super) fn mark_compacted_complete(&self) {
-        if let Err(error) = off_worker(|| std::fs::write(self.complete_mark(), [])) {
+        if let Err(error) = off_worker(|| self.complete_mark().create()) {
             tracing::warn!(%error, "cannot record that the compacted topics are complete, so they are compared again");
         }
     }
 
-    fn complete_mark(&self) -> PathBuf {
-        self.parts.store_config.load().root_dir().join("compaction-complete")
+    fn complete_mark(&self) -> Marker {
+        Marker::new(&self.parts.store_config.load().root_dir(), store_layout::COMPACTION_COMPLETE)
     }
 
     fn first_own_offset(&self, queue: &CompactedQueue) -> Option<i64> {

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use config::store_layout;
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
 use remoting::ResponseCode;
@@ -103,7 +104,7 @@ impl ConsumerFilters {
         let keys = config.load();
         let bloom = Bloom::new(keys.max_error_rate_of_bloom_filter, keys.expect_consumer_num_use_filter);
         drop(keys);
-        let file = SavedTable::new(dir.join("consumerFilter.json"));
+        let file = SavedTable::new(dir.join(store_layout::CONSUMER_FILTERS.name()));
         let shape = file.load::<Shape>()?.unwrap_or_default();
         let now = now_millis();
         let mut topics = Topics::new();

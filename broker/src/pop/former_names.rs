@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
+use config::store_layout;
 use remoting::body::fastjson;
 use serde::{Deserialize, Serialize};
 use store::Store;
@@ -55,7 +56,7 @@ struct StoreNames {
 impl FormerNames {
     /// Finds the former names, and records the current ones.
     pub(super) fn load(parts: &PopperParts, revive_topic: &str) -> FormerNames {
-        let file = SavedTable::new(parts.topics.path().with_file_name("storeNames.json"));
+        let file = SavedTable::new(parts.topics.path().with_file_name(store_layout::STORE_NAMES.name()));
         let saved = file.load::<StoreNames>().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the former names of the broker, searching the commit log for them");
             None

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use config::store_layout;
 use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
@@ -119,7 +120,7 @@ impl Schedule {
 
     /// Reads the file of the offsets in `dir`.
     pub(crate) fn read_offsets(dir: &Path) -> Result<(SavedTable, SavedFile), StoreError> {
-        let file = SavedTable::new(dir.join("delayOffset.json"));
+        let file = SavedTable::new(dir.join(store_layout::DELAY_OFFSETS.name()));
         let offsets = file.load()?.unwrap_or_default();
         Ok((file, offsets))
     }

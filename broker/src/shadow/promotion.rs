@@ -7,6 +7,7 @@ use std::io;
 use std::path::Path;
 
 use config::replace::replace;
+use config::store_layout;
 use config::{BrokerSetup, Config, LiveFile};
 use remoting::body::shadow::PromotionPlan;
 use store::Store;
@@ -15,7 +16,7 @@ use store::abort::AbortFile;
 use super::{PromotionKind, Shadow, SourceSettings, master_keys};
 
 /// The plan of the last promotion tells the operator where to truncate the old master's log.
-const PLAN_FILE: &str = "config/promotion.json";
+const PLAN_FILE: &str = store_layout::PROMOTION.relative_path;
 
 impl Shadow {
     /// Returns what a promotion would do now.

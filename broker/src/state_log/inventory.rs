@@ -13,24 +13,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::BrokerSetup;
 use config::replace::{beside, replace};
+use config::store_layout::{self, Kind};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::json_file::{JsonFile, Loaded, Source};
 
-/// The tables in `config/` whose changes are acknowledged.
-const JSON_FILES: [&str; 10] = [
-    "consumerOffset.json",
-    "delayOffset.json",
-    "deletions.json",
-    "messageRequestMode.json",
-    "queueLayouts.json",
-    "retryTopics.json",
-    "stateLog.json",
-    "subscriptionGroup.json",
-    "topicQueueMapping.json",
-    "topics.json",
-];
 /// The databases in `authConfigPath`.
 const DATABASES: [&str; 3] = ["acls", "deletedUsers", "users"];
 
@@ -112,7 +100,9 @@ impl Inventory {
     pub(super) fn save_after(&self, save_tables: impl FnOnce() -> Result<(), StoreError>) -> Result<(), StoreError> {
         let needs_snapshot = self.needs_snapshot();
         save_tables()?;
-        let json_files = JSON_FILES.into_iter().filter(|name| self.config_dir.join(name).exists());
+        let tables =
+            store_layout::ALL.iter().filter(|it| matches!(it.kind, Kind::RequiredTable | Kind::ReplicatedTable));
+        let json_files = tables.map(|table| table.name()).filter(|name| self.config_dir.join(name).exists());
         let databases = DATABASES.into_iter().filter(|name| self.is_intact(name));
         let mut files: BTreeSet<_> = json_files.chain(databases).map(str::to_owned).collect();
         let before = self.saved.lock().clone();

@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use config::store_layout;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 
@@ -32,7 +33,7 @@ pub(super) struct PositionFile {
 
 impl PositionFile {
     pub(super) fn load(dir: &Path, store: Arc<Store>) -> PositionFile {
-        let file = SavedTable::new(dir.join("stateLog.json"));
+        let file = SavedTable::new(dir.join(store_layout::STATE_LOG.name()));
         let loaded = if store.is_marked() { file.load::<Saved>() } else { Ok(None) };
         let saved = loaded.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the position of the state log; no records are replayed");

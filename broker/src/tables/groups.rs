@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
+use config::store_layout;
 use config::{BrokerConfig, Live};
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
@@ -72,7 +73,7 @@ impl Groups {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path, config: Arc<Live<BrokerConfig>>) -> Result<Groups, StoreError> {
-        let file = SavedTable::new(dir.join("subscriptionGroup.json"));
+        let file = SavedTable::new(dir.join(store_layout::GROUPS.name()));
         let loaded = file
             .load_or_refuse::<SubscriptionGroupTable>()?
             .unwrap_or_else(|| SubscriptionGroupTable { data_version: DataVersion::new(), ..Default::default() });

@@ -22,6 +22,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock, Weak};
 
+use config::store_layout;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
@@ -115,7 +116,7 @@ impl Offsets {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path, config: Arc<Live<BrokerConfig>>) -> Result<Offsets, StoreError> {
-        let file = SavedTable::new(dir.join("consumerOffset.json"));
+        let file = SavedTable::new(dir.join(store_layout::CONSUMER_OFFSETS.name()));
         let shape = read(&file)?;
         Ok(Offsets::of(file, shape, config, false))
     }
@@ -126,10 +127,10 @@ impl Offsets {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load_light(dir: &Path, config: Arc<Live<BrokerConfig>>) -> Result<Offsets, StoreError> {
-        let file = SavedTable::new(dir.join("lmqConsumerOffset.json"));
+        let file = SavedTable::new(dir.join(store_layout::LMQ_CONSUMER_OFFSETS.name()));
         let mut shape = match read(&file)? {
             Some(shape) => Some(shape),
-            None => read(&SavedTable::new(dir.join("consumerOffset.json")))?,
+            None => read(&SavedTable::new(dir.join(store_layout::CONSUMER_OFFSETS.name())))?,
         };
         if let Some(shape) = shape.as_mut().filter(|shape| shape.journal_id.is_some()) {
             old_journal::replay(file.path(), shape)?;

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use config::store_layout;
 use remoting::body::request_mode::{MessageRequestMode, MessageRequestModes};
 use remoting::body::topic::DataVersion;
 use store::StoreError;
@@ -25,7 +26,7 @@ impl RequestModes {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path) -> Result<RequestModes, StoreError> {
-        let file = SavedTable::new(dir.join("messageRequestMode.json"));
+        let file = SavedTable::new(dir.join(store_layout::REQUEST_MODES.name()));
         let modes = file.load::<MessageRequestModes>()?.unwrap_or_default().message_request_mode_map;
         Ok(RequestModes { table: ReplicatedTable::new(file, modes.into_iter().collect(), DataVersion::default()) })
     }

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 
+use config::store_layout;
 use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
@@ -70,7 +71,7 @@ impl TimerCounts {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path) -> Result<TimerCounts, StoreError> {
-        let file = SavedTable::new(dir.join("timermetrics"));
+        let file = SavedTable::new(dir.join(store_layout::TIMER_COUNTS.name()));
         let shape = file
             .load::<TimerMetricsBody>()?
             .unwrap_or_else(|| TimerMetricsBody { data_version: DataVersion::new(), ..TimerMetricsBody::default() });

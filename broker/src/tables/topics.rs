@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use config::store_layout;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::body::topic::{DataVersion, TopicConfig, TopicConfigTable};
@@ -177,7 +178,7 @@ impl TopicTable {
         config: Arc<Live<BrokerConfig>>,
         store: &MessageStoreConfig,
     ) -> Result<TopicTable, StoreError> {
-        let file = SavedTable::new(dir.join("topics.json"));
+        let file = SavedTable::new(dir.join(store_layout::TOPICS.name()));
         let shape = file
             .load_or_refuse::<TopicConfigTable>()?
             .unwrap_or_else(|| TopicConfigTable { data_version: DataVersion::new(), ..TopicConfigTable::default() });

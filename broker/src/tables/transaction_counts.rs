@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
+use config::store_layout;
 use parking_lot::RwLock;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
@@ -74,7 +75,7 @@ impl TransactionCounts {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path) -> Result<TransactionCounts, StoreError> {
-        let file = SavedTable::new(dir.join("transactionMetrics"));
+        let file = SavedTable::new(dir.join(store_layout::TRANSACTION_COUNTS.name()));
         let shape =
             file.load::<Shape>()?.unwrap_or_else(|| Shape { data_version: DataVersion::new(), ..Shape::default() });
         let by_topic = shape.transaction_count.into_iter().map(|(topic, count)| {

@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use super::critical::Identity;
 use crate::registry::Config;
+use crate::store_layout;
 use crate::{BrokerConfig, text, value};
 
 /// A directory with one of these entries is a store.
-const STORE_ENTRIES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", "config/topics.json"];
+const STORE_ENTRIES: [&str; 4] = ["commitlog", "consumequeue", "checkpoint", store_layout::TOPICS.relative_path];
 
 /// The reading to use.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,5 +73,8 @@ fn with_data(identity: Identity, value: &str) -> Vec<PathBuf> {
 /// Returns the text of a store's topic table and of its backup; `None` if it has neither.
 fn topic_table(root: &Path) -> Option<String> {
     let read = |name: &str| Some(text::decode(&fs::read(root.join(name)).ok()?).ok()?.text.into_owned());
-    ["config/topics.json", "config/topics.json.bak"].into_iter().filter_map(read).reduce(|main, backup| main + &backup)
+    [store_layout::TOPICS.relative_path, "config/topics.json.bak"]
+        .into_iter()
+        .filter_map(read)
+        .reduce(|main, backup| main + &backup)
 }

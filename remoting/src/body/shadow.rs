@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use config::store_layout;
 use serde::{Deserialize, Serialize};
 
 /// The store of a shadow has this file from the end of the first copy until a promotion.
-pub const SOURCE_SETTINGS_FILE: &str = "config/shadow-source.json";
+pub const SOURCE_SETTINGS_FILE: &str = store_layout::SHADOW_SOURCE.relative_path;
 
 /// A shadow reports this in place of its offset. No master counts a negative offset as an acknowledgement or as in sync.
 pub const SHADOW_ACK_OFFSET: i64 = -(1 << 50);

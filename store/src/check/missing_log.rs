@@ -4,20 +4,21 @@
 //! would reuse their offsets. So startup stops, unless the log is known to be empty:
 //!
 //! - no consume queue has an entry. Retention never deletes the last log file, so it does not lead here;
-//! - a replica has removed its log for a full resync, which [`ResyncMarker`] records;
+//! - a replica has removed its log for a full resync, which the marker `commitlog-removed` records;
 //! - the machine went down before the first fsync of the log, which the checkpoint shows.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use config::MessageStoreConfig;
+use config::store_layout;
 
 use super::{entries, failure};
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::queue::{QueueTable, TableOptions};
-use crate::recovery::{LastStop, ResyncMarker};
+use crate::recovery::LastStop;
 use crate::restore_mark::RestoreMark;
 use crate::segment::offset_of;
 
@@ -43,7 +44,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
     // Old Java versions leave the offset at 0, and a resync resets only the offset.
     let never_flushed = last_dispatched == 0 && (is_ours || flush_time == 0);
     let lost_in_crash = never_flushed && matches!(stop, LastStop::MachineDown | LastStop::SyncFailed);
-    if end.is_some() || lost_in_crash || ResyncMarker::of(&root).exists() {
+    if end.is_some() || lost_in_crash || store_layout::LOG_REMOVED.path(&root).exists() {
         return Ok(());
     }
     let Some(queue) = QueueTable::find_used_queue(&TableOptions::new(&root, config))? else { return Ok(()) };

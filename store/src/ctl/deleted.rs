@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use config::store_layout;
 use serde_json::Value;
 
 use crate::deletions::Deletions;
@@ -60,7 +61,7 @@ pub(super) struct Metadata {
 
 impl Metadata {
     pub(super) fn read(root: &Path) -> Metadata {
-        let topics = match JsonFile::new(root.join("config/topics.json")).load() {
+        let topics = match JsonFile::new(store_layout::TOPICS.path(root)).load() {
             Ok(Loaded::Text { text, .. }) => topic_table(&text),
             _ => None,
         };

@@ -7,6 +7,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use config::store_layout;
 use serde_json::{Map, Value, json};
 
 use super::java_tables::{self, Kind, Table, Version};
@@ -69,9 +70,9 @@ pub(super) fn plan(root: &Path) -> Result<Vec<Conversion>, CtlError> {
     let mut conversions = Vec::new();
     for table in tables {
         let (what, name, member) = match table.kind {
-            Kind::Topics => ("topics", "config/topics.json", "topicConfigTable"),
-            Kind::Groups => ("groups", "config/subscriptionGroup.json", "subscriptionGroupTable"),
-            Kind::Offsets => ("offsets of groups", "config/consumerOffset.json", "offsetTable"),
+            Kind::Topics => ("topics", store_layout::TOPICS.relative_path, "topicConfigTable"),
+            Kind::Groups => ("groups", store_layout::GROUPS.relative_path, "subscriptionGroupTable"),
+            Kind::Offsets => ("offsets of groups", store_layout::CONSUMER_OFFSETS.relative_path, "offsetTable"),
         };
         if table.kind == Kind::Offsets {
             conversions.extend(light_offsets(root, &table, what, last_change)?);
@@ -96,7 +97,7 @@ fn light_offsets(
     what: &'static str,
     timestamp: i64,
 ) -> Result<Option<Conversion>, CtlError> {
-    let file = JsonFile::new(root.join("config/lmqConsumerOffset.json"));
+    let file = JsonFile::new(store_layout::LMQ_CONSUMER_OFFSETS.path(root));
     let Some(existing) = version_of(&file)? else { return Ok(None) };
     let (mut light, mut others) = (Map::new(), Map::new());
     for (key, queues) in &table.entries {

@@ -6,9 +6,9 @@
 
 use std::ops::ControlFlow;
 
-use config::MessageStoreConfig;
+use config::{MessageStoreConfig, store_layout};
 
-use super::{ResyncMarker, cut_off};
+use super::cut_off;
 use crate::abort::AbortFile;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
@@ -17,6 +17,7 @@ use crate::epochs::EpochFile;
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
 use crate::lock::StoreLock;
+use crate::marker::Marker;
 use crate::record::Checksums;
 
 /// Cuts the log of a closed store before the record at `offset`, or before the one that contains the offset. Returns
@@ -58,7 +59,7 @@ fn remove_from(config: &MessageStoreConfig, offset: u64, keeps: bool) -> Result<
     let kept = if keeps { cut_off::save(log.segments(), end, &root)? } else { Vec::new() };
     point(Point::LogCutSaved)?;
     if log.segments().first().is_some_and(|first| end == 0 || end < first.base()) {
-        ResyncMarker::of(&root).create()?;
+        Marker::new(&root, store_layout::LOG_REMOVED).create().map_err(|source| io_error(&root, source))?;
     }
     match end {
         // Without log files the next start deletes the queues, too. In the master's log they may begin at any offset.

@@ -8,6 +8,8 @@
 use std::collections::HashSet;
 use std::ops::{ControlFlow, Range};
 
+use config::store_layout;
+
 use super::Recovery;
 use crate::dispatch::is_in_queue;
 use crate::json_file::{JsonFile, Loaded};
@@ -65,7 +67,7 @@ impl Recovery<'_> {
 
     /// The topics in the broker's own list; `None` when the list cannot be read.
     pub(super) fn listed_topics(&self) -> Option<HashSet<String>> {
-        let Ok(Loaded::Text { text, .. }) = JsonFile::new(self.root.join("config/topics.json")).load() else {
+        let Ok(Loaded::Text { text, .. }) = JsonFile::new(store_layout::TOPICS.path(self.root)).load() else {
             return None;
         };
         let config: serde_json::Value = serde_json::from_str(&text).ok()?;

@@ -29,7 +29,6 @@ use std::sync::Arc;
 pub use self::cut_log::{cut_log, delete_log};
 use self::log::{Checks, End, Rest, Written};
 pub use self::prepend_log::prepend_log;
-pub(crate) use self::resync_marker::ResyncMarker;
 use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
@@ -138,7 +137,7 @@ impl Recovery<'_> {
             self.queues.delete_all()?;
             self.index.map_or(Ok(()), |index| index.delete_all())?;
         }
-        ResyncMarker::of(self.root).remove()?;
+        resync_marker::remove(self.root)?;
         if let Some(index) = self.index
             && self.index_lost(index)
         {

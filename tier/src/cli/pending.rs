@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use config::MessageStoreConfig;
+use config::store_layout;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use store::Store;
@@ -71,13 +72,13 @@ impl Pending<'_> {
             has_postponed = files.count_by_topic(0, 0).contains_key(&postponed)
                 || has_postponement(store, found.resume.max(found.handled));
         }
-        let delay_levels = offset_table(&root.join("config/delayOffset.json"))?;
+        let delay_levels = offset_table(&store_layout::DELAY_OFFSETS.path(&root))?;
         Ok(Pending {
             store,
             timer,
             has_postponed,
             delay_levels,
-            consumer_offsets: offset_table(&root.join("config/consumerOffset.json"))?,
+            consumer_offsets: offset_table(&store_layout::CONSUMER_OFFSETS.path(&root))?,
         })
     }
 

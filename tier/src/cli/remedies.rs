@@ -4,6 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::store_layout;
 use config::{BrokerSetup, Live, MessageStoreConfig};
 use store::abort::AbortFile;
 use store::deletions::{Deletion, Targets};
@@ -166,7 +167,7 @@ async fn append(
 
 /// Returns the users' topics that have queues but no settings, such as those that are newer than a backup.
 fn unknown_topics(store: &Store, root: &Path) -> Vec<Arc<str>> {
-    let file: serde_json::Value = match JsonFile::new(root.join("config/topics.json")).load() {
+    let file: serde_json::Value = match JsonFile::new(store_layout::TOPICS.path(root)).load() {
         Ok(Loaded::Text { text, .. }) => remoting::body::fastjson::from_file(text.as_bytes()).unwrap_or_default(),
         _ => serde_json::Value::Null,
     };

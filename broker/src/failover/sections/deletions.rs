@@ -5,6 +5,7 @@
 //! delete: it removes nothing before the replicas have that entry, and a replica that is elected finishes the deletion.
 //! So no broker lacks queues that its replica group still has.
 
+use config::store_layout;
 use serde::{Deserialize, Serialize};
 use store::StoreError;
 use store::lmq::split_lite;
@@ -120,7 +121,7 @@ impl Section for DeletionsSection {
         self.0.transactions.persist();
         if self.intent().is_some() {
             // Only the commit log has the intent, so recovery must not begin after it.
-            let path = self.0.topics.path().with_file_name("deletions.json");
+            let path = self.0.topics.path().with_file_name(store_layout::DELETIONS.name());
             return Err(StoreError::Io { path, source: std::io::Error::other("a deletion is in progress") });
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::store_layout;
 use remoting::body::message_queue::MessageQueue;
 use store::StoreError;
 
@@ -21,7 +22,7 @@ pub(crate) struct LocksSection {
 impl LocksSection {
     /// Loads the saved owners into `locks`. `dir` is `config/` of the store.
     pub(crate) fn load(dir: &Path, locks: Arc<QueueLocks>) -> Result<LocksSection, StoreError> {
-        let file = SavedTable::new(dir.join("queueLocks.json"));
+        let file = SavedTable::new(dir.join(store_layout::QUEUE_LOCKS.name()));
         for (key, client) in file.load::<BTreeMap<String, String>>()?.unwrap_or_default() {
             match parse_key(&key) {
                 Some(id) => locks.set_owner(id, Some(&client), lock_time()),

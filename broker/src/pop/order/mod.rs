@@ -16,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::store_layout;
 use parking_lot::Mutex;
 use store::StoreError;
 use store::lmq::split_lite;
@@ -56,7 +57,7 @@ impl OrderedQueues {
     /// # Errors
     /// The file and its backup are damaged.
     pub fn load(dir: &Path) -> Result<OrderedQueues, StoreError> {
-        let file = SavedTable::new(dir.join("consumerOrderInfo.json"));
+        let file = SavedTable::new(dir.join(store_layout::ORDERED_POPS.name()));
         let table = Table::of(file.load()?.unwrap_or_default());
         Ok(OrderedQueues { table: Mutex::new(table), file, journal: Arc::default(), sooner: Notify::new() })
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use config::store_layout;
 use parking_lot::Mutex;
 use program::off_worker;
 use remoting::body::topic::DataVersion;
@@ -46,7 +47,7 @@ impl StaticTopics {
     /// # Errors
     /// The file and its backup are damaged. Without its mapping a static topic would have wrong offsets.
     pub fn load(dir: &Path) -> Result<StaticTopics, StoreError> {
-        let file = SavedTable::new(dir.join("topicQueueMapping.json"));
+        let file = SavedTable::new(dir.join(store_layout::STATIC_TOPICS.name()));
         let shape = file
             .load_or_refuse::<Shape>()?
             .unwrap_or_else(|| Shape { data_version: DataVersion::new(), ..Shape::default() });

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use config::store_layout;
 use remoting::body::topic::DataVersion;
 use remoting::sharding::{FAILOVER_BROKERS, QueueLayout};
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,7 @@ struct File {
 impl QueueLayouts {
     /// Loads the entries of the topics that exist. The other brokers replace a corrupt file.
     pub(super) fn load(dir: &Path, exists: impl Fn(&str) -> bool) -> Result<QueueLayouts, StoreError> {
-        let file = SavedTable::new(dir.join("queueLayouts.json"));
+        let file = SavedTable::new(dir.join(store_layout::QUEUE_LAYOUTS.name()));
         let topics = file.load::<File>()?.unwrap_or_default().topics.into_iter().filter(|(topic, _)| exists(topic));
         Ok(QueueLayouts { table: ReplicatedTable::new(file, topics.collect(), DataVersion::default()) })
     }

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use config::store_layout;
 use parking_lot::Mutex;
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
@@ -112,7 +113,7 @@ impl TopicTable {
 impl RetryOwners {
     /// Loads the file. Only the entries of topics that exist take effect.
     pub(super) fn load(dir: &Path, exists: impl Fn(&str) -> bool) -> Result<RetryOwners, StoreError> {
-        let file = SavedTable::new(dir.join("retryTopics.json"));
+        let file = SavedTable::new(dir.join(store_layout::RETRY_TOPICS.name()));
         let (mut table, mut orphans) = (HashMap::new(), HashMap::new());
         for (name, saved) in file.load::<HashMap<String, Saved>>()?.unwrap_or_default() {
             let entries = if exists(&name) { &mut table } else { &mut orphans };

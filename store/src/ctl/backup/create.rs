@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::MessageStoreConfig;
+use config::store_layout;
 
 use super::expiry::{self, Coverage};
 use super::log::{Lineage, SourceLog};
@@ -268,7 +269,7 @@ impl<'a> Source<'a> {
     }
 
     fn broker_name(&self) -> Result<Option<String>, CtlError> {
-        let Loaded::Text { text, .. } = JsonFile::new(self.root.join("config/storeNames.json")).load()? else {
+        let Loaded::Text { text, .. } = JsonFile::new(store_layout::STORE_NAMES.path(self.root)).load()? else {
             return Ok(None);
         };
         let names: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();

@@ -7,6 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use config::store_layout::{self, Kind};
 use config::text::decode_json;
 
 use super::manifest::{CHUNK_LEN, StoredFile};
@@ -15,11 +16,6 @@ use super::source_file::SourceFile;
 use crate::ctl::{CtlError, read_error};
 use crate::error::StoreError;
 use crate::json_file::{JsonFile, Loaded, file_of_journal};
-
-/// The tables whose file names do not end in `.json`.
-const OTHER_TABLES: [&str; 2] = ["timermetrics", "transactionMetrics"];
-/// The tables without which a broker does not start. An empty file of another one counts as missing.
-const REQUIRED_TABLES: [&str; 3] = ["topics.json", "subscriptionGroup.json", "topicQueueMapping.json"];
 
 pub(super) const UNUSABLE: &str = "neither this metadata file nor its .bak is usable";
 
@@ -38,7 +34,9 @@ pub(super) fn is_sidecar(path: &Path) -> bool {
 
 /// The tables that some files of a store, or their `.bak` files, belong to.
 pub(super) fn tables<'a>(paths: impl IntoIterator<Item = &'a str>) -> BTreeSet<&'a str> {
-    let is_table = |name: &str| !name.contains('/') && (name.ends_with(".json") || OTHER_TABLES.contains(&name));
+    let is_listed = |name: &str| store_layout::ALL.iter().any(|file| file.kind != Kind::Marker && file.name() == name);
+    // Java has further JSON files.
+    let is_table = |name: &str| !name.contains('/') && (name.ends_with(".json") || is_listed(name));
     let paths = paths.into_iter().map(|path| path.strip_suffix(".bak").unwrap_or(path));
     paths.filter(|path| path.strip_prefix("config/").is_some_and(is_table)).collect()
 }
@@ -93,7 +91,7 @@ pub(super) fn unusable<'a>(files: &'a [StoredFile], repository: &Repository) -> 
 }
 
 fn is_required(path: &Path) -> bool {
-    REQUIRED_TABLES.iter().any(|name| path.ends_with(name))
+    store_layout::ALL.iter().any(|file| file.kind == Kind::RequiredTable && path.ends_with(file.name()))
 }
 
 /// The loader needs a path. Only a file of several chunks needs a temporary one.

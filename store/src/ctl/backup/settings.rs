@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use config::store_layout;
 use config::{BrokerSetup, MessageStoreConfig, TierConfig};
 
 use super::invalid;
@@ -80,7 +81,7 @@ pub(super) fn check_len(path: &Path, found: u64, key: &str, configured: u64) -> 
 /// would deliver delayed messages at wrong times, and leave out the LMQs.
 pub(super) fn check_defaults(root: &Path, log: &SourceLog, queues: &[QueueEnd]) -> Result<(), CtlError> {
     let levels = DelayLevels::parse(&MessageStoreConfig::default().message_delay_level);
-    if queues.iter().any(|queue| is_lmq(&queue.topic)) || root.join("config/lmqConsumerOffset.json").exists() {
+    if queues.iter().any(|queue| is_lmq(&queue.topic)) || store_layout::LMQ_CONSUMER_OFFSETS.path(root).exists() {
         return Err(invalid(root, format!("the broker has enableLmq set: {ADVICE}")));
     }
     for queue in queues.iter().filter(|queue| queue.topic == SCHEDULE_TOPIC && !is_address(queue.tags_code)) {

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use config::store_layout;
+
 use super::super::queues::QueueDump;
 use super::super::{CtlError, list, read_error};
 use super::member::Member;
@@ -99,7 +101,7 @@ pub(super) fn settle_queues(member: &Member, store: &Store) -> Result<(), CtlErr
         queue.flush()?;
     }
     // Without the table of topics none counts as deleted.
-    if let Loaded::Text { text, .. } = JsonFile::new(member.root.join("config/topics.json")).load()? {
+    if let Loaded::Text { text, .. } = JsonFile::new(store_layout::TOPICS.path(&member.root)).load()? {
         let has_files = |topic: &str| {
             ["consumequeue", "batchconsumequeue"].iter().any(|kind| member.root.join(kind).join(topic).is_dir())
         };

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use config::store_layout;
+
 use super::{QueueTable, TableOptions};
 use crate::error::{StoreError, io_error};
 use crate::java_guard::is_guard;
@@ -127,7 +129,7 @@ impl QueueTable {
 /// The batch topics in the broker's own list, `config/topics.json`. When queue files are lost, only this list tells
 /// that an ordinary message belongs to a batch queue.
 pub(crate) fn configured_batch_topics(root: &Path) -> Vec<String> {
-    let Ok(Loaded::Text { text, .. }) = JsonFile::new(root.join("config/topics.json")).load() else {
+    let Ok(Loaded::Text { text, .. }) = JsonFile::new(store_layout::TOPICS.path(root)).load() else {
         return Vec::new();
     };
     if !text.contains("BatchCQ") {
