@@ -4,6 +4,7 @@ mod progress;
 
 use std::collections::BTreeMap;
 
+use config::system_names;
 use remoting::body::data_version::DataVersion;
 use remoting::body::request_mode::MessageRequestMode;
 pub use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -98,20 +99,7 @@ impl Admin {
 
 /// Whether a group belongs to the brokers or their tools.
 pub fn is_system_group(group: &str) -> bool {
-    group.starts_with("CID_RMQ_SYS_")
-        || matches!(
-            group,
-            "DEFAULT_CONSUMER"
-                | "TOOLS_CONSUMER"
-                | "SCHEDULE_CONSUMER"
-                | "FILTERSRV_CONSUMER"
-                | "__MONITOR_CONSUMER"
-                | "SELF_TEST_C_GROUP"
-                | "CID_ONS-HTTP-PROXY"
-                | "CID_ONSAPI_PERMISSION"
-                | "CID_ONSAPI_OWNER"
-                | "CID_ONSAPI_PULL"
-        )
+    system_names::is_system_group(group)
 }
 
 impl Page for SubscriptionGroupTable {

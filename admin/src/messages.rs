@@ -1,5 +1,7 @@
 //! Reads and finds messages. Nothing here commits an offset or creates a group.
 
+use config::system_names;
+
 mod consumption;
 mod filter;
 mod follow;
@@ -25,4 +27,4 @@ pub use remoting::body::location::{GroupLocation, GroupState, MessageLocation, M
 pub use search::{Cursor, Order, Search, SearchPage};
 
 /// The system group in whose name tools read. It exists on every broker.
-pub const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+pub const TOOLS_GROUP: &str = system_names::TOOLS_GROUP;

@@ -5,6 +5,7 @@ mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::JavaVersion;
+use config::system_names;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::diagnostics::ACCESS_CONTROL_ENTRY;
 use serde::Serialize;
@@ -94,14 +95,14 @@ impl Admin {
         // The progress of a slave is an outdated copy.
         if broker.is_master() {
             for (queue_id, _) in (0..).zip(source.value("messageDelayLevel").split_whitespace()) {
-                let end = self.max_offset(&QueueRoute::on(broker, "SCHEDULE_TOPIC_XXXX", queue_id)).await?;
+                let end = self.max_offset(&QueueRoute::on(broker, system_names::SCHEDULE_TOPIC, queue_id)).await?;
                 found.delayed_messages +=
                     (end - next_delayed(&runtime, queue_id + 1).unwrap_or(0)).max(0).unsigned_abs();
             }
             found.scheduled_messages = runtime.timer.as_ref().map_or(0, |timer| timer.pending.max(0).unsigned_abs());
-            let half = QueueRoute::on(broker, "RMQ_SYS_TRANS_HALF_TOPIC", 0);
+            let half = QueueRoute::on(broker, system_names::HALF_TOPIC, 0);
             let checked = self
-                .committed_offset(&half, "CID_RMQ_SYS_TRANS")
+                .committed_offset(&half, system_names::TRANSACTION_GROUP)
                 .await
                 .or_else(|error| error.code().map(|_| None).ok_or(error))?;
             found.unchecked_transactions = (self.max_offset(&half).await? - checked.unwrap_or(0)).max(0).unsigned_abs();

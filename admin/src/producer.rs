@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use config::system_names::AUTO_CREATE_TOPIC;
 pub use new_message::{MAX_SIZE, NewMessage};
 use ordered::OrderedRoute;
 use parking_lot::Mutex;
@@ -253,8 +254,6 @@ fn is_transient(error: &Error) -> bool {
 }
 
 const SEND_OK: &str = "SEND_OK";
-/// Brokers that create topics on demand are in the route of this one.
-const AUTO_CREATE_TOPIC: &str = "TBW102";
 const DEFAULT_QUEUES: i32 = 4;
 const ROUTE_LIFETIME: Duration = Duration::from_secs(30);
 const RETRIES: usize = 2;

@@ -5,6 +5,7 @@ mod stats;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::system_names;
 use futures_util::{StreamExt, stream};
 use remoting::body::data_version::DataVersion;
 use remoting::body::group_list::GroupList;
@@ -66,7 +67,11 @@ impl Admin {
         let brokers = self.brokers(&Target::All, Replicas::Preferred).await?;
         let mut own_topics = BTreeSet::new();
         for broker in &brokers {
-            own_topics.extend([format!("{}_REPLY_TOPIC", broker.cluster), broker.cluster.clone(), broker.name.clone()]);
+            own_topics.extend([
+                format!("{}{}", broker.cluster, system_names::REPLY_SUFFIX),
+                broker.cluster.clone(),
+                broker.name.clone(),
+            ]);
         }
         let tables = self.read_tables::<TopicConfigTable>(&brokers).await;
         let summary = |(name, brokers): (String, _)| TopicSummary {
@@ -204,7 +209,7 @@ impl Page for TopicConfigTable {
 pub(crate) fn create_header(config: &TopicConfig) -> header::CreateTopic<'_> {
     header::CreateTopic {
         topic: config.topic_name.as_str().into(),
-        default_topic: Some("TBW102".into()),
+        default_topic: Some(system_names::AUTO_CREATE_TOPIC.into()),
         read_queue_nums: config.read_queue_nums,
         write_queue_nums: config.write_queue_nums,
         perm: config.perm,

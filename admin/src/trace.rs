@@ -2,6 +2,7 @@
 //!
 //! The body of a trace message is a list of events. Each ends with `\x02`, and has `\x01` between its fields.
 
+use config::system_names;
 use serde::Serialize;
 
 use crate::messages::{Found, Index, KeyQuery, Message};
@@ -9,7 +10,7 @@ use crate::producer::{NewMessage, Sent};
 use crate::{Admin, Error};
 
 /// The default topic for traces.
-pub const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
+pub const TRACE_TOPIC: &str = system_names::TRACE_TOPIC;
 
 /// One step in the life of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use config::system_names::DLQ_PREFIX;
+
 use crate::codes::{Action, ResourceKind};
 use crate::refusal::Refusal;
 use crate::rights::Need;
 use crate::snapshot::Account;
-
-const DLQ_PREFIX: &str = "%DLQ%";
 
 /// Whose messages a topic holds, where only the broker can tell.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,15 +9,16 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use config::Network;
+use config::system_names;
 
 use crate::codes::{Action, Decision, PolicyType, ResourceKind, ResourcePattern};
 use crate::java_address::JavaAddress;
 use crate::policy::{Entry, Policy};
 use crate::refusal::Refusal;
 
-pub(crate) const RETRY_PREFIX: &str = "%RETRY%";
+pub(crate) const RETRY_PREFIX: &str = system_names::RETRY_PREFIX;
 /// The beginning of the name of a light queue that belongs to a topic: `%LMQ%$TOPIC$QUEUE`.
-pub(crate) const LITE_PREFIX: &str = "%LMQ%$";
+pub(crate) const LITE_PREFIX: &str = system_names::LITE_PREFIX;
 
 /// A resource that a request needs, and the actions of which its sender must be allowed one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,59 +2,60 @@
 
 use std::collections::HashSet;
 
+use config::system_names;
 use parking_lot::RwLock;
 use thiserror::Error;
 
 /// Prefix of the topic that holds a group's retries.
-pub const RETRY_PREFIX: &str = "%RETRY%";
+pub const RETRY_PREFIX: &str = system_names::RETRY_PREFIX;
 /// Prefix of dead letter topics.
-pub const DLQ_PREFIX: &str = "%DLQ%";
+pub const DLQ_PREFIX: &str = system_names::DLQ_PREFIX;
 /// Prefix of light message queues.
-pub const LMQ_PREFIX: &str = "%LMQ%";
+pub const LMQ_PREFIX: &str = system_names::LMQ_PREFIX;
 /// The remark for a name that no lite topic can have.
 pub(crate) const INVALID_LITE_TOPIC: &str = "the name of a lite topic must not be empty or contain '$', ',' or '/', and has at most 248 bytes together with its parent's";
 /// The end of the names of the topics for replies. The name of the cluster comes before it.
-pub const REPLY_SUFFIX: &str = "_REPLY_TOPIC";
+pub const REPLY_SUFFIX: &str = system_names::REPLY_SUFFIX;
 /// Prefix of topics that only the broker writes.
-pub const SYSTEM_PREFIX: &str = "rmq_sys_";
+pub const SYSTEM_PREFIX: &str = system_names::SYSTEM_PREFIX;
 /// Prefix of groups of the broker itself.
-pub const SYSTEM_GROUP_PREFIX: &str = "CID_RMQ_SYS_";
+pub const SYSTEM_GROUP_PREFIX: &str = system_names::SYSTEM_GROUP_PREFIX;
 /// The topic whose settings an automatically created topic inherits.
-pub const AUTO_CREATE_TOPIC: &str = "TBW102";
+pub const AUTO_CREATE_TOPIC: &str = system_names::AUTO_CREATE_TOPIC;
 /// The topic of waiting delayed messages, with one queue for each level.
-pub const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
+pub const SCHEDULE_TOPIC: &str = system_names::SCHEDULE_TOPIC;
 /// The group of reads from [`SCHEDULE_TOPIC`] in the statistics.
-pub const SCHEDULE_GROUP: &str = "SCHEDULE_CONSUMER";
+pub const SCHEDULE_GROUP: &str = system_names::SCHEDULE_GROUP;
 /// The topic of waiting timed messages.
-pub const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
+pub const TIMER_TOPIC: &str = system_names::TIMER_TOPIC;
 /// Topics with check points and acknowledgements of pops begin with this; the name of the cluster follows.
-pub const REVIVE_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
+pub const REVIVE_PREFIX: &str = system_names::REVIVE_PREFIX;
 /// The topic of half messages.
-pub const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
+pub const HALF_TOPIC: &str = system_names::HALF_TOPIC;
 /// The topic that marks half messages as committed or rolled back.
-pub const OP_HALF_TOPIC: &str = "RMQ_SYS_TRANS_OP_HALF_TOPIC";
+pub const OP_HALF_TOPIC: &str = system_names::OP_HALF_TOPIC;
 /// See [`HALF_TOPIC`], for the RocksDB variant of transactions.
-pub const ROCKSDB_HALF_TOPIC: &str = "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC";
+pub const ROCKSDB_HALF_TOPIC: &str = system_names::ROCKSDB_HALF_TOPIC;
 /// See [`OP_HALF_TOPIC`], for the RocksDB variant of transactions.
-pub const ROCKSDB_OP_HALF_TOPIC: &str = "RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC";
+pub const ROCKSDB_OP_HALF_TOPIC: &str = system_names::ROCKSDB_OP_HALF_TOPIC;
 /// The topic of half messages that were checked too often.
-pub const TRANS_CHECK_MAX_TIME_TOPIC: &str = "TRANS_CHECK_MAX_TIME_TOPIC";
+pub const TRANS_CHECK_MAX_TIME_TOPIC: &str = system_names::TRANS_CHECK_MAX_TIME_TOPIC;
 /// Events of the broker about consumers whose offset was out of range.
-pub const OFFSET_MOVED_TOPIC: &str = "OFFSET_MOVED_EVENT";
+pub const OFFSET_MOVED_TOPIC: &str = system_names::OFFSET_MOVED_TOPIC;
 /// For tests of the broker itself.
-pub const SELF_TEST_TOPIC: &str = "SELF_TEST_TOPIC";
+pub const SELF_TEST_TOPIC: &str = system_names::SELF_TEST_TOPIC;
 /// The queue of [`SELF_TEST_TOPIC`] that holds state records. No topic can have so many queues.
 pub(crate) const STATE_QUEUE: i32 = 100_000;
 /// For load generators.
-pub const BENCHMARK_TOPIC: &str = "BenchmarkTest";
+pub const BENCHMARK_TOPIC: &str = system_names::BENCHMARK_TOPIC;
 /// Traces of messages.
-pub const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
+pub const TRACE_TOPIC: &str = system_names::TRACE_TOPIC;
 /// Offsets kept in a topic (RocksDB).
-pub const CHECKPOINT_TOPIC: &str = "CHECKPOINT_TOPIC";
+pub const CHECKPOINT_TOPIC: &str = system_names::CHECKPOINT_TOPIC;
 /// Prefix of the topic whose route lists the members of a broker group.
-pub const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
+pub const SYNC_MEMBER_PREFIX: &str = system_names::SYNC_MEMBER_PREFIX;
 /// The group that mqadmin and the broker's own readers use.
-pub const TOOLS_GROUP: &str = "TOOLS_CONSUMER";
+pub const TOOLS_GROUP: &str = system_names::TOOLS_GROUP;
 
 /// Longest topic name in characters.
 pub const TOPIC_MAX: usize = 127;
@@ -213,33 +214,11 @@ pub fn is_valid_destination(topic: &str) -> bool {
 /// Whether a group belongs to the broker or its tools. Its reads do not count as traffic, and its pulls need no
 /// subscription.
 pub fn is_system_group(group: &str) -> bool {
-    group.starts_with(SYSTEM_GROUP_PREFIX)
-        || matches!(
-            group,
-            "DEFAULT_CONSUMER"
-                | TOOLS_GROUP
-                | SCHEDULE_GROUP
-                | "FILTERSRV_CONSUMER"
-                | "__MONITOR_CONSUMER"
-                | "SELF_TEST_C_GROUP"
-                | "CID_ONS-HTTP-PROXY"
-                | "CID_ONSAPI_PERMISSION"
-                | "CID_ONSAPI_OWNER"
-                | "CID_ONSAPI_PULL"
-        )
+    system_names::is_system_group(group)
 }
 
 /// Groups that exist from the start.
-pub const INITIAL_GROUPS: [&str; 8] = [
-    TOOLS_GROUP,
-    "FILTERSRV_CONSUMER",
-    "SELF_TEST_C_GROUP",
-    "CID_ONS-HTTP-PROXY",
-    "CID_ONSAPI_PULL",
-    "CID_ONSAPI_PERMISSION",
-    "CID_ONSAPI_OWNER",
-    "CID_RMQ_SYS_TRANS",
-];
+pub const INITIAL_GROUPS: [&str; 8] = system_names::INITIAL_GROUPS;
 
 /// The system topics: a fixed set, and topics named after the broker and its cluster.
 #[derive(Debug)]
@@ -250,21 +229,7 @@ pub struct SystemTopics {
 
 impl Default for SystemTopics {
     fn default() -> Self {
-        let fixed = [
-            AUTO_CREATE_TOPIC,
-            SCHEDULE_TOPIC,
-            BENCHMARK_TOPIC,
-            HALF_TOPIC,
-            TRACE_TOPIC,
-            OP_HALF_TOPIC,
-            TRANS_CHECK_MAX_TIME_TOPIC,
-            SELF_TEST_TOPIC,
-            OFFSET_MOVED_TOPIC,
-            CHECKPOINT_TOPIC,
-            ROCKSDB_HALF_TOPIC,
-            ROCKSDB_OP_HALF_TOPIC,
-        ];
-        SystemTopics { names: RwLock::new(fixed.iter().map(|name| (*name).to_owned()).collect()) }
+        SystemTopics { names: RwLock::new(system_names::RESERVED_TOPICS.map(str::to_owned).into()) }
     }
 }
 

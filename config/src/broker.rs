@@ -2,6 +2,7 @@
 
 use crate::config_keys;
 use crate::environment::{self, cores};
+use crate::system_names;
 use crate::value::{MessageRequestMode, MetricsExporterType};
 
 config_keys! {
@@ -46,7 +47,7 @@ pub struct BrokerConfig {
         "Create an unknown consumer group on first use.", important;
     "messageStorePlugIn" message_store_plug_in: String = String::new(), static,
         "`org.apache.rocketmq.tieredstore.TieredMessageStore` turns [tiered storage](tiered-storage.md) on.";
-    "msgTraceTopicName" msg_trace_topic_name: String = "RMQ_SYS_TRACE_TOPIC".into(), static,
+    "msgTraceTopicName" msg_trace_topic_name: String = system_names::TRACE_TOPIC.into(), static,
         "Topic for message traces.", important;
     "traceTopicEnable" trace_topic_enable: bool = false, static,
         "Create the message trace topic at startup.", important;

@@ -53,6 +53,8 @@ mod shadow;
 pub mod spelling;
 #[doc(hidden)]
 pub mod store_layout;
+#[doc(hidden)]
+pub mod system_names;
 pub mod text;
 mod tier;
 mod tls;

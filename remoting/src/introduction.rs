@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::system_names;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::Notify;
@@ -172,7 +173,7 @@ impl Introduction {
             group_name: String,
         }
         let producers = fastjson::from_slice::<Heartbeat>(heartbeat).map(|heartbeat| heartbeat.producer_data_set);
-        producers.unwrap_or_default().iter().any(|producer| producer.group_name != "CLIENT_INNER_PRODUCER")
+        producers.unwrap_or_default().iter().any(|producer| producer.group_name != system_names::INNER_PRODUCER_GROUP)
     }
 
     /// Whether nothing is kept.

@@ -8,21 +8,27 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use config::system_names;
 use memchr::memchr;
 
 use crate::topic_dir;
 
 /// The prefix of a light queue's name.
-pub const PREFIX: &str = "%LMQ%";
+pub const PREFIX: &str = system_names::LMQ_PREFIX;
 /// The prefix of the queue of a lite topic: `%LMQ%$parent$name`.
-pub(crate) const LITE_PREFIX: &str = "%LMQ%$";
+pub(crate) const LITE_PREFIX: &str = system_names::LITE_PREFIX;
 /// The id of every light queue.
 pub const QUEUE_ID: i32 = 0;
 /// Between names, and between offsets.
 pub(crate) const SEPARATOR: u8 = b',';
 /// Topics whose messages get no entries in light queues: retries, dead letters, and messages that are not delivered
 /// yet.
-const EXCLUDED_TOPICS: [&[u8]; 4] = [b"%RETRY%", b"%DLQ%", b"rmq_sys_", b"SCHEDULE_TOPIC_XXXX"];
+const EXCLUDED_TOPICS: [&[u8]; 4] = [
+    system_names::RETRY_PREFIX.as_bytes(),
+    system_names::DLQ_PREFIX.as_bytes(),
+    system_names::SYSTEM_PREFIX.as_bytes(),
+    system_names::SCHEDULE_TOPIC.as_bytes(),
+];
 
 /// A lite topic as [`crate::Store::lite_topics`] has found it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,6 +13,7 @@
 
 use std::path::{Path, PathBuf};
 
+use config::system_names::CHECKPOINT_TOPIC;
 use rocksdb_files::{Database, Records};
 
 use crate::error::StoreError;
@@ -21,8 +22,6 @@ use crate::topic_dir;
 
 /// Where the database can be; the second is that of `useSeparateStorePathForRocksdbCQ`.
 const DIRECTORIES: [&str; 2] = ["consumequeue", "consumequeue_rocksdb"];
-/// The pseudo topic whose last message is the end of the log.
-const CHECKPOINT: &str = "CHECKPOINT_TOPIC";
 /// The memory limit for a column family.
 const MAX_BYTES: u64 = 4 << 30;
 /// The database for scheduled messages, transactions and the index. Java creates it even if it uses none of them.
@@ -71,7 +70,7 @@ impl RocksDbQueues {
         })?;
         let found = records.iter().filter_map(|(key, value)| queue_of(key).zip(message_of(value)));
         let is_expired = |((topic, id), (phys, _)): &((&str, i32), (u64, i64))| {
-            *phys < log_start && *topic != CHECKPOINT && topic_dir::is_possible(topic.as_bytes(), *id)
+            *phys < log_start && *topic != CHECKPOINT_TOPIC && topic_dir::is_possible(topic.as_bytes(), *id)
         };
         Ok(found.filter(is_expired).map(|((topic, id), (_, last))| (topic.to_owned(), id, last + 1)).collect())
     }

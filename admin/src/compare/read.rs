@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use config::system_names;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remoting::body::topic::{PERM_READ, TopicConfig};
 
@@ -19,7 +20,8 @@ const DIGEST_MESSAGES: i64 = 10_000;
 /// The brokers serve clients meanwhile, so few requests run at a time.
 const CONCURRENT_REQUESTS: usize = 4;
 /// These system topics hold messages of applications.
-const HOLDING_TOPICS: [&str; 3] = ["SCHEDULE_TOPIC_XXXX", "RMQ_SYS_TRANS_HALF_TOPIC", "TRANS_CHECK_MAX_TIME_TOPIC"];
+const HOLDING_TOPICS: [&str; 3] =
+    [system_names::SCHEDULE_TOPIC, system_names::HALF_TOPIC, system_names::TRANS_CHECK_MAX_TIME_TOPIC];
 
 /// Which messages get checksums.
 #[derive(Clone, Copy)]

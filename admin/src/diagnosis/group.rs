@@ -403,7 +403,10 @@ impl<'a> Case<'a> {
             if growth.is_some() { (Severity::Warning, ", and more arrive") } else { (Severity::Info, "") };
         Some(
             self.finding(Cause::DeadLetters, severity, format!("It has {}{trend}.", counted(count, "dead letter")))
-                .evidence([format!("%DLQ%{} retains them until they expire, also after a redrive", self.group.name)])
+                .evidence([format!(
+                    "{} retains them until they expire, also after a redrive",
+                    crate::topics::dead_letter_topic(&self.group.name)
+                )])
                 .evidence(growth.map(|growth| format!("about {} arrive per hour", number((growth * 3600.0) as u64))))
                 .advice("These messages failed in every retry. Fix the cause, then redrive those that are pending.")
                 .commands([self.command("redrive").flag("--dry-run"), self.command("redrive")]),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::system_names;
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
@@ -12,8 +13,8 @@ use crate::configuration::Server;
 use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::{Admin, Broker, Error, Replicas, Target};
 
-const HALF_MESSAGES: Statistic<'_> = Statistic::TopicPuts("RMQ_SYS_TRANS_HALF_TOPIC");
-const DELAYED_MESSAGES: Statistic<'_> = Statistic::TopicPuts("SCHEDULE_TOPIC_XXXX");
+const HALF_MESSAGES: Statistic<'_> = Statistic::TopicPuts(system_names::HALF_TOPIC);
+const DELAYED_MESSAGES: Statistic<'_> = Statistic::TopicPuts(system_names::SCHEDULE_TOPIC);
 
 /// The content of `metrics.json`.
 #[derive(Clone, Debug, Serialize)]

@@ -1,5 +1,6 @@
 //! Finds messages by id, key, tag and offset.
 
+use config::system_names::TIMER_TOPIC;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
 use store::record::MessageId;
@@ -214,5 +215,3 @@ impl Admin {
         Ok(messages.into_iter().next().filter(|message| message.offset_id() == id.to_string()))
     }
 }
-
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::system_names;
 use remoting::body::data_version::DataVersion;
 use remoting::body::request_mode::MessageRequestModes;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
@@ -45,7 +46,7 @@ impl Admin {
     /// The topics of applications. Static ones are left out, because their settings alone do not define them.
     pub(crate) async fn topic_records(&self, broker: &Broker) -> Result<Metadata, Error> {
         let table = self.read_whole::<TopicConfigAndMapping>(broker.reachable_address()?).await?;
-        let own = [&broker.name, &broker.cluster, &format!("{}_REPLY_TOPIC", broker.cluster)];
+        let own = [&broker.name, &broker.cluster, &format!("{}{}", broker.cluster, system_names::REPLY_SUFFIX)];
         let is_left_out = |name: &String| {
             let is_static = table.topic_queue_mapping_detail_map.contains_key(name);
             is_system_topic(name) || is_group_topic(name) || own.contains(&name) || is_static

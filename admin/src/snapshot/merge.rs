@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use config::system_names;
 use remoting::body::diagnostics::{GroupReport, QueueProgress, TopicReport};
 
 use super::{
@@ -85,7 +86,7 @@ pub(super) fn fill(snapshot: &mut Snapshot, contents: Vec<Contents>, previous: O
 fn topic(name: String, parts: Vec<(&BrokerState, TopicPart)>, rest: Count, previous: Option<&Snapshot>) -> TopicState {
     // Java brokers do not mark these as their own.
     let is_named_after = |broker: &BrokerState| {
-        name == broker.name || name.strip_suffix("_REPLY_TOPIC").unwrap_or(&name) == broker.cluster
+        name == broker.name || name.strip_suffix(system_names::REPLY_SUFFIX).unwrap_or(&name) == broker.cluster
     };
     let kind = match () {
         () if name.starts_with(RETRY_PREFIX) => TopicKind::Retry,

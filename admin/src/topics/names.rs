@@ -1,11 +1,13 @@
 //! The names of topics that brokers create.
 
+use config::system_names;
+
 /// The prefix of a group's retry topics.
-pub const RETRY_PREFIX: &str = "%RETRY%";
+pub const RETRY_PREFIX: &str = system_names::RETRY_PREFIX;
 /// The prefix of a group's dead-letter topic.
-pub const DEAD_LETTER_PREFIX: &str = "%DLQ%";
+pub const DEAD_LETTER_PREFIX: &str = system_names::DLQ_PREFIX;
 /// The prefix of a light message queue.
-pub const LIGHT_QUEUE_PREFIX: &str = "%LMQ%";
+pub const LIGHT_QUEUE_PREFIX: &str = system_names::LMQ_PREFIX;
 
 /// Returns the retry topic of a group.
 pub fn retry_topic(group: &str) -> String {
@@ -25,21 +27,10 @@ pub fn is_group_topic(topic: &str) -> bool {
 /// Whether brokers use a topic for themselves. The topics named after a cluster or a broker are not recognized; see
 /// [`TopicSummary::is_system`](super::TopicSummary::is_system).
 pub fn is_system_topic(topic: &str) -> bool {
-    topic.starts_with("rmq_sys_")
-        || topic.starts_with("RMQ_SYS_")
-        || matches!(
-            topic,
-            "TBW102"
-                | "SCHEDULE_TOPIC_XXXX"
-                | "BenchmarkTest"
-                | "TRANS_CHECK_MAX_TIME_TOPIC"
-                | "SELF_TEST_TOPIC"
-                | "OFFSET_MOVED_EVENT"
-                | "CHECKPOINT_TOPIC"
-        )
+    system_names::is_shown_as_system_topic(topic)
 }
 
 /// Returns the topic whose route leads to the brokers of `topic`: `parent` for topics without a route of their own.
 pub fn route_topic<'a>(topic: &'a str, parent: Option<&'a str>) -> &'a str {
-    parent.filter(|_| topic.starts_with(LIGHT_QUEUE_PREFIX) || topic == "rmq_sys_wheel_timer").unwrap_or(topic)
+    parent.filter(|_| topic.starts_with(LIGHT_QUEUE_PREFIX) || topic == system_names::TIMER_TOPIC).unwrap_or(topic)
 }

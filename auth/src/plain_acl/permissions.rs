@@ -1,9 +1,9 @@
 //! Completes the policies of an account, so that they allow what RocketMQ 4.9 allows.
 
+use config::system_names::TRACE_TOPIC;
+
 use crate::codes::{Action, Decision, PolicyType, ResourceKind};
 use crate::policy::{Entry, Environment, Policies, Policy, Resource};
-
-const TRACE_TOPIC: &str = "RMQ_SYS_TRACE_TOPIC";
 
 /// Adds what the rules of a normal account imply:
 ///

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use config::system_names::TOOLS_GROUP;
 use program::off_worker;
 use remoting::body::fastjson;
 use remoting::{Command, RequestCode, ResponseCode};
@@ -15,8 +16,6 @@ use super::{MetadataSync, SyncError};
 use crate::tables::attributes;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// A group that every broker has.
-const PULL_GROUP: &str = "TOOLS_CONSUMER";
 /// The bit of a pull's `sysFlag` which says that it has a subscription.
 const HAS_SUBSCRIPTION: i32 = 4;
 const PULL_BATCH_SIZE: i32 = 32;
@@ -98,7 +97,7 @@ impl MetadataSync {
         let request = match method {
             Method::CompactedLog => Command::request(RequestCode::GET_COMPACTED_LOG),
             Method::Pull => {
-                let pull = Command::request(RequestCode::PULL_MESSAGE).field("consumerGroup", PULL_GROUP);
+                let pull = Command::request(RequestCode::PULL_MESSAGE).field("consumerGroup", TOOLS_GROUP);
                 let pull = pull.field("maxMsgNums", PULL_BATCH_SIZE).field("sysFlag", HAS_SUBSCRIPTION);
                 let pull = pull.field("subscription", "*").field("expressionType", "TAG").field("subVersion", 0);
                 pull.field("commitOffset", 0).field("suspendTimeoutMillis", 0)

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use config::system_names;
 use parking_lot::Mutex;
 use remoting::body::fastjson;
 
@@ -23,7 +24,7 @@ use crate::stats::now_millis;
 const AHEAD: i64 = 1000;
 
 /// The group whose offsets are the progress of the revival.
-pub const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+pub const REVIVE_GROUP: &str = system_names::REVIVE_GROUP;
 
 /// The property of a checkpoint with the end of the commit log when it was written. The timer's copy keeps it.
 pub(super) const LOG_END: &str = "POP_LOG_END";

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
+use config::system_names::POSTPONED_TOPIC;
 use store::record::RecordView;
 use store::timer::TimerRecord;
 use store::{AppendError, NewMessage};
@@ -22,8 +23,6 @@ use super::service::{Timer, topic_hash};
 use super::worker::BATCH;
 use crate::names;
 
-/// The real topic of a postponement. Nothing is delivered to it.
-const TOPIC: &str = "rmq_sys_wheel_timer_postponed";
 const PREPARED_OFFSET_MARKER: i64 = -1;
 const ROW_BYTES: usize = 32;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -95,10 +94,13 @@ impl Timer {
     pub(super) fn postpone(&self, postponement: &Postponement, now: i64) -> Result<(), AppendError> {
         let backoff = (postponement.lateness(now) / 2).clamp(MIN_BACKOFF, MAX_BACKOFF);
         let due = self.files.wheel.floor(now + backoff.as_millis() as i64);
-        let properties =
-            [(property::OUT_MS, &*due.to_string()), (property::REAL_TOPIC, TOPIC), (property::REAL_QUEUE, "0")]
-                .map(|(name, value)| format!("{name}\x01{value}\x02"))
-                .concat();
+        let properties = [
+            (property::OUT_MS, &*due.to_string()),
+            (property::REAL_TOPIC, POSTPONED_TOPIC),
+            (property::REAL_QUEUE, "0"),
+        ]
+        .map(|(name, value)| format!("{name}\x01{value}\x02"))
+        .concat();
         let message = NewMessage {
             flag: 0,
             sys_flag: 0,
@@ -118,7 +120,8 @@ impl Timer {
     /// Keeps retention from deleting the messages before the slot at `due` is delivered.
     pub(super) fn retain_postponed(&self, postponement: &Postponement, due: i64) {
         // An unreadable postponement does not tell how old its own messages are.
-        let needed = |record: &TimerRecord| if record.topic_hash == topic_hash(TOPIC) { 0 } else { record.phys };
+        let needed =
+            |record: &TimerRecord| if record.topic_hash == topic_hash(POSTPONED_TOPIC) { 0 } else { record.phys };
         let first = postponement.records().map(|record| needed(record).cast_unsigned()).min();
         self.retain_until(due, first.unwrap_or(u64::MAX));
     }
@@ -167,7 +170,8 @@ impl Timer {
 
     /// Finds the postponements in the wheel at startup.
     pub(super) fn find_postponed(&self, now: i64) {
-        let (hash, end, mut log) = (topic_hash(TOPIC), now + MAX_BACKOFF.as_millis() as i64, self.files.log.reader());
+        let (hash, end, mut log) =
+            (topic_hash(POSTPONED_TOPIC), now + MAX_BACKOFF.as_millis() as i64, self.files.log.reader());
         for slot in self.files.wheel.live_slots().filter(|slot| slot.time <= end) {
             if self.files.chain(&slot).into_iter().any(|at| log.record(at).is_some_and(|it| it.topic_hash == hash)) {
                 // The postponement may be unreadable itself.
@@ -178,8 +182,8 @@ impl Timer {
 
     /// Returns the postponement of a record, if it has one that needs no download.
     pub(super) fn postponement_of(&self, record: &TimerRecord) -> Option<Postponement> {
-        let message =
-            (record.topic_hash == topic_hash(TOPIC)).then(|| self.parts.store.record(record.phys.cast_unsigned()));
+        let message = (record.topic_hash == topic_hash(POSTPONED_TOPIC))
+            .then(|| self.parts.store.record(record.phys.cast_unsigned()));
         Postponement::parse(&RecordView::parse(&message?.ok()?).ok()?)
     }
 }

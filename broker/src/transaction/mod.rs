@@ -9,6 +9,8 @@
 //!
 //! The memory does not grow with the number of open half messages.
 
+use config::system_names;
+
 mod check;
 mod end;
 mod half;
@@ -27,7 +29,7 @@ pub use service::CheckService;
 pub(crate) use service::OpCheckpoint;
 
 /// The group whose offsets in the two topics are the position of the transaction check.
-pub const GROUP: &str = "CID_RMQ_SYS_TRANS";
+pub const GROUP: &str = system_names::TRANSACTION_GROUP;
 
 /// The remark of answers for which Java sets none.
 pub(crate) const NO_REMARK: &str = "not set any response code";

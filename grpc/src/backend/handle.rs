@@ -11,6 +11,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use config::system_names;
+
 use crate::Error;
 use crate::proto::Code;
 
@@ -57,8 +59,8 @@ impl ReceiptHandle {
     pub fn real_topic<'a>(&self, topic: &'a str, group: &str) -> Cow<'a, str> {
         match self.kind {
             TopicKind::Normal => topic.into(),
-            TopicKind::RetryV1 => format!("%RETRY%{group}_{topic}").into(),
-            TopicKind::RetryV2 => format!("%RETRY%{group}+{topic}").into(),
+            TopicKind::RetryV1 => format!("{}{group}_{topic}", system_names::RETRY_PREFIX).into(),
+            TopicKind::RetryV2 => format!("{}{group}+{topic}", system_names::RETRY_PREFIX).into(),
         }
     }
 

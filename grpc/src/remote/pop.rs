@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::system_names;
 use remoting::client::hold;
 use remoting::header::{AckMessage, ChangeInvisibleTime, PopLiteMessage, PopMessage};
 use remoting::server::Held;
@@ -343,7 +344,7 @@ fn decode(response: &Command, broker: &Arc<str>, is_lite: bool) -> Result<Vec<De
 }
 
 fn kind_of(topic: &str) -> TopicKind {
-    match topic.strip_prefix("%RETRY%") {
+    match topic.strip_prefix(system_names::RETRY_PREFIX) {
         None => TopicKind::Normal,
         Some(rest) if rest.contains('+') => TopicKind::RetryV2,
         Some(_) => TopicKind::RetryV1,

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::NamespaceConfig;
+use config::system_names;
 use store::record::java_hash;
 
 use crate::proto::settings::PubSub;
@@ -13,7 +14,7 @@ use crate::proto::{self, Code, Resource};
 use crate::{Caller, Error};
 
 /// These stay in front of the namespace, as in the names of remoting clients.
-const PREFIXES: [&str; 2] = ["%RETRY%", "%DLQ%"];
+const PREFIXES: [&str; 2] = [system_names::RETRY_PREFIX, system_names::DLQ_PREFIX];
 /// No longer one leaves room for a name.
 const MAX_NAMESPACE_BYTES: usize = 125;
 /// Warnings are counted by the hash of the namespace, which bounds their number.

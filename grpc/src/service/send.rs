@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use auth::{Action, Need, ResourceKind};
 use bytes::{BufMut, Bytes};
+use config::system_names::{DLQ_PREFIX, RETRY_PREFIX};
 use remoting::fields::Text;
 use remoting::header::SendRequest;
 use remoting::sharding::NoQueue;
@@ -29,8 +30,6 @@ use wire::{SendResponse, SendResult, Status, WireMessage, text};
 
 /// The user property that names additional light queues. The sender needs the permission for each.
 const LIGHT_QUEUES: &str = store::record::properties::name::INNER_MULTI_DISPATCH;
-const RETRY_PREFIX: &str = "%RETRY%";
-const DLQ_PREFIX: &str = "%DLQ%";
 /// What the body of a batch has for each message besides its body and properties.
 const BATCH_ENTRY_OVERHEAD: usize = 22;
 /// A broker counts as failed if a send takes this long.

@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use auth::Action;
+use config::system_names::HALF_TOPIC;
 use remoting::header::{EndTransaction, ViewMessage};
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::{RecordView, sys_flag};
@@ -15,8 +16,6 @@ use super::request::BROKER_TIMEOUT;
 use super::{Service, validate};
 use crate::proto::{self, Code, Status, TransactionResolution, TransactionSource};
 use crate::{Caller, Error};
-
-const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 
 /// The position of a half message. Clients get its `Display` form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use config::ProxyConfig;
+use config::system_names;
 
 use crate::Error;
 use crate::backend::{Filter, FilterKind};
@@ -25,7 +26,7 @@ pub(super) fn topic_name(name: &str) -> Result<&str, Error> {
         format!("The specified topic is longer than topic max length {MAX_TOPIC_LENGTH}.")
     } else if !matches_name_pattern(name) {
         format!("The specified topic[{name}] contains illegal characters, allowing only {NAME_PATTERN}")
-    } else if is_system_topic(name) {
+    } else if system_names::is_reserved_topic(name) {
         "cannot access system topic".to_owned()
     } else {
         return Ok(name);
@@ -42,7 +43,7 @@ pub(super) fn group(resource: &Option<Resource>) -> Result<&str, Error> {
         format!("the specified group[{name:.255}] is longer than group max length: {MAX_GROUP_LENGTH}.")
     } else if !matches_name_pattern(name) {
         format!("the specified group[{name}] contains illegal characters, allowing only {NAME_PATTERN}")
-    } else if name.starts_with("CID_RMQ_SYS_") {
+    } else if name.starts_with(system_names::SYSTEM_GROUP_PREFIX) {
         "cannot use system consumer group".to_owned()
     } else {
         return Ok(name);
@@ -116,25 +117,6 @@ fn name_of(resource: &Option<Resource>) -> &str {
 
 fn matches_name_pattern(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'%' | b'|' | b'-' | b'_'))
-}
-
-fn is_system_topic(name: &str) -> bool {
-    name.starts_with("rmq_sys_")
-        || matches!(
-            name,
-            "TBW102"
-                | "SCHEDULE_TOPIC_XXXX"
-                | "BenchmarkTest"
-                | "RMQ_SYS_TRACE_TOPIC"
-                | "RMQ_SYS_TRANS_HALF_TOPIC"
-                | "RMQ_SYS_TRANS_OP_HALF_TOPIC"
-                | "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC"
-                | "RMQ_SYS_ROCKSDB_TRANS_OP_HALF_TOPIC"
-                | "TRANS_CHECK_MAX_TIME_TOPIC"
-                | "SELF_TEST_TOPIC"
-                | "OFFSET_MOVED_EVENT"
-                | "CHECKPOINT_TOPIC"
-        )
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use config::system_names::SYNC_MEMBER_PREFIX;
 use remoting::body::fastjson;
 use remoting::body::route::{BrokerData, TopicRouteData};
 use remoting::body::topic::PERM_WRITE;
@@ -12,9 +13,6 @@ use super::brokers::{Instance, MASTER_ID};
 use super::topics::{AnswerKey, Answers, Topic};
 use super::{Listener, Routes};
 use crate::kv::ORDER_TOPIC_CONFIG;
-
-/// Topics with this prefix show the members of a broker name without an acting master.
-const SYNC_MEMBER_PREFIX: &str = "rmq_sys_SYNC_BROKER_MEMBER_";
 
 /// The configuration values that change a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use broker::limits::decode_body;
 use broker::names;
+use config::system_names::INNER_PRODUCER_GROUP;
 use grpc::remote::Link;
 use remoting::body::heartbeat::HeartbeatData;
 use remoting::client::hold;
@@ -21,8 +22,6 @@ use super::{Failure, Gateway, TIMEOUT};
 const REPETITION_WINDOW: Duration = Duration::from_secs(1);
 /// A slow broker delays the response by at most this, which is less than the client's timeout.
 const MAX_BROADCAST_WAIT: Duration = Duration::from_secs(2);
-/// The producer group that every Java client has, for retries.
-const INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";
 
 impl Gateway {
     /// Registers consumers with the brokers of their topics, and producers with the whole cluster, any of whose brokers
@@ -40,7 +39,7 @@ impl Gateway {
             return Ok(Reply::ok().field("IS_SUB_CHANGE", true));
         }
         let mut brokers: BTreeSet<String> = session.links().into_keys().collect();
-        if data.producer_data_set.iter().any(|producer| producer.group_name != INNER_PRODUCER) {
+        if data.producer_data_set.iter().any(|producer| producer.group_name != INNER_PRODUCER_GROUP) {
             brokers.extend(self.cluster_brokers().await?);
         }
         let mut groups = HashMap::new();

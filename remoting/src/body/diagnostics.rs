@@ -5,6 +5,7 @@
 //!
 //! Ages are milliseconds, measured by the broker, so that no clocks are compared.
 
+use config::system_names;
 use serde::{Deserialize, Serialize};
 
 use super::heartbeat::SubscriptionData;
@@ -224,8 +225,11 @@ impl SubscriptionSummary {
             parts.dedup();
             format!("{} ({})", data.topic, if parts.is_empty() { "*".to_owned() } else { parts.join(" || ") })
         };
-        let mut topics: Vec<_> =
-            subscriptions.iter().filter(|data| !data.topic.starts_with("%RETRY%")).map(describe).collect();
+        let mut topics: Vec<_> = subscriptions
+            .iter()
+            .filter(|data| !data.topic.starts_with(system_names::RETRY_PREFIX))
+            .map(describe)
+            .collect();
         topics.sort_unstable();
         topics.dedup();
         let all = Some(topics.join(", ")).filter(|all| !all.is_empty())?;

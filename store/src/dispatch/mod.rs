@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering, fence};
 
+use config::system_names;
 use config::{Live, MessageStoreConfig};
 use parking_lot::{Mutex, MutexGuard};
 
@@ -39,7 +40,7 @@ use crate::record::{Checksums, Entry, RecordError, RecordView, sys_flag};
 use crate::topic_dir;
 
 /// Topic of delayed messages; its tags codes are delivery times.
-pub(crate) const SCHEDULE_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
+pub(crate) const SCHEDULE_TOPIC: &str = system_names::SCHEDULE_TOPIC;
 
 /// The highest queue offset whose byte position in the queue's files fits an i64.
 const MAX_OFFSET: i64 = i64::MAX / 1024;

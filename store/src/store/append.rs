@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::MessageStoreConfig;
+use config::system_names::HALF_TOPIC;
 
 use super::Store;
 use crate::background::DATABASE_FAILED;
@@ -17,9 +18,6 @@ use crate::record::batch::Inner;
 use crate::record::properties::{self, name};
 use crate::record::{Properties, sys_flag};
 use crate::types::{Appended, NewMessage};
-
-/// The topic of half messages: transactions that are not committed yet.
-const HALF_TOPIC: &str = "RMQ_SYS_TRANS_HALF_TOPIC";
 
 /// How often, and after which pause, an append is repeated while one of its light queues is being deleted.
 const MAX_DELETION_RETRIES: usize = 500;

@@ -1,13 +1,12 @@
 //! The timer's files of an open store.
 
 use config::MessageStoreConfig;
+use config::system_names::TIMER_TOPIC;
 
 use super::recover::{Found, Held, TimerFiles, TimerOptions};
 use crate::error::StoreError;
 use crate::record::RecordView;
 use crate::store::Store;
-
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
 
 impl TimerFiles {
     /// As [`TimerFiles::open`], with the settings and the messages of a store.

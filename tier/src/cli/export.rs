@@ -6,12 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::BrokerSetup;
+use config::system_names;
 use store::record::{RecordView, sys_flag};
 
 use super::download::download;
 use super::pending::Pending;
 use super::remedies::{conflict_of, open_store};
-use super::{is_system_topic, say};
+use super::say;
 use crate::error::{Error, Result};
 use crate::format::Manifest;
 use crate::java::{Expiry, Exporter, JavaTier};
@@ -84,7 +85,9 @@ pub(super) async fn export(
                 if let Some(kind) = (offset < log_start).then(|| pending.kind_of(&view)).flatten() {
                     missing.entry(kind).and_modify(|first| *first = offset.min(*first)).or_insert(offset);
                 }
-                records.extend((flags & sys_flag::INNER_BATCH == 0 && !is_system_topic(topic)).then_some(view));
+                records.extend(
+                    (flags & sys_flag::INNER_BATCH == 0 && !system_names::is_service_topic(topic)).then_some(view),
+                );
             }
             exported += records.chunk_by(follows).map(|run| exporter.append(run)).sum::<Result<usize>>()?;
         }

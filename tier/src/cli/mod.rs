@@ -171,13 +171,6 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
     })
 }
 
-/// Java never reads these from its tier. `SELF_TEST_TOPIC` has the state log.
-fn is_system_topic(topic: &str) -> bool {
-    matches!(topic, "SCHEDULE_TOPIC_XXXX" | "SELF_TEST_TOPIC")
-        || topic.starts_with("rmq_sys_")
-        || topic.starts_with("RMQ_SYS_")
-}
-
 fn say(out: &mut dyn Write, line: impl std::fmt::Display) -> Result<()> {
     writeln!(out, "{line}").map_err(Error::local)
 }

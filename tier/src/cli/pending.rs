@@ -5,6 +5,9 @@ use std::path::Path;
 
 use config::MessageStoreConfig;
 use config::store_layout;
+use config::system_names::{
+    self, POSTPONED_TOPIC, REVIVE_GROUP, REVIVE_PREFIX, SCHEDULE_TOPIC, TIMER_TOPIC, TRANSACTION_GROUP,
+};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use store::Store;
@@ -15,13 +18,7 @@ use store::timer::TimerFiles;
 
 use crate::error::{Error, Result};
 
-const TIMER_TOPIC: &str = "rmq_sys_wheel_timer";
-const POSTPONED_TOPIC: &str = "rmq_sys_wheel_timer_postponed";
-const DELAY_TOPIC: &str = "SCHEDULE_TOPIC_XXXX";
-const TRANSACTION_TOPICS: [&str; 2] = ["RMQ_SYS_TRANS_HALF_TOPIC", "RMQ_SYS_TRANS_OP_HALF_TOPIC"];
-const TRANSACTION_GROUP: &str = "CID_RMQ_SYS_TRANS";
-const REVIVE_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
-const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+const TRANSACTION_TOPICS: [&str; 2] = [system_names::HALF_TOPIC, system_names::OP_HALF_TOPIC];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
@@ -94,7 +91,7 @@ impl Pending<'_> {
                 let (oldest, next) = self.timer;
                 (view.phys_offset().cast_unsigned() >= oldest || offset >= next).then_some(Kind::Scheduled)
             }
-            DELAY_TOPIC => {
+            SCHEDULE_TOPIC => {
                 let next = self.delay_levels.get(&id.saturating_add(1).to_string());
                 next.is_none_or(|next| offset >= *next).then_some(Kind::Scheduled)
             }

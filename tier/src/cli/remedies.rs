@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::store_layout;
+use config::system_names;
 use config::{BrokerSetup, Live, MessageStoreConfig};
 use store::abort::AbortFile;
 use store::deletions::{Deletion, Targets};
@@ -15,7 +16,7 @@ use store::restore_mark::RestoreMark;
 use store::{Store, StoreOptions};
 
 use super::takeover::Takeover;
-use super::{Mode, is_system_topic, say, time_text};
+use super::{Mode, say, time_text};
 use crate::alignment::{Conflict, compare};
 use crate::error::{Error, Result};
 use crate::format::{Horizons, LastRecord, Manifest, Node};
@@ -172,7 +173,9 @@ fn unknown_topics(store: &Store, root: &Path) -> Vec<Arc<str>> {
         _ => serde_json::Value::Null,
     };
     let mut topics = store.topics_except_lite();
-    topics.retain(|it| !it.starts_with('%') && !is_system_topic(it) && file["topicConfigTable"].get(&**it).is_none());
+    topics.retain(|it| {
+        !it.starts_with('%') && !system_names::is_service_topic(it) && file["topicConfigTable"].get(&**it).is_none()
+    });
     topics.sort_unstable();
     topics
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use admin::clients::{ProducerTable, version_name};
 use admin::snapshot::Snapshot;
 use admin::{Broker, PerBroker, Replicas, Target, time};
+use config::system_names::INNER_PRODUCER_GROUP;
 use maud::{Markup, html};
 use remoting::body::diagnostics::{KeyReport, Throttle};
 
@@ -219,5 +220,3 @@ fn no_clients() -> Markup {
 }
 
 const TABS: &[(&str, &str)] = &[("connections", "Connections"), ("versions", "Versions"), ("quotas", "Quotas")];
-/// Every Java client has a producer in this group, for its retries.
-const INNER_PRODUCER_GROUP: &str = "CLIENT_INNER_PRODUCER";

@@ -19,7 +19,7 @@ pub(super) fn initial_topics(broker: &BrokerConfig, store: &MessageStoreConfig) 
         TopicConfig::new(names::OFFSET_MOVED_TOPIC, 1, RW),
         TopicConfig::new(names::SCHEDULE_TOPIC, SCHEDULE_QUEUES, RW),
         TopicConfig::new(format!("{cluster}{}", names::REPLY_SUFFIX), 1, RW),
-        TopicConfig::new(format!("rmq_sys_REVIVE_LOG_{cluster}"), broker.revive_queue_num, RW),
+        TopicConfig::new(format!("{}{cluster}", names::REVIVE_PREFIX), broker.revive_queue_num, RW),
         TopicConfig::new(format!("{}{}", names::SYNC_MEMBER_PREFIX, broker.broker_name), 1, PERM_INHERIT),
         TopicConfig::new(names::HALF_TOPIC, 1, RW),
         TopicConfig::new(names::OP_HALF_TOPIC, 1, RW),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use config::system_names;
 use futures_util::future::join_all;
 use store::record::properties::name::TAGS;
 use tokio::time::Instant;
@@ -80,7 +81,7 @@ impl Batch {
     /// No message remains.
     pub(super) fn select(&mut self, filter: Filter<'_>, group: &Group) -> Result<(), Error> {
         let has_tags = filter.tags().next().is_some();
-        let is_dead_letter_topic = self.recipient.topic.starts_with("%DLQ%");
+        let is_dead_letter_topic = self.recipient.topic.starts_with(system_names::DLQ_PREFIX);
         let disposal = |delivery: &Delivery| {
             let view = message::parse(&delivery.record).ok()?;
             if has_tags {

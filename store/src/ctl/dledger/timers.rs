@@ -6,14 +6,14 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use config::system_names::TIMER_TOPIC;
+
 use super::super::{CtlError, list, read_error};
 use super::files::{copy_file, is_zero, named};
 use super::member::Member;
 use crate::store::Store;
 use crate::timer::{LogEntry, RECORD_LEN, TimerRecord};
 
-/// The topic whose records the timer log names.
-const TOPIC: &str = "rmq_sys_wheel_timer";
 /// Bytes of the timer log that are read at a time.
 const PIECE: usize = 1_000 * RECORD_LEN;
 
@@ -68,6 +68,6 @@ fn new_place(member: &Member, store: &Store, record: &TimerRecord) -> Result<Opt
         return Ok(Some(record.phys).filter(|_| store.log_range().contains(&phys)));
     }
     let Some(offset) = member.queue_offset(phys, record.size)? else { return Ok(None) };
-    let entry = store.queue(TOPIC, 0).and_then(|queue| queue.entry(offset));
+    let entry = store.queue(TIMER_TOPIC, 0).and_then(|queue| queue.entry(offset));
     Ok(entry.filter(|entry| entry.unit.size == record.size).map(|entry| entry.unit.phys))
 }
