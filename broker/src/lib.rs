@@ -1,67 +1,35 @@
 //! The broker: takes messages from producers, keeps them in the store, and hands them to consumers.
 //!
 //! [`start`] runs one broker in this process. [`parts`] shows what it consists of, [`handlers`] what it answers.
+//!
+//! The source has one folder for each layer, and a layer uses only those below it. From the top, they are `process`,
+//! `requests`, `reports`, `wiring`, `roles`, `consume`, `produce`, `cluster`, `access`, `metadata` and `base`.
 
-pub mod args;
-pub mod arrivals;
-pub mod authorization;
-mod backlog;
-mod check;
-pub mod cli;
-pub mod clients;
-mod clock_gap;
-pub mod controller_link;
-mod deletion;
-mod downloads;
-pub mod failover;
-pub mod filter;
-pub mod forward;
-mod group_start;
-pub mod group_topics;
-mod grpc;
-pub mod handlers;
-pub mod identity;
-mod inherited_tail;
-mod lag;
-pub mod lifecycle;
-pub mod limits;
-mod lite;
-pub mod long_polling;
-pub mod message;
-pub mod metrics;
-mod monotonic_clock;
-pub mod names;
-pub mod namesrv_link;
-mod offset_reuse;
-pub mod parts;
-mod periodic;
-pub mod pop;
-mod proxy_ports;
-pub mod pull;
-pub mod push;
-mod queue_search;
-pub mod quotas;
-mod recent;
-pub mod replication;
-mod retry_transfer;
-pub mod role;
-pub mod schedule;
-pub mod send;
-mod shadow;
-pub mod start_error;
-mod state_log;
-pub mod static_topics;
-pub mod stats;
-mod store_origin;
-pub mod tables;
-pub mod timer;
-pub mod transaction;
-pub mod users;
-pub mod warnings;
-mod watchdog;
+mod access;
+mod base;
+mod cluster;
+mod consume;
+mod metadata;
+mod process;
+mod produce;
+mod reports;
+mod requests;
+mod roles;
+mod wiring;
 
-pub use check::{check, check_with_proxy};
-pub use lifecycle::{Running, start, start_with_proxy};
-pub use proxy_ports::ProxyAddresses;
-pub use shadow::inherited_shadow_keys;
-pub use start_error::StartError;
+pub use access::{authorization, clients, filter, push, quotas, users};
+pub use base::{identity, limits, message, names, role};
+pub use cluster::shadow::inherited_shadow_keys;
+pub use cluster::{namesrv_link, replication, static_topics};
+pub use consume::{long_polling, pop, pull};
+pub use metadata::{group_topics, stats, tables};
+pub use process::check::{check, check_with_proxy};
+pub use process::lifecycle::{Running, start, start_with_proxy};
+pub use process::proxy_ports::ProxyAddresses;
+pub use process::{args, cli, lifecycle, warnings};
+pub use produce::{forward, schedule, send, timer, transaction};
+pub use reports::metrics;
+pub use requests::handlers;
+pub use roles::{arrivals, controller_link, failover};
+pub use wiring::start_error::StartError;
+pub use wiring::{parts, start_error};

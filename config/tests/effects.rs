@@ -128,7 +128,7 @@ fn exactly_the_keys_that_nothing_reads_are_inert() {
     check::<ControllerConfig>(include_str!("../src/controller.rs"), &controller, &mut wrong);
     check::<JraftConfig>(include_str!("../src/jraft.rs"), &controller, &mut wrong);
     let mut proxy = BTreeSet::new();
-    for dir in ["src/proxy", "../broker/src/grpc", "../grpc/src", "../proxy/src"] {
+    for dir in ["src/proxy", "../broker/src/requests/grpc", "../grpc/src", "../proxy/src"] {
         words(&Path::new(env!("CARGO_MANIFEST_DIR")).join(dir), &mut proxy);
     }
     check::<ProxyConfig>(include_str!("../src/proxy.rs"), &proxy, &mut wrong);

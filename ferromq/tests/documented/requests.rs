@@ -56,5 +56,5 @@ fn every_request_is_listed_with_its_lane_and_rights() {
         let commit = if route.commit == Commit::Wait { ", commit" } else { "" };
         format!("{} | {}{commit} | {}", row(route.code, route.lane), route.replica, rights.join(", "))
     });
-    same("protocol.md, broker", &requests("Broker", "broker/src/handlers"), &served.collect());
+    same("protocol.md, broker", &requests("Broker", "broker/src/requests/handlers"), &served.collect());
 }

@@ -1,0 +1,11 @@
+//! The connected clients: their groups, subscriptions, permissions and quotas.
+//!
+//! This layer may use `metadata` and `base`.
+
+pub mod authorization;
+pub mod clients;
+pub mod filter;
+pub mod push;
+pub mod quotas;
+pub(crate) mod recent;
+pub mod users;

@@ -1,0 +1,9 @@
+//! Talks to other servers: name servers, the replicas of the commit log, and the other masters.
+//!
+//! This layer may use `access` and all below it.
+
+pub(crate) mod inherited_tail;
+pub mod namesrv_link;
+pub mod replication;
+pub(crate) mod shadow;
+pub mod static_topics;

@@ -1,0 +1,226 @@
+//! Decides which settings a promoted shadow takes from its source, and which differences forbid a promotion.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use config::setup::addresses;
+use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, QuotaConfig};
+use remoting::body::shadow::PromotionPlan;
+
+use super::SourceSettings;
+use crate::metadata::store_origin::StoreOrigin;
+
+/// A new master takes every key that can change at runtime, except those of one host or of a role.
+const LOCAL_KEYS: [&str; 10] = [
+    "brokerIP1",
+    "brokerPermission",
+    "brokerRole",
+    "inSyncReplicas",
+    "minInSyncReplicas",
+    "allAckInSyncStateSet",
+    "asyncLearner",
+    "metricsLabel",
+    "timerStopEnqueue",
+    "indexFileWriteEnable",
+];
+/// These keys need a restart, but do not affect the existing files of a store.
+const STATIC_KEYS: [&str; 8] = [
+    "flushDiskType",
+    "totalReplicas",
+    "traceTopicEnable",
+    "msgTraceTopicName",
+    "regionId",
+    "reviveQueueNum",
+    "registerNameServerPeriod",
+    "enabledAppendPropCRC",
+];
+/// If the source sets one of these keys, the operator must choose a value for the shadow's host.
+const OPERATOR_KEYS: [&str; 11] = [
+    "adminAddresses",
+    "haAddresses",
+    "aclAllowlistEnabled",
+    "advertisedListeners",
+    "enableLmq",
+    "enableMultiDispatch",
+    "enableResourceNamespace",
+    "peerCertificateRequired",
+    "tls.config.file",
+    "tls.server.mode",
+    "tls.server.need.client.auth",
+];
+/// With each of these keys the source has something that its shadow cannot continue.
+const LOST_FEATURES: [(&str, &str); 6] = [
+    ("enableControllerMode", "automatic failover"),
+    ("enableSlaveActingMaster", "an acting master"),
+    ("messageStorePlugIn", "the messages in tiered storage"),
+    ("timerRocksDBEnable", "the state of scheduled messages in RocksDB"),
+    ("transRocksDBEnable", "the state of transactions in RocksDB"),
+    ("popConsumerKVServiceEnable", "the state of popped messages in RocksDB"),
+];
+
+/// Why a shadow is promoted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PromotionKind {
+    /// The operator stops the source, and nothing is lost.
+    Planned,
+    /// The source is lost, with its slaves.
+    Forced,
+}
+
+/// Fills in the keys, blockers and warnings that follow from the settings of both brokers.
+pub(super) fn plan(own: &BrokerSetup, source: &SourceSettings, kind: PromotionKind) -> PromotionPlan {
+    let mut plan = PromotionPlan::default();
+    inherit::<BrokerConfig>(own, source, &mut plan);
+    inherit::<MessageStoreConfig>(own, source, &mut plan);
+    inherit::<QuotaConfig>(own, source, &mut plan);
+    set_role(own, source, kind, &mut plan);
+    set_host(own, &mut plan.keys);
+    check_access(own, source, &mut plan.blockers);
+    for (key, feature) in LOST_FEATURES.into_iter().filter(|(key, _)| source.is_set(key)) {
+        let loss = format!("The new master lacks {feature} ({key}).");
+        match kind {
+            PromotionKind::Planned => plan.blockers.push(format!("{loss} Migrate in place; see docs/migration.md.")),
+            PromotionKind::Forced => plan.warnings.push(loss),
+        }
+    }
+    plan.source_address.clone_from(&source.address);
+    plan.source_log_path = source.value("storePathCommitLog").map(str::to_owned);
+    plan.source_has_json_metadata = source.value("configManagerVersion") != Some("v2")
+        && source.value("storeType").is_none_or(|kind| !kind.contains("RocksDB"));
+    plan
+}
+
+fn inherit<C: Config>(own: &BrokerSetup, source: &SourceSettings, plan: &mut PromotionPlan) {
+    let defaults = C::default();
+    for key in C::keys().iter().filter(|key| !key.trust && !key.secret && !LOCAL_KEYS.contains(&key.name)) {
+        let is_inherited = key.effect == Effect::Dynamic || STATIC_KEYS.contains(&key.name);
+        let (Some(name), Some(value)) = (key.setter.filter(|_| is_inherited), source.value(key.name)) else { continue };
+        let is_valid =
+            || config::unsupported::check_change(name, value).is_ok() && defaults.clone().set(name, value).is_ok();
+        match own.properties.get(name).map(str::trim) {
+            Some(kept) if kept != value => {
+                plan.warnings.push(format!("The new master keeps {name}={kept}, but the source has {value}."));
+            }
+            Some(_) => {}
+            None if defaults.get(key.name).as_deref() == Some(value) => {}
+            None if is_valid() => _ = plan.keys.insert(name.to_owned(), value.to_owned()),
+            None => plan.blockers.push(format!("FerroMQ rejects the source's {name}={value}. Set it on the shadow.")),
+        }
+    }
+}
+
+fn set_role(own: &BrokerSetup, source: &SourceSettings, kind: PromotionKind, plan: &mut PromotionPlan) {
+    let number = |key| source.value(key).and_then(|value| value.parse().ok()).unwrap_or(1);
+    let is_version_4 = source.origin() == StoreOrigin::RocketMq4;
+    let mut replicas: i32 = match source.value("brokerRole") {
+        Some("SYNC_MASTER") if is_version_4 => 2,
+        Some("SYNC_MASTER") => number("inSyncReplicas").max(1),
+        _ => 1,
+    };
+    // Startup of a shadow has enabled the first two keys. RocketMQ 4, which is the way back, has no timer.
+    for key in ["slaveReadEnable", "offsetCheckInSlave"].into_iter().chain(is_version_4.then_some("timerWheelEnable")) {
+        let value = own.properties.get(key).map_or("false", str::trim);
+        plan.keys.entry(key.to_owned()).or_insert_with(|| value.to_owned());
+    }
+    let mut name_servers = Vec::new();
+    if kind == PromotionKind::Forced {
+        plan.warnings.push("The new master waits for no replica until you add one.".to_owned());
+        replicas = 1;
+        name_servers.extend(addresses(own.broker.namesrv_addr.as_deref()));
+    }
+    name_servers.extend(addresses(own.properties.get("shadowOf")));
+    plan.required_slaves = replicas - 1;
+    // `mqadmin promote` adds the write permission when the slaves follow.
+    let (role, permission) = if replicas > 1 { ("SYNC_MASTER", "4") } else { ("ASYNC_MASTER", "6") };
+    let keys = [
+        ("shadowOf", ""),
+        ("namesrvAddr", &name_servers.join(";")),
+        ("brokerId", "0"),
+        ("brokerRole", role),
+        ("brokerPermission", permission),
+        ("inSyncReplicas", &replicas.to_string()),
+        ("minInSyncReplicas", &number("minInSyncReplicas").min(replicas).to_string()),
+    ];
+    plan.keys.extend(keys.map(|(key, value)| (key.to_owned(), value.to_owned())));
+}
+
+/// Saves what flags have set, so that `mqbroker -c` starts the same broker.
+fn set_host(own: &BrokerSetup, keys: &mut BTreeMap<String, String>) {
+    let root = std::path::absolute(own.store.root_dir()).unwrap_or_else(|_| own.store.root_dir());
+    let values = [
+        ("storePathRootDir", root.to_string_lossy().into_owned()),
+        ("bindAddress", own.netty_server.bind_address.clone()),
+        ("listenPort", own.netty_server.listen_port.to_string()),
+        ("brokerIP1", own.broker.broker_ip1.clone()),
+        ("brokerIP2", own.broker.broker_ip2.clone()),
+    ];
+    let missing = values.into_iter().filter(|(key, _)| own.properties.get(key).is_none());
+    keys.extend(missing.map(|(key, value)| (key.to_owned(), value)));
+}
+
+fn check_access(own: &BrokerSetup, source: &SourceSettings, blockers: &mut Vec<String>) {
+    let (auth, has_plain_acl) = (&own.auth, own.broker.acl_enable && !own.auth.authentication_enabled);
+    for (key, is_on) in [
+        ("aclEnable", auth.authentication_enabled && auth.authorization_enabled),
+        ("authenticationEnabled", auth.authentication_enabled),
+        ("authorizationEnabled", auth.authorization_enabled),
+    ] {
+        if source.is_on(key) && !is_on && !has_plain_acl {
+            blockers.push(format!("The source checks its users. Restart the shadow with {key}=true and those users."));
+        }
+    }
+    for key in OPERATOR_KEYS.into_iter().filter(|key| source.is_set(key) && own.properties.get(key).is_none()) {
+        let value = source.value(key).unwrap_or_default();
+        blockers.push(format!("The source has {key}={value}. Restart the shadow with a value for that key."));
+    }
+    let is_loopback =
+        |host: &str| host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    let is_source_local = source.address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
+    if !is_source_local && (is_loopback(&own.broker.broker_ip1) || is_loopback(&own.netty_server.bind_address)) {
+        blockers.push("Clients cannot reach the shadow on its loopback address. Restart it with --bind.".to_owned());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn plan_for(own: &str, source: &str, kind: PromotionKind) -> PromotionPlan {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), format!("shadowOf=old:1\nnamesrvAddr=new:1\nbrokerIP1=192.0.2.2\n{own}")).unwrap();
+        let source = SourceSettings::parse("192.0.2.1:10911", "V4_9_7", &source.replace(' ', "\n"));
+        plan(&BrokerSetup::read(Some(file.path())).unwrap().0, &source, kind)
+    }
+
+    #[test]
+    fn a_new_master_behaves_as_its_source_on_its_own_host() {
+        let source = "brokerRole=SYNC_MASTER flushDiskType=SYNC_FLUSH autoCreateTopicEnable=false fileReservedTime=9 \
+                      brokerIP1=192.0.2.1 storePathCommitLog=/old maxIndexNum=7";
+        let planned = plan_for("fileReservedTime=5", source, PromotionKind::Planned);
+        for line in "inSyncReplicas=2 flushDiskType=SYNC_FLUSH autoCreateTopicEnable=false timerWheelEnable=false \
+                     namesrvAddr=old:1"
+            .split(' ')
+        {
+            let (key, value) = line.split_once('=').unwrap();
+            assert_eq!(planned.keys[key], value);
+        }
+        for key in ["brokerIP1", "storePathCommitLog", "maxIndexNum", "fileReservedTime"] {
+            assert_eq!(planned.keys.get(key), None);
+        }
+        assert!(planned.blockers.is_empty() && planned.warnings.concat().contains("fileReservedTime=5"));
+        let forced = plan_for("", source, PromotionKind::Forced);
+        assert_eq!((&*forced.keys["namesrvAddr"], forced.required_slaves), ("new:1;old:1", 0));
+    }
+
+    #[test]
+    fn force_gives_up_features_but_no_protection() {
+        let blockers = |own, source| {
+            [PromotionKind::Planned, PromotionKind::Forced].map(|kind| plan_for(own, source, kind).blockers.len())
+        };
+        assert_eq!(blockers("", "enableControllerMode=true timerRocksDBEnable=false"), [1, 0]);
+        assert_eq!(blockers("bindAddress=127.0.0.1", ""), [1, 1]);
+        for line in ["aclEnable=true", "authorizationEnabled=true", "tls.server.mode=enforcing", "adminAddresses=::1"] {
+            assert_eq!((blockers("", line), blockers(line, line)), ([1, 1], [0, 0]), "{line}");
+        }
+    }
+}

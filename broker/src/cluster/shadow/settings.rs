@@ -1,0 +1,65 @@
+//! The settings of a source. A shadow saves them, because a forced promotion needs them when the source is lost.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use remoting::body::shadow::SOURCE_SETTINGS_FILE;
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::store_origin::StoreOrigin;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourceSettings {
+    /// The address for clients.
+    pub(crate) address: String,
+    /// The version in Java's notation, such as `V4_9_7`.
+    version: String,
+    keys: BTreeMap<String, String>,
+}
+
+impl SourceSettings {
+    /// `list` is the response to GET_BROKER_CONFIG. Java does not mask its secrets, so unknown and secret keys are dropped.
+    pub(super) fn parse(address: &str, version: &str, list: &str) -> SourceSettings {
+        let mut listed: BTreeMap<_, _> = list.lines().filter_map(|line| line.split_once('=')).collect();
+        let known = config::all_keys().filter(|key| !key.secret).filter_map(|key| listed.remove_entry(key.name));
+        let keys = known.map(|(key, value)| (key.to_owned(), value.trim().to_owned())).collect();
+        SourceSettings { address: address.to_owned(), version: version.to_owned(), keys }
+    }
+
+    pub(super) fn load(root: &Path) -> Option<SourceSettings> {
+        serde_json::from_slice(&std::fs::read(root.join(SOURCE_SETTINGS_FILE)).ok()?).ok()
+    }
+
+    pub(super) fn save(&self, root: &Path) -> io::Result<()> {
+        config::replace::replace(&root.join(SOURCE_SETTINGS_FILE), &serde_json::to_vec(self)?)
+    }
+
+    pub(super) fn remove(root: &Path) -> io::Result<()> {
+        std::fs::remove_file(root.join(SOURCE_SETTINGS_FILE))
+    }
+
+    pub(super) fn value(&self, key: &str) -> Option<&str> {
+        self.keys.get(key).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn is_on(&self, key: &str) -> bool {
+        self.value(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    /// Returns whether the key has any value but `false`.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        self.value(key).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
+    }
+
+    pub(super) fn origin(&self) -> StoreOrigin {
+        if self.version.starts_with("V4_") { StoreOrigin::RocketMq4 } else { StoreOrigin::Current }
+    }
+}
+
+#[test]
+fn no_secret_of_the_source_is_saved() {
+    let list = "initAuthenticationUser=hidden\nsecretKey=hidden\nbrokerName=listed";
+    let saved = serde_json::to_string(&SourceSettings::parse("", "", list)).unwrap();
+    assert!(saved.contains("listed") && !saved.contains("hidden"), "{saved}");
+}

@@ -1,0 +1,10 @@
+//! Gets messages from their queues to consumers: pulls, pops and lite topics.
+//!
+//! This layer may use `produce` and all below it.
+
+pub(crate) mod group_start;
+pub(crate) mod lite;
+pub mod long_polling;
+pub(crate) mod offset_reuse;
+pub mod pop;
+pub mod pull;

@@ -1,0 +1,122 @@
+//! The requests that carry a receipt handle, with Java's checks, codes and remarks.
+
+use std::sync::Arc;
+
+use remoting::ResponseCode;
+use remoting::body::batch_ack::BatchAck;
+use remoting::header::{AckMessage, ChangeInvisibleTime, ChangeInvisibleTimeResponse};
+use remoting::server::ConnHandle;
+
+use super::NOT_SET;
+use crate::base::message::refusal::Refusal;
+use crate::consume::pop::order::Place;
+use crate::consume::pop::record::CheckPoint;
+use crate::consume::pop::{AckError, Handle, InvisibleTime, Popper, ReceiptHandle, Redelivery, TopicKind};
+use crate::produce::send::Durable;
+
+impl Popper {
+    /// Acknowledges a message. Returns what the response waits for.
+    ///
+    /// # Errors
+    /// The message or the handle does not exist, or the acknowledgement cannot be stored.
+    pub fn ack(self: &Arc<Self>, request: &AckMessage<'_>, conn: &ConnHandle) -> Result<Option<Durable>, Refusal> {
+        let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
+        let (min, max) = self.offset_range(topic, queue_id, conn)?;
+        if !(min..=max).contains(&offset) {
+            let remark = format!("offset is illegal, key:{topic}@{queue_id}, commit:{offset}, store:{min}~{max}");
+            return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
+        }
+        let place = Place { topic, group: &request.consumer_group, queue_id };
+        let handle = Handle::parse(&request.extra_info)?;
+        self.ack_offsets(place, &handle, &[offset]).map_err(|error| self.rejection(error, place, conn))
+    }
+
+    /// Acknowledges several messages of one pop. Unknown queues and offsets are ignored, as in Java.
+    ///
+    /// # Errors
+    /// The topic kind or the bit set is malformed, or the acknowledgement cannot be stored.
+    pub fn ack_batch(
+        self: &Arc<Self>,
+        ack: &BatchAck,
+        broker: Option<&str>,
+        conn: &ConnHandle,
+    ) -> Result<Option<Durable>, Refusal> {
+        let illegal = |what: &str| {
+            Refusal::new(ResponseCode::SYSTEM_ERROR, format!("java.lang.IllegalArgumentException: {what}"))
+        };
+        let kind = TopicKind::from_flag(&ack.retry).ok_or_else(|| illegal("getRetry fail, format is wrong"))?;
+        let topic = kind.name(&ack.topic, &ack.group);
+        self.parts.store.check_restored(&topic, ack.queue_id)?;
+        let Some(queue) = self.parts.store.queue(&topic, ack.queue_id) else { return Ok(None) };
+        let range = queue.min_offset()..=queue.max_offset();
+        let bits = ack.offsets().ok_or_else(|| illegal("the bit set of the acknowledged messages cannot be read"))?;
+        let offsets: Vec<i64> = bits.filter(|offset| range.contains(offset)).take(CheckPoint::MOST).collect();
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        let handle = Handle {
+            start: ack.start,
+            pop_time: ack.pop_time,
+            invisible_time: ack.invisible_time,
+            revive_queue: ack.revive_queue,
+            kind,
+            broker: broker.filter(|name| !name.trim().is_empty()).unwrap_or(&self.parts.identity.name),
+        };
+        let place = Place { topic: &topic, group: &ack.group, queue_id: ack.queue_id };
+        self.ack_offsets(place, &handle, &offsets).map_err(|error| self.rejection(error, place, conn))
+    }
+
+    /// Changes for how long a message is invisible. Returns the parts of its new handle, and what the response waits
+    /// for.
+    ///
+    /// # Errors
+    /// The message or the handle does not exist, or the change cannot be stored.
+    pub fn change_invisible_time(
+        self: &Arc<Self>,
+        request: &ChangeInvisibleTime<'_>,
+        conn: &ConnHandle,
+    ) -> Result<(ChangeInvisibleTimeResponse, Option<Durable>), Refusal> {
+        let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
+        let (min, max) = self.offset_range(topic, queue_id, conn)?;
+        if !(min..max).contains(&offset) {
+            return Err(Refusal::new(ResponseCode::NO_MESSAGE, NOT_SET));
+        }
+        let checkpoint = Handle::parse(&request.extra_info)?;
+        let handle =
+            ReceiptHandle { group: &request.consumer_group, topic: topic.into(), queue_id, offset, checkpoint };
+        let redelivery = if request.suspend { Redelivery::Suspended } else { Redelivery::Retry };
+        match self.renew(&handle, InvisibleTime(request.invisible_time), redelivery) {
+            Ok((Handle { pop_time, invisible_time, revive_queue, .. }, durable)) => {
+                Ok((ChangeInvisibleTimeResponse { pop_time, invisible_time, revive_qid: revive_queue }, durable))
+            }
+            Err(AckError::Expired) if checkpoint.is_ordered() => Ok((ChangeInvisibleTimeResponse::default(), None)),
+            Err(AckError::Rejected(refusal)) => Err(Refusal::new(ResponseCode::SYSTEM_ERROR, refusal.remark)),
+            Err(error) => Err(self.rejection(error, handle.place(), conn)),
+        }
+    }
+
+    /// The minimum and maximum offset of a readable queue.
+    fn offset_range(&self, topic: &str, queue_id: i32, conn: &ConnHandle) -> Result<(i64, i64), Refusal> {
+        let settings = self.topic(topic)?;
+        if !(0..settings.read_queue_nums).contains(&queue_id) {
+            return Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, settings.illegal_queue(queue_id, conn.peer())));
+        }
+        self.parts.store.check_restored(topic, queue_id)?;
+        Ok(self.parts.store.queue(topic, queue_id).map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset())))
+    }
+
+    fn rejection(&self, error: AckError, place: Place<'_>, conn: &ConnHandle) -> Refusal {
+        let Place { topic, group, queue_id } = place;
+        match error {
+            AckError::Rejected(refusal) => refusal,
+            AckError::Expired => Refusal::new(ResponseCode::NO_MESSAGE, error.to_string()),
+            AckError::NotInBatch(offset) => {
+                let (old, peer) = (self.parts.offsets.query(group, topic, queue_id).unwrap_or(-1), conn.peer());
+                let remark = format!(
+                    "offset is illegal, key:{topic}@{group}@{queue_id}, old:{old}, commit:{offset}, next:-1, /{peer}"
+                );
+                Refusal::new(ResponseCode::MESSAGE_ILLEGAL, remark)
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The checkpoints of a revive queue whose messages have an owner.
+//!
+//! They can stay open for hours, and the committed offset stays before the first. So once the records after it are mostly
+//! obsolete, the open checkpoints are appended again with a bit for each acknowledged message. A copy replaces its
+//! original when it is read.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use super::open::{ACK_GRACE_MILLIS, Expired};
+use crate::base::limits::{self, Reservation};
+use crate::consume::pop::MEMORY;
+use crate::consume::pop::record::{Ack, CheckPoint};
+use crate::consume::pop::renewal::Renewal;
+
+/// The memory of a checkpoint without its names and distances.
+const FIXED_BYTES: usize = 2 * size_of::<Owned>() + 256;
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct OwnedCheckpoints {
+    /// By revive offset.
+    points: BTreeMap<i64, Owned>,
+    offsets: HashMap<String, i64>,
+    /// No renewal ends earlier while the owners have this generation.
+    first_end: i64,
+    generation: u64,
+}
+
+/// An open checkpoint. Its `bits` are the acknowledged messages.
+#[derive(Debug)]
+pub struct Owned {
+    pub point: CheckPoint<'static>,
+    pub log_end: Option<u64>,
+    pub renewal: Arc<Renewal>,
+    key: String,
+    _memory: Reservation,
+}
+
+impl OwnedCheckpoints {
+    /// Adds a checkpoint from the offset `at` of the revive queue. `own` is the name of this broker. If two pops have
+    /// one key because the clock was set back, acknowledgements apply to the later one.
+    pub fn add(
+        &mut self,
+        at: i64,
+        mut point: CheckPoint<'static>,
+        log_end: Option<u64>,
+        renewal: Arc<Renewal>,
+        own: &str,
+    ) {
+        let key = point.key(own);
+        if let Some(known) = self.offsets.insert(key.clone(), at)
+            && self.points.get(&known).is_some_and(|known| known.log_end == log_end)
+            && let Some(original) = self.points.remove(&known)
+        {
+            point.bits |= original.point.bits;
+        }
+        // The position of the group is in the original.
+        point.next = None;
+        self.first_end = self.first_end.min(renewal.end(point.pop_time));
+        let _memory = MEMORY.reserve(FIXED_BYTES + 3 * key.len() + size_of_val(&point.distances[..]));
+        self.points.insert(at, Owned { point, log_end, renewal, key, _memory });
+        self.finish(at, &[]);
+    }
+
+    /// Applies an acknowledgement.
+    pub fn ack(&mut self, ack: &Ack<'_>, own: &str) {
+        if !self.points.is_empty()
+            && let Some(at) = self.offsets.get(&ack.key(own))
+        {
+            self.finish(*at, ack.offsets());
+        }
+    }
+
+    /// Notes that messages of the checkpoint `at` are done. The checkpoint closes with its last message.
+    pub fn finish(&mut self, at: i64, offsets: &[i64]) {
+        let Some(Owned { point, .. }) = self.points.get_mut(&at) else { return };
+        for offset in offsets {
+            point.bits |= point.index_of(*offset).map_or(0, |index| 1 << index);
+        }
+        if point.unacked().next().is_none() {
+            self.remove(at);
+        }
+    }
+
+    /// Drops a checkpoint.
+    pub fn remove(&mut self, at: i64) {
+        if let Some(closed) = self.points.remove(&at)
+            && self.offsets.get(&closed.key) == Some(&at)
+        {
+            self.offsets.remove(&closed.key);
+            limits::shrink_if_sparse(&mut self.offsets);
+        }
+    }
+
+    /// The checkpoints whose renewal has ended, by offset. All acknowledgements up to `settled` (ms since the epoch) are
+    /// applied. It looks at them only if an owner has left or a known end is reached.
+    pub fn expired(&mut self, settled: i64, generation: u64) -> Vec<(i64, Expired)> {
+        let is_over = |end: i64| end.saturating_add(ACK_GRACE_MILLIS) < settled;
+        let mut expired = Vec::new();
+        if generation == self.generation && !is_over(self.first_end) {
+            return expired;
+        }
+        (self.generation, self.first_end) = (generation, i64::MAX);
+        for (at, Owned { point, log_end, renewal, .. }) in &self.points {
+            let end = renewal.end(point.pop_time);
+            self.first_end = self.first_end.min(end);
+            if is_over(end) {
+                expired.push((
+                    *at,
+                    Expired { point: point.clone(), log_end: *log_end, offsets: point.unacked().collect() },
+                ));
+            }
+        }
+        expired
+    }
+
+    /// The open checkpoints.
+    pub fn all(&self) -> impl ExactSizeIterator<Item = &Owned> {
+        self.points.values()
+    }
+
+    /// The offset of the first open checkpoint.
+    pub fn first(&self) -> Option<i64> {
+        self.points.first_key_value().map(|(at, _)| *at)
+    }
+}

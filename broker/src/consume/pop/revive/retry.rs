@@ -1,0 +1,183 @@
+//! Delivers a message again: a copy goes to the retry topic of its group.
+
+use std::sync::Arc;
+
+use config::{BrokerConfig, Live};
+use store::record::RecordView;
+use store::{NewMessage, ReadError, RecordSlice, Store};
+use workers::clock::MAX_SMALL_STEP;
+
+use super::super::origin;
+use super::super::record::CheckPoint;
+use crate::base::identity::Identity;
+use crate::base::message::MessageType;
+use crate::base::message::properties::{Known, Properties};
+use crate::base::names;
+use crate::consume::pop::clock::Timestamp;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::offsets::Offsets;
+use crate::metadata::tables::topics::TopicTable;
+use crate::produce::forward::{Destination, EscapeBridge, Forwarded, Forwarder, copy_of};
+
+/// What the copies of messages need.
+#[derive(Clone)]
+pub struct RetryParts {
+    /// Names and addresses of the broker.
+    pub identity: Arc<Identity>,
+    /// Broker keys.
+    pub config: Arc<Live<BrokerConfig>>,
+    /// Topics.
+    pub topics: Arc<TopicTable>,
+    /// Consumer groups.
+    pub groups: Arc<Groups>,
+    /// Consumer offsets.
+    pub offsets: Arc<Offsets>,
+    /// The message store.
+    pub store: Arc<Store>,
+    /// Appends the copies.
+    pub forwarder: Arc<Forwarder>,
+    /// Reads messages of other brokers.
+    pub escape: Arc<EscapeBridge>,
+}
+
+/// Stores copies of messages in retry topics.
+pub struct Retry {
+    parts: RetryParts,
+    properties: Properties,
+}
+
+/// What happened to a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retried {
+    /// It is in the retry topic.
+    Done,
+    /// It does not exist any more, or can never be stored.
+    Gone,
+    /// It cannot be stored now.
+    Later,
+}
+
+/// Whether the queue still has the messages of a check point. A topic that was created again begins anew, and its
+/// messages are elsewhere in the log.
+pub fn is_in_queue(store: &Store, point: &CheckPoint<'_>) -> bool {
+    let (Some(queue), Some(phys)) = (store.queue(&point.topic, point.queue_id), point.phys) else { return true };
+    let first = point.offset_at(0);
+    // An entry that differs may be corrupt.
+    queue.entry(first).is_none_or(|entry| entry.unit.phys == phys)
+        || match store.queue_record_now(&queue, first) {
+            Ok(_) | Err(ReadError::Expired) => queue.entry(first).is_some_and(|entry| entry.unit.phys == phys),
+            Err(_) => true,
+        }
+}
+
+impl Retry {
+    /// Creates it.
+    pub fn new(parts: RetryParts) -> Retry {
+        Retry { parts, properties: Properties::default() }
+    }
+
+    /// Whether topic and group of a check point still exist, and the topic is the one that the messages were read from.
+    pub fn is_current(&self, point: &CheckPoint<'_>) -> bool {
+        self.exists(point) && is_in_queue(&self.parts.store, point)
+    }
+
+    /// Whether this broker has topic and group of a check point.
+    fn exists(&self, point: &CheckPoint<'_>) -> bool {
+        let RetryParts { topics, groups, offsets, .. } = &self.parts;
+        // A group that was deleted without its offsets goes on there when it is created again.
+        let has_group = groups.contains(&point.group) || offsets.positions(&point.group, &point.topic).is_some();
+        has_group && topics.contains(origin(&point.topic, &point.group))
+    }
+
+    /// Stores a copy of the message at a queue offset.
+    pub fn put(&mut self, point: &CheckPoint<'_>, offset: i64) -> Retried {
+        let record = match self.record(point, offset) {
+            Ok(record) => record,
+            Err(reason) => return reason,
+        };
+        RecordView::parse(&record).map_or(Retried::Gone, |view| self.put_copy(point, &view))
+    }
+
+    /// As [`Retry::put`], for a message on the broker that the check point names.
+    pub fn put_from_elsewhere(&mut self, point: &CheckPoint<'_>, offset: i64) -> Retried {
+        let broker = point.broker.as_deref().unwrap_or_default();
+        if !self.exists(point) {
+            // No consumer of the group would read the copy here.
+            return Retried::Later;
+        }
+        match self.parts.escape.read(broker, &point.group, (&point.topic, point.queue_id, offset)) {
+            Ok(Some(record)) => match RecordView::parse(&record) {
+                // A later message belongs to a topic that was created again. A store time can be ahead of the clock.
+                Ok(view) if Timestamp(view.store_timestamp()) <= Timestamp(point.pop_time) + MAX_SMALL_STEP => {
+                    self.put_copy(point, &view)
+                }
+                _ => Retried::Gone,
+            },
+            Ok(None) => Retried::Gone,
+            Err(error) => {
+                tracing::warn!(broker, topic = %point.topic, queue = point.queue_id, offset, %error, "a message that was popped from another broker cannot be read now, trying again");
+                Retried::Later
+            }
+        }
+    }
+
+    fn put_copy(&mut self, point: &CheckPoint<'_>, view: &RecordView<'_>) -> Retried {
+        let claimed = match origin(&point.topic, &point.group) {
+            origin if origin.starts_with(names::RETRY_PREFIX) => Ok(point.topic.to_string()),
+            origin => self.parts.topics.claim_pop_retry_topic(&point.group, origin),
+        };
+        let Ok(topic) = claimed else { return Retried::Later };
+        let queue_id = self.queue(&topic, point, view.queue_id());
+        let times = view.reconsume_times().saturating_add(i32::from(!point.suspended));
+        let message = NewMessage { born_host: self.parts.identity.store_host, reconsume_times: times, ..copy_of(view) };
+        let properties = &mut self.properties;
+        properties.fill_from(view, &[]);
+        if view.reconsume_times() == 0 || properties.get(Known::FirstPopTime).is_none() {
+            properties.put(Known::FirstPopTime, itoa::Buffer::new().format(point.pop_time).as_bytes());
+        }
+        properties.put(Known::OriginGroup, point.group.as_bytes());
+        let to = Destination { topic: &topic, queue_id };
+        match self.parts.forwarder.put_changed(view, &message, to, properties) {
+            Forwarded::Done(appended) => {
+                if let Some(appended) = appended {
+                    self.parts.forwarder.count(&topic, MessageType::Normal, &appended);
+                }
+                Retried::Done
+            }
+            Forwarded::Never => Retried::Gone,
+            Forwarded::Later => Retried::Later,
+        }
+    }
+
+    /// The message at a queue offset, or what is to be done without it.
+    fn record(&self, point: &CheckPoint<'_>, offset: i64) -> Result<RecordSlice, Retried> {
+        let store = &self.parts.store;
+        store.check_restored(&point.topic, point.queue_id).map_err(|_| Retried::Later)?;
+        let queue = store.queue(&point.topic, point.queue_id).ok_or(Retried::Gone)?;
+        store.with_downloads(|| store.queue_record(&queue, offset)).map_err(|error| {
+            if matches!(error, ReadError::Expired) {
+                self.parts.forwarder.count_expired(&point.topic, &point.group);
+            }
+            match self.parts.forwarder.unreadable(Some(&point.topic), offset, error) {
+                Forwarded::Later => Retried::Later,
+                _ => Retried::Gone,
+            }
+        })
+    }
+
+    /// The queue for a message from the queue `from`. Creates the retry topic, whose messages the group reads from the
+    /// first one on.
+    fn queue(&self, topic: &str, point: &CheckPoint<'_>, from: i32) -> i32 {
+        let RetryParts { topics, offsets, .. } = &self.parts;
+        let separate = self.parts.config.load().use_separate_retry_queue;
+        let normal = separate.then(|| topics.get(origin(&point.topic, &point.group))).flatten();
+        let wanted = normal.map_or(1, |normal| normal.write_queue_nums.max(1));
+        if !topics.contains(topic) || separate {
+            topics.create_with_queues(topic, wanted);
+            for queue in (0..wanted).filter(|queue| offsets.query(&point.group, topic, *queue).is_none()) {
+                offsets.set(&point.group, topic, queue, 0);
+            }
+        }
+        if separate && from < wanted { from } else { 0 }
+    }
+}

@@ -1,0 +1,178 @@
+//! The thread of the revival.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use workers::{Periodic, Runner, Worker};
+
+use super::open::ACK_GRACE_MILLIS;
+use super::queue::{ReviveQueue, Tools};
+use super::retry::{Retry, RetryParts};
+use crate::consume::pop::clock::Timestamp;
+use crate::consume::pop::revive_log::ReviveLog;
+use crate::consume::pop::{Event, Popper, origin};
+use crate::produce::timer::Timer;
+
+/// Checkpoints with an owner are copied when this many obsolete records, plus twice their own number, follow the first.
+const MAX_OBSOLETE_RECORDS: usize = 256;
+
+/// With [`ACK_GRACE_MILLIS`], a message then returns within the default `reviveInterval` of its invisible time.
+const TURNS_PER_INTERVAL: i64 = 4;
+
+/// By revive topic and queue id.
+type Queues = BTreeMap<(usize, i32), ReviveQueue>;
+
+/// What a [`ReviveService`] works with.
+pub struct ReviveParts {
+    /// The revive topic.
+    pub log: Arc<ReviveLog>,
+    /// Has the pops that wait for retried messages.
+    pub popper: Arc<Popper>,
+    /// Delivers the records of the revive topic.
+    pub timer: Arc<Timer>,
+    /// What the copies of messages need.
+    pub retry: RetryParts,
+}
+
+/// Runs the revival.
+pub struct ReviveService {
+    parts: ReviveParts,
+    worker: Worker,
+}
+
+impl ReviveService {
+    /// Creates it; [`ReviveService::start`] starts the thread.
+    pub fn new(parts: ReviveParts) -> ReviveService {
+        ReviveService { parts, worker: Worker::new("pop-revive") }
+    }
+
+    /// Starts the thread unless it runs. It goes on after the committed offsets.
+    ///
+    /// # Errors
+    /// The system cannot start a thread.
+    pub fn start(self: &Arc<ReviveService>) -> std::io::Result<()> {
+        self.worker.start(|| {
+            self.parts.popper.set_revived(0);
+            // A replica that acts as the master starts without a promotion.
+            self.parts.popper.owners.start_serving(Timestamp::now());
+            let service = Arc::clone(self);
+            let mut queues = BTreeMap::new();
+            self.open_queues(&mut queues);
+            move |runner: &Runner| service.run(runner, queues)
+        })
+    }
+
+    /// Stops the thread.
+    pub fn stop(&self) {
+        self.worker.stop();
+        if self.parts.retry.identity.role.is_slave() {
+            // What is in flight is the concern of another broker now.
+            self.parts.popper.set_revived(i64::MAX);
+        }
+    }
+
+    /// Adds the configured queues, and those that have records from a time when `reviveQueueNum` was higher or the
+    /// cluster had another name.
+    fn open_queues(&self, queues: &mut Queues) {
+        let (RetryParts { store, offsets, .. }, log) = (&self.parts.retry, &self.parts.log);
+        for (index, topic) in self.parts.popper.revive_topics().enumerate() {
+            let configured = if topic == log.topic() { log.queues() } else { 0 };
+            for id in (0..configured).chain(store.queues_of(topic).iter().map(|queue| queue.id())) {
+                queues
+                    .entry((index, id))
+                    .or_insert_with(|| ReviveQueue::new(store.queue_or_create(topic, id), offsets));
+            }
+        }
+    }
+
+    fn run(&self, runner: &Runner, mut queues: Queues) {
+        let RetryParts { store, offsets, identity, config, .. } = &self.parts.retry;
+        let log = &self.parts.log;
+        let mut tools = Tools {
+            store,
+            offsets,
+            log,
+            popper: &self.parts.popper,
+            own: &identity.name,
+            retry: Retry::new(self.parts.retry.clone()),
+            gives_up: false,
+            revived: HashSet::new(),
+        };
+        let interval = || {
+            Duration::from_millis((config.load().revive_interval / TURNS_PER_INTERVAL).clamp(10, 60_000).unsigned_abs())
+        };
+        runner.run(&mut Periodic::new(interval, |now| self.revive_due(now.wall_millis, &mut queues, &mut tools)));
+        // After a rollback, a broker that knows no owners would deliver some acknowledged messages again.
+        if self.catches_up() {
+            queues.values_mut().for_each(|queue| queue.read(&tools));
+            self.compact(&mut queues, &tools, |_| 0);
+            queues.values_mut().for_each(|queue| queue.commit(&tools));
+        }
+    }
+
+    /// Redelivers the messages whose invisible time has ended by `now` (ms since the epoch).
+    fn revive_due(&self, now: i64, queues: &mut Queues, tools: &mut Tools<'_>) {
+        tools.gives_up = self.parts.retry.config.load().skip_when_ck_re_put_reach_max_times;
+        // The order matters: the timer sees all records that were stored before `now`, and what it has delivered
+        // is readable.
+        if !self.catches_up() {
+            return;
+        }
+        let settled = self.parts.timer.done_until().min(now);
+        if !self.catches_up() {
+            return;
+        }
+        self.open_queues(queues);
+        for queue in queues.values_mut() {
+            queue.turn(settled, now, tools);
+        }
+        // The copies are readable before their messages stop counting as in flight.
+        if !self.catches_up() {
+            return;
+        }
+        queues.values_mut().for_each(ReviveQueue::end_flights);
+        let open = queues.values().filter_map(ReviveQueue::first_timeout);
+        self.parts.popper.set_revived(open.fold(settled.saturating_sub(ACK_GRACE_MILLIS), i64::min));
+        for (topic, group) in tools.revived.drain() {
+            if let Some(topic) = self.parts.popper.topics.find(origin(&topic, &group), &group) {
+                self.parts.popper.wake(&topic, Event::Retry);
+            }
+        }
+        self.compact(queues, tools, |owned| MAX_OBSOLETE_RECORDS + 2 * owned);
+    }
+
+    /// Copies the checkpoints with an owner in queues that have more obsolete records than `limit` allows for their
+    /// number.
+    fn compact(&self, queues: &mut Queues, tools: &Tools<'_>, limit: impl Fn(usize) -> usize) {
+        for queue in queues.values_mut() {
+            let (owned, obsolete) = queue.owned_and_obsolete();
+            if obsolete <= limit(owned) {
+                continue;
+            }
+            let copier = self.parts.log.copier();
+            if self.catches_up() {
+                queue.copy_owned(&copier, tools);
+            }
+            drop(copier);
+            if self.catches_up() {
+                queue.read(tools);
+            }
+        }
+    }
+
+    /// Waits until everything that was stored so far is readable, even if the dispatch is slow; false: the service
+    /// stops.
+    fn catches_up(&self) -> bool {
+        let store = &self.parts.retry.store;
+        let end = store.wrote().get();
+        store.catch_up();
+        while store.dispatched() < end {
+            if self.worker.sleep(Duration::from_millis(10)).is_break() {
+                return false;
+            }
+            store.catch_up();
+        }
+        true
+    }
+}

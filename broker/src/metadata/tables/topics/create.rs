@@ -1,0 +1,167 @@
+//! Creates topics that do not exist when they are needed.
+
+use std::sync::Arc;
+
+use remoting::body::topic::TopicConfig;
+use thiserror::Error;
+
+use super::{PERM_INHERIT, PERM_READ, PERM_WRITE, Topic, TopicTable, Topics, perm_text};
+use crate::base::limits;
+use crate::base::names;
+
+/// Why a topic is not created automatically.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum CreateError {
+    /// The default topic does not exist.
+    #[error("the default topic[{0}] does not exist")]
+    NoDefault(String),
+    /// The default topic does not allow it.
+    #[error("the default topic[{topic}] has perm {perm}, which new topics cannot inherit")]
+    NotInheritable {
+        /// The default topic.
+        topic: String,
+        /// Its permission.
+        perm: String,
+    },
+    /// There are too many topics.
+    #[error("there are {0} topics, and clients create no more")]
+    TooMany(usize),
+}
+
+impl TopicTable {
+    /// The topic, created from `default_topic` if it does not exist. It gets the permission of the default
+    /// topic without the right to inherit, and the requested number of queues, at most those of the default
+    /// topic.
+    ///
+    /// # Errors
+    /// The default topic cannot be used, or automatic creation is off.
+    pub fn create_for_send(
+        &self,
+        name: &str,
+        default_topic: &str,
+        client_queue_nums: i32,
+        sys_flag: i32,
+        remote: &dyn std::fmt::Display,
+    ) -> Result<Arc<Topic>, CreateError> {
+        if let Some(topic) = self.get(name) {
+            return Ok(self.on_disk(topic));
+        }
+        let _no_deletion = self.deletion_lock.shared([name]);
+        let created = {
+            let mut topics = self.topics.write();
+            if let Some(topic) = topics.get(name).cloned() {
+                drop(topics);
+                return Ok(self.on_disk(topic));
+            }
+            if topics.len() >= self.most_created || limits::check_new_topic(topics.len()).is_err() {
+                tracing::warn!(topic = name, topics = topics.len(), %remote, "the topic was not created: there are too many; delete unused ones, or create this one with mqadmin");
+                return Err(CreateError::TooMany(topics.len()));
+            }
+            let Some(default) = topics.get(default_topic) else {
+                tracing::warn!(topic = name, default_topic, %remote, "the topic was not created: its default topic does not exist");
+                return Err(CreateError::NoDefault(default_topic.to_owned()));
+            };
+            let is_built_in = default_topic == names::AUTO_CREATE_TOPIC || self.system.contains(default_topic);
+            let off = is_built_in && !self.config.load().auto_create_topic_enable;
+            if off || default.perm & PERM_INHERIT == 0 {
+                let perm = if off { PERM_READ | PERM_WRITE } else { default.perm };
+                tracing::warn!(topic = name, default_topic, perm, %remote, "the topic was not created: the permission of its default topic does not allow it; create the topic with mqadmin");
+                return Err(CreateError::NotInheritable { topic: default_topic.to_owned(), perm: perm_text(perm) });
+            }
+            let queues = client_queue_nums.min(default.write_queue_nums).max(0);
+            let mut topic = TopicConfig::new(name, queues, default.perm & !PERM_INHERIT);
+            topic.topic_sys_flag = sys_flag;
+            topic.topic_filter_type = default.topic_filter_type;
+            self.put(&mut topics, topic)
+        };
+        tracing::info!(topic = name, default_topic, queues = created.write_queue_nums, %remote, "a topic was created");
+        self.changed(std::slice::from_ref(&created));
+        Ok(created)
+    }
+
+    /// The topic, created with these settings if it does not exist. Used for retry and dead letter topics. Of
+    /// an existing topic only the order is adjusted.
+    pub fn create_for_send_back(&self, name: &str, queues: i32, perm: i32, order: bool, sys_flag: i32) -> Arc<Topic> {
+        if let Some(topic) = self.get(name)
+            && topic.order == order
+        {
+            return self.on_disk(topic);
+        }
+        let _no_deletion = self.deletion_lock.shared([name]);
+        let wanted = TopicConfig { order, topic_sys_flag: sys_flag, ..TopicConfig::new(name, queues, perm) };
+        let (topic, is_changed) = self.create_or_adjust(&mut self.topics.write(), wanted);
+        if !is_changed {
+            return self.on_disk(topic);
+        }
+        self.changed(std::slice::from_ref(&topic));
+        topic
+    }
+
+    /// As [`TopicTable::create_for_send_back`] for many topics, with one write of the file. It does not wait for topics
+    /// that another thread is creating.
+    pub fn create_all_for_send_back(&self, mut wanted: Vec<TopicConfig>) {
+        wanted.retain(|wanted| self.get(&wanted.topic_name).is_none_or(|topic| topic.order != wanted.order));
+        if wanted.is_empty() {
+            return;
+        }
+        let _no_deletion = self.deletion_lock.shared(wanted.iter().map(|topic| &*topic.topic_name));
+        let changed: Vec<_> = {
+            let mut topics = self.topics.write();
+            let all = wanted.into_iter().map(|wanted| self.create_or_adjust(&mut topics, wanted));
+            all.filter(|(_, is_changed)| *is_changed).map(|(topic, _)| topic).collect()
+        };
+        self.changed(&changed);
+    }
+
+    /// Also returns whether the topic was created or changed.
+    fn create_or_adjust(&self, topics: &mut Topics<'_>, wanted: TopicConfig) -> (Arc<Topic>, bool) {
+        let topic = match topics.get(&wanted.topic_name) {
+            Some(topic) if topic.order == wanted.order => return (topic.clone(), false),
+            Some(topic) => TopicConfig { order: wanted.order, ..topic.config.clone() },
+            None => wanted,
+        };
+        let topic = self.put(topics, topic);
+        let (name, queues, order) = (&topic.topic_name, topic.write_queue_nums, topic.order);
+        tracing::info!(topic = name, queues, order, "a topic was created, or its order was changed");
+        (topic, true)
+    }
+
+    /// The topic with at least so many queues. If it does not exist, it is created readable and writable.
+    pub fn create_with_queues(&self, name: &str, queues: i32) -> Arc<Topic> {
+        let _no_deletion = self.deletion_lock.shared([name]);
+        let changed = {
+            let mut topics = self.topics.write();
+            let wanted = match topics.get(name) {
+                Some(topic) if topic.write_queue_nums.min(topic.read_queue_nums) >= queues => {
+                    let topic = topic.clone();
+                    drop(topics);
+                    return self.on_disk(topic);
+                }
+                Some(topic) => TopicConfig {
+                    read_queue_nums: topic.read_queue_nums.max(queues),
+                    write_queue_nums: topic.write_queue_nums.max(queues),
+                    ..topic.config.clone()
+                },
+                None => TopicConfig::new(name, queues, PERM_READ | PERM_WRITE),
+            };
+            self.put(&mut topics, wanted)
+        };
+        tracing::info!(topic = name, queues, "a topic was created or got more queues");
+        self.changed(std::slice::from_ref(&changed));
+        changed
+    }
+
+    /// The topic, created with these settings if it does not exist. An existing topic stays as it is.
+    pub fn create_if_absent(&self, topic: TopicConfig) -> Arc<Topic> {
+        let created = {
+            let mut topics = self.topics.write();
+            if let Some(topic) = topics.get(&topic.topic_name).cloned() {
+                drop(topics);
+                return self.on_disk(topic);
+            }
+            self.put(&mut topics, topic)
+        };
+        self.changed(std::slice::from_ref(&created));
+        created
+    }
+}

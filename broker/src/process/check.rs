@@ -1,0 +1,173 @@
+//! Validates a broker's configuration and files without changing anything: for `--check`, `-p` and startup.
+//!
+//! No rule lives here. Each step calls the function with which startup reads the same input, so both give the same
+//! error. A test corrupts each file of a store and compares the two results.
+
+mod databases;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::setup::check_directory;
+use config::{BrokerSetup, Live, ProxySetup};
+use program::check::Report;
+use program::listen;
+use remoting::SerializeType;
+use store::epochs::EpochFile;
+use store::lock::StoreLock;
+
+use crate::access::filter::ConsumerFilters;
+use crate::base::identity::{Identity, VIP_DISTANCE};
+use crate::base::message::delay_levels::DelayLevels;
+use crate::consume::pop::order::OrderedQueues;
+use crate::metadata::store_origin::StoreOrigin;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::offsets::Offsets;
+use crate::metadata::tables::request_modes::RequestModes;
+use crate::metadata::tables::static_topics::StaticTopics;
+use crate::metadata::tables::timer_counts::TimerCounts;
+use crate::metadata::tables::topics::TopicTable;
+use crate::metadata::tables::transaction_counts::TransactionCounts;
+use crate::process::proxy_ports::ProxyPorts;
+use crate::process::warnings;
+use crate::produce::schedule::Schedule;
+use crate::reports::metrics::Source;
+use crate::roles::controller_link::check_identity_files;
+use crate::wiring::start_error::StartError;
+
+/// The values that [`settings`] derives.
+pub(crate) struct Settings {
+    /// The address for clients.
+    pub(crate) addr: SocketAddr,
+    /// The port for replicas.
+    pub(crate) ha_port: u16,
+    serialize: SerializeType,
+}
+
+/// Completes the configuration and validates its values. This is the first step of startup.
+pub(crate) fn settings(setup: &mut BrokerSetup) -> Result<Settings, StartError> {
+    for warning in setup.doubtful_values() {
+        tracing::warn!("{warning}");
+    }
+    let addr = listen::address(&setup.netty_server)?;
+    setup.complete()?;
+    DelayLevels::parse(&setup.store.message_delay_level)?;
+    let ha_port = u16::try_from(setup.store.ha_listen_port).unwrap_or_default();
+    Ok(Settings { addr, ha_port, serialize: SerializeType::from_env()? })
+}
+
+/// Validates the configuration and the files that it names, for `-p`.
+pub(crate) fn configuration(mut setup: BrokerSetup, proxy: Option<&ProxySetup>) -> Result<(), StartError> {
+    settings(&mut setup)?;
+    databases::users(&setup)?;
+    proxy.map(|proxy| ProxyPorts::new(&setup, proxy)).transpose()?;
+    tls(&setup)
+}
+
+/// Reports whether a broker would start with this configuration, and how it would differ from the Java broker.
+pub fn check(mut setup: BrokerSetup, report: &mut Report) {
+    let root = setup.store.root_dir();
+    let absolute = std::path::absolute(&root).unwrap_or_else(|_| root.clone());
+    report.note(format!("the store is {} (storePathRootDir)", absolute.display()));
+    warnings::differences_from_java(&setup).for_each(|difference| report.note(difference));
+    let settings = report.step(settings(&mut setup));
+    StoreOrigin::of(&root).apply(&mut setup).into_iter().for_each(|note| report.note(note));
+    let has_directories = report.step(store::check::directories(&setup.store).map_err(StartError::from)).is_some();
+    if has_directories {
+        report.step(databases::users(&setup));
+    }
+    report.step(tls(&setup));
+    // With a rejected setting, such as DLedger, errors about the store would only be its consequences.
+    let Some(settings) = settings else { return };
+    let identity = Identity::new(&setup.broker, settings.addr.port(), settings.ha_port, settings.serialize);
+    if has_directories {
+        let migration = report.step(store::ctl::check_migration(&root).map_err(StartError::from));
+        report.step(metadata(&setup, &identity));
+        let files = report.step(store::check::files(&setup.store).map_err(StartError::from));
+        if migration.is_some() && files.is_some() && !setup.store.has_commit_log() {
+            report.note(format!(
+                "the store {} has no commit log: startup would create a new store without messages. If you expect \
+                 messages, correct storePathRootDir or storePathCommitLog",
+                absolute.display()
+            ));
+        }
+        report.step(databases::popped_messages(&setup));
+    }
+    // A broker starts without its bucket, but keeps every file then.
+    report.step(tier::check(&setup)).flatten().into_iter().for_each(|tier| report.note(tier));
+    if StoreLock::is_held(&root) {
+        report.note(format!("the store {} is in use: stop its broker before startup", root.display()));
+    }
+    ports(&setup, &settings, report);
+}
+
+/// As [`check`], for [`start_with_proxy`](crate::start_with_proxy).
+pub fn check_with_proxy(setup: BrokerSetup, proxy: Option<&ProxySetup>, report: &mut Report) {
+    let ports = proxy.and_then(|proxy| report.step(ProxyPorts::new(&setup, proxy)));
+    check(setup, report);
+    for addr in ports.into_iter().flat_map(|ports| [ports.addresses.grpc, ports.addresses.remoting]) {
+        report.port(addr, |source| StartError::Listen { addr, source });
+    }
+}
+
+fn tls(setup: &BrokerSetup) -> Result<(), StartError> {
+    program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties)?;
+    Ok(())
+}
+
+/// Loads the tables of `config/` and the files of controller mode.
+fn metadata(setup: &BrokerSetup, identity: &Identity) -> Result<(), StartError> {
+    let (config, store) = (Arc::new(Live::new(setup.broker.clone())), &setup.store);
+    let dir = store.root_dir().join("config");
+    TopicTable::load(&dir, config.clone(), store)?;
+    Groups::load(&dir, config.clone())?;
+    match store.enable_lmq {
+        true => Offsets::load_light(&dir, config.clone())?,
+        false => Offsets::load(&dir, config.clone())?,
+    };
+    ConsumerFilters::load(&dir, config)?;
+    StaticTopics::load(&dir)?;
+    TransactionCounts::load(&dir)?;
+    if store.timer_wheel_enable {
+        TimerCounts::load(&dir)?;
+    }
+    Schedule::read_offsets(&dir)?;
+    OrderedQueues::load(&dir)?;
+    RequestModes::load(&dir)?;
+    if setup.broker.enable_controller_mode {
+        EpochFile::of(store).read()?;
+        crate::produce::state_log::Inventory::read(setup)?;
+        check_identity_files(identity, store)?;
+    }
+    if let Err(error) = check_directory(&dir, "storePathRootDir") {
+        tracing::warn!("{}: {error}: topics, groups and consumer offsets cannot be saved", dir.display());
+    }
+    Ok(())
+}
+
+/// Returns the address for replicas. `brokerIP2` may belong to another network than `clients`, so the port is open on
+/// every address, as in Java, unless both are loopback addresses.
+pub(crate) fn replication_address(setup: &BrokerSetup, clients: SocketAddr, port: u16) -> SocketAddr {
+    let advertised = match setup.broker.broker_ip2.trim_matches(['[', ']']) {
+        "localhost" => Some(clients.ip()),
+        host => host.parse().ok(),
+    };
+    let loopback = advertised.filter(|ip| ip.is_loopback() && clients.ip().is_loopback());
+    SocketAddr::new(loopback.unwrap_or_else(listen::all_addresses), port)
+}
+
+fn ports(setup: &BrokerSetup, settings: &Settings, report: &mut Report) {
+    let config = &setup.broker;
+    report.metrics::<Source>(&crate::reports::metrics::settings(config));
+    let Settings { addr, ha_port, .. } = *settings;
+    let mut addresses = vec![addr];
+    // With port 0 startup chooses all three ports.
+    if addr.port() != 0 {
+        let vip = addr.port().checked_sub(VIP_DISTANCE).filter(|port| *port > 0);
+        addresses.extend(vip.map(|port| SocketAddr::new(addr.ip(), port)));
+        addresses.push(replication_address(setup, addr, ha_port));
+    }
+    for addr in addresses {
+        report.port(addr, |source| StartError::Listen { addr, source });
+    }
+}

@@ -1,0 +1,216 @@
+//! Stores the messages of clients: checks, properties, append.
+//!
+//! [`Sender::send`] takes a [`Request`] and passes on a [`Sent`]. When it returns, the message is in the log, in
+//! the order of the calls; [`Durable`] waits for flush and replication. [`Sender::answer_send`] is the layer for
+//! frames around it.
+//!
+//! A usual send allocates no memory. The topic and its queue are cached by thread (`targets`), the properties
+//! are rewritten in a buffer of the thread, and body and properties are copied once, into the log.
+
+mod answer;
+mod batch;
+mod check;
+mod delay;
+mod durable;
+mod half;
+mod put;
+mod reply;
+mod request;
+mod retry;
+mod single;
+mod targets;
+mod unique_id;
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use config::{BrokerConfig, Live, MessageStoreConfig};
+use remoting::ResponseCode;
+use store::record::MessageId;
+use store::{Appended, Store};
+
+pub(crate) use check::random_queue;
+pub use durable::Durable;
+pub(crate) use durable::respond_when_durable;
+pub use put::Message;
+pub use request::{Request, Sent};
+pub(crate) use retry::{DLQ_QUEUES, MAX_RECONSUME_VERSION};
+pub(crate) use targets::is_batch;
+pub use unique_id::UniqueIds;
+
+use crate::access::clients::QueueLocks;
+use crate::base::identity::Identity;
+use crate::base::message::delay_levels::DelayLevels;
+use crate::base::message::properties::{Known, Properties};
+use crate::base::message::refusal::Refusal;
+use crate::cluster::namesrv_link::NamesrvLink;
+use crate::cluster::replication::Ha;
+use crate::metadata::stats::Stats;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::static_topics::StaticTopics;
+use crate::metadata::tables::topics::TopicTable;
+use crate::metadata::tables::transaction_counts::TransactionCounts;
+use crate::produce::timer::Timer;
+use durable::Need;
+use targets::Targets;
+
+/// Properties that the broker always sets itself.
+const OWN: &[Known] = &[Known::Region, Known::TraceOn, Known::Cluster, Known::PopCheckPoint];
+
+/// What a [`Sender`] works with.
+pub struct SenderParts {
+    /// Broker keys.
+    pub config: Arc<Live<BrokerConfig>>,
+    /// Store keys.
+    pub store_config: Arc<Live<MessageStoreConfig>>,
+    /// Topics.
+    pub topics: Arc<TopicTable>,
+    /// Mappings of static topics.
+    pub static_topics: Arc<StaticTopics>,
+    /// Consumer groups.
+    pub groups: Arc<Groups>,
+    /// Queue locks of ordered consumers.
+    pub locks: Arc<QueueLocks>,
+    /// The message store.
+    pub store: Arc<Store>,
+    /// Counters.
+    pub stats: Arc<Stats>,
+    /// Names and addresses of the broker.
+    pub identity: Arc<Identity>,
+    /// The delay levels.
+    pub levels: Arc<DelayLevels>,
+    /// Counters of transactions.
+    pub transactions: Arc<TransactionCounts>,
+    /// The timer; `None`: timed messages are refused.
+    pub timer: Option<Arc<Timer>>,
+    /// Replication.
+    pub ha: Arc<Ha>,
+    /// The name servers.
+    pub link: Arc<NamesrvLink>,
+}
+
+/// Stores messages.
+pub struct Sender {
+    parts: SenderParts,
+    ids: UniqueIds,
+    /// The broker's own properties in the stored form, without and with traces.
+    own: [Vec<u8>; 2],
+    /// Identifies the broker in the caches of the threads, since a process can run several.
+    owner: u64,
+    /// Bytes of replies that clients have not confirmed yet.
+    unconfirmed: Arc<AtomicUsize>,
+    /// The number of connected slaves. It is set only for a store from RocketMQ 4.
+    connected_slaves: Option<Arc<AtomicUsize>>,
+}
+
+/// The cached data and buffers of a thread.
+#[derive(Default)]
+struct Local {
+    targets: Targets,
+    properties: Properties,
+    unique_key: Vec<u8>,
+    message_ids: String,
+}
+
+thread_local! {
+    static LOCAL: RefCell<Local> = RefCell::default();
+}
+
+/// A stored message or batch.
+struct Stored {
+    appended: Appended,
+    /// The queue for which it is meant, also if it is delayed.
+    queue_id: i32,
+    need: Need,
+    recall_handle: Option<String>,
+    /// Whether it is a batch in one record.
+    in_one_record: bool,
+}
+
+/// Adds the sends of this thread since the last call to the statistics. Called at the end of each read batch.
+pub fn flush_stats() {
+    LOCAL.with_borrow_mut(|local| local.targets.flush());
+}
+
+impl Sender {
+    /// A sender.
+    pub fn new(parts: SenderParts) -> Sender {
+        static OWNERS: AtomicU64 = AtomicU64::new(0);
+        let own = [false, true].map(|trace_on| {
+            let mut own = Properties::default();
+            own.append(Known::Region, parts.identity.region.as_bytes());
+            own.append(Known::TraceOn, if trace_on { b"true" } else { b"false" });
+            own.append(Known::Cluster, parts.identity.cluster.as_bytes());
+            own.as_bytes().to_vec()
+        });
+        Sender {
+            ids: UniqueIds::new(parts.identity.store_host.ip()),
+            own,
+            connected_slaves: None,
+            owner: OWNERS.fetch_add(1, Ordering::Relaxed),
+            unconfirmed: Arc::default(),
+            parts,
+        }
+    }
+
+    /// Stores a message or a batch, and returns what `answer` makes of the result. The result borrows from
+    /// buffers of the thread, so `answer` must not send.
+    ///
+    /// Consumers see the message after the next [`Store::dispatch`], and the statistics after [`flush_stats`].
+    /// The server calls both once for all requests of a read.
+    ///
+    /// # Errors
+    /// The message is refused and not stored.
+    pub fn send<R>(&self, request: &Request<'_>, answer: impl FnOnce(Sent<'_>) -> R) -> Result<R, Refusal> {
+        if self.is_closed() {
+            return Err(Refusal::busy());
+        }
+        let config = self.parts.config.load();
+        let sent = LOCAL.with_borrow_mut(|local| {
+            let chosen = self.check(&mut local.targets, &config, request)?;
+            local.message_ids.clear();
+            let stored = match request.fields.batch {
+                true => self.send_batch(&config, local, request, &chosen)?,
+                false => self.send_one(&config, local, request, &chosen)?,
+            };
+            let (queue_id, queue_offset) = chosen.as_requested(stored.queue_id, stored.appended.queue_offset);
+            let unique_key = local.properties.text(Known::UniqueKey);
+            Ok(answer(Sent {
+                message_id: &local.message_ids,
+                queue_id,
+                queue_offset,
+                transaction_id: unique_key,
+                recall_handle: stored.recall_handle.as_deref(),
+                batch_id: unique_key.filter(|_| stored.in_one_record),
+                trace_on: config.trace_on,
+                durable: self.durable(stored.need, stored.appended.end),
+            }))
+        });
+        sent.inspect_err(|refusal: &Refusal| {
+            if refusal.code != ResponseCode::NOT_LEADER_FOR_QUEUE {
+                self.parts.stats.put_failures.add([1]);
+            }
+        })
+    }
+
+    /// Whether all messages are refused before any check: on a slave, and while the store is busy. With
+    /// `enableSlaveActingMaster` the store of a slave refuses them.
+    pub(crate) fn is_closed(&self) -> bool {
+        let parts = &self.parts;
+        parts.identity.role.is_slave() && !parts.config.load().enable_slave_acting_master
+            || parts.store.page_cache_busy()
+    }
+
+    /// Adds the id of a stored message to the ids of a request.
+    fn add_message_id(&self, ids: &mut String, phys_offset: u64) {
+        if !ids.is_empty() {
+            ids.push(',');
+        }
+        ids.push_str(self.message_id(phys_offset).text(&mut [0; 56]));
+    }
+
+    fn message_id(&self, phys_offset: u64) -> MessageId {
+        MessageId { host: self.parts.store.store_host(), phys_offset }
+    }
+}

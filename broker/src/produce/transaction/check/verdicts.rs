@@ -1,0 +1,226 @@
+//! Carries out the verdicts of the transaction check: asks producers, appends half messages again, or gives them
+//! up.
+
+use std::collections::HashSet;
+use std::time::{Duration, Instant};
+
+use remoting::body::topic::TopicConfig;
+use remoting::header::CheckTransactionState;
+use store::record::{MessageId, NewRecord, RecordView, Version, sys_flag};
+use store::{Appended, NewMessage};
+
+use super::Checker;
+use crate::access::clients::Client;
+use crate::access::push::check_transaction;
+use crate::base::message::MessageType;
+use crate::base::message::properties::Known;
+use crate::base::names;
+use crate::metadata::tables::topics::{PERM_READ, PERM_WRITE};
+use crate::produce::forward::{self, Destination, Forwarded, NoDestination};
+use crate::produce::transaction::Half;
+use crate::produce::transaction::half::original_offset;
+use crate::produce::transaction::half_states::State;
+use crate::produce::transaction::rules::Verdict;
+
+/// The number of unsent bytes to a producer above which it gets no further requests.
+const UNREAD: usize = 1 << 20;
+/// How long the broker waits until a producer has read them.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The number of half messages of each kind that a pass names in the log.
+const LOGGED: u64 = 8;
+
+/// Notes of one pass.
+#[derive(Default)]
+pub(super) struct Notes {
+    /// Connections of producers that do not read their requests.
+    deaf: HashSet<u64>,
+    /// Half messages without a producer that can be asked.
+    unasked: u64,
+    given_up: u64,
+    /// Half messages without a valid target.
+    aimless: u64,
+}
+
+impl Notes {
+    pub(super) fn log(&self) {
+        let Notes { unasked, given_up, aimless, .. } = self;
+        if *unasked > LOGGED || *given_up > LOGGED || *aimless > 0 {
+            tracing::warn!(
+                unasked,
+                given_up,
+                aimless,
+                "open transactions could not be checked, were given up, or have no valid target"
+            );
+        }
+    }
+}
+
+impl Checker {
+    /// Carries out a verdict.
+    pub(super) fn carry_out(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
+        if !forward::destination_was_deleted(&self.parts.store, view) {
+            let forwarded = self.apply(verdict, view, notes);
+            // The topic may have been deleted since.
+            if !matches!(forwarded, Forwarded::Never) || !forward::destination_was_deleted(&self.parts.store, view) {
+                return forwarded;
+            }
+        }
+        // Recorded like a rollback, so that replicas drop it too.
+        let (newest, _) = self.parts.half_states.end(view.queue_offset());
+        self.parts.ops.add(0, newest);
+        Forwarded::Never
+    }
+
+    fn apply(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
+        let half = Half::of(view);
+        if self.parts.forwarder.goes_elsewhere() {
+            return self.hand_over(view, &half);
+        }
+        self.properties.fill_from(view, &[]);
+        let mut number = itoa::Buffer::new();
+        match verdict {
+            Verdict::GiveUp => return self.give_up(view, &half, notes),
+            Verdict::PutBack if half.prepared_offset.is_none() => {
+                self.properties.put(Known::PreparedQueueOffset, number.format(view.queue_offset()).as_bytes());
+            }
+            Verdict::PutBack | Verdict::Wait => {}
+            Verdict::Ask => {
+                let times = half.times_checked().saturating_add(1);
+                self.properties.put(Known::CheckTimes, number.format(times).as_bytes());
+            }
+        }
+        let forwarded = self.put(names::HALF_TOPIC, view);
+        let Forwarded::Done(Some(appended)) = forwarded else { return forwarded };
+        match self.parts.half_states.moved(view.queue_offset(), appended.queue_offset) {
+            State::Open if verdict == Verdict::Ask => self.ask(view, &half, &appended, notes),
+            // The commit records the end.
+            State::Open | State::Committing => {}
+            State::Ended | State::Committed => self.parts.ops.add(0, appended.queue_offset),
+        }
+        forwarded
+    }
+
+    /// Converts the half message into one of another broker.
+    fn hand_over(&mut self, view: &RecordView<'_>, half: &Half<'_>) -> Forwarded {
+        let Some((topic, _)) = half.destination() else {
+            return self.parts.forwarder.never(view, &NoDestination::Missing);
+        };
+        self.properties.fill_from(view, &[Known::PreparedQueueOffset, Known::RealQueueId]);
+        self.properties.put(Known::TransactionPrepared, b"true");
+        let message = NewMessage {
+            sys_flag: view.sys_flag() | sys_flag::TRANSACTION_PREPARED,
+            properties: self.properties.as_bytes(),
+            ..forward::copy_of(view)
+        };
+        let forwarded = self.parts.forwarder.hand_over(view, topic, &message);
+        if let Forwarded::Done(_) = forwarded {
+            self.parts.half_states.end(view.queue_offset());
+        }
+        forwarded
+    }
+
+    fn give_up(&mut self, view: &RecordView<'_>, half: &Half<'_>, notes: &mut Notes) -> Forwarded {
+        let topic = TopicConfig::new(names::TRANS_CHECK_MAX_TIME_TOPIC, 1, PERM_READ | PERM_WRITE);
+        self.parts.topics.create_if_absent(topic);
+        let forwarded = self.put(names::TRANS_CHECK_MAX_TIME_TOPIC, view);
+        let Forwarded::Done(_) = forwarded else { return forwarded };
+        notes.given_up += 1;
+        if notes.given_up <= LOGGED {
+            tracing::error!(
+                topic = half.topic,
+                group = half.group,
+                unique_key = half.unique_key,
+                times = half.times_checked(),
+                "an open transaction was not ended in time: its message was moved to {}",
+                names::TRANS_CHECK_MAX_TIME_TOPIC
+            );
+        }
+        self.parts.half_states.end(view.queue_offset());
+        if let Some(topic) = half.topic {
+            self.parts.counts.discarded(topic);
+        }
+        forwarded
+    }
+
+    /// Appends the half message with the prepared properties to queue 0 of a topic.
+    fn put(&mut self, topic: &str, view: &RecordView<'_>) -> Forwarded {
+        let forwarder = &self.parts.forwarder;
+        let prepared_transaction_offset = if topic == names::HALF_TOPIC { original_offset(view) + 1 } else { 0 };
+        let copy = NewMessage { prepared_transaction_offset, ..forward::copy_of(view) };
+        let forwarded = forwarder.put_changed(view, &copy, Destination { topic, queue_id: 0 }, &mut self.properties);
+        if let Forwarded::Done(Some(appended)) = &forwarded {
+            forwarder.count(topic, MessageType::Transaction, appended);
+        }
+        forwarded
+    }
+
+    /// Asks a producer of the group if one is connected. The attempt counts in any case.
+    fn ask(&mut self, view: &RecordView<'_>, half: &Half<'_>, appended: &Appended, notes: &mut Notes) {
+        let (Some((topic, queue_id)), Some(group)) = (half.destination(), half.group) else {
+            notes.aimless += 1;
+            return;
+        };
+        // Everybody can join a group. The request contains the message, so it goes only to those who may send to the
+        // topic.
+        let is_suitable = |producer: &Client| {
+            !notes.deaf.contains(&producer.conn.id())
+                && self.parts.users.may_publish(producer.user.as_deref(), producer.conn.peer().ip(), topic)
+        };
+        let Some(producer) = self.parts.producers.for_transaction_check(group, topic, is_suitable) else {
+            notes.unasked += 1;
+            if notes.unasked <= LOGGED {
+                tracing::warn!(
+                    group,
+                    topic,
+                    "an open transaction cannot be checked: no producer of its group that may send to the topic is connected"
+                );
+            }
+            return;
+        };
+        // The client's copy does not wait for a flush.
+        self.properties.put(Known::Wait, b"false");
+        self.properties.shorten(0);
+        let record = NewRecord {
+            version: Version::for_topic(topic.len()),
+            body_crc: view.body_crc(),
+            queue_id,
+            flag: view.flag(),
+            queue_offset: appended.queue_offset,
+            phys_offset: appended.phys_offset as i64,
+            sys_flag: view.sys_flag(),
+            born_timestamp: view.born_timestamp(),
+            born_host: view.born_host(),
+            store_timestamp: view.store_timestamp(),
+            store_host: view.store_host(),
+            reconsume_times: view.reconsume_times(),
+            prepared_transaction_offset: 0,
+            body: view.body(),
+            topic,
+            properties: self.properties.as_bytes(),
+            crc_property: false,
+        };
+        let mut body = vec![0; record.encoded_len()];
+        record.encode(&mut body);
+        let id = MessageId { host: self.parts.store.store_host(), phys_offset: appended.phys_offset };
+        let header = CheckTransactionState {
+            bname: Some(self.parts.identity.name.as_str().into()),
+            topic: Some(names::HALF_TOPIC.into()),
+            tran_state_table_offset: appended.queue_offset,
+            commit_log_offset: appended.phys_offset as i64,
+            msg_id: half.unique_key.map(Into::into),
+            transaction_id: half.unique_key.map(Into::into),
+            offset_msg_id: Some(id.to_string().into()),
+            ..CheckTransactionState::default()
+        };
+        check_transaction::push(&producer, &header, body);
+        let limit = Instant::now() + PATIENCE;
+        while producer.queued() > UNREAD && producer.is_open() {
+            if Instant::now() > limit {
+                tracing::warn!(group, peer = %producer.client(), "a producer does not read from its connection: another producer is asked about the transaction");
+                notes.deaf.insert(producer.id());
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Consumer lag: what a group has yet to consume. Metrics and admin requests share this one calculation.
+//!
+//! Lag is the sum of *ready* messages, which no consumer has, and messages *in flight*, which are pulled or popped and
+//! not consumed. Only readable queues count, and no expired message.
+
+mod estimate;
+mod message;
+mod report;
+mod unread;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::{BrokerConfig, Live, MessageStoreConfig};
+use remoting::body::consume_stats::OffsetWrapper;
+use remoting::body::heartbeat::MessageModel;
+use store::clock::now_millis;
+use store::{Queue, Store};
+
+pub(crate) use self::estimate::TopicLag;
+use crate::access::clients::Consumers;
+use crate::access::filter::{ConsumerFilters, Filter, TagFilter};
+use crate::base::identity::Identity;
+use crate::base::names;
+use crate::consume::lite::LiteTopics;
+use crate::consume::pop::Popper;
+use crate::metadata::stats::Stats;
+use crate::metadata::tables::offsets::{Offsets, RequestSubscription};
+use crate::metadata::tables::topics::{Topic, TopicTable};
+use crate::wiring::parts::Parts;
+
+/// Calculates consumer lag.
+pub(crate) struct ConsumerLag {
+    config: Arc<Live<BrokerConfig>>,
+    store_config: Arc<Live<MessageStoreConfig>>,
+    topics: Arc<TopicTable>,
+    offsets: Arc<Offsets>,
+    consumers: Arc<Consumers>,
+    filters: Arc<ConsumerFilters>,
+    popper: Arc<Popper>,
+    lite: Arc<LiteTopics>,
+    store: Arc<Store>,
+    stats: Arc<Stats>,
+    identity: Arc<Identity>,
+}
+
+/// Where a group is in a queue.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    /// Messages from here to `fetched` are in flight. Popped ones may lie anywhere before, and count as the last ones.
+    consumed: i64,
+    /// Messages from here on are ready.
+    fetched: i64,
+    /// For a group that pops: the real offset of its oldest unacknowledged message.
+    oldest_popped: Option<i64>,
+}
+
+impl ConsumerLag {
+    pub(crate) fn new(parts: &Parts) -> ConsumerLag {
+        ConsumerLag {
+            config: parts.config.clone(),
+            store_config: parts.store_config.clone(),
+            topics: parts.topics.clone(),
+            offsets: parts.offsets.clone(),
+            consumers: parts.clients.consumers.clone(),
+            filters: parts.filters.clone(),
+            popper: parts.popper.clone(),
+            lite: parts.lite().clone(),
+            store: parts.store.clone(),
+            stats: parts.stats.clone(),
+            identity: parts.identity.clone(),
+        }
+    }
+
+    /// The topics in which a group has a position and that it still consumes, with their retry topics, sorted.
+    pub(crate) fn topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
+        self.consumed_topics(group, self.offsets.topics_except_lite(group).into_iter().collect())
+    }
+
+    /// As [`ConsumerLag::topics_of`], and those that its members subscribe to without having a position.
+    pub(crate) fn subscribed_topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
+        let subscribed = self.consumers.membership(group).into_iter().flat_map(|it| it.subscriptions.into_keys());
+        self.consumed_topics(group, subscribed.chain(self.offsets.topics_except_lite(group)).collect())
+    }
+
+    fn consumed_topics(&self, group: &str, mut names: BTreeSet<String>) -> Vec<Arc<Topic>> {
+        let config = self.config.load();
+        let retries: Vec<_> = names.iter().flat_map(|name| self.popper.retry_topics(&config, name, group)).collect();
+        names.extend(retries.iter().map(|retry| retry.topic_name.clone()));
+        names.extend(Some(names::retry_topic(group)).filter(|own| self.has_unread_retries(group, own)));
+        names.iter().filter(|name| self.consumes(group, name)).filter_map(|name| self.topics.get(name)).collect()
+    }
+
+    /// False if the group has members, and neither their heartbeats nor recent requests name the topic. Unread retries always count.
+    pub(crate) fn consumes(&self, group: &str, topic: &str) -> bool {
+        if self.has_unread_retries(group, topic) {
+            return true;
+        }
+        let owner = self.topics.retry_owner(topic).filter(|owner| *owner.group == *group);
+        let topic = owner.as_ref().map_or(topic, |owner| &owner.topic);
+        self.consumers.subscription_count(group) == 0
+            || self.consumers.subscription(group, topic).is_some()
+            || self.with_recent_request(group, topic, |_| ()).is_some()
+    }
+
+    fn is_retry_topic_of(&self, group: &str, topic: &str) -> bool {
+        let Some(name) = topic.strip_prefix(names::RETRY_PREFIX) else { return false };
+        self.topics.retry_owner(topic).map_or(name == group, |owner| *owner.group == *group)
+    }
+
+    fn has_unread_retries(&self, group: &str, topic: &str) -> bool {
+        let next = |queue: &Queue| self.offsets.query(group, topic, queue.id()).unwrap_or(0).max(queue.min_offset());
+        self.is_retry_topic_of(group, topic)
+            && self.store.queues_of(topic).iter().any(|queue| next(queue) < queue.max_offset())
+    }
+
+    /// Reads the subscription of the latest pop or pull, unless it is older than `subscriptionExpiredTimeout`.
+    fn with_recent_request<T>(
+        &self,
+        group: &str,
+        topic: &str,
+        read: impl FnOnce(&RequestSubscription) -> T,
+    ) -> Option<T> {
+        let (pops, pulls) = (self.popper.topics.find(topic, group), self.offsets.pulls(group, topic));
+        let both = pops.iter().map(|pops| &pops.requested).chain(pulls.iter().map(|pulls| &pulls.subscription));
+        let oldest = now_millis().saturating_sub(self.config.load().subscription_expired_timeout).max(1);
+        both.max_by_key(|request| request.used_at()).filter(|request| request.used_at() >= oldest).map(read)
+    }
+
+    /// The filter of a group; `None` if all messages count. Retries have matched it before.
+    fn filter(&self, group: &str, topic: &str) -> Option<Filter> {
+        if !self.config.load().estimate_accumulation || topic.starts_with(names::RETRY_PREFIX) {
+            return None;
+        }
+        self.known_filter(group, topic)
+            .filter(|filter| !matches!(filter, Filter::Tags(tags) if *tags == TagFilter::all()))
+    }
+
+    /// Returns the filter of the group's members, or else that of a recent request.
+    fn known_filter(&self, group: &str, topic: &str) -> Option<Filter> {
+        match self.consumers.subscription(group, topic) {
+            Some(subscription) if subscription.is_tag_type() => Some(Filter::Tags(TagFilter::of(&subscription))),
+            Some(it) => {
+                self.filters.get(topic, group)?;
+                self.filters.for_request(topic, group, it.expression_type.as_deref(), it.sub_string.as_deref()).ok()
+            }
+            None => match self.with_recent_request(group, topic, RequestSubscription::expression)? {
+                Some(it) => self.filters.for_request(topic, group, Some(&it.kind), Some(&it.text)).ok(),
+                None => Some(Filter::Tags(TagFilter::all())),
+            },
+        }
+    }
+
+    /// `None`: the group has not begun to consume the topic, so it is unknown where it will start.
+    fn progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
+        let (topic, min) = (queue.topic(), queue.reported_min_offset().max(0));
+        if let Some((taken, oldest)) = self.popper.progress(group, queue) {
+            let fetched = taken.next.max(min);
+            return Some(Progress { consumed: fetched - taken.in_flight, fetched, oldest_popped: Some(oldest) });
+        }
+        let members = self.consumers.find(group, topic);
+        let pulled = self.offsets.pulls(group, topic).and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());
+        let committed = self.offsets.query(group, topic, queue.id());
+        let has_begun = || {
+            self.offsets.positions(group, topic).is_some_and(|positions| !positions.is_empty())
+                || self.is_retry_topic_of(group, topic)
+        };
+        let consumed = match members.as_ref().map(|members| members.message_model) {
+            // Its members keep their offsets themselves.
+            Some(Some(MessageModel::Broadcasting)) => pulled.or(committed)?,
+            _ if committed.is_some() || has_begun() => committed.unwrap_or(min),
+            Some(_) => pulled?,
+            None => return None,
+        };
+        if consumed < min && !self.identity.role.is_slave() {
+            self.stats.expired.observe(group, queue, consumed);
+        }
+        let consumed = consumed.max(min);
+        Some(Progress { consumed, fetched: pulled.unwrap_or(consumed).max(consumed), oldest_popped: None })
+    }
+
+    /// The offsets of a topic's readable queues as admin tools show them. Their differences are the lag without the group's
+    /// filter. A queue has no time if tiered storage is unavailable, because operators need the offsets then too.
+    pub(crate) fn offsets(&self, group: &str, topic: &Topic) -> Vec<OffsetWrapper> {
+        let (mut offsets, delivered): (Vec<_>, Vec<_>) =
+            (0..topic.read_queue_nums).map(|id| self.queue_offsets(group, &topic.topic_name, id)).unzip();
+        let times = self.store.map_with_downloads(delivered, |last| {
+            last.as_ref().map_or(Ok(None), |(queue, offset)| self.store.try_store_time(queue, *offset))
+        });
+        for (offsets, time) in offsets.iter_mut().zip(times) {
+            if let Ok(Some(time)) = time {
+                offsets.last_timestamp = time;
+            }
+        }
+        offsets
+    }
+
+    /// Also returns the last delivered message.
+    fn queue_offsets(&self, group: &str, topic: &str, queue_id: i32) -> (OffsetWrapper, Option<(Arc<Queue>, i64)>) {
+        let queue = self.store.queue(topic, queue_id);
+        let progress = queue.as_ref().and_then(|queue| self.progress(group, queue));
+        let (consumer_offset, pull_offset) = match progress {
+            Some(progress) => (progress.consumed, progress.fetched),
+            None => {
+                let first = queue.as_ref().map_or(0, |queue| queue.reported_min_offset());
+                let consumed = self.offsets.query(group, topic, queue_id).unwrap_or(first).max(0);
+                (consumed, self.offsets.query_pull(group, topic, queue_id).unwrap_or(0).max(consumed))
+            }
+        };
+        // As in Java the time is that of the last popped message: `brokerConsumeStats` hides a queue without a time.
+        let delivered =
+            if progress.is_some_and(|it| it.oldest_popped.is_some()) { pull_offset } else { consumer_offset };
+        let broker_offset = queue.as_ref().map_or(0, |queue| queue.max_offset().max(0));
+        let last = queue.filter(|_| delivered > 0).map(|queue| (queue, delivered - 1));
+        (OffsetWrapper { broker_offset, consumer_offset, last_timestamp: 0, pull_offset }, last)
+    }
+}

@@ -1,0 +1,72 @@
+//! The lag of a group in a topic as GET_DIAGNOSTICS reports it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use remoting::body::diagnostics::{QueueProgress, TopicProgress};
+use store::clock::now_millis;
+
+use super::ConsumerLag;
+use super::estimate::{Messages, QueueLag};
+use crate::metadata::stats::{MESSAGES, Stats};
+use crate::metadata::tables::topics::Topic;
+
+impl ConsumerLag {
+    /// See [`ConsumerLag::of_topic`] for `deadline`.
+    pub(crate) fn report(&self, group: &str, topic: &Topic, stats: &Stats, deadline: Instant) -> TopicProgress {
+        let name = topic.topic_name.as_str();
+        let owner = self.topics.retry_owner(name).filter(|owner| *owner.group == *group);
+        let origin = owner.as_ref().map_or(name, |owner| &owner.topic);
+        let popped_at = self.popper.topics.find(origin, group).map_or(0, |pops| pops.requested.used_at());
+        let pulled_at = self.offsets.pulls(group, name).map_or(0, |pulls| pulls.subscription.used_at());
+        let mut queues: Vec<_> =
+            self.of_queues(group, topic, deadline).iter().map(|lag| self.queue_report(group, lag)).collect();
+        queues.sort_by_key(|queue| queue.id);
+        // Offsets also advance over messages that a filter skips or a slave delivers.
+        let config = self.config.load();
+        let counts_all =
+            config.estimate_accumulation && !config.slave_read_enable && self.filter(group, name).is_none();
+        TopicProgress {
+            topic: name.to_owned(),
+            read_queues: u32::try_from(topic.read_queue_nums).unwrap_or(0),
+            pops: popped_at > pulled_at,
+            request_age: Some(popped_at.max(pulled_at)).filter(|at| *at > 0).map(|at| unsigned(now_millis() - at)),
+            delivered: stats.find_reading(group, name).filter(|_| counts_all).map(|reading| reading.got.sum(MESSAGES)),
+            queues,
+        }
+    }
+
+    /// All lite topics of a parent count as one queue.
+    pub(crate) fn lite_report(&self, group: &str, parent: Arc<Topic>) -> Option<TopicProgress> {
+        let lag = self.of_lite_group(&group.into(), parent)?;
+        let queues = vec![QueueProgress { id: -1, ..counts(lag.total, lag.ready) }];
+        Some(TopicProgress { topic: lag.topic.topic_name.clone(), pops: true, queues, ..TopicProgress::default() })
+    }
+
+    fn queue_report(&self, group: &str, lag: &QueueLag) -> QueueProgress {
+        let committed = self.offsets.query(group, lag.queue.topic(), lag.queue.id()).filter(|offset| *offset >= 0);
+        QueueProgress {
+            id: lag.queue.id(),
+            end: unsigned(lag.end),
+            consumed: unsigned(lag.consumed),
+            expired: committed.map_or(0, |committed| unsigned(lag.queue.reported_min_offset() - committed)),
+            oldest: lag.oldest.map(unsigned),
+            ..counts(lag.total, lag.ready)
+        }
+    }
+}
+
+fn counts(total: Messages, ready: Messages) -> QueueProgress {
+    let millis = |age: Duration| u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+    QueueProgress {
+        lag: unsigned(total.count),
+        in_flight: unsigned(total.count - ready.count),
+        age: total.age.map(millis),
+        ready_age: ready.age.map(millis),
+        ..QueueProgress::default()
+    }
+}
+
+fn unsigned(value: i64) -> u64 {
+    u64::try_from(value).unwrap_or(0)
+}

@@ -1,0 +1,46 @@
+//! Topics, and the messages put into them.
+
+use program::metrics::Series;
+use remoting::{Histogram, RequestCode};
+
+use super::remoting::each_result;
+use crate::base::message::MessageType;
+use crate::metadata::stats::Recorded;
+use crate::reports::metrics::scrape::{Scrape, is_retry_or_dlq};
+
+pub(in crate::reports::metrics) fn permission(scrape: &Scrape, series: &mut Series<'_>) {
+    series.add(&[], scrape.parts().config.load().broker_permission);
+}
+
+pub(in crate::reports::metrics) fn number(scrape: &Scrape, series: &mut Series<'_>) {
+    series.add(&[], scrape.topics.len());
+}
+
+pub(in crate::reports::metrics) fn messages_in(scrape: &Scrape, series: &mut Series<'_>) {
+    each_size(scrape, |labels, bytes| series.add(labels, bytes.count()));
+}
+
+pub(in crate::reports::metrics) fn bytes_in(scrape: &Scrape, series: &mut Series<'_>) {
+    each_size(scrape, |labels, bytes| series.add(labels, bytes.sum()));
+}
+
+pub(in crate::reports::metrics) fn sizes(scrape: &Scrape, series: &mut Series<'_>) {
+    each_size(scrape, |labels, bytes| series.add_histogram(labels, bytes));
+}
+
+/// Calls `add` with the labels and the sizes of the messages of each topic and type.
+fn each_size(scrape: &Scrape, mut add: impl FnMut(&[&str], &Histogram)) {
+    for topic in scrape.topics.iter().filter(|topic| !is_retry_or_dlq(&topic.topic_name)) {
+        for message_type in MessageType::ALL {
+            if let Some(bytes) = topic.stats.histograms.get(Recorded::Size(message_type)) {
+                add(&[&topic.topic_name, message_type.name(), scrape.is_system(&topic.topic_name)], bytes);
+            }
+        }
+    }
+}
+
+pub(in crate::reports::metrics) fn change_times(scrape: &Scrape, series: &mut Series<'_>) {
+    let requests = [RequestCode::UPDATE_AND_CREATE_TOPIC, RequestCode::UPDATE_AND_CREATE_TOPIC_LIST];
+    // Administrators cannot change system topics.
+    each_result(scrape, &requests, |result, millis| series.add_histogram(&[result, "false"], millis));
+}

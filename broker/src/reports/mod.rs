@@ -1,0 +1,7 @@
+//! Read-only views across all services: metrics, consumer lag, and the backlog for tools and retention.
+//!
+//! This layer may use `wiring` and all below it.
+
+pub(crate) mod backlog;
+pub(crate) mod lag;
+pub mod metrics;

@@ -1,0 +1,121 @@
+//! GET_BACKLOG (900009): see [`remoting::body::backlog`].
+//!
+//! Every user may send it, and learns about the groups on which it has Get. Get on the cluster, which shows all offsets
+//! anyway, also shows all subscriptions, so that a drain overlooks none.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use auth::ResourceKind;
+use remoting::body::backlog::{Backlog, Part, Subscription};
+use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::{Reply, RequestCode, ResponseCode, header};
+
+use super::diagnostics::get;
+use crate::access::users::Users;
+use crate::base::identity::Identity;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::queue_limit;
+use crate::metadata::tables::topics::TopicTable;
+use crate::reports::backlog::BacklogCounter;
+use crate::requests::handlers::access::{Access, Action, Names};
+use crate::requests::handlers::route::{Commit, OnReplica, Route};
+
+pub(super) const ROUTE: Route = Route {
+    code: RequestCode::GET_BACKLOG,
+    lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
+    access: &[Access::Group(Names::Optional("consumerGroup"), &[Action::Get])],
+    create: |parts| {
+        Arc::new(GetBacklog {
+            identity: parts.identity.clone(),
+            users: parts.users.clone(),
+            topics: parts.topics.clone(),
+            groups: parts.groups.clone(),
+            counter: BacklogCounter::new(parts),
+        })
+    },
+};
+
+header! {
+    /// `consumerGroup` limits the subscriptions to one group.
+    pub struct BacklogRequest<'a> {
+        "part" part: Cow<'a, str>,
+        "consumerGroup" consumer_group: Option<Cow<'a, str>>,
+    }
+}
+
+struct GetBacklog {
+    identity: Arc<Identity>,
+    users: Arc<Users>,
+    topics: Arc<TopicTable>,
+    groups: Arc<Groups>,
+    counter: BacklogCounter,
+}
+
+impl Handler for GetBacklog {
+    type Request<'a> = BacklogRequest<'a>;
+
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        self.respond(cx, &request).unwrap_or_else(|rejection| rejection).into()
+    }
+}
+
+impl GetBacklog {
+    fn respond(&self, cx: &Cx<'_>, request: &BacklogRequest<'_>) -> Result<Reply, Reply> {
+        let invalid = |remark: &str| Reply::error(ResponseCode::INVALID_PARAMETER, remark.to_owned());
+        let part =
+            Part::from_name(&request.part).ok_or_else(|| invalid("part is not subscriptions, blocked or pending"))?;
+        let check_role = || match self.identity.role.is_slave() {
+            true => Err(Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "only a master knows the backlog")),
+            false => Ok(()),
+        };
+        check_role()?;
+        let principal = self.users.principal(cx.conn(), cx.request());
+        let may_get = |kind, name: &str| principal.authorize([get(kind, name)]).is_ok();
+        let _body =
+            cx.hold(2 * cx.body().len()).ok_or_else(|| Reply::error(ResponseCode::SYSTEM_BUSY, "out of memory"))?;
+        let mut others: Vec<Subscription> = match cx.body() {
+            [] => Vec::new(),
+            body => serde_json::from_slice(body).map_err(|_| invalid("the body is no list of subscriptions"))?,
+        };
+        let mut groups =
+            request.consumer_group.as_ref().map_or_else(|| self.groups.names(), |name| vec![name.to_string()]);
+        if part == Part::Pending {
+            let allowed = principal.require([get(ResourceKind::Cluster, &self.identity.cluster)]);
+            allowed.map_err(|rejection| Reply::error(ResponseCode::NO_PERMISSION, rejection.to_string()))?;
+        } else if part == Part::Blocked || !may_get(ResourceKind::Cluster, &self.identity.cluster) {
+            groups.retain(|group| may_get(ResourceKind::Group, group));
+            others.retain(|it| may_get(ResourceKind::Group, &it.group) && may_get(ResourceKind::Topic, &it.topic));
+        }
+        let own = self.counter.subscriptions(&groups);
+        let _list = queue_limit::hold_list(cx, own.len() + others.len())?;
+        let mut backlog = Backlog::default();
+        backlog.draining_since = self.topics.draining_since();
+        match part {
+            Part::Pending => self.counter.count_pending(own, others, &mut backlog),
+            Part::Blocked => {
+                backlog.blocked = self.counter.blocked(own, others);
+                backlog.expired = self.counter.expired();
+                if request.consumer_group.is_none() {
+                    backlog.abandoned = self.counter.abandoned();
+                }
+                for list in [&mut backlog.expired, &mut backlog.abandoned] {
+                    list.retain(|it| match &it.group {
+                        Some(group) => groups.contains(group),
+                        None => request.consumer_group.is_none() && may_get(ResourceKind::Topic, &it.topic),
+                    });
+                }
+                backlog.overdue =
+                    self.counter.overdue().filter(|_| may_get(ResourceKind::Cluster, &self.identity.cluster));
+            }
+            _ => backlog.subscriptions = own,
+        }
+        // A broker that has lost its role meanwhile has forgotten what is in flight.
+        check_role()?;
+        let body = serde_json::to_vec(&backlog)
+            .map_err(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
+        Ok(Reply::ok().body(body))
+    }
+}

@@ -1,0 +1,169 @@
+//! GET_DIAGNOSTICS (900001): what `mqadmin doctor` and the web console need, and Java's requests do not show.
+//!
+//! Every user may send it. The lists have only the topics and groups on which the sender has Get; rejections and
+//! configuration keys need Get on the cluster.
+
+mod groups;
+mod keys;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use auth::{Need, ResourceKind};
+use remoting::body::diagnostics::{Diagnostics, Part, TopicReport};
+use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::{Reply, RequestCode, ResponseCode, header};
+use store::Store;
+
+use self::groups::GroupReports;
+use self::keys::KeyReports;
+use crate::access::authorization::{Principal, recent_denials};
+use crate::access::quotas::Quotas;
+use crate::access::users::Users;
+use crate::base::identity::Identity;
+use crate::base::names;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::queue_limit;
+use crate::metadata::tables::topics::{Topic, TopicTable};
+use crate::requests::handlers::access::{Access, Action, Names};
+use crate::requests::handlers::route::{Commit, OnReplica, Route};
+
+pub(super) const ROUTE: Route = Route {
+    code: RequestCode::GET_DIAGNOSTICS,
+    lane: Lane::Blocking,
+    replica: OnReplica::Serve,
+    commit: Commit::NoWait,
+    access: &[Access::Group(Names::Optional("consumerGroup"), &[Action::Get])],
+    create: |parts| {
+        Arc::new(GetDiagnostics {
+            identity: parts.identity.clone(),
+            users: parts.users.clone(),
+            quotas: parts.quotas.clone(),
+            topics: parts.topics.clone(),
+            groups: parts.groups.clone(),
+            store: parts.store.clone(),
+            group_reports: GroupReports::new(parts),
+            key_reports: KeyReports::new(parts.settings.clone()),
+        })
+    },
+};
+
+/// A page ends after so many topics, or queues and members of groups.
+const PAGE_ENTRIES: usize = 10_000;
+
+header! {
+    /// See [`remoting::body::diagnostics`].
+    pub struct DiagnosticsRequest<'a> {
+        "part" part: Cow<'a, str>,
+        "after" after: Option<Cow<'a, str>>,
+        "consumerGroup" consumer_group: Option<Cow<'a, str>>,
+    }
+}
+
+struct GetDiagnostics {
+    identity: Arc<Identity>,
+    users: Arc<Users>,
+    quotas: Arc<Quotas>,
+    topics: Arc<TopicTable>,
+    groups: Arc<Groups>,
+    store: Arc<Store>,
+    group_reports: GroupReports,
+    key_reports: KeyReports,
+}
+
+impl Handler for GetDiagnostics {
+    type Request<'a> = DiagnosticsRequest<'a>;
+
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        let principal = self.users.principal(cx.conn(), cx.request());
+        let after = request.after.as_deref().unwrap_or_default();
+        let of_cluster = |report: &dyn Fn() -> Diagnostics| match principal
+            .require([get(ResourceKind::Cluster, &self.identity.cluster)])
+        {
+            Ok(()) => encode(&report()),
+            Err(rejection) => Reply::error(ResponseCode::NO_PERMISSION, rejection.to_string()),
+        };
+        match Part::from_name(&request.part) {
+            Some(Part::Topics) => self.topics(cx, &principal, after).unwrap_or_else(|busy| busy),
+            Some(Part::Groups) => {
+                self.groups(cx, &principal, request.consumer_group.as_deref(), after).unwrap_or_else(|busy| busy)
+            }
+            Some(Part::Rejections) => of_cluster(&|| Diagnostics {
+                denials: recent_denials(),
+                throttles: self.quotas.recent_rejections(),
+                ..Diagnostics::default()
+            }),
+            Some(Part::Config) => {
+                of_cluster(&|| Diagnostics { keys: self.key_reports.list(), ..Diagnostics::default() })
+            }
+            _ => Reply::error(ResponseCode::INVALID_PARAMETER, "part is not topics, groups, rejections or config"),
+        }
+        .into()
+    }
+}
+
+impl GetDiagnostics {
+    fn topics(&self, cx: &Cx<'_>, principal: &Principal, after: &str) -> Result<Reply, Reply> {
+        let all = self.topics.snapshot();
+        let mut page = Diagnostics::default();
+        let rest = &all[all.partition_point(|topic| topic.topic_name.as_str() <= after)..];
+        let _held = queue_limit::hold_list(cx, rest.len().min(PAGE_ENTRIES))?;
+        for topic in rest {
+            let name = topic.topic_name.as_str();
+            if principal.authorize([get(ResourceKind::Topic, name)]).is_err() {
+                page.restricted = true;
+            } else if page.topics.len() == PAGE_ENTRIES {
+                page.next = page.topics.last().map(|last| last.name.clone());
+                break;
+            } else {
+                page.topics.push(topic_report(&self.store, topic, self.topics.system.contains(name)));
+            }
+        }
+        Ok(encode(&page))
+    }
+
+    fn groups(&self, cx: &Cx<'_>, principal: &Principal, only: Option<&str>, after: &str) -> Result<Reply, Reply> {
+        let mut names = only.map_or_else(|| self.groups.names(), |name| vec![name.to_owned()]);
+        names.retain(|name| name.as_str() > after && (only.is_some() || !names::is_system_group(name)));
+        names.sort_unstable();
+        let (mut page, mut listed, mut entries) = (Diagnostics::default(), Vec::<groups::Listed>::new(), 0);
+        for name in names {
+            if principal.authorize([get(ResourceKind::Group, &name)]).is_err() {
+                page.restricted = true;
+            } else if entries >= PAGE_ENTRIES {
+                page.next = listed.last().map(|last| last.name.clone());
+                break;
+            } else if let Some(group) = self.groups.get(&name).map(|config| self.group_reports.list(name, config)) {
+                entries += group.entries();
+                listed.push(group);
+            }
+        }
+        let _held = queue_limit::hold_list(cx, entries)?;
+        page.groups = self.group_reports.report(listed);
+        Ok(encode(&page))
+    }
+}
+
+fn topic_report(store: &Store, topic: &Topic, system: bool) -> TopicReport {
+    let queues = u32::try_from(topic.read_queue_nums.max(topic.write_queue_nums)).unwrap_or(0);
+    let mut report =
+        TopicReport { name: topic.topic_name.clone(), queues, perm: topic.perm, system, end: 0, messages: 0 };
+    for queue in store.queues_of(&topic.topic_name).iter().filter(|queue| queue.id() != names::STATE_QUEUE) {
+        let [min, max] = [queue.min_offset(), queue.max_offset()].map(|offset| u64::try_from(offset).unwrap_or(0));
+        report.end = report.end.saturating_add(max);
+        report.messages = report.messages.saturating_add(max.saturating_sub(min));
+    }
+    report
+}
+
+pub(super) fn get(kind: ResourceKind, name: &str) -> Need<'_> {
+    Need { kind, name: Some(name), actions: &[Action::Get] }
+}
+
+/// No Java program reads it, so it is plain JSON.
+fn encode(body: &Diagnostics) -> Reply {
+    match serde_json::to_vec(body) {
+        Ok(body) => Reply::ok().body(body),
+        Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
+    }
+}

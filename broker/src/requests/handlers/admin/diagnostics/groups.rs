@@ -1,0 +1,154 @@
+//! The reports of consumer groups.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use config::{BrokerConfig, Live};
+use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
+use remoting::body::heartbeat::MessageModel;
+use remoting::body::subscription_group::SubscriptionGroupConfig;
+use remoting::body::topic::PERM_READ;
+use remoting::server::Protocol;
+use store::Store;
+
+use super::topic_report;
+use crate::access::clients::{Consumers, Member};
+use crate::access::quotas::Quotas;
+use crate::base::names;
+use crate::consume::lite;
+use crate::consume::pull::cold_limits::ColdControl;
+use crate::metadata::stats::{Stats, now_millis};
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::topics::{Topic, TopicTable};
+use crate::reports::lag::ConsumerLag;
+use crate::wiring::parts::Parts;
+
+/// For the reads of the commit log and the queues, for one page.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// A client that is still throttled has tried again within this time.
+const MAX_THROTTLE_AGE_MS: u64 = 15_000;
+
+pub(super) struct GroupReports {
+    config: Arc<Live<BrokerConfig>>,
+    topics: Arc<TopicTable>,
+    groups: Arc<Groups>,
+    consumers: Arc<Consumers>,
+    quotas: Arc<Quotas>,
+    cold: Arc<ColdControl>,
+    stats: Arc<Stats>,
+    store: Arc<Store>,
+    lag: ConsumerLag,
+}
+
+/// A group with its topics and members, which decide the size of its report.
+pub(super) struct Listed {
+    pub(super) name: String,
+    config: Arc<SubscriptionGroupConfig>,
+    topics: Vec<Arc<Topic>>,
+    members: Vec<(Member, Option<SubscriptionSummary>)>,
+}
+
+impl Listed {
+    pub(super) fn entries(&self) -> usize {
+        let queues: usize = self.topics.iter().map(|topic| usize::try_from(topic.read_queue_nums).unwrap_or(0)).sum();
+        1 + queues + self.members.len()
+    }
+
+    /// Whether a rejected request was one of its members, for one of its topics.
+    fn is_throttled_by(&self, throttle: &Throttle) -> bool {
+        let is_sender = |(Member { client, .. }, _): &(Member, _)| {
+            let addresses = [client.conn.peer(), client.conn.client()].map(|address| address.ip().to_string());
+            client.user.as_deref() == throttle.user.as_deref()
+                && throttle.address.as_ref().is_none_or(|address| addresses.contains(address))
+        };
+        self.topics.iter().any(|topic| Some(&topic.topic_name) == throttle.topic.as_ref())
+            && self.members.iter().any(is_sender)
+    }
+}
+
+impl GroupReports {
+    pub(super) fn new(parts: &Parts) -> GroupReports {
+        GroupReports {
+            config: parts.config.clone(),
+            topics: parts.topics.clone(),
+            groups: parts.groups.clone(),
+            consumers: parts.clients.consumers.clone(),
+            quotas: parts.quotas.clone(),
+            cold: parts.cold.clone(),
+            stats: parts.stats.clone(),
+            store: parts.store.clone(),
+            lag: ConsumerLag::new(parts),
+        }
+    }
+
+    pub(super) fn list(&self, name: String, config: Arc<SubscriptionGroupConfig>) -> Listed {
+        let topics = match lite::bound_topic(&config) {
+            Some(parent) => Vec::from_iter(self.topics.get(parent)),
+            None => self.lag.subscribed_topics_of(&name),
+        };
+        Listed { topics, members: self.consumers.subscribers(&name), name, config }
+    }
+
+    pub(super) fn report(&self, groups: Vec<Listed>) -> Vec<GroupReport> {
+        let mut throttles = self.quotas.recent_rejections();
+        throttles.retain(|throttle| throttle.receives && throttle.age < MAX_THROTTLE_AGE_MS);
+        let deadline = Instant::now() + READ_TIMEOUT;
+        groups.into_iter().map(|group| self.group(group, &throttles, deadline)).collect()
+    }
+
+    fn group(&self, group: Listed, throttles: &[Throttle], deadline: Instant) -> GroupReport {
+        let name = group.name.as_str();
+        let model = self.consumers.find(name, "").and_then(|found| found.message_model);
+        let broadcasting = model == Some(MessageModel::Broadcasting);
+        let progress = |topic: &Arc<Topic>| match lite::bound_topic(&group.config) {
+            Some(_) => self.lag.lite_report(name, topic.clone()),
+            None => Some(self.lag.report(name, topic, &self.stats, deadline)),
+        };
+        let dead_letters = self.topics.get(&format!("{}{name}", names::DLQ_PREFIX));
+        let dead_letters = dead_letters.map(|topic| topic_report(&self.store, &topic, false)).unwrap_or_default();
+        let cold_reads = (self.cold.is_on() && self.cold.is_used_up(name)).then(|| Throttle {
+            key: "cgColdReadThreshold".to_owned(),
+            receives: true,
+            ..Throttle::default()
+        });
+        GroupReport {
+            broadcasting,
+            dead_letters: dead_letters.messages,
+            dead_letters_end: dead_letters.end,
+            disabled_by: self.blocks(&group, broadcasting),
+            throttles: throttles.iter().filter(|it| group.is_throttled_by(it)).cloned().chain(cold_reads).collect(),
+            topics: group.topics.iter().filter_map(progress).collect(),
+            members: group.members.into_iter().map(member).collect(),
+            name: group.name,
+        }
+    }
+
+    fn blocks(&self, group: &Listed, broadcasting: bool) -> Vec<Block> {
+        let of_group = [
+            (self.config.load().broker_permission & PERM_READ == 0).then_some(Block::Broker),
+            (!group.config.consume_enable).then_some(Block::Group),
+            (broadcasting && !group.config.consume_broadcast_enable).then_some(Block::Broadcast),
+        ];
+        let of_topics = group.topics.iter().flat_map(|topic| {
+            let name = &topic.topic_name;
+            [
+                self.groups.is_read_forbidden(&group.name, name).then(|| Block::Forbidden(name.clone())),
+                (topic.perm & PERM_READ == 0).then(|| Block::Topic(name.clone())),
+            ]
+        });
+        of_group.into_iter().chain(of_topics).flatten().collect()
+    }
+}
+
+fn member((Member { client, seen }, subscriptions): (Member, Option<SubscriptionSummary>)) -> MemberReport {
+    MemberReport {
+        address: client.conn.client().to_string(),
+        client_id: client.id.to_string(),
+        grpc: client.conn.protocol() == Protocol::Grpc,
+        heartbeat_age: Some(u64::try_from(now_millis() - seen).unwrap_or(0)),
+        language: client.language.name().to_owned(),
+        subscriptions,
+        user: client.user.as_deref().map(str::to_owned),
+        version: client.version,
+    }
+}

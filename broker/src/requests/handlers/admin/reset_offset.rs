@@ -1,0 +1,208 @@
+//! INVOKE_BROKER_TO_RESET_OFFSET (222): resets a group to a time or an offset.
+//!
+//! With `useServerSideResetOffset` (the default) the group's next pull of each queue gets the new offset.
+//! Otherwise the connected members are notified (220) and reset themselves.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use config::{BrokerConfig, Live};
+use remoting::body::fastjson::ObjectKey;
+use remoting::body::message_queue::MessageQueue;
+use remoting::body::offset_table::ResetOffsets;
+use remoting::header;
+use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::{Language, Reply, RequestCode, ResponseCode};
+use store::Store;
+use store::lmq::{QUEUE_ID, split_lite};
+use store::queue::Bound;
+
+use super::ask_consumer;
+use crate::access::clients::Consumers;
+use crate::access::push;
+use crate::base::identity::Identity;
+use crate::base::message::refusal::Refusal;
+use crate::consume::lite::{LiteTopics, bound_topic};
+use crate::consume::pop::Popper;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::offsets::Offsets;
+use crate::metadata::tables::topics::{Topic, TopicTable};
+use crate::requests::handlers::access::{Access, Action, Names};
+use crate::requests::handlers::answers::{NOT_SET, json};
+use crate::requests::handlers::route::{Commit, OnReplica, Route};
+
+pub(super) const ROUTE: Route = Route {
+    code: RequestCode::INVOKE_BROKER_TO_RESET_OFFSET,
+    lane: Lane::Blocking,
+    replica: OnReplica::Forward,
+    commit: Commit::Wait,
+    access: &[
+        Access::Group(Names::Field("group"), &[Action::Update]),
+        Access::Topic(Names::Field("topic"), &[Action::Update]),
+    ],
+    create: |parts| {
+        Arc::new(ResetOffset {
+            config: parts.config.clone(),
+            identity: parts.identity.clone(),
+            topics: parts.topics.clone(),
+            groups: parts.groups.clone(),
+            offsets: parts.offsets.clone(),
+            popper: parts.popper.clone(),
+            lite: parts.lite().clone(),
+            consumers: parts.clients.consumers.clone(),
+            store: parts.store.clone(),
+        })
+    },
+};
+
+/// Resets the offsets of groups.
+struct ResetOffset {
+    config: Arc<Live<BrokerConfig>>,
+    identity: Arc<Identity>,
+    topics: Arc<TopicTable>,
+    groups: Arc<Groups>,
+    offsets: Arc<Offsets>,
+    popper: Arc<Popper>,
+    lite: Arc<LiteTopics>,
+    consumers: Arc<Consumers>,
+    store: Arc<Store>,
+}
+
+impl Handler for ResetOffset {
+    type Request<'a> = header::ResetOffset<'a>;
+
+    fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
+        tracing::info!(
+            group = &*request.group,
+            topic = &*request.topic,
+            timestamp = request.timestamp,
+            force = request.is_force,
+            peer = %cx.conn().client(),
+            "an administrator resets offsets"
+        );
+        let done = if self.config.load().use_server_side_reset_offset {
+            self.on_this_side(&request)
+        } else {
+            self.at_the_members(&request, cx.request().language == Language::CPP)
+        };
+        done.unwrap_or_else(|refusal| refusal).into()
+    }
+}
+
+impl ResetOffset {
+    /// Sets the offsets for the group's next pulls and pops.
+    fn on_this_side(&self, request: &header::ResetOffset<'_>) -> Result<Reply, Reply> {
+        if self.identity.role.is_slave() {
+            return Err(Reply::error(ResponseCode::SYSTEM_ERROR, "Can not reset offset in slave broker"));
+        }
+        let (topic, group) = (request.topic.as_ref(), request.group.as_ref());
+        let Some(settings) = self.topics.get(topic) else {
+            return Err(Reply::error(ResponseCode::TOPIC_NOT_EXIST, format!("Topic {topic} does not exist")));
+        };
+        let Some(group_settings) = self.groups.get(group) else {
+            let remark = format!("Group {group} does not exist");
+            return Err(Reply::error(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
+        };
+        if bound_topic(&group_settings) == Some(topic) {
+            let remark = format!("{group} is a lite group: reset it in a lite topic, %LMQ%${topic}$NAME");
+            return Err(Reply::error(ResponseCode::INVALID_PARAMETER, remark));
+        }
+        if split_lite(topic).is_some() && self.end(topic, QUEUE_ID) == 0 {
+            // Tools ask each broker of the parent for all queues. Only one has the lite topic, and Java's stops at an error.
+            return match request.queue_id {
+                ..0 => Ok(json(&self.table(topic, Vec::new()))),
+                _ => Err(Reply::error(ResponseCode::TOPIC_NOT_EXIST, format!("Topic {topic} does not exist"))),
+            };
+        }
+        let by_time = |ids| self.by_time(topic, ids, request.timestamp);
+        let mut moved: Vec<(i32, i64)> = match request.offset.filter(|offset| *offset != -1) {
+            _ if request.queue_id < 0 => by_time(0..settings.read_queue_nums)?,
+            None => by_time(request.queue_id..request.queue_id.saturating_add(1))?,
+            Some(offset) => {
+                let queue = self.store.queue(topic, request.queue_id);
+                let (min, max) = queue.map_or((0, 0), |queue| (queue.min_offset(), queue.max_offset()));
+                if min >= 0 && offset < min || offset > max.saturating_add(1) {
+                    let remark = format!("Target offset {offset} not in consume queue range [{min}-{max}]");
+                    return Err(Reply::error(ResponseCode::SYSTEM_ERROR, remark));
+                }
+                vec![(request.queue_id, offset)]
+            }
+        };
+        moved.retain(|(id, _)| settings.has_queue(*id));
+        if moved.is_empty() {
+            return Err(Reply::error(ResponseCode::SYSTEM_ERROR, "No queues to reset."));
+        }
+        let saved = self.popper.reset_offsets(group, topic, &moved);
+        self.lite.offset_reset(group, topic);
+        saved.map_err(|error| {
+            Reply::error(ResponseCode::SYSTEM_ERROR, format!("the offsets are reset, but cannot be saved: {error}"))
+        })?;
+        Ok(json(&self.table(topic, moved)))
+    }
+
+    /// Notifies the members. A group moves forward only with `force`.
+    fn at_the_members(&self, request: &header::ResetOffset<'_>, as_list: bool) -> Result<Reply, Reply> {
+        let (topic, group) = (request.topic.as_ref(), request.group.as_ref());
+        let Some(settings) = self.topics.get(topic) else {
+            let remark = format!("[reset-offset] reset offset failed, no topic in this broker. topic={topic}");
+            return Err(Reply::error(ResponseCode::TOPIC_NOT_EXIST, remark));
+        };
+        let table = self.table(topic, self.wanted(&settings, request)?);
+        let members = self.consumers.membership(group).map(|membership| membership.members).unwrap_or_default();
+        if members.is_empty() {
+            let remark = format!(
+                "Consumer not online, so can not reset offset, Group: {group} Topic: {topic} Timestamp: {}",
+                request.timestamp
+            );
+            return Err(Reply::error(ResponseCode::CONSUMER_NOT_ONLINE, remark));
+        }
+        let header = header::ResetOffset {
+            group: group.into(),
+            topic: topic.into(),
+            queue_id: -1,
+            timestamp: request.timestamp,
+            ..Default::default()
+        };
+        for member in members {
+            ask_consumer::check_knows_status(&member.client)?;
+            push::reset_offset::push(&member.client.conn, &header, &table, as_list);
+        }
+        Ok(json(&table).remark(NOT_SET))
+    }
+
+    /// The new offsets of the members.
+    fn wanted(&self, topic: &Topic, request: &header::ResetOffset<'_>) -> Result<Vec<(i32, i64)>, Reply> {
+        let (name, group) = (topic.topic_name.as_str(), request.group.as_ref());
+        let place = |(id, wanted): (i32, i64)| {
+            let Some(consumed) = self.offsets.query(group, name, id) else {
+                let remark = format!("THe consumer group <{group}> not exist");
+                return Err(Reply::error(ResponseCode::SYSTEM_ERROR, remark));
+            };
+            let wanted = wanted.max(0);
+            Ok((id, if request.is_force { wanted } else { wanted.min(consumed) }))
+        };
+        let timestamp = if request.timestamp == -1 { -1 } else { request.timestamp.max(0) };
+        self.by_time(name, 0..topic.write_queue_nums, timestamp)?.into_iter().map(place).collect()
+    }
+
+    /// The offset of each queue for a time; the maximum offset for a negative time.
+    fn by_time(&self, topic: &str, ids: Range<i32>, timestamp: i64) -> Result<Vec<(i32, i64)>, Reply> {
+        let offsets = self.store.map_with_downloads(ids, |&id| {
+            self.store.check_restored(topic, id)?;
+            match self.store.queue(topic, id).filter(|_| timestamp >= 0) {
+                Some(queue) => Ok((id, self.store.try_search_offset(&queue, timestamp, Bound::Lower)?)),
+                None => Ok((id, self.end(topic, id))),
+            }
+        });
+        offsets.into_iter().collect::<Result<_, _>>().map_err(|error| Refusal::from(error).into())
+    }
+
+    fn end(&self, topic: &str, id: i32) -> i64 {
+        self.store.queue(topic, id).map_or(0, |queue| queue.max_offset())
+    }
+
+    fn table(&self, topic: &str, offsets: Vec<(i32, i64)>) -> ResetOffsets {
+        let queue = |id: i32| ObjectKey(MessageQueue::new(topic, &self.identity.name, id));
+        ResetOffsets { offset_table: offsets.into_iter().map(|(id, offset)| (queue(id), offset)).collect() }
+    }
+}

@@ -1,0 +1,446 @@
+//! Requests to another broker of the group for the tables that are not in the log.
+//!
+//! Topics and groups come in pages of [`PAGE`] entries. If a table changes between two pages it is read from
+//! the beginning. The caller gets a whole table or an error.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use remoting::body::fastjson::{self, JsonError};
+use remoting::body::kv::KvTable;
+use remoting::body::request_mode::MessageRequestModes;
+use remoting::body::subscription_group::SubscriptionGroupTable;
+use remoting::body::topic::{DataVersion, TopicConfigAndMapping};
+use remoting::client::{Client, ClientError};
+use remoting::header::{ExchangeHAInfo, GetAllSubscriptionGroup, GetAllTopicConfig};
+use remoting::{Command, RequestCode, ResponseCode};
+use serde::de::DeserializeOwned;
+use store::timer::Marks;
+use thiserror::Error;
+
+use crate::access::users::{PAGE_AFTER, PAGED};
+use crate::base::identity::{Identity, VIP_DISTANCE};
+use crate::metadata::tables::offsets::{LiteOffsetList, OffsetTables};
+use crate::metadata::tables::timer_counts::TimerMetricsBody;
+use crate::produce::schedule::DelayOffsets;
+use crate::produce::state_log::Source;
+use crate::produce::timer::DELIVERS_POSTPONED;
+
+/// The field of a response to 906 by which a master says that it writes the state log; `false` if its disk has failed.
+pub(crate) const STATE_LOG_FIELD: &str = "stateLog";
+/// The field of a request 43 and of its response by which brokers agree on pages for the offsets of lite topics.
+pub(crate) const LITE_PAGED_FIELD: &str = "litePaged";
+
+/// Entries of a page.
+const PAGE: i32 = 2000;
+/// How long a page may take.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long all pages of a table may take.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long other answers may take.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Why another broker's table was not taken over. Our table is unchanged.
+#[derive(Debug, Error)]
+pub enum SyncError {
+    /// The request failed.
+    #[error(transparent)]
+    Call(#[from] ClientError),
+    /// The broker refused the request.
+    #[error("code {code}: {remark}")]
+    Refused {
+        /// The response code.
+        code: i32,
+        /// The remark.
+        remark: String,
+    },
+    /// The body cannot be read.
+    #[error("the answer cannot be read: {0}")]
+    Body(#[from] JsonError),
+    /// The answer is not the whole table.
+    #[error("the answer is not whole")]
+    Partial,
+    /// The users of the master cannot be taken over.
+    #[error(transparent)]
+    Users(#[from] auth::CopyError),
+    /// The table was taken over but not saved; the next copy saves it.
+    #[error(transparent)]
+    Disk(#[from] store::StoreError),
+}
+
+/// A broker's answer about replication (906).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HaInfo {
+    /// Its replication address.
+    pub ha_addr: Option<String>,
+    /// The end of its log when it started.
+    pub flush_offset: Option<i64>,
+    /// Its address for clients.
+    pub addr: Option<String>,
+}
+
+/// A table that comes in pages.
+trait Paged: DeserializeOwned + Default {
+    /// The field of an answer that holds the number of entries.
+    const TOTAL: &'static str;
+    /// Whether the request goes to the second port, as in Java.
+    const SECOND_PORT: bool;
+
+    /// The request for the page that begins at an entry, with at most `max` entries. An empty version stands for any.
+    fn request(from: i32, max: i32, version: &str) -> Command;
+
+    fn version(&self) -> DataVersion;
+
+    /// The number of entries, as pages count them.
+    fn entries(&self) -> usize;
+
+    fn add(&mut self, page: Self);
+}
+
+impl Paged for TopicConfigAndMapping {
+    const TOTAL: &'static str = "totalTopicNum";
+    const SECOND_PORT: bool = true;
+
+    fn request(from: i32, max: i32, version: &str) -> Command {
+        let header =
+            GetAllTopicConfig { topic_seq: from, max_topic_num: Some(max), data_version: Some(version.into()) };
+        Command::request(RequestCode::GET_ALL_TOPIC_CONFIG).header(&header)
+    }
+
+    fn version(&self) -> DataVersion {
+        self.data_version
+    }
+
+    fn entries(&self) -> usize {
+        self.topic_config_table.len()
+    }
+
+    fn add(&mut self, page: Self) {
+        (self.data_version, self.mapping_data_version) = (page.data_version, page.mapping_data_version);
+        self.topic_queue_mapping_detail_map.extend(page.topic_queue_mapping_detail_map);
+        self.topic_config_table.extend(page.topic_config_table);
+    }
+}
+
+impl Paged for SubscriptionGroupTable {
+    const TOTAL: &'static str = "totalGroupNum";
+    const SECOND_PORT: bool = false;
+
+    fn request(from: i32, max: i32, version: &str) -> Command {
+        let header =
+            GetAllSubscriptionGroup { group_seq: from, max_group_num: Some(max), data_version: Some(version.into()) };
+        Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG).header(&header)
+    }
+
+    fn version(&self) -> DataVersion {
+        self.data_version
+    }
+
+    fn entries(&self) -> usize {
+        self.subscription_group_table.len()
+    }
+
+    fn add(&mut self, page: Self) {
+        self.data_version = page.data_version;
+        self.forbidden_table.extend(page.forbidden_table);
+        self.subscription_group_table.extend(page.subscription_group_table);
+    }
+}
+
+/// Sends requests to other brokers.
+pub struct MasterClient {
+    client: Client,
+}
+
+impl MasterClient {
+    /// Creates a client that encodes headers as this broker does.
+    pub fn new(who: &Identity) -> MasterClient {
+        MasterClient { client: who.client_for_brokers() }
+    }
+
+    /// Closes all connections; the next request opens new ones.
+    pub fn close(&self) {
+        self.client.close();
+    }
+
+    /// All topics (21).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn topics(&self, addr: &str) -> Result<TopicConfigAndMapping, SyncError> {
+        self.pages(addr).await
+    }
+
+    /// All groups (201).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn groups(&self, addr: &str) -> Result<SubscriptionGroupTable, SyncError> {
+        self.pages(addr).await
+    }
+
+    /// The versions of the tables of topics and groups.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn versions(&self, addr: &str) -> Result<[DataVersion; 2], SyncError> {
+        let topics = self.version::<TopicConfigAndMapping>(addr).await?;
+        Ok([topics, self.version::<SubscriptionGroupTable>(addr).await?])
+    }
+
+    async fn version<T: Paged>(&self, addr: &str) -> Result<DataVersion, SyncError> {
+        let answer = self.ask(addr, T::SECOND_PORT, T::request(0, 1, ""), TIMEOUT).await?;
+        Ok(fastjson::from_slice::<T>(&answer.body)?.version())
+    }
+
+    async fn pages<T: Paged>(&self, addr: &str) -> Result<T, SyncError> {
+        let deadline = Instant::now() + TABLE_TIMEOUT;
+        let mut whole = T::default();
+        let mut known: Option<DataVersion> = None;
+        let mut got = 0;
+        loop {
+            let text = known.as_ref().map(version_text).unwrap_or_default();
+            let answer = self.ask(addr, T::SECOND_PORT, T::request(got, PAGE, &text), PAGE_TIMEOUT).await?;
+            let page: T = fastjson::from_slice(&answer.body)?;
+            let total = answer.get(T::TOTAL).and_then(|total| total.parse::<i32>().ok());
+            if known.is_some_and(|known| known != page.version()) {
+                (whole, known, got) = (T::default(), None, 0);
+            } else {
+                let entries = page.entries();
+                got = got.saturating_add(i32::try_from(entries).unwrap_or(i32::MAX));
+                known = Some(page.version());
+                whole.add(page);
+                match total {
+                    Some(total) if got < total && entries == 0 => return Err(SyncError::Partial),
+                    Some(total) if got < total => {}
+                    // Every broker has system topics and groups, so an empty table is an error.
+                    _ if whole.entries() == 0 => return Err(SyncError::Partial),
+                    _ => return Ok(whole),
+                }
+            }
+            if Instant::now() > deadline {
+                return Err(SyncError::Partial);
+            }
+        }
+    }
+
+    /// Consumers' offsets (43).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn offsets(&self, addr: &str) -> Result<OffsetTables, SyncError> {
+        // With many groups the answer is as long as many pages.
+        let request = Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
+        let answer = self.ask(addr, false, request, PAGE_TIMEOUT).await?;
+        fastjson::from_slice::<Option<_>>(&answer.body)?.ok_or(SyncError::Partial)
+    }
+
+    /// As [`MasterClient::offsets`], with any number of offsets of lite topics. A FerroMQ broker sends those apart.
+    pub(crate) async fn offsets_with_lite(&self, addr: &str) -> Result<(OffsetTables, LiteOffsetList), SyncError> {
+        let request = || Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
+        let response = self.ask(addr, false, request().field(LITE_PAGED_FIELD, true), PAGE_TIMEOUT).await?;
+        let tables = fastjson::from_slice::<Option<_>>(&response.body)?.ok_or(SyncError::Partial)?;
+        let (mut lite, deadline) = (LiteOffsetList::default(), Instant::now() + TABLE_TIMEOUT);
+        while response.get(LITE_PAGED_FIELD).is_some() {
+            let (group, topic) = lite.last().unwrap_or_default();
+            let next = request().field("liteAfterGroup", group).field("liteAfterTopic", topic);
+            let body = self.ask(addr, false, next, PAGE_TIMEOUT).await?.body;
+            let page: LiteOffsetList = serde_json::from_slice(&body).map_err(|_| SyncError::Partial)?;
+            if page.last().is_none() {
+                break;
+            } else if !lite.append(page) || Instant::now() > deadline {
+                return Err(SyncError::Partial);
+            }
+        }
+        Ok((tables, lite))
+    }
+
+    /// Delivery offsets of the delay levels (45).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn delay_offsets(&self, addr: &str) -> Result<DelayOffsets, SyncError> {
+        self.table(addr, RequestCode::GET_ALL_DELAY_OFFSET, false).await
+    }
+
+    /// Request modes of the groups (402).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn request_modes(&self, addr: &str) -> Result<MessageRequestModes, SyncError> {
+        self.table(addr, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE, false).await
+    }
+
+    /// Numbers of waiting timed messages (61).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn timer_counts(&self, addr: &str) -> Result<TimerMetricsBody, SyncError> {
+        self.table(addr, RequestCode::GET_TIMER_METRICS, true).await
+    }
+
+    /// The checkpoint of the timer (60).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn timer_marks(&self, addr: &str) -> Result<Marks, SyncError> {
+        let request = Command::request(RequestCode::GET_TIMER_CHECK_POINT).field(DELIVERS_POSTPONED, true);
+        let answer = self.ask(addr, true, request, TIMEOUT).await?;
+        Marks::decode(&answer.body).ok_or(SyncError::Partial)
+    }
+
+    /// Users (3005) and policies (3010), as in the bodies of the answers; empty if there are none.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn users_and_policies(&self, addr: &str) -> Result<(Bytes, Bytes), SyncError> {
+        let users = self.call(addr, Command::request(RequestCode::AUTH_LIST_USER), TIMEOUT).await?;
+        Ok((users.body, self.policies(addr).await?))
+    }
+
+    /// The body of the policies (3010).
+    pub(super) async fn policies(&self, addr: &str) -> Result<Bytes, SyncError> {
+        Ok(self.call(addr, Command::request(RequestCode::AUTH_LIST_ACL), TIMEOUT).await?.body)
+    }
+
+    /// The body of the [page](auth::Page) of users behind a name (3005). A broker without pages sends its list of users.
+    pub(super) async fn user_page(&self, addr: &str, after: Option<&str>) -> Result<Bytes, SyncError> {
+        let mut request = Command::request(RequestCode::AUTH_LIST_USER).field(PAGED, true);
+        if let Some(after) = after {
+            request = request.field(PAGE_AFTER, after);
+        }
+        Ok(self.call(addr, request, TIMEOUT).await?.body)
+    }
+
+    /// Sends our addresses to a slave, or asks a master for its own (906).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn exchange_ha_info(&self, addr: &str, ours: &HaInfo) -> Result<HaInfo, SyncError> {
+        Ok(self.ha_info_and_source(addr, ours).await?.0)
+    }
+
+    /// Whether a master can no longer write its state log.
+    pub(super) async fn has_failed_disk(&self, addr: &str) -> Result<bool, SyncError> {
+        let response = self.call(addr, Command::request(RequestCode::EXCHANGE_BROKER_HA_INFO), TIMEOUT).await?;
+        Ok(response.get(STATE_LOG_FIELD) == Some("false"))
+    }
+
+    /// As [`MasterClient::exchange_ha_info`], with the way in which the broker's replicas get its tables.
+    pub(super) async fn ha_info_and_source(&self, addr: &str, ours: &HaInfo) -> Result<(HaInfo, Source), SyncError> {
+        let header = ExchangeHAInfo {
+            master_ha_address: ours.ha_addr.as_deref().map(Into::into),
+            master_flush_offset: ours.flush_offset,
+            master_address: ours.addr.as_deref().map(Into::into),
+        };
+        let request = Command::request(RequestCode::EXCHANGE_BROKER_HA_INFO).header(&header);
+        let answer = self.call(addr, request, TIMEOUT).await?;
+        let field = |name| answer.get(name).filter(|value| !value.is_empty()).map(str::to_owned);
+        let info = HaInfo {
+            ha_addr: field("masterHaAddress"),
+            flush_offset: answer.get("masterFlushOffset").and_then(|offset| offset.parse().ok()),
+            addr: field("masterAddress"),
+        };
+        Ok((info, if answer.get(STATE_LOG_FIELD) == Some("true") { Source::StateLog } else { Source::Polling }))
+    }
+
+    /// The maximum offset of a queue (30); 0 when there is no such queue.
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn max_offset(&self, addr: &str, topic: &str, queue_id: i32) -> Result<i64, SyncError> {
+        let request = Command::request(RequestCode::GET_MAX_OFFSET)
+            .field("topic", topic)
+            .field("queueId", queue_id)
+            .field("lo", false);
+        let answer = self.call(addr, request, TIMEOUT).await?;
+        answer.get("offset").and_then(|offset| offset.parse().ok()).ok_or(SyncError::Partial)
+    }
+
+    /// The log offset up to which a broker has dispatched (from 28).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn dispatched(&self, addr: &str) -> Result<u64, SyncError> {
+        let (end, behind) = self.log(addr).await?;
+        Ok(end.saturating_sub(behind))
+    }
+
+    /// The end of a broker's log (from 28).
+    ///
+    /// # Errors
+    /// See [`SyncError`].
+    pub async fn log_end(&self, addr: &str) -> Result<u64, SyncError> {
+        Ok(self.log(addr).await?.0)
+    }
+
+    /// Returns the start of a broker's commit log (28).
+    pub(crate) async fn log_start(&self, addr: &str) -> Result<u64, SyncError> {
+        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;
+        figures.table.get("commitLogMinOffset").and_then(|value| value.parse().ok()).ok_or(SyncError::Partial)
+    }
+
+    /// Succeeds if a broker responds at all. Returns its time (ms since the epoch), unless the broker is too old.
+    pub(crate) async fn probe(&self, addr: &str) -> Result<Option<i64>, ClientError> {
+        // The client itself rejects the second request for a Java broker, so that one proves no contact.
+        self.client.call(addr, Command::request(RequestCode::GET_BROKER_HA_STATUS), TIMEOUT).await?;
+        let response = self.client.call(addr, Command::request(RequestCode::GET_BROKER_TIME), TIMEOUT).await?;
+        Ok(response.get(remoting::body::diagnostics::CLOCK_ENTRY).and_then(|time| time.parse().ok()))
+    }
+
+    /// The end of a broker's log, and the bytes before it that are not dispatched.
+    async fn log(&self, addr: &str) -> Result<(u64, u64), SyncError> {
+        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;
+        let figure =
+            |name| figures.table.get(name).and_then(|value| value.parse::<u64>().ok()).ok_or(SyncError::Partial);
+        Ok((figure("commitLogMaxOffset")?, figure("dispatchBehindBytes")?))
+    }
+
+    async fn table<T: DeserializeOwned>(&self, addr: &str, code: RequestCode, second: bool) -> Result<T, SyncError> {
+        let answer = self.ask(addr, second, Command::request(code), TIMEOUT).await?;
+        // Java answers with an empty body or `null` when it has no table.
+        fastjson::from_slice::<Option<T>>(&answer.body)?.ok_or(SyncError::Partial)
+    }
+
+    /// Sends a request to the main port, or to the second one if it is open.
+    async fn ask(&self, addr: &str, second: bool, request: Command, timeout: Duration) -> Result<Command, SyncError> {
+        let Some(second) = vip_addr(addr).filter(|_| second) else { return self.call(addr, request, timeout).await };
+        match self.call(&second, request.clone(), timeout).await {
+            Err(SyncError::Call(ClientError::Connect { .. })) => self.call(addr, request, timeout).await,
+            answered => answered,
+        }
+    }
+
+    pub(super) async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, SyncError> {
+        let answer = self.client.call(addr, request, timeout).await?;
+        if answer.code != ResponseCode::SUCCESS.0 {
+            return Err(SyncError::Refused { code: answer.code, remark: answer.remark.unwrap_or_default() });
+        }
+        Ok(answer)
+    }
+}
+
+fn version_text(version: &DataVersion) -> String {
+    String::from_utf8(fastjson::to_vec(version).unwrap_or_default()).unwrap_or_default()
+}
+
+/// The address of a broker's second port.
+fn vip_addr(addr: &str) -> Option<String> {
+    let (host, port) = addr.rsplit_once(':')?;
+    let port = port.parse::<u16>().ok()?.checked_sub(VIP_DISTANCE).filter(|port| *port > 0)?;
+    Some(format!("{host}:{port}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_port_is_two_below() {
+        assert_eq!(vip_addr("10.0.0.1:10911").as_deref(), Some("10.0.0.1:10909"));
+        assert_eq!(vip_addr("[::1]:3").as_deref(), Some("[::1]:1"));
+        for none in ["10.0.0.1:2", "10.0.0.1", "10.0.0.1:x", ""] {
+            assert_eq!(vip_addr(none), None);
+        }
+    }
+}

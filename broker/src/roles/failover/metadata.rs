@@ -1,0 +1,412 @@
+//! Copies the tables that are not in the log from the master: topics, groups, offsets, and the progress of
+//! delivery. Nothing is copied from a master that writes the state log.
+//!
+//! All tables are copied when a master is found and every [`ALL_PERIOD`]. Topics and groups are also copied
+//! when a message of an unknown or recreated topic arrives. The timer's checkpoint is copied every [`TIMER_POLL_INTERVAL`]
+//! because the local timer follows it. Each table is copied whole or not at all, and a table that fails does
+//! not hold up the others.
+//!
+//! With a controller a slave may become the master at any time. So it copies the offsets every [`CANDIDATE_PERIOD`],
+//! and topics and groups as soon as they have changed. A shadow does the same.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use config::{BrokerConfig, Live, MessageStoreConfig};
+use parking_lot::Mutex;
+use remoting::ResponseCode;
+use remoting::body::subscription_group::SubscriptionGroupTable;
+use remoting::body::topic::{DataVersion, TopicConfigAndMapping};
+use store::{Store, TopicPolicy};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::deleted_queues::TopicsToCompare;
+use super::master_client::{MasterClient, SyncError};
+use super::polled_progress::PolledProgress;
+use crate::access::users::Users;
+use crate::base::identity::Identity;
+use crate::cluster::replication::Ha;
+use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::offsets::Offsets;
+use crate::metadata::tables::request_modes::RequestModes;
+use crate::metadata::tables::static_topics::StaticTopics;
+use crate::metadata::tables::topics::TopicTable;
+use crate::produce::schedule::Schedule;
+use crate::produce::send::is_batch;
+use crate::produce::state_log::{Source, StateLog};
+use crate::produce::timer::Timer;
+
+/// How often the timer's checkpoint is copied; also the pause after a failure.
+const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// After this time the log of a new master is copied even without its topics.
+const FIRST_TOPICS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How often all tables are copied.
+const ALL_PERIOD: Duration = Duration::from_secs(60);
+/// How often a slave copies tables if a controller may elect it. Tables that take long are copied less often.
+const CANDIDATE_PERIOD: Duration = Duration::from_secs(1);
+/// The shortest pause after a copy, as a multiple of its duration.
+const PAUSE_FACTOR: u32 = 5;
+
+/// What a [`MetadataSync`] works with.
+#[derive(Clone)]
+pub struct SyncParts {
+    /// Names and addresses.
+    pub identity: Arc<Identity>,
+    /// Broker keys.
+    pub config: Arc<Live<BrokerConfig>>,
+    /// Users and policies.
+    pub users: Arc<Users>,
+    /// Store keys.
+    pub store_config: Arc<Live<MessageStoreConfig>>,
+    /// The message store.
+    pub store: Arc<Store>,
+    /// Topics.
+    pub topics: Arc<TopicTable>,
+    /// Mappings of static topics.
+    pub static_topics: Arc<StaticTopics>,
+    /// Set when a message of an unknown topic arrives; the topics are copied soon afterwards.
+    pub unknown_topic: Arc<AtomicBool>,
+    /// Consumer groups.
+    pub groups: Arc<Groups>,
+    /// Consumers' offsets.
+    pub offsets: Arc<Offsets>,
+    /// Request modes of the groups.
+    pub request_modes: Arc<RequestModes>,
+    /// Delayed messages.
+    pub schedule: Arc<Schedule>,
+    /// Messages for an arbitrary time.
+    pub timer: Option<Arc<Timer>>,
+    /// Replication of the log.
+    pub ha: Arc<Ha>,
+}
+
+/// Copies the master's tables.
+pub struct MetadataSync {
+    pub(super) parts: SyncParts,
+    pub(super) client: MasterClient,
+    /// `None` outside controller mode.
+    pub(crate) state_log: Option<Arc<StateLog>>,
+    master: watch::Sender<Option<String>>,
+    /// Whether the current master is known to write no state log.
+    is_polled: AtomicBool,
+    /// Held while tables are copied.
+    copying: tokio::sync::Mutex<()>,
+    /// Held while users are copied, so that an older copy never replaces a newer one.
+    pub(super) copying_users: tokio::sync::Mutex<()>,
+    /// Whether the last copy failed; only the first failure in a row is a warning.
+    failing: AtomicBool,
+    /// These polls wait for the log. There is at most one of each kind.
+    pub(super) pending_progress: Mutex<Vec<PolledProgress>>,
+    /// Topics that the master may have deleted.
+    pub(super) to_compare: Mutex<TopicsToCompare>,
+    /// The versions of the master's topics and groups that were copied last.
+    versions: Mutex<Option<[DataVersion; 2]>>,
+}
+
+impl MetadataSync {
+    /// Creates it; nothing is copied before [`MetadataSync::set_master`].
+    pub fn new(parts: SyncParts) -> MetadataSync {
+        let client = MasterClient::new(&parts.identity);
+        MetadataSync {
+            parts,
+            client,
+            state_log: None,
+            master: watch::Sender::new(None),
+            is_polled: AtomicBool::new(false),
+            copying: tokio::sync::Mutex::new(()),
+            copying_users: tokio::sync::Mutex::new(()),
+            failing: AtomicBool::new(false),
+            pending_progress: Mutex::default(),
+            to_compare: Mutex::default(),
+            versions: Mutex::default(),
+        }
+    }
+
+    /// Sets the state log, which replaces polling if the master writes it.
+    pub(crate) fn with_state_log(self, state_log: Option<Arc<StateLog>>) -> MetadataSync {
+        MetadataSync { state_log, ..self }
+    }
+
+    /// Sets the address of the master to copy from; `None`: the group has no master. On a master it stays `None`.
+    pub fn set_master(&self, addr: Option<&str>) {
+        let gone = self.master.send_if_modified(|master| {
+            let who = &self.parts.identity;
+            // A name server may still list us as the master from before our role changed.
+            let addr = addr.filter(|addr| who.role.is_slave() && *addr != who.addr).map(str::to_owned);
+            let other = *master != addr;
+            if other {
+                tracing::info!(from = ?*master, to = ?addr, "the master has changed");
+                self.is_polled.store(false, Ordering::SeqCst);
+                *master = addr;
+            }
+            other
+        }) && self.master().is_none();
+        if gone {
+            self.client.close();
+        }
+    }
+
+    /// Sets how the current master replicates its tables. Has an effect in controller mode only.
+    pub(super) fn set_source(&self, source: Source) {
+        let Some(state_log) = &self.state_log else { return };
+        program::off_worker(|| state_log.follow(source));
+        let is_polled = source == Source::Polling;
+        self.master.send_if_modified(|_| self.is_polled.swap(is_polled, Ordering::SeqCst) != is_polled);
+    }
+
+    /// Whether the tables of the current master are polled.
+    pub(crate) fn polls(&self) -> bool {
+        self.state_log.is_none() || self.is_polled.load(Ordering::SeqCst)
+    }
+
+    /// The address of the master.
+    pub fn master(&self) -> Option<String> {
+        self.master.borrow().clone()
+    }
+
+    /// Waits until [`MetadataSync::run`] copies nothing. There must be no master.
+    pub async fn stopped(&self) {
+        drop(self.copying.lock().await);
+    }
+
+    /// The client for requests to other brokers.
+    pub fn client(&self) -> &MasterClient {
+        &self.client
+    }
+
+    /// Copies until `stop`. Calls `known` once the topics of a new master are copied, or cannot be copied soon, and
+    /// again while its log is not copied.
+    pub async fn run(&self, stop: CancellationToken, known: impl Fn()) {
+        let shadow = self.parts.ha.shadow();
+        let is_candidate = self.parts.config.load().enable_controller_mode || shadow.is_some();
+        let period = if is_candidate { CANDIDATE_PERIOD } else { TIMER_POLL_INTERVAL };
+        let mut pause = period;
+        let mut all_at: Option<Instant> = None;
+        let mut master = self.master.subscribe();
+        // The master may be known already.
+        master.mark_changed();
+        loop {
+            let changed = tokio::select! {
+                () = stop.cancelled() => return,
+                _ = master.changed() => true,
+                () = tokio::time::sleep(pause) => false,
+            };
+            let Some(from) = self.master().filter(|_| self.polls()) else { continue };
+            let mut current = self.master.subscribe();
+            let start = Instant::now();
+            let work = async {
+                let _copying = self.copying.lock().await;
+                // This broker may have become the master. Then its consumers have newer offsets than the last copy.
+                if self.master().as_ref() != Some(&from) || !self.polls() {
+                    return Ok(());
+                }
+                if let Some(shadow) = shadow {
+                    shadow.progress.begin_poll();
+                }
+                if changed {
+                    self.pending_progress.lock().clear();
+                    *self.versions.lock() = None;
+                }
+                // A source that has lost its store must not take the shadow's topics and offsets with it.
+                if shadow.is_some() && self.parts.store.wrote().get() > 0 && !self.is_log_of(&from).await? {
+                    all_at = None;
+                    known();
+                    return Ok(());
+                }
+                if changed && let Ok(topics) = tokio::time::timeout(FIRST_TOPICS_TIMEOUT, self.copy_topics()).await {
+                    self.report(topics);
+                }
+                // The master may report its address for replication later than its address for clients.
+                if changed || self.parts.ha.master().is_none() {
+                    known();
+                }
+                let recreated = self.add_recreated();
+                if changed || all_at.is_none_or(|at| Instant::now() >= at) {
+                    self.compare_next();
+                    all_at = self.copy_all().await.then(|| Instant::now() + ALL_PERIOD);
+                } else if self.parts.unknown_topic.swap(false, Ordering::Relaxed) || recreated {
+                    self.copy_topics_and_groups().await;
+                } else if is_candidate {
+                    let copied = self.copy_what_candidates_need().await;
+                    self.report(copied);
+                }
+                self.report(self.apply_progress());
+                let compared = self.compare_queues().await;
+                self.report(compared);
+                self.complete_first_copy(&from).await?;
+                self.copy_timer_marks().await
+            };
+            tokio::select! {
+                () = stop.cancelled() => return,
+                // Another master may follow at once.
+                _ = current.wait_for(|master| master.as_ref() != Some(&from)) => {}
+                result = work => self.report(result),
+            }
+            if is_candidate {
+                pause = match shadow {
+                    // A shadow is often far away, so it mostly waits for the network and for the log.
+                    Some(_) => period.saturating_sub(start.elapsed()).max(start.elapsed() / 2),
+                    None => period.max(start.elapsed() * PAUSE_FACTOR),
+                }
+                .min(ALL_PERIOD);
+            }
+        }
+    }
+
+    /// Returns whether the own log is known to be a part of the master's.
+    async fn is_log_of(&self, master: &str) -> Result<bool, SyncError> {
+        let own_end = self.parts.store.wrote().get();
+        Ok(self.parts.ha.is_compared() && self.client.log_end(master).await? >= own_end)
+    }
+
+    /// Copies the offsets, and topics and groups if they have changed.
+    async fn copy_what_candidates_need(&self) -> Result<(), SyncError> {
+        let Some(master) = self.master() else { return Ok(()) };
+        let versions = Some(self.client.versions(&master).await?);
+        if *self.versions.lock() != versions {
+            self.copy_topics().await?;
+            self.copy_groups(&master).await?;
+            *self.versions.lock() = versions;
+        }
+        self.copy_offsets(&master).await
+    }
+
+    /// Copies topics and groups, and the consumer offsets of recreated topics.
+    async fn copy_topics_and_groups(&self) {
+        let Some(master) = self.master() else { return };
+        let (topics, groups) = (self.copy_topics().await, self.copy_groups(&master).await);
+        self.report(topics);
+        self.report(groups);
+        if self.to_compare.lock().has_offsets() {
+            let offsets = self.copy_offsets(&master).await;
+            self.report(offsets);
+        }
+    }
+
+    /// Copies all tables; false: one of them failed. Without a master there is nothing to copy.
+    pub async fn copy_all(&self) -> bool {
+        let Some(master) = self.master() else { return true };
+        let mut whole = true;
+        for result in [
+            self.copy_topics().await,
+            self.copy_offsets(&master).await,
+            self.copy_delay_offsets(&master).await,
+            self.copy_groups(&master).await,
+            self.copy_request_modes(&master).await,
+            self.copy_timer_counts(&master).await,
+            self.copy_users(&master).await,
+        ] {
+            // An old broker refuses codes that it does not know; these requests are not repeated at once.
+            whole &= matches!(result, Ok(()) | Err(SyncError::Refused { .. } | SyncError::Users(_)));
+            self.report(result);
+        }
+        if whole {
+            self.state_log.iter().for_each(|state_log| state_log.polled());
+        }
+        if whole && self.failing.swap(false, Ordering::Relaxed) {
+            tracing::info!("the tables of the master are copied again");
+        }
+        whole
+    }
+
+    /// Switches to polling and copies all tables if the master's disk has failed, because it writes no snapshot then.
+    pub(super) async fn copy_from_failed_master(&self) -> Result<(), SyncError> {
+        let Some(master) = self.master() else { return Ok(()) };
+        if !self.client.has_failed_disk(&master).await? {
+            return Ok(());
+        }
+        let _copying = self.copying.lock().await;
+        self.set_source(Source::Polling);
+        if self.copy_all().await { Ok(()) } else { Err(SyncError::Partial) }
+    }
+
+    /// Copies all tables and the checkpoint of the timer for the last time, before this broker becomes master.
+    pub async fn copy_progress(&self) {
+        // The caller waits for a second only: first the offsets, and other tables that have changed.
+        let needed = self.copy_what_candidates_need().await;
+        self.report(needed);
+        self.copy_all().await;
+        let marks = self.copy_timer_marks().await;
+        self.report(marks);
+    }
+
+    pub(super) async fn copy_topics(&self) -> Result<(), SyncError> {
+        let Some(master) = self.master() else { return Ok(()) };
+        self.take_topics(self.client.topics(&master).await?);
+        Ok(())
+    }
+
+    pub(crate) fn take_topics(&self, of_master: TopicConfigAndMapping) {
+        let gone = self.parts.topics.take_over(of_master.topic_config_table, of_master.data_version);
+        self.to_compare.lock().add(&gone);
+        program::off_worker(|| self.follow_kinds(&gone));
+        // Old brokers have no mappings.
+        if of_master.mapping_data_version != DataVersion::default() {
+            let mappings = of_master.topic_queue_mapping_detail_map;
+            self.parts.static_topics.take_over(mappings, of_master.mapping_data_version);
+        }
+    }
+
+    pub(crate) fn take_groups(&self, of_master: SubscriptionGroupTable) {
+        self.parts.groups.take_over(of_master);
+    }
+
+    /// Adapts queues whose messages arrived before the settings of their topic.
+    fn follow_kinds(&self, gone: &[String]) {
+        let store = &self.parts.store;
+        for topic in self.parts.topics.snapshot() {
+            match store.set_queue_kind(&topic.topic_name, is_batch(&topic)) {
+                Ok(0) => {}
+                Ok(queues) => {
+                    let batch = is_batch(&topic);
+                    tracing::info!(
+                        topic = topic.topic_name,
+                        queues,
+                        batch,
+                        "rebuilding queues, because the topic has another queue type"
+                    );
+                }
+                Err(error) => {
+                    tracing::error!(topic = topic.topic_name, %error, "cannot rebuild the queues of a topic for its queue type")
+                }
+            }
+        }
+        for topic in gone {
+            if let Err(error) = store.set_topic_policy(topic, TopicPolicy::default()) {
+                tracing::error!(topic, %error, "cannot remove the whole compacted log of a deleted topic");
+            }
+        }
+    }
+
+    async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {
+        self.take_groups(self.client.groups(master).await?);
+        Ok(())
+    }
+
+    async fn copy_request_modes(&self, master: &str) -> Result<(), SyncError> {
+        Ok(self.parts.request_modes.take_over(self.client.request_modes(master).await?)?)
+    }
+
+    async fn copy_timer_counts(&self, master: &str) -> Result<(), SyncError> {
+        let Some(timer) = self.parts.timer.as_ref().filter(|timer| !timer.delivers()) else { return Ok(()) };
+        let of_master = self.client.timer_counts(master).await?;
+        program::off_worker(|| timer.counts().take_over(&of_master));
+        Ok(())
+    }
+
+    /// Logs a failure, the first one in a row as a warning.
+    fn report(&self, result: Result<(), SyncError>) {
+        match result {
+            Ok(()) => {}
+            // An older master does not have this table.
+            Err(SyncError::Refused { code, .. }) if code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0 => {}
+            Err(error) if self.failing.swap(true, Ordering::Relaxed) => {
+                tracing::debug!(%error, "cannot copy a table of the master");
+            }
+            Err(error) => tracing::warn!(%error, "cannot copy a table of the master, trying again"),
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Changes the role of a running broker: master to slave, slave to master, or slave of another master.
+//!
+//! Everything that depends on the role is started and stopped here. A new slave refuses messages before anything
+//! else, and its store takes the last append before it takes a copied record. It goes on sending its log to its
+//! own slaves. So the master of a group is replaced without a loss in three steps: it becomes a slave without a
+//! master, the successor copies the rest and becomes master, and the old master becomes its slave.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use config::{BrokerConfig, BrokerRole, Live, MessageStoreConfig};
+use remoting::body::sync_state::SyncStateSet;
+use remoting::body::topic::TopicConfig;
+use store::lmq::is_lmq;
+use store::{AppendError, Store};
+use thiserror::Error;
+
+use super::master_clock::MasterClock;
+use super::master_services::MasterServices;
+use super::{ActingMaster, Slave};
+use crate::base::identity::{Identity, Members};
+use crate::base::role::Closure;
+use crate::cluster::namesrv_link::NamesrvLink;
+use crate::cluster::replication::{ControllerMode, Ha};
+use crate::consume::lite::LiteTopics;
+use crate::consume::offset_reuse;
+use crate::consume::pop::Popper;
+use crate::metadata::stats::now_millis;
+use crate::metadata::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
+use program::off_worker;
+
+/// How long a new master copies the tables of the old one, if that is still connected.
+const LAST_TABLES_LIMIT: Duration = Duration::from_secs(1);
+
+/// How long a new master holds writes until `minInSyncReplicas` are in sync. Joining takes several fsyncs, and Java's
+/// clients time out after three seconds.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a new master waits for the queues that only tiered storage has, so that it recovers their pops too.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The role that a broker gets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum NewRole {
+    /// It takes messages. As in Java its `brokerRole` becomes `SYNC_MASTER`.
+    Master,
+    /// The same, elected by a controller.
+    Elected {
+        /// Its id in the group. As master it has `brokerId=0`.
+        id: i64,
+        /// The replicas that the controller may elect next.
+        set: SyncStateSet,
+    },
+    /// It copies a master.
+    Slave {
+        /// Its `brokerId`, above 0.
+        id: i64,
+        /// The master's address for clients; `None`: there is no master yet.
+        master: Option<String>,
+    },
+}
+
+/// Why a role was not changed, or not completely.
+#[derive(Debug, Error)]
+pub enum ChangeError {
+    /// The change is outdated. Nothing was changed.
+    #[error("the role of epoch {epoch} is outdated: the broker is in epoch {current}")]
+    OldEpoch {
+        /// The epoch of the change.
+        epoch: i32,
+        /// The epoch of the broker.
+        current: i32,
+    },
+    /// Nothing was changed.
+    #[error("a slave must have an id above 0, not {0}")]
+    SlaveId(i64),
+    /// The store has failed or is closed. The broker takes no messages.
+    #[error("the store does not follow the new role: {0}")]
+    Store(#[from] AppendError),
+    /// The log has a newer epoch, or the disk has failed.
+    #[error("the log does not take the epoch: {0}")]
+    Epoch(#[source] std::io::Error),
+    /// The system cannot start a thread.
+    #[error("cannot start the services of a master: {0}")]
+    Services(#[from] std::io::Error),
+}
+
+/// What a [`RoleSwitch`] works with.
+pub struct RoleSwitchParts {
+    /// Names, addresses and role.
+    pub identity: Arc<Identity>,
+    /// Broker keys.
+    pub config: Arc<Live<BrokerConfig>>,
+    /// Store keys.
+    pub store_config: Arc<Live<MessageStoreConfig>>,
+    /// The message store.
+    pub store: Arc<Store>,
+    /// Their version has the epoch.
+    pub topics: Arc<TopicTable>,
+    /// The brokers of the group.
+    pub members: Arc<Members>,
+    /// The services of a master.
+    pub master_services: Arc<MasterServices>,
+    /// Has pops that are only in memory.
+    pub popper: Arc<Popper>,
+    /// Copying from the master.
+    pub slave: Arc<Slave>,
+    /// Replication of the log.
+    pub ha: Arc<Ha>,
+    /// It must not act during a change.
+    pub acting_master: Arc<ActingMaster>,
+    /// Name servers.
+    pub link: Arc<NamesrvLink>,
+}
+
+/// Changes the broker's role.
+pub struct RoleSwitch {
+    parts: RoleSwitchParts,
+    /// The storage of `Parts::lite`, since `Parts` can have no private field.
+    pub(crate) lite: OnceLock<Arc<LiteTopics>>,
+    /// The same for `Parts::tier`.
+    pub(crate) tier: OnceLock<tier::Tier>,
+    pub(crate) master_clock: MasterClock,
+}
+
+impl RoleSwitch {
+    /// Creates it; the broker keeps its role.
+    pub fn new(parts: RoleSwitchParts) -> RoleSwitch {
+        RoleSwitch { parts, lite: OnceLock::new(), tier: OnceLock::new(), master_clock: MasterClock::default() }
+    }
+
+    /// The address of the master that this broker copies.
+    pub fn master(&self) -> Option<String> {
+        self.parts.slave.sync.master()
+    }
+
+    /// False while the broker lacks tables whose files were lost.
+    pub(crate) fn has_all_tables(&self) -> bool {
+        self.parts.slave.sync.state_log.as_ref().is_none_or(|state_log| state_log.has_all_tables())
+    }
+
+    /// Changes the role. On return the broker works in it, and the name servers that answer know it. A repeated
+    /// change is harmless.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    pub async fn change(&self, epoch: i32, to: NewRole) -> Result<(), ChangeError> {
+        self.take(epoch, to).await?;
+        self.parts.link.register_all(true).await;
+        Ok(())
+    }
+
+    /// As [`RoleSwitch::change`], but the caller registers the new role with the name servers.
+    ///
+    /// # Errors
+    /// See [`ChangeError`].
+    pub async fn take(&self, epoch: i32, to: NewRole) -> Result<(), ChangeError> {
+        let parts = &self.parts;
+        let _turn = parts.acting_master.turn.lock().await;
+        let current = parts.identity.role.epoch();
+        // Epoch 0 is that of the start.
+        if epoch < current.max(1) {
+            return Err(ChangeError::OldEpoch { epoch, current });
+        }
+        if let NewRole::Slave { id: id @ ..=0, .. } = to {
+            return Err(ChangeError::SlaveId(id));
+        }
+        if let (NewRole::Elected { .. }, Some(tier)) = (&to, self.tier.get()) {
+            tier.check_master(&parts.store).map_err(std::io::Error::other)?;
+        }
+        tracing::info!(epoch, ?to, "the role of the broker changes");
+        let (controller_mode, writes) = (parts.ha.controller_mode(), parts.identity.role.writes());
+        if controller_mode.is_some() {
+            writes.close().await;
+        }
+        let changed = match to {
+            NewRole::Master => self.become_master(epoch, None).await,
+            NewRole::Elected { id, set } => self.become_master(epoch, Some((id, set))).await,
+            NewRole::Slave { id, master } => self.become_slave(epoch, id, master).await,
+        };
+        if let Some(controller_mode) = controller_mode {
+            // Closing again makes the relay look for the new master.
+            let closure = writes.close().await;
+            if !parts.identity.role.is_slave() {
+                self.open_after_rejoin(controller_mode.clone(), closure);
+            }
+        }
+        changed
+    }
+
+    /// A new master has no in-sync replicas at first. Its writes wait for them rather than fail.
+    fn open_after_rejoin(&self, controller_mode: Arc<ControllerMode>, closure: Closure) {
+        let identity = self.parts.identity.clone();
+        tokio::spawn(async move {
+            let _ = tokio::time::timeout(REJOIN_TIMEOUT, controller_mode.enough_in_sync()).await;
+            identity.role.writes().open(closure);
+        });
+    }
+
+    /// The role does not change while the guard lives.
+    pub(crate) async fn lock(&self) -> impl Send + use<'_> {
+        self.parts.acting_master.turn.lock().await
+    }
+
+    /// Makes a replica in controller mode connect to its master again, with its current settings.
+    pub(crate) async fn reconnect(&self) {
+        let _turn = self.lock().await;
+        let role = &self.parts.identity.role;
+        if role.is_slave() {
+            self.parts.ha.set_master(None);
+            role.writes().close().await;
+        }
+    }
+
+    async fn become_master(&self, epoch: i32, elected: Option<(i64, SyncStateSet)>) -> Result<(), ChangeError> {
+        let parts = &self.parts;
+        if parts.ha.is_compared() && parts.slave.sync.polls() {
+            let _ = tokio::time::timeout(LAST_TABLES_LIMIT, parts.slave.sync.copy_progress()).await;
+        }
+        self.master_clock.take_over();
+        let was_slave = parts.identity.role.is_slave();
+        parts.identity.role.set(0, epoch);
+        workers::delay::point("promotion-begun");
+        self.show(0, BrokerRole::SyncMaster);
+        parts.slave.stop().await;
+        parts.members.set_min_id(0);
+        parts.topics.set_epoch(epoch);
+        let was_polling = parts.slave.sync.state_log.as_ref().is_none_or(|state_log| !state_log.is_in_use());
+        if let Some(controller_mode) = parts.ha.controller_mode() {
+            controller_mode.hide_unconfirmed();
+            let config = parts.store_config.load();
+            if was_slave && !(controller_mode.is_log_complete() && ControllerMode::hides_rest(&config)) {
+                offset_reuse::note_loss(&config);
+            }
+        }
+        let lacks_tables = !self.has_all_tables();
+        off_worker(|| {
+            parts.store.set_copied_after(false, || match (elected, parts.ha.controller_mode()) {
+                (Some((id, set)), Some(controller_mode)) => {
+                    controller_mode.become_master(id, epoch, set).map_err(ChangeError::Epoch)?;
+                    parts.slave.sync.state_log.iter().for_each(|state_log| state_log.promote());
+                    Ok::<_, ChangeError>(())
+                }
+                _ => Ok(()),
+            })?;
+            parts.store.wait_for_restore(RESTORE_TIMEOUT);
+            if was_polling || lacks_tables {
+                self.create_unknown_topics();
+            }
+            parts.popper.reload_former_names();
+            parts.popper.restore_offsets();
+            offset_reuse::take_over(&parts.store_config.load(), &parts.store, &parts.slave.sync.parts.offsets);
+            if let Err(error) = parts.popper.take_over_used_kv_store() {
+                tracing::error!(%error, "popped messages cannot be taken over from RocksDB");
+            }
+            Ok(parts.master_services.set(true)?)
+        })
+    }
+
+    /// Creates the topics that the old master made after the last copy of its tables. Their messages are in the log.
+    pub(crate) fn create_unknown_topics(&self) {
+        let parts = &self.parts;
+        let topics = parts.store.topics_except_lite();
+        let unknown = topics.iter().filter(|topic| !is_lmq(topic) && !parts.topics.contains(topic));
+        let wanted: Vec<_> = unknown
+            .filter_map(|topic| {
+                let queues = parts.store.queues_of(topic);
+                let used = queues.iter().filter(|queue| queue.max_offset() > queue.min_offset());
+                let last = used.map(|queue| queue.id()).max()?;
+                let mut config = TopicConfig::new(&**topic, last + 1, PERM_READ | PERM_WRITE);
+                // It cannot be added later.
+                if queues.iter().any(|queue| queue.is_batch()) {
+                    config.attributes.insert("queue.type".to_owned(), "BatchCQ".to_owned());
+                }
+                Some(config)
+            })
+            .collect();
+        if !wanted.is_empty() {
+            let names: Vec<_> = wanted.iter().map(|topic| &topic.topic_name).collect();
+            tracing::warn!(topics = ?names, "topics of the old master were not copied yet: they are made for their messages");
+            parts.topics.create_all_for_send_back(wanted);
+        }
+    }
+
+    async fn become_slave(&self, epoch: i32, id: i64, master: Option<String>) -> Result<(), ChangeError> {
+        let parts = &self.parts;
+        let controller_mode = parts.ha.controller_mode();
+        if controller_mode.is_none() {
+            // The successor must know what consumers have. A slave stores nothing.
+            off_worker(|| parts.popper.settle(now_millis(), true));
+        }
+        parts.identity.role.set(id, epoch);
+        workers::delay::point("demotion-begun");
+        let stopped = off_worker(|| {
+            if let Some(controller_mode) = controller_mode {
+                // The log of the elected master does not have what this broker would add now.
+                parts.store.set_copied(true)?;
+                parts.slave.sync.state_log.iter().for_each(|state_log| state_log.demote());
+                // A deletion in progress takes its position from the end of the log, before any record of the next master.
+                drop(parts.topics.deletion_lock.running.lock());
+                controller_mode.become_slave(epoch).map_err(ChangeError::Epoch)?;
+            }
+            // The services record their progress in the log.
+            parts.master_services.set(false)?;
+            parts.store.set_copied(true).map_err(ChangeError::from)
+        });
+        off_worker(|| parts.popper.demote());
+        // Not before: the last messages still wait for the slaves (`SYNC_MASTER`).
+        self.show(id, BrokerRole::Slave);
+        stopped?;
+        parts.members.set_min_id(0);
+        // The log of the old master must not be copied any more, even if the new one does not answer yet.
+        parts.slave.master_is_gone();
+        match master {
+            // The elected master may not take messages yet, and then it does not report its replication address.
+            Some(addr) if controller_mode.is_some() => parts.slave.copy_from(&addr, None),
+            Some(addr) => parts.slave.found_master(&addr, None).await,
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Sets the role in the configuration that `mqadmin getBrokerConfig` shows. The file stays as it is.
+    fn show(&self, id: i64, role: BrokerRole) {
+        let parts = &self.parts;
+        let shown = parts.store_config.update(&[("brokerRole", role.to_string())]);
+        if let Err(error) = shown.and(parts.config.update(&[("brokerId", id.to_string())])) {
+            tracing::error!(%error, "the configuration does not show the new role");
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Work that spans several services: elections, role changes, a replica's copy of the tables, and deletions.
+//!
+//! This layer may use `consume` and all below it.
+
+pub mod arrivals;
+pub mod controller_link;
+pub(crate) mod deletion;
+pub mod failover;

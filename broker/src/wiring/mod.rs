@@ -1,0 +1,7 @@
+//! Creates the services of a broker and connects them.
+//!
+//! This layer may use `roles` and all below it.
+
+pub mod parts;
+pub(crate) mod retry_transfer;
+pub mod start_error;
