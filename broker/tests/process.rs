@@ -238,3 +238,27 @@ fn a_default_store_that_is_only_below_home_is_found() {
     let log = log_of_startup(&account);
     assert!(log.contains("is not served") && account.join("store/checkpoint").exists(), "{log}");
 }
+
+#[test]
+fn a_log_filter_selects_a_module_with_or_without_its_layer() {
+    let dir = tempfile::tempdir().unwrap();
+    let keys = "listenPort=0\nbindAddress=127.0.0.1\nmappedFileSizeCommitLog=1048576\nwaitTimeMillsInSendQueue=5\n";
+    std::fs::write(dir.path().join("broker.conf"), format!("{keys}storePathRootDir=store\n")).unwrap();
+    for (filter, is_logged) in
+        [("broker::cli=warn", true), ("broker::process::cli=warn", true), ("warn,broker::cli=off", false)]
+    {
+        let mut command = Command::new(MQBROKER);
+        command
+            .args(["-c", "broker.conf"])
+            .current_dir(dir.path())
+            .env("FERROMQ_LOG", filter)
+            .env_remove("NAMESRV_ADDR");
+        let mut broker = test_support::Process(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap());
+        let mut lines = BufReader::new(broker.0.stdout.take().unwrap()).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.contains("boot success")));
+        broker.signal("TERM");
+        assert!(broker.end().success());
+        let log = std::io::read_to_string(broker.0.stderr.take().unwrap()).unwrap();
+        assert_eq!(log.contains("waitTimeMillsInSendQueue has no effect"), is_logged, "{filter}: {log}");
+    }
+}

@@ -123,6 +123,18 @@ pub fn announce(output: &Lines, line: &str) {
     output.print(line);
 }
 
+/// The folders of `broker/src`, which a filter may omit.
+const BROKER_LAYERS: [&str; 11] = [
+    "process", "requests", "reports", "wiring", "roles", "consume", "produce", "cluster", "access", "metadata", "base",
+];
+
+/// Makes a directive such as `broker::pop=debug` also apply to `broker::consume::pop`.
+fn with_layers(filter: &str) -> String {
+    let modules = filter.split(',').filter_map(|directive| directive.trim().strip_prefix("broker::"));
+    let added = modules.flat_map(|module| BROKER_LAYERS.map(|layer| format!(",broker::{layer}::{module}")));
+    added.fold(filter.to_owned(), |filter, directive| filter + &directive)
+}
+
 /// The log of the process.
 pub(crate) struct Log {
     in_file: bool,
@@ -155,7 +167,8 @@ impl Log {
         }
         // Only the exporter `LOG` writes to this target.
         let levels = format!("{levels},metrics=info");
-        let filter = EnvFilter::try_from_env("FERROMQ_LOG").unwrap_or_else(|_| EnvFilter::new(levels));
+        let chosen = std::env::var("FERROMQ_LOG").ok().and_then(|text| EnvFilter::try_new(with_layers(&text)).ok());
+        let filter = chosen.unwrap_or_else(|| EnvFilter::new(levels));
         let format = fmt::layer().with_ansi(false).with_writer(lines);
         tracing_subscriber::registry().with(filter).with(Limited(limit)).with(format).init();
         std::panic::set_hook(Box::new(|panic| {

@@ -125,7 +125,7 @@ async fn serve(setup: BrokerSetup, proxy: Option<ProxySetup>, output: &Lines) ->
     let mut signals = Signals::listen()?;
     // It is not a part of the broker, so it stays up while that restarts inside this process.
     let console = console_settings(&setup)?.map(Console::start).transpose()?;
-    let running = crate::start_with_proxy(setup, proxy).await?;
+    let running = super::lifecycle::start_with_proxy(setup, proxy).await?;
     program::announce(output, &boot_line(running.parts()));
     if running.proxy_addresses().is_some() {
         program::announce(output, &proxy_startup_line());
