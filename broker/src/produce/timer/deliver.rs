@@ -323,7 +323,14 @@ impl TimerJob<'_> {
 
     /// Appends a copy, unless that happened before a crash.
     pub(super) fn put(&mut self, view: &RecordView<'_>, way: Way) -> Forwarded {
-        if let Some(postponement) = Postponement::parse(view) {
+        if Postponement::is_one(view) {
+            let Some(postponement) = Postponement::parse(view) else {
+                tracing::error!(
+                    offset = view.phys_offset(),
+                    "the timer stops at a postponement of a later release: upgrade this broker"
+                );
+                return Forwarded::Later;
+            };
             self.nesting += 1;
             let is_done = match self.nesting {
                 ..=MAX_NESTING => self.resume(&postponement, way.now).is_ok(),

@@ -1,9 +1,10 @@
 //! A postponement takes the place of due messages that tiered storage cannot serve, so that their slot can end.
 //!
 //! It is a scheduled message in the timer's topic, and is therefore as durable as one. When it is due, the timer tries its
-//! messages again. Its `preparedTransactionOffset` is -1, which clients cannot set. Its body is big-endian: the attempt (4),
-//! the number of messages (4), their rows, and the rows of their slot's recalls and relocated copies. A row has the fields
-//! of a [`TimerRecord`]: magic (4), write time (8), delay (4), log offset (8), size (4), topic hash (4).
+//! messages again. Its `preparedTransactionOffset` is -1, which clients cannot set. Its `flag` is the version of its layout;
+//! the versions 0 and 1 are equal. Its body is big-endian: the attempt (4), the number of messages (4), their rows, and the
+//! rows of their slot's recalls and relocated copies. A row has the fields of a [`TimerRecord`]: magic (4), write time (8),
+//! delay (4), log offset (8), size (4), topic hash (4).
 //!
 //! Java and release 0.4.0 cannot deliver it. While one exists, such replicas get no checkpoint, so that after a failover
 //! they deliver the original slot.
@@ -24,6 +25,8 @@ use super::worker::BATCH;
 use crate::base::names;
 
 const PREPARED_OFFSET_MARKER: i64 = -1;
+/// Release 0.5.0 writes 0, and does not read the field.
+const VERSION: i32 = 1;
 const ROW_BYTES: usize = 32;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
@@ -37,13 +40,21 @@ pub(super) struct Postponement {
 }
 
 impl Postponement {
-    /// Returns `None` for any other message.
+    /// Whether a message is a postponement, of any version.
+    pub(super) fn is_one(view: &RecordView<'_>) -> bool {
+        view.prepared_transaction_offset() == PREPARED_OFFSET_MARKER && view.topic() == names::TIMER_TOPIC
+    }
+
+    /// Returns `None` for any other message, and for a layout that this release does not know.
     pub(super) fn parse(view: &RecordView<'_>) -> Option<Postponement> {
-        if view.prepared_transaction_offset() != PREPARED_OFFSET_MARKER || view.topic() != names::TIMER_TOPIC {
+        Postponement::is_one(view).then(|| Postponement::decode(view.flag(), view.body()))?
+    }
+
+    fn decode(version: i32, mut body: &[u8]) -> Option<Postponement> {
+        let (attempt, count) = (body.try_get_u32().ok()?, body.try_get_u32().ok()?);
+        if !(0..=VERSION).contains(&version) || !body.len().is_multiple_of(ROW_BYTES) {
             return None;
         }
-        let mut body = view.body();
-        let (attempt, count) = (body.try_get_u32().ok()?, body.try_get_u32().ok()?);
         let mut rows = body.chunks_exact(ROW_BYTES).map(|mut row| TimerRecord {
             prev: -1,
             magic: row.get_i32(),
@@ -102,7 +113,7 @@ impl Timer {
         .map(|(name, value)| format!("{name}\x01{value}\x02"))
         .concat();
         let message = NewMessage {
-            flag: 0,
+            flag: VERSION,
             sys_flag: 0,
             born_timestamp: now,
             born_host: ([0, 0, 0, 0], 0).into(),
@@ -185,5 +196,22 @@ impl Timer {
         let message = (record.topic_hash == topic_hash(POSTPONED_TOPIC))
             .then(|| self.parts.store.record(record.phys.cast_unsigned()));
         Postponement::parse(&RecordView::parse(&message?.ok()?).ok()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_known_layouts_are_decoded() {
+        let record = TimerRecord { prev: -1, magic: 1, write_time: 2, delay: 3, phys: 4, size: 5, topic_hash: 6 };
+        let body = Postponement { attempt: 7, messages: vec![record], overrides: Vec::new() }.encode();
+        for version in [0, VERSION] {
+            let decoded = Postponement::decode(version, &body).unwrap();
+            assert_eq!((decoded.attempt, decoded.messages), (7, vec![record]));
+        }
+        assert!(Postponement::decode(VERSION + 1, &body).is_none());
+        assert!(Postponement::decode(VERSION, &[&body[..], &[0]].concat()).is_none());
     }
 }

@@ -152,7 +152,7 @@ impl Relocator {
             Err(error) => return timer.parts.forwarder.unreadable(None, log_offset.cast_signed(), error),
         };
         match RecordView::parse(&record) {
-            Ok(view) if view.topic() == names::TIMER_TOPIC && Postponement::parse(&view).is_none() => {
+            Ok(view) if view.topic() == names::TIMER_TOPIC && !Postponement::is_one(&view) => {
                 self.copier.relocate(&timer.parts, &view, stored_tick(&timer.files.wheel, &view))
             }
             _ => Forwarded::Later,
