@@ -53,6 +53,7 @@ use std::time::{Duration, Instant};
 use config::{BrokerRole, BrokerSetup, Live, MessageStoreConfig, TierConfig};
 use parking_lot::Mutex;
 use store::Store;
+use store::coverage::Purpose;
 use store::remote::RemoteLog;
 use store::restore_mark::RestoreMark;
 use tokio::runtime::Runtime;
@@ -251,7 +252,7 @@ impl Tier {
     /// Its file cannot be read.
     pub fn restored_progress(&self, store: &Store) -> Result<Option<serde_json::Value>, Error> {
         match Progress::load_restored(&self.shared.store_config.load().root_dir())? {
-            Some(progress) if progress.log_end > store.log_range().end => {
+            Some(progress) if !store.covers(progress.log_end, Purpose::Adopt) => {
                 self.remove_restored_progress().map(|()| None)
             }
             progress => Ok(progress.map(|progress| progress.state)),

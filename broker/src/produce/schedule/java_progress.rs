@@ -4,16 +4,13 @@
 //! last seconds. It can also be behind them. So each level moves back, and recovery then skips what the log has a copy of.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use store::Queue;
 use store::record::RecordView;
 
 use super::progress::DelayProgress;
 use super::service::ScheduleParts;
-
-/// The levels move back to the messages that were due so long before Java's last delivery.
-const REWIND: Duration = Duration::from_secs(60);
+use crate::produce::forward::{JavaPosition, TIME_MARGIN};
 
 impl DelayProgress {
     /// Moves the offsets back, and sets a log offset that precedes all deliveries after them.
@@ -26,17 +23,14 @@ impl DelayProgress {
         let last_passed = |(level, queue): (i32, &Arc<Queue>)| due_time(level, queue, self.offsets.get(&level)? - 1);
         let last_due = (1..).zip(queues).filter_map(last_passed).max()?;
 
-        let (log, file_bytes) = (store.log_range(), parts.store_config.load().mapped_file_size_commit_log);
-        let file_starts: Vec<u64> = log.clone().step_by(usize::try_from(file_bytes).ok()?.max(1)).collect();
-        let mut files = file_starts.into_iter().rev().filter_map(|start| {
-            Some((start, RecordView::parse(&store.record_now(start).ok()?).ok()?.store_timestamp()))
-        });
+        let files = store.log().segments();
+        let newest =
+            files.iter_back().find_map(|file| Some(RecordView::parse(file.bytes()).ok()?.store_timestamp()))?;
         // The shutdown came after the first record of the newest file, so the scan need not begin long before that.
-        let newest = files.next()?;
-        let since = last_due.max(newest.1).saturating_sub(REWIND.as_millis() as i64);
-        let first_file = [newest].into_iter().chain(files).find(|(_, first_stored)| *first_stored < since);
+        let shutdown = last_due.max(newest);
+        let since = shutdown.saturating_sub(TIME_MARGIN);
 
-        self.log_offset = Some(first_file.map_or(log.start, |(start, _)| start));
+        self.log_offset = Some(JavaPosition::Time(shutdown).scan_start(store));
         for (level, queue) in (1..).zip(queues) {
             let Some(offset) = self.offsets.get_mut(&level) else { continue };
             while due_time(level, queue, *offset - 1).is_some_and(|due| due >= since) {

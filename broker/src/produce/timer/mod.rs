@@ -32,8 +32,8 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use checkpoint::Followed;
 pub use handle::RecallHandle;
-pub(crate) use redelivery::offset_before_deliveries;
 pub(crate) use relocate::{IfUnreadable, Relocator};
 pub(crate) use replicate::{DELIVERS_POSTPONED, TimerCheckpoint};
 pub(crate) use resume::TimerProgress;

@@ -11,9 +11,7 @@ use store::timer::{Since, TimerRecord};
 use super::postponement::Postponement;
 use super::property;
 use crate::base::names;
-
-/// The system clock may have been set back by so many milliseconds since a delivery.
-const CLOCK_MARGIN: i64 = 60_000;
+use crate::produce::forward::{TIME_MARGIN, file_before};
 
 /// Identifies a timed message, both in the timer's topic and where it was delivered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -93,7 +91,7 @@ impl DeliveredMessages {
     pub(super) fn scan(store: &Store, since: Since, from: u64, to: u64) -> DeliveredMessages {
         let counts = |phys: u64, view: &RecordView<'_>| {
             since.offset.is_some_and(|offset| phys >= offset)
-                || since.time.is_some_and(|time| view.store_timestamp() >= time - CLOCK_MARGIN)
+                || since.time.is_some_and(|time| view.store_timestamp() >= time - TIME_MARGIN)
         };
         let mut found = DeliveredMessages::default();
         store.scan(from..to, |phys, view| {
@@ -152,18 +150,4 @@ impl DeliveredMessages {
         }
         true
     }
-}
-
-/// Returns a log offset before all deliveries that follow a checkpoint with this read time.
-pub(crate) fn offset_before_deliveries(store: &Store, read_time: i64) -> u64 {
-    file_before(store, read_time.saturating_sub(CLOCK_MARGIN))
-}
-
-/// The start of the last file whose first record was stored before a time (ms).
-fn file_before(store: &Store, time: i64) -> u64 {
-    let files = store.log().segments();
-    let before = files
-        .iter_back()
-        .find(|file| RecordView::parse(file.bytes()).is_ok_and(|first| first.store_timestamp() < time));
-    before.or_else(|| files.first()).map_or(0, |file| file.base())
 }

@@ -15,11 +15,10 @@ use super::half_states::State;
 use super::{Checker, CheckerParts, op_topic};
 use crate::base::names;
 use crate::base::queue_search::{log_offset, replayed_record};
-use crate::produce::forward::is_copy_of;
+use crate::produce::forward::{JavaPosition, is_copy_of};
 
 /// The newest op records are read even if the check has passed them, because producers may repeat their requests.
 const RECENT_OP_RECORDS: i64 = 1024;
-const SHUTDOWN_MARGIN_BYTES: u64 = 256 << 20;
 /// Limits the memory for matching by id to about 20 MiB.
 const MAX_MATCHED_BY_ID: usize = 1 << 17;
 
@@ -66,11 +65,10 @@ pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
 }
 
 /// Returns a log offset before the last op record but one. Each record has all ends that were buffered, and the next one
-/// also those of the commits that were in progress. The margin is for Java's broker, which records no end for a commit
-/// that has timed out during its shutdown.
+/// also those of the commits that were in progress.
 pub(super) fn recorded_until(store: &Store) -> Option<u64> {
     let queue = store.queue(names::OP_HALF_TOPIC, 0)?;
-    Some(log_offset(&queue, queue.max_offset() - 2)?.saturating_sub(SHUTDOWN_MARGIN_BYTES))
+    Some(JavaPosition::LogOffset(log_offset(&queue, queue.max_offset() - 2)?).scan_start(store))
 }
 
 fn read_op_topic(parts: &CheckerParts, half_queue: &Queue) {

@@ -26,6 +26,7 @@ use crate::cluster::namesrv_link::NamesrvLink;
 use crate::cluster::replication::Ha;
 use crate::consume::pull::Puller;
 use crate::metadata::tables::offsets::Offsets;
+use crate::produce::progress::DeliveryProgress;
 use crate::produce::schedule::Schedule;
 use crate::produce::timer::Timer;
 use crate::roles::failover::master_services::MasterServices;
@@ -264,20 +265,22 @@ impl ActingMaster {
     async fn take_over_from(&self, addr: &str) -> Result<(), SyncError> {
         let parts = &self.parts;
         let newer = |ours: DataVersion, theirs| ours.compare(&theirs).is_le();
+        // An acting master appends no deliveries, so its progress needs no part of the log.
+        let adopt = |progress| parts.slave.sync.deliveries.adopt(0, progress);
         let delays = self.client.delay_offsets(addr).await?;
         let (offsets, lite) = self.client.offsets_with_lite(addr).await?;
         if newer(parts.offsets.data_version(), offsets.data_version) {
             parts.offsets.take_over_with_lite(offsets, &lite, &BTreeSet::new())?;
         }
         if newer(parts.schedule.data_version(), delays.data_version) {
-            program::off_worker(|| parts.schedule.take_over(&delays));
+            adopt(DeliveryProgress::JavaDelayLevels { offsets: delays, scan_from: None });
         }
         if let Some(timer) = &parts.timer {
             match self.client.timer_marks(addr).await {
                 Ok(marks) => {
                     let [state_version, timestamp, counter] = marks.version;
                     if newer(timer.version(), DataVersion { counter, state_version, timestamp }) {
-                        timer.follow(&marks, None);
+                        adopt(DeliveryProgress::JavaTimer { marks, scan_from: None });
                     }
                 }
                 // The slave runs without a timer (`timerWheelEnable=false`) and has delivered nothing.

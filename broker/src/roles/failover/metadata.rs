@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::deleted_queues::TopicsToCompare;
 use super::master_client::{MasterClient, SyncError};
-use super::polled_progress::PolledProgress;
+use super::polled_progress::PolledOffsets;
 use crate::access::users::Users;
 use crate::base::identity::Identity;
 use crate::cluster::replication::Ha;
@@ -34,6 +34,7 @@ use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::request_modes::RequestModes;
 use crate::metadata::tables::static_topics::StaticTopics;
 use crate::metadata::tables::topics::TopicTable;
+use crate::produce::progress::{DeliveryServices, WaitingProgress};
 use crate::produce::schedule::Schedule;
 use crate::produce::send::is_batch;
 use crate::produce::state_log::{Source, StateLog};
@@ -98,8 +99,8 @@ pub struct MetadataSync {
     pub(super) copying_users: tokio::sync::Mutex<()>,
     /// Whether the last copy failed; only the first failure in a row is a warning.
     failing: AtomicBool,
-    /// These polls wait for the log. There is at most one of each kind.
-    pub(super) pending_progress: Mutex<Vec<PolledProgress>>,
+    pub(super) deliveries: DeliveryServices,
+    pub(super) waiting_offsets: WaitingProgress<PolledOffsets>,
     /// Topics that the master may have deleted.
     pub(super) to_compare: Mutex<TopicsToCompare>,
     /// The versions of the master's topics and groups that were copied last.
@@ -110,6 +111,7 @@ impl MetadataSync {
     /// Creates it; nothing is copied before [`MetadataSync::set_master`].
     pub fn new(parts: SyncParts) -> MetadataSync {
         let client = MasterClient::new(&parts.identity);
+        let deliveries = DeliveryServices::new(parts.store.clone(), parts.schedule.clone(), parts.timer.clone(), None);
         MetadataSync {
             parts,
             client,
@@ -119,7 +121,8 @@ impl MetadataSync {
             copying: tokio::sync::Mutex::new(()),
             copying_users: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
-            pending_progress: Mutex::default(),
+            deliveries,
+            waiting_offsets: WaitingProgress::default(),
             to_compare: Mutex::default(),
             versions: Mutex::default(),
         }
@@ -207,7 +210,8 @@ impl MetadataSync {
                     shadow.progress.begin_poll();
                 }
                 if changed {
-                    self.pending_progress.lock().clear();
+                    self.deliveries.discard_waiting();
+                    self.waiting_offsets.clear();
                     *self.versions.lock() = None;
                 }
                 // A source that has lost its store must not take the shadow's topics and offsets with it.

@@ -12,6 +12,7 @@ use crate::base::identity::Members;
 use crate::cluster::namesrv_link::NamesrvLink;
 use crate::consume::pop::Popper;
 use crate::consume::pull::Puller;
+use crate::produce::progress::DeliveryServices;
 use crate::produce::send::Sender;
 use crate::produce::state_log::{CommitError, Inventory, SectionId, StateLog};
 use crate::roles::controller_link::{ControllerLink, ControllerLinkParts, IdentityError};
@@ -89,11 +90,21 @@ pub(super) fn register_sections(parts: &Parts) {
     }
     state_log
         .register(SectionId::Offsets, Arc::new(OffsetsSection::new(parts.offsets.clone(), parts.identity.clone())));
-    state_log.register(SectionId::DelayOffsets, Arc::new(DelayOffsetsSection::new(parts.schedule.clone())));
+    let deliveries = DeliveryServices::new(
+        parts.store.clone(),
+        parts.schedule.clone(),
+        parts.timer.clone(),
+        Some(parts.checks.clone()),
+    );
+    let deliveries = Arc::new(deliveries);
+    state_log.register(
+        SectionId::DelayOffsets,
+        Arc::new(DelayOffsetsSection::new(parts.schedule.clone(), deliveries.clone())),
+    );
     if let Some(timer) = &parts.timer {
-        state_log.register(SectionId::Timer, Arc::new(TimerSection::new(timer.clone())));
+        state_log.register(SectionId::Timer, Arc::new(TimerSection::new(timer.clone(), deliveries.clone())));
     }
-    state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone())));
+    state_log.register(SectionId::Transactions, Arc::new(TransactionsSection::new(parts.checks.clone(), deliveries)));
     state_log.recover();
     let weak = Arc::downgrade(state_log);
     parts.store.hold_retention("state log", move || weak.upgrade()?.first_unsaved());

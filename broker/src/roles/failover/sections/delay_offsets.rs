@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use store::StoreError;
 
 use crate::produce::forward::MAX_SCAN_BYTES;
+use crate::produce::progress::{DeliveryProgress, DeliveryServices};
 use crate::produce::schedule::{DelayProgress, Schedule};
 use crate::produce::state_log::{ApplyError, Collected, Entries, Section, Value};
 
@@ -13,12 +14,13 @@ const KEY: &str = "progress";
 
 pub(crate) struct DelayOffsetsSection {
     schedule: Arc<Schedule>,
+    deliveries: Arc<DeliveryServices>,
     written: Mutex<DelayProgress>,
 }
 
 impl DelayOffsetsSection {
-    pub(crate) fn new(schedule: Arc<Schedule>) -> DelayOffsetsSection {
-        DelayOffsetsSection { schedule, written: Mutex::default() }
+    pub(crate) fn new(schedule: Arc<Schedule>, deliveries: Arc<DeliveryServices>) -> DelayOffsetsSection {
+        DelayOffsetsSection { schedule, deliveries, written: Mutex::default() }
     }
 
     fn write(&self, progress: DelayProgress, out: &mut Entries<'_>) {
@@ -41,9 +43,9 @@ impl Section for DelayOffsetsSection {
         self.write(self.schedule.checkpoint(), out);
     }
 
-    fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
+    fn apply(&self, key: &str, value: Option<Value<'_>>, at: Collected) -> Result<(), ApplyError> {
         if let (KEY, Some(value)) = (key, value) {
-            self.schedule.restore(value.parse()?);
+            self.deliveries.adopt(at.0, DeliveryProgress::DelayLevels(value.parse()?));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use store::StoreError;
 
 use crate::metadata::tables::timer_counts::TimerCount;
+use crate::produce::progress::{DeliveryProgress, DeliveryServices};
 use crate::produce::state_log::{ApplyError, Collected, Entries, Section, Value};
 use crate::produce::timer::{Timer, TimerCheckpoint};
 
@@ -17,6 +18,7 @@ const COUNT_PREFIX: &str = "count:";
 
 pub(crate) struct TimerSection {
     timer: Arc<Timer>,
+    deliveries: Arc<DeliveryServices>,
     written: Mutex<Written>,
 }
 
@@ -29,8 +31,8 @@ struct Written {
 }
 
 impl TimerSection {
-    pub(crate) fn new(timer: Arc<Timer>) -> TimerSection {
-        TimerSection { timer, written: Mutex::default() }
+    pub(crate) fn new(timer: Arc<Timer>, deliveries: Arc<DeliveryServices>) -> TimerSection {
+        TimerSection { timer, deliveries, written: Mutex::default() }
     }
 }
 
@@ -58,12 +60,12 @@ impl Section for TimerSection {
         self.changes(out);
     }
 
-    fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
+    fn apply(&self, key: &str, value: Option<Value<'_>>, at: Collected) -> Result<(), ApplyError> {
         match (key.strip_prefix(COUNT_PREFIX), value) {
             (Some(topic), Some(count)) => self.timer.counts().set(topic, count.parse()?),
             (Some(topic), None) => self.timer.counts().remove(topic),
             (None, Some(progress)) if matches!(key, CHECKPOINT_KEY | POSTPONED_CHECKPOINT_KEY) => {
-                self.timer.follow_progress(progress.parse()?);
+                self.deliveries.adopt(at.0, DeliveryProgress::Timer(progress.parse()?));
             }
             (None, _) => {}
         }

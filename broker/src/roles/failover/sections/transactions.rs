@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use store::StoreError;
 
 use crate::produce::forward::MAX_SCAN_BYTES;
+use crate::produce::progress::{DeliveryProgress, DeliveryServices};
 use crate::produce::state_log::{ApplyError, Collected, Entries, Section, Value};
 use crate::produce::transaction::{CheckService, OpCheckpoint};
 
@@ -14,12 +15,13 @@ const KEY: &str = "recordedUntil";
 
 pub(crate) struct TransactionsSection {
     checks: Arc<CheckService>,
+    deliveries: Arc<DeliveryServices>,
     written: Mutex<OpCheckpoint>,
 }
 
 impl TransactionsSection {
-    pub(crate) fn new(checks: Arc<CheckService>) -> TransactionsSection {
-        TransactionsSection { checks, written: Mutex::default() }
+    pub(crate) fn new(checks: Arc<CheckService>, deliveries: Arc<DeliveryServices>) -> TransactionsSection {
+        TransactionsSection { checks, deliveries, written: Mutex::default() }
     }
 
     fn write(&self, checkpoint: OpCheckpoint, out: &mut Entries<'_>) {
@@ -41,9 +43,9 @@ impl Section for TransactionsSection {
         self.write(self.checks.checkpoint(), out);
     }
 
-    fn apply(&self, key: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
+    fn apply(&self, key: &str, value: Option<Value<'_>>, at: Collected) -> Result<(), ApplyError> {
         if let (KEY, Some(value)) = (key, value) {
-            self.checks.set_recorded_until(value.parse()?);
+            self.deliveries.adopt(at.0, DeliveryProgress::Transactions { scan_from: value.parse()? });
         }
         Ok(())
     }
