@@ -3,6 +3,7 @@
 //! This layer may use `cluster` and all below it.
 
 pub mod forward;
+pub(crate) mod pending;
 pub(crate) mod progress;
 pub mod schedule;
 pub mod send;

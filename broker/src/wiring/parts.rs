@@ -50,10 +50,11 @@ use crate::metadata::tables::static_topics::StaticTopics;
 use crate::metadata::tables::topics::TopicTable;
 use crate::metadata::tables::transaction_counts::TransactionCounts;
 use crate::produce::forward::{EscapeBridge, Forwarder, ForwarderParts, RetryTopics};
+use crate::produce::pending::PendingSources;
 use crate::produce::schedule::{Schedule, ScheduleParts};
 use crate::produce::send::{Sender, SenderParts};
 use crate::produce::state_log::StateLog;
-use crate::produce::timer::{Timer, TimerParts};
+use crate::produce::timer::{Timer, TimerParts, topic_hash};
 use crate::produce::transaction::{
     CheckService, Checker, CheckerParts, Ending, EndingParts, HalfStates, OpLog, OpLogParts,
 };
@@ -72,7 +73,7 @@ use crate::roles::deletion::Deleter;
 const FLUSH_LIMIT: Duration = Duration::from_secs(10);
 
 /// The parts of a broker. A handler takes the few that it uses.
-// Other crates may build this as a literal, so a new part is a method, and is stored in a member with private fields.
+// Other crates may build this as a literal, so a new part is a method, and is stored in `ExtraParts`.
 pub struct Parts {
     /// Names and addresses.
     pub identity: Arc<Identity>,
@@ -522,7 +523,7 @@ impl Parts {
 
     /// Lite topics and their consumers.
     pub(crate) fn lite(&self) -> &Arc<LiteTopics> {
-        self.role_switch.lite.get_or_init(|| {
+        self.role_switch.extra.lite.get_or_init(|| {
             LiteTopics::new(LiteParts {
                 identity: self.identity.clone(),
                 config: self.config.clone(),
@@ -538,14 +539,29 @@ impl Parts {
         })
     }
 
+    /// The reader of pending messages.
+    pub(crate) fn pending(&self) -> &Arc<PendingSources> {
+        self.role_switch.extra.pending.get_or_init(|| {
+            Arc::new(PendingSources {
+                store: self.store.clone(),
+                config: self.store_config.clone(),
+                timer: self.timer.clone(),
+                schedule: self.schedule.clone(),
+                transactions: self.checks.clone(),
+                revive_hashes: self.popper.revive_topics().map(topic_hash).collect(),
+                disabled_timer: Default::default(),
+            })
+        })
+    }
+
     /// Tiered storage, if it is on.
     pub(crate) fn tier(&self) -> Option<&::tier::Tier> {
-        self.role_switch.tier.get()
+        self.role_switch.extra.tier.get()
     }
 
     /// Keeps the queue layouts of topics.
     pub(crate) fn layout_sync(&self) -> &Arc<LayoutSync> {
-        self.routes.layout_sync.get_or_init(|| {
+        self.role_switch.extra.layout_sync.get_or_init(|| {
             Arc::new(LayoutSync::new(
                 self.identity.clone(),
                 self.config.clone(),

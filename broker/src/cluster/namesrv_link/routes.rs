@@ -1,7 +1,7 @@
 //! The routes of topics over all brokers, as the name servers know them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, Live};
@@ -15,7 +15,6 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::NamesrvLink;
-use super::layout_sync::LayoutSync;
 
 /// How long a route is used after a failed lookup.
 const RETRY_AGE: Duration = Duration::from_secs(1);
@@ -62,8 +61,6 @@ pub struct TopicRoutes {
     link: Arc<NamesrvLink>,
     config: Arc<Live<BrokerConfig>>,
     table: Mutex<Table>,
-    /// See [`Parts::layout_sync`](crate::parts::Parts).
-    pub(crate) layout_sync: OnceLock<Arc<LayoutSync>>,
 }
 
 /// Only topics that a name server knows stay in the table.
@@ -82,7 +79,7 @@ impl TopicRoutes {
     /// An empty table.
     pub fn new(link: Arc<NamesrvLink>, config: Arc<Live<BrokerConfig>>) -> TopicRoutes {
         let table = Mutex::new(Table { routes: HashMap::new(), swept: Instant::now() });
-        TopicRoutes { link, config, table, layout_sync: OnceLock::new() }
+        TopicRoutes { link, config, table }
     }
 
     /// The route of a topic. While no name server answers, the last known one is used.

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 
+use config::MessageStoreConfig;
 use store::index::KeyKind;
 use store::record::RecordView;
 use store::timer::{RECORD_LEN, Slot, TimerRecord};
@@ -58,17 +59,17 @@ impl Overrides {
 
 /// Maps the log offset of each relocated message of a slot to the rolls and the log offset of its newest copy.
 #[derive(Default)]
-struct NewestCopies(HashMap<i64, (i32, i64)>);
+pub(super) struct NewestCopies(HashMap<i64, (i32, i64)>);
 
 impl NewestCopies {
-    fn add(&mut self, copy: &RecordView<'_>) {
+    pub(super) fn add(&mut self, copy: &RecordView<'_>) {
         if let Some(original) = relocated_from(copy) {
             let newest = self.0.entry(original).or_default();
             *newest = (rolls(copy), copy.phys_offset()).max(*newest);
         }
     }
 
-    fn replaces(&self, view: &RecordView<'_>) -> bool {
+    pub(super) fn replaces(&self, view: &RecordView<'_>) -> bool {
         let original = relocated_from(view).unwrap_or(view.phys_offset());
         self.0.get(&original).is_some_and(|(_, newest)| *newest != view.phys_offset())
     }
@@ -264,7 +265,9 @@ impl TimerJob<'_> {
             return Ok(());
         }
         let (topic, counted) = (real_topic(&view), i64::from(position.is_some()));
-        if !overrides.recalled.is_empty() && is_recalled(self.timer, &overrides.recalled, &view) {
+        if !overrides.recalled.is_empty()
+            && is_recalled(&self.timer.parts.store_config.load(), &overrides.recalled, &view)
+        {
             self.timer.count_waiting(topic, &view, -counted);
             return Ok(());
         }
@@ -395,14 +398,14 @@ fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
         found.records.iter().filter_map(|record| RecordView::parse(record).ok()).filter(|it| due(it) == due(view));
     let recalled =
         copies.filter_map(|it| Some(recall_key(real_topic(&it), it.properties().get_bytes(property::DELETE_KEY)?)));
-    is_recalled(timer, &recalled.collect(), view)
+    is_recalled(&timer.parts.store_config.load(), &recalled.collect(), view)
 }
 
 /// `recalled` has the [`recall_key`] of each recall in the message's slot.
-pub(super) fn is_recalled(timer: &Timer, recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
+pub(super) fn is_recalled(config: &MessageStoreConfig, recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
     let Some(key) = view.uniq_key() else { return false };
     let topic = real_topic(view);
-    if timer.parts.store_config.load().append_topic_for_timer_delete_key {
+    if config.append_topic_for_timer_delete_key {
         return recalled.contains(&recall_key(topic, format!("{topic}+{key}").as_bytes()));
     }
     recalled.contains(&recall_key(topic, key.as_bytes()))

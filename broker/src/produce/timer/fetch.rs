@@ -75,9 +75,10 @@ impl Fetcher {
 /// Returns the log offset of the last one.
 pub(super) fn prefetch_waiting(timer: &Timer, from: u64, end: u64) -> Option<u64> {
     let mut records = Vec::new();
-    timer.walk_records(from, |position, record| {
+    let slots = timer.slots();
+    slots.walk(from, |position, record| {
         let is_wanted = record.phys.cast_unsigned() < end;
-        records.extend((is_wanted && timer.is_in_slot(position, record)).then_some(*record));
+        records.extend((is_wanted && slots.contain(position, record)).then_some(*record));
         is_wanted && records.len() < BATCH
     });
     let offsets = batch(records.into_iter()).map(|record| record.phys.cast_unsigned());

@@ -39,6 +39,7 @@ pub(crate) use replicate::{DELIVERS_POSTPONED, TimerCheckpoint};
 pub(crate) use resume::TimerProgress;
 pub(crate) use service::topic_hash;
 pub use service::{Timer, TimerParts};
+pub(crate) use undelivered::{Slots, WaitingOverrides, is_recall};
 
 /// The names of the timer's properties.
 pub mod property {

@@ -7,7 +7,7 @@
 use std::time::{Duration, Instant};
 
 use store::record::RecordView;
-use store::timer::{Taken, TimerRecord};
+use store::timer::Taken;
 use store::{ReadError, StoreError};
 
 use super::copy::Copier;
@@ -74,9 +74,10 @@ impl Relocator {
         let (deadline, mut needed) = (Instant::now() + MAX_PASS_DURATION, u64::MAX);
         let may_copy = timer.delivers() && !timer.parts.forwarder.goes_elsewhere() && self.is_worthwhile(timer, end);
         let (remote_end, mut prefetched) = (end.min(timer.parts.store.log_range().start), None);
-        timer.walk_records(self.next_position(timer), |position, record| {
+        let slots = timer.slots();
+        slots.walk(self.next_position(timer), |position, record| {
             let start = record.phys.cast_unsigned();
-            if start >= retained && !revive_hashes.contains(&record.topic_hash) && timer.is_in_slot(position, record) {
+            if start >= retained && !revive_hashes.contains(&record.topic_hash) && slots.contain(position, record) {
                 let mut next =
                     self.unfinished.unwrap_or(UnfinishedRelocation { start, end, copies_end: 0, last_slot_time: 0 });
                 let forwarded = if start >= end || !may_copy || Instant::now() > deadline {
@@ -133,9 +134,10 @@ impl Relocator {
 
     fn is_mostly_copies(&self, timer: &Timer, end: u64) -> bool {
         let mut bytes = 0;
-        timer.walk_records(self.next_position(timer), |position, record| {
+        let slots = timer.slots();
+        slots.walk(self.next_position(timer), |position, record| {
             let is_before_end = record.phys.cast_unsigned() < end;
-            if is_before_end && record.is_relocated() && timer.is_in_slot(position, record) {
+            if is_before_end && record.is_relocated() && slots.contain(position, record) {
                 bytes += u64::from(record.size.unsigned_abs());
             }
             is_before_end
@@ -170,24 +172,6 @@ impl Timer {
             Some(_) => self.files.take_relocated(message, self.window),
             None => self.files.take(message, self.window),
         }
-    }
-
-    /// Visits the timer log from a position or from the oldest waiting message on, while `visit` returns true. It omits the
-    /// records that may not be in their slots yet, and returns the queue offset from which those messages begin.
-    pub(crate) fn walk_records(&self, from: u64, mut visit: impl FnMut(u64, &TimerRecord) -> bool) -> i64 {
-        let (end, first_omitted) = {
-            let progress = self.progress.lock();
-            (progress.log_end, progress.queue_offset)
-        };
-        if let Some(first) = self.files.wheel.live_slots().map(|slot| slot.first.cast_unsigned()).min() {
-            self.files.log.walk(from.max(first), |position, record| position < end && visit(position, record));
-        }
-        first_omitted
-    }
-
-    /// Whether the slot of a record is undelivered.
-    pub(crate) fn is_in_slot(&self, position: u64, record: &TimerRecord) -> bool {
-        self.files.wheel.slot(record.slot_time()).is_some_and(|slot| slot.first <= position.cast_signed())
     }
 
     /// Returns the time of the first undelivered slot (ms since the epoch).

@@ -1,21 +1,22 @@
 //! What the timer still has to do.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
+use config::MessageStoreConfig;
+use store::Queue;
 use store::record::RecordView;
-use store::timer::TimerRecord;
-use store::{Queue, ReadError};
+use store::timer::{Found, TimerFiles, TimerRecord};
 
-use super::deliver::{is_recalled, real_topic, recall_key};
+use super::deliver::{NewestCopies, is_recalled, real_topic, recall_key};
 use super::property;
 use super::service::Timer;
 use crate::base::names;
 use crate::base::queue_search::{log_offset, stored_by};
-use crate::produce::forward::destination_was_deleted;
 
 impl Timer {
     /// The queue of the timer's topic, and the offset of its first message that is in no slot yet.
-    pub(crate) fn untaken_queue(&self) -> (&Queue, i64) {
+    fn untaken_queue(&self) -> (&Queue, i64) {
         (&self.queue, self.progress.lock().queue_offset.max(self.queue.min_offset()))
     }
 
@@ -37,47 +38,87 @@ impl Timer {
         work.map(|(time, messages)| (time, messages.unsigned_abs()))
     }
 
-    /// The numbers of messages in slots, by topic, without the records of pops. It is empty only if there are none.
-    pub(crate) fn undelivered(&self) -> BTreeMap<String, u64> {
-        let counted = self.counts().snapshot().into_iter();
-        let counted = counted.filter(|(topic, count)| count.waiting > 0 && !topic.starts_with(names::REVIVE_PREFIX));
-        let mut by_topic: BTreeMap<_, _> =
-            counted.map(|(topic, count)| (topic, count.waiting.unsigned_abs())).collect();
-        // The counters subtract every recall, also a repeated one, so they may hide a message.
-        if by_topic.is_empty() {
-            self.count_exactly(&mut by_topic);
-        }
-        by_topic
+    /// Returns the undelivered slots.
+    pub(crate) fn slots(&self) -> Slots<'_> {
+        let now = self.progress.lock().now(self);
+        Slots { files: &self.files, log_end: now.log_end, read_time: now.read_time, first_untaken: now.queue_offset }
+    }
+}
+
+/// The undelivered slots at one moment. Each waiting message is in a slot, or in the timer's queue from `first_untaken` on.
+pub(crate) struct Slots<'a> {
+    files: &'a TimerFiles,
+    /// Later records of the timer log belong to messages from `first_untaken` on.
+    log_end: u64,
+    /// The time of the first undelivered slot, in ms since the epoch.
+    pub(crate) read_time: i64,
+    pub(crate) first_untaken: i64,
+}
+
+impl<'a> Slots<'a> {
+    /// Returns the slots of a timer that does not run. After a crash, they also have the messages of its last second.
+    pub(crate) fn saved(files: &'a TimerFiles, found: &Found) -> Slots<'a> {
+        Slots { files, log_end: files.log.end(), read_time: found.marks.read_time, first_untaken: found.resume }
     }
 
-    /// A recall and its message meet only in their last slot, because each rolls at its own time.
-    fn count_exactly(&self, by_topic: &mut BTreeMap<String, u64>) {
-        let (store, mut recalled) = (&self.parts.store, HashMap::<_, HashSet<_>>::new());
-        let records = || {
-            let positions = self.files.wheel.live_slots().flat_map(|slot| self.files.chain(&slot));
-            positions.filter_map(|position| self.files.log.record(position))
-        };
-        for record in records().filter(TimerRecord::deletes).chain(records().filter(|record| !record.deletes())) {
-            let message = match store.record(record.phys.cast_unsigned()) {
-                Ok(message) => message,
-                Err(ReadError::Expired) => continue,
-                Err(_) => {
-                    *by_topic.entry(names::TIMER_TOPIC.to_owned()).or_default() += 1;
-                    continue;
-                }
-            };
-            let Ok(view) = RecordView::parse(&message) else { continue };
-            let topic = real_topic(&view);
-            let due = property::due_time(&view);
-            let tick = due.map(|due| self.files.wheel.floor(due));
-            if let Some(key) = view.properties().get_bytes(property::DELETE_KEY) {
-                recalled.entry(tick).or_default().insert(recall_key(topic, key));
-            } else if !topic.starts_with(names::REVIVE_PREFIX)
-                && !recalled.get(&tick).is_some_and(|keys| is_recalled(self, keys, &view))
-                && !destination_was_deleted(store, &view)
-            {
-                *by_topic.entry(topic.to_owned()).or_default() += 1;
-            }
+    /// Returns the records, slot by slot.
+    pub(crate) fn records(&self) -> impl Iterator<Item = TimerRecord> {
+        let positions = self.files.wheel.live_slots().flat_map(|slot| self.files.chain(&slot));
+        positions.filter(|at| at.cast_unsigned() < self.log_end).filter_map(|at| self.files.log.record(at))
+    }
+
+    /// Visits the timer log from a position or from the oldest waiting message on, while `visit` returns true.
+    pub(crate) fn walk(&self, from: u64, mut visit: impl FnMut(u64, &TimerRecord) -> bool) {
+        if let Some(first) = self.files.wheel.live_slots().map(|slot| slot.first.cast_unsigned()).min() {
+            self.files.log.walk(from.max(first), |position, record| position < self.log_end && visit(position, record));
         }
     }
+
+    /// Whether the slot of a record is undelivered.
+    pub(crate) fn contain(&self, position: u64, record: &TimerRecord) -> bool {
+        self.files.wheel.slot(record.slot_time()).is_some_and(|slot| slot.first <= position.cast_signed())
+    }
+}
+
+/// The recalls and the relocated copies that wait. They keep other waiting messages from being delivered.
+pub(crate) struct WaitingOverrides {
+    /// Maps a tick to its [recall keys](recall_key).
+    recalled: HashMap<Option<i64>, HashSet<Vec<u8>>>,
+    copies: NewestCopies,
+    config: Arc<MessageStoreConfig>,
+}
+
+impl WaitingOverrides {
+    pub(crate) fn new(config: &Arc<MessageStoreConfig>) -> WaitingOverrides {
+        WaitingOverrides { recalled: HashMap::new(), copies: NewestCopies::default(), config: config.clone() }
+    }
+
+    /// Adds any record of the timer's topic.
+    pub(crate) fn add(&mut self, view: &RecordView<'_>) {
+        self.copies.add(view);
+        if let Some(key) = view.properties().get_bytes(property::DELETE_KEY) {
+            self.recalled.entry(self.tick(view)).or_default().insert(recall_key(real_topic(view), key));
+        }
+    }
+
+    /// Whether a message is recalled, or has a newer copy.
+    pub(crate) fn cancel(&self, view: &RecordView<'_>) -> bool {
+        self.copies.replaces(view)
+            || self.recalled.get(&self.tick(view)).is_some_and(|keys| is_recalled(&self.config, keys, view))
+    }
+
+    /// Returns the number of distinct recalls for a topic.
+    pub(crate) fn recalls_of(&self, topic: &str) -> u64 {
+        let prefix = recall_key(topic, &[]);
+        self.recalled.values().flatten().filter(|key| key.starts_with(&prefix)).count() as u64
+    }
+
+    fn tick(&self, view: &RecordView<'_>) -> Option<i64> {
+        property::due_time(view)?.checked_div(self.config.timer_precision_ms.into())
+    }
+}
+
+/// Whether a record recalls a scheduled message.
+pub(crate) fn is_recall(record: &RecordView<'_>) -> bool {
+    record.topic() == names::TIMER_TOPIC && record.properties().get_bytes(property::DELETE_KEY).is_some()
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use store::Queue;
 use store::record::RecordView;
 use workers::{Periodic, Runner, Worker};
 
@@ -48,21 +47,21 @@ impl CheckService {
         self.set_recorded_until(recovery::recorded_until(&self.parts.store).unwrap_or(0));
     }
 
-    /// The half queue, and the offsets in it whose transactions have no outcome.
-    pub(crate) fn open_transactions(&self) -> (Arc<Queue>, impl Iterator<Item = i64>) {
-        let states = &self.parts.half_states;
-        let queue = states.queue();
-        let unchecked = Checker::position(&self.parts.offsets, &queue)..queue.max_offset();
-        (queue, unchecked.filter(|offset| matches!(states.newest_state(*offset), State::Open | State::Committing)))
+    /// The offset in the half queue before which all transactions have an outcome or a newer copy.
+    pub(crate) fn first_unchecked(&self) -> i64 {
+        Checker::position(&self.parts.offsets, &self.parts.half_states.queue())
+    }
+
+    /// Whether the half message at an offset of its queue has no outcome.
+    pub(crate) fn is_unfinished(&self, offset: i64) -> bool {
+        matches!(self.parts.half_states.newest_state(offset), State::Open | State::Committing)
     }
 
     /// Whether a record of the half topic waits for its outcome or its next check.
     pub(crate) fn is_open(&self, half: &RecordView<'_>) -> bool {
-        let states = &self.parts.half_states;
-        let is_open = |offset| matches!(states.newest_state(offset), State::Open | State::Committing);
-        half.queue_offset() >= Checker::position(&self.parts.offsets, &states.queue())
-            && is_open(half.queue_offset())
-            && is_open(original_offset(half))
+        half.queue_offset() >= self.first_unchecked()
+            && self.is_unfinished(half.queue_offset())
+            && self.is_unfinished(original_offset(half))
     }
 
     /// Writes the buffered ends. The caller dispatches afterwards.

@@ -16,7 +16,7 @@ use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::consume::pop::{names_of_retry_topics, origin};
 use crate::produce::forward::{destination_was_deleted, final_destination};
-use crate::produce::timer::{RecallHandle, property};
+use crate::produce::timer::{RecallHandle, is_recall, property};
 use crate::produce::transaction::Half;
 
 const MAX_MESSAGES: usize = 32;
@@ -238,10 +238,11 @@ impl<'a> MessageLocator<'a> {
     fn before_delivery(&self, record: &RecordView<'_>, found: &FoundRecords, doubt: Option<&str>) -> MessageLocation {
         let is_recalled =
             || found.views().any(|it| is_recall(&it) && property::due_time(&it) == property::due_time(record));
-        let due_at = self.due_at(record);
+        let positions = self.backlog.pending.positions();
+        let due_at = positions.due_at(record);
         let state = match record.topic() {
             names::TRANS_CHECK_MAX_TIME_TOPIC => MessageState::AbandonedTransaction,
-            names::HALF_TOPIC if self.backlog.transactions.is_open(record) => MessageState::OpenTransaction,
+            names::HALF_TOPIC if positions.is_open(record) => MessageState::OpenTransaction,
             names::HALF_TOPIC if doubt.is_none() => MessageState::RolledBack,
             names::TIMER_TOPIC if is_recalled() => MessageState::Cancelled,
             _ if due_at.is_some() => MessageState::Scheduled,
@@ -258,19 +259,6 @@ impl<'a> MessageLocator<'a> {
         location
     }
 
-    /// Returns when a record of the timer or of a delay level is due, unless its service has processed it.
-    fn due_at(&self, record: &RecordView<'_>) -> Option<i64> {
-        let offset = record.queue_offset();
-        if record.topic() == names::SCHEDULE_TOPIC {
-            let (queue, next) =
-                self.backlog.schedule.undelivered().into_iter().nth(record.queue_id().try_into().ok()?)?;
-            return (offset >= next).then(|| record.store_timestamp() + self.backlog.schedule.delay_millis(&queue));
-        }
-        let (timer, tick) = (self.backlog.timer.as_ref()?, property::due_time(record)?);
-        let precision = i64::from(self.backlog.store_config.load().timer_precision_ms);
-        (offset >= timer.untaken_queue().1 || tick >= timer.read_time()).then_some(tick.saturating_add(precision))
-    }
-
     fn in_group(
         &self,
         group: &str,
@@ -282,7 +270,12 @@ impl<'a> MessageLocator<'a> {
         let is_dead = |view: &RecordView<'_>| view.topic().starts_with(names::DLQ_PREFIX);
         let open_retry = retries.iter().rev().take_while(|retry| !is_dead(retry)).find_map(|retry| {
             if final_destination(retry).is_some() {
-                return self.due_at(retry).map(|due_at| (GroupState::Retrying, Some(due_at)));
+                return self
+                    .backlog
+                    .pending
+                    .positions()
+                    .due_at(retry)
+                    .map(|due_at| (GroupState::Retrying, Some(due_at)));
             }
             match lag.state_of(group, retry) {
                 GroupState::Consumed => None,
@@ -321,8 +314,4 @@ pub(super) fn offset_id(record: &RecordView<'_>) -> String {
 fn is_same_message(left: &RecordView<'_>, right: &RecordView<'_>) -> bool {
     (left.uniq_key(), left.body_crc(), is_recall(left)) == (right.uniq_key(), right.body_crc(), is_recall(right))
         && (left.uniq_key().is_some() || left.born_timestamp() == right.born_timestamp())
-}
-
-pub(super) fn is_recall(record: &RecordView<'_>) -> bool {
-    record.topic() == names::TIMER_TOPIC && record.properties().get_bytes(property::DELETE_KEY).is_some()
 }

@@ -14,7 +14,7 @@ use remoting::body::backlog::{Blocked, Obstacle, Overdue, Subscription, Undelive
 use store::clock::now_millis;
 use store::{Queue, Store};
 
-pub(crate) use self::list::ListCursor;
+pub(crate) use self::list::parse_cursor;
 pub(crate) use self::retention::RetentionGuard;
 use crate::access::clients::Consumers;
 use crate::base::identity::Identity;
@@ -25,9 +25,9 @@ use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
+use crate::produce::pending::PendingSources;
 use crate::produce::schedule::Schedule;
 use crate::produce::timer::Timer;
-use crate::produce::transaction::CheckService;
 use crate::reports::lag::ConsumerLag;
 use crate::wiring::parts::Parts;
 
@@ -43,7 +43,7 @@ pub(crate) struct BacklogCounter {
     store: Arc<Store>,
     timer: Option<Arc<Timer>>,
     schedule: Arc<Schedule>,
-    transactions: Arc<CheckService>,
+    pending: Arc<PendingSources>,
     stats: Arc<Stats>,
     lag: ConsumerLag,
 }
@@ -64,7 +64,7 @@ impl BacklogCounter {
             store: parts.store.clone(),
             timer: parts.timer.clone(),
             schedule: parts.schedule.clone(),
-            transactions: parts.checks.clone(),
+            pending: parts.pending().clone(),
             stats: parts.stats.clone(),
             lag: ConsumerLag::new(parts),
         }

@@ -7,21 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use remoting::body::backlog::{Backlog, Pending, State, Subscription};
-use store::Queue;
 use store::lmq::is_lmq;
-use store::record::RecordView;
 
 use super::{BacklogCounter, Subscriptions};
 use crate::base::names;
 use crate::consume::lite;
 use crate::metadata::tables::topics::Topic;
-use crate::produce::forward::destination_was_deleted;
-use crate::produce::timer::property;
+use crate::produce::pending::Holder;
 
 /// A send that was admitted before the end of the grace period is in the log after this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// So many waiting messages of a queue are read to learn their topics.
-const MAX_READS: usize = 10_000;
 
 /// The numbers of messages by state, group and topic.
 #[derive(Default)]
@@ -83,45 +78,17 @@ impl BacklogCounter {
     }
 
     fn count_waiting(&self, counts: &mut Counts) {
-        let (half_queue, open) = self.transactions.open_transactions();
-        self.count_by_destination(State::Transaction, &half_queue, open, counts);
-        if let Some(timer) = &self.timer {
-            let (queue, next) = timer.untaken_queue();
-            self.count_by_destination(State::Scheduled, queue, next..queue.max_offset(), counts);
-            for (topic, messages) in timer.undelivered() {
-                self.count_for(State::Scheduled, &topic, messages, counts);
+        let waiting = self.pending.messages(None, &[Holder::Timer, Holder::DelayLevel, Holder::Transaction]).count();
+        for ((holder, topic), messages) in waiting.by_destination {
+            let state = match holder {
+                Holder::Timer => State::Scheduled,
+                Holder::DelayLevel => State::Delayed,
+                Holder::Transaction | Holder::AbandonedTransaction => State::Transaction,
+            };
+            match topic.as_deref().and_then(|topic| self.retry_group(topic)) {
+                Some(group) => counts.add(State::Retry, Some(&group), None, messages),
+                None => counts.add(state, None, topic.as_deref(), messages),
             }
-        }
-        for (queue, next) in self.schedule.undelivered() {
-            self.count_by_destination(State::Delayed, &queue, next..queue.max_offset(), counts);
-        }
-    }
-
-    fn count_by_destination(
-        &self,
-        state: State,
-        queue: &Queue,
-        mut offsets: impl Iterator<Item = i64>,
-        counts: &mut Counts,
-    ) {
-        for offset in offsets.by_ref().take(MAX_READS) {
-            let record = self.store.queue_record(queue, offset).ok();
-            let view = record.as_ref().and_then(|record| RecordView::parse(record).ok());
-            match view.and_then(|view| Some((view, view.properties().get(property::REAL_TOPIC)?))) {
-                Some((view, _)) if destination_was_deleted(&self.store, &view) => {}
-                Some((_, topic)) => self.count_for(state, topic, 1, counts),
-                None => counts.add(state, None, None, 1),
-            }
-        }
-        counts.add(state, None, None, offsets.count() as u64);
-    }
-
-    /// Counts messages that wait to be appended to `topic`. The checkpoints of pops count as in flight instead.
-    fn count_for(&self, state: State, topic: &str, messages: u64, counts: &mut Counts) {
-        match self.retry_group(topic) {
-            Some(group) => counts.add(State::Retry, Some(&group), None, messages),
-            None if topic.starts_with(names::REVIVE_PREFIX) => {}
-            None => counts.add(state, None, Some(topic), messages),
         }
     }
 

@@ -12,33 +12,28 @@ use std::time::Duration;
 use config::{Live, TierConfig};
 use store::clock::now_millis;
 use store::record::RecordView;
-use store::{DeletionReason, Queue, ReadError, ReleaseRequest};
+use store::{DeletionReason, ReadError, ReleaseRequest};
 
 use super::BacklogCounter;
-use crate::base::names;
 use crate::produce::forward::destination_was_deleted;
-use crate::produce::timer::{IfUnreadable, Relocator, property, topic_hash};
+use crate::produce::pending::{Holder, PendingQueue};
+use crate::produce::timer::{IfUnreadable, Relocator, property};
 use crate::wiring::parts::Parts;
 
 /// Responds to the requests at the store's retention gate.
 pub(crate) struct RetentionGuard {
     backlog: BacklogCounter,
     relocator: Relocator,
-    revive_hashes: Vec<i32>,
     tier_config: Option<Arc<Live<TierConfig>>>,
     /// Whether the broker was a replica at the last call, and its epoch.
     role: Option<(bool, i64)>,
 }
-
-/// A queue of a service, with the offsets of its pending messages.
-type PendingQueue<'a> = (Arc<Queue>, Box<dyn Iterator<Item = i64> + 'a>);
 
 impl RetentionGuard {
     pub(crate) fn new(parts: &Parts) -> RetentionGuard {
         RetentionGuard {
             backlog: BacklogCounter::new(parts),
             relocator: Relocator::default(),
-            revive_hashes: parts.popper.revive_topics().map(topic_hash).collect(),
             tier_config: parts.tier().map(tier::Tier::config),
             role: None,
         }
@@ -71,15 +66,14 @@ impl RetentionGuard {
         };
         // A message moves only towards the end of the log, and from the timer's queue into a slot.
         let mut needed = if store.awaits_restore() { 0 } else { store.dispatched() };
-        needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
+        needed = needed.min(self.backlog.first_in_queues(request, unreadable));
         if let Some(timer) = timer {
-            needed = needed.min(self.relocator.release(timer, request.end, &self.revive_hashes, unreadable));
+            needed =
+                needed.min(self.relocator.release(timer, request.end, &self.backlog.pending.revive_hashes, unreadable));
             needed =
                 needed.min(timer.oldest_postponed().filter(|_| unreadable == IfUnreadable::Keep).unwrap_or(u64::MAX));
             // A rebuild of the timer's files moves messages back into its queue.
-            needed = needed.min(self.backlog.first_in_queues(request.end, unreadable));
-        } else {
-            needed = needed.min(self.backlog.first_without_timer(request, unreadable));
+            needed = needed.min(self.backlog.first_in_queues(request, unreadable));
         }
         if !schedule.are_deliveries_durable() {
             needed = 0;
@@ -89,51 +83,27 @@ impl RetentionGuard {
 }
 
 impl BacklogCounter {
-    /// Returns the queues of the delay levels, of the half messages, and of what the timer has not read.
-    fn pending_queues(&self) -> Vec<PendingQueue<'_>> {
-        let (half_queue, open) = self.transactions.open_transactions();
-        let mut queues: Vec<PendingQueue<'_>> = vec![(half_queue, Box::new(open))];
-        let untaken = self.store.queue(names::TIMER_TOPIC, 0).zip(self.timer.as_ref().map(|it| it.untaken_queue().1));
-        for (queue, next) in self.schedule.undelivered().into_iter().chain(untaken) {
-            let offsets = next..queue.max_offset();
-            queues.push((queue, Box::new(offsets)));
-        }
-        queues
-    }
-
-    /// Returns the log offset of the oldest scheduled message that a broker with `timerWheelEnable=false` must keep. As for
-    /// a delivered message, its retention starts when it is due.
-    fn first_without_timer(&self, request: ReleaseRequest, unreadable: IfUnreadable) -> u64 {
-        let Some(queue) = self.store.queue(names::TIMER_TOPIC, 0) else { return u64::MAX };
+    /// Returns the log offset of the oldest unprocessed record whose destination exists. The search stops after the
+    /// request's end. With `timerWheelEnable=false`, the retention of a scheduled message starts when it is due.
+    fn first_in_queues(&self, request: ReleaseRequest, unreadable: IfUnreadable) -> u64 {
         let hours = if request.reason == DeletionReason::Age { self.store_config.load().file_reserved_time } else { 0 };
         let cutoff = now_millis() - Duration::from_hours(hours.try_into().unwrap_or(0)).as_millis() as i64;
-        let offsets = Box::new(queue.min_offset()..queue.max_offset());
-        self.first_needed((queue, offsets), request.end, unreadable, |view| property::due_time(view) > Some(cutoff))
-    }
-
-    /// Returns the log offset of the oldest message in [`BacklogCounter::pending_queues`].
-    fn first_in_queues(&self, end: u64, unreadable: IfUnreadable) -> u64 {
-        let first = |queue| self.first_needed(queue, end, unreadable, |_| true);
-        self.pending_queues().into_iter().map(first).min().unwrap_or(u64::MAX)
-    }
-
-    /// Returns the log offset of the first pending message whose destination exists. The search stops after `end`.
-    fn first_needed(
-        &self,
-        (queue, mut offsets): PendingQueue<'_>,
-        end: u64,
-        unreadable: IfUnreadable,
-        is_pending: impl Fn(&RecordView<'_>) -> bool,
-    ) -> u64 {
-        let if_needed = |view: RecordView<'_>| {
-            Some(view.phys_offset().cast_unsigned())
-                .filter(|at| *at >= end || is_pending(&view) && !destination_was_deleted(&self.store, &view))
+        let positions = self.pending.positions();
+        let first_needed = |pending: &PendingQueue| {
+            let is_disabled = pending.holder == Holder::Timer && self.timer.is_none();
+            let if_needed = |view: RecordView<'_>| {
+                let has_expired = is_disabled && property::due_time(&view) <= Some(cutoff);
+                let is_needed = !has_expired && !destination_was_deleted(&self.store, &view);
+                Some(view.phys_offset().cast_unsigned()).filter(|at| *at >= request.end || is_needed)
+            };
+            let mut offsets = positions.offsets(pending, if is_disabled { 0 } else { pending.first });
+            offsets.find_map(|offset| match self.store.queue_record_now(&pending.queue, offset) {
+                Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
+                Err(error @ ReadError::Unavailable(_)) if !unreadable.gives_up(&error) => Some(0),
+                Err(_) => None,
+            })
         };
-        let first = offsets.find_map(|offset| match self.store.queue_record_now(&queue, offset) {
-            Ok(record) => RecordView::parse(&record).ok().and_then(if_needed),
-            Err(error @ ReadError::Unavailable(_)) if !unreadable.gives_up(&error) => Some(0),
-            Err(_) => None,
-        });
-        first.unwrap_or(u64::MAX)
+        let queues = positions.queues.iter().filter(|pending| pending.holder != Holder::AbandonedTransaction);
+        queues.filter_map(first_needed).min().unwrap_or(u64::MAX)
     }
 }

@@ -6,6 +6,7 @@ mod compacted_check;
 mod compacted_copy;
 mod copied_counter;
 mod deleted_queues;
+mod extra_parts;
 mod first_copy;
 mod lock_quorum;
 mod log_repair;

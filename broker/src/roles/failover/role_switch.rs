@@ -5,7 +5,7 @@
 //! own slaves. So the master of a group is replaced without a loss in three steps: it becomes a slave without a
 //! master, the successor copies the rest and becomes master, and the old master becomes its slave.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BrokerConfig, BrokerRole, Live, MessageStoreConfig};
@@ -15,6 +15,7 @@ use store::lmq::is_lmq;
 use store::{AppendError, Store};
 use thiserror::Error;
 
+use super::extra_parts::ExtraParts;
 use super::master_clock::MasterClock;
 use super::master_services::MasterServices;
 use super::{ActingMaster, Slave};
@@ -22,7 +23,6 @@ use crate::base::identity::{Identity, Members};
 use crate::base::role::Closure;
 use crate::cluster::namesrv_link::NamesrvLink;
 use crate::cluster::replication::{ControllerMode, Ha};
-use crate::consume::lite::LiteTopics;
 use crate::consume::offset_reuse;
 use crate::consume::pop::Popper;
 use crate::metadata::stats::now_millis;
@@ -116,17 +116,14 @@ pub struct RoleSwitchParts {
 /// Changes the broker's role.
 pub struct RoleSwitch {
     parts: RoleSwitchParts,
-    /// The storage of `Parts::lite`, since `Parts` can have no private field.
-    pub(crate) lite: OnceLock<Arc<LiteTopics>>,
-    /// The same for `Parts::tier`.
-    pub(crate) tier: OnceLock<tier::Tier>,
+    pub(crate) extra: ExtraParts,
     pub(crate) master_clock: MasterClock,
 }
 
 impl RoleSwitch {
     /// Creates it; the broker keeps its role.
     pub fn new(parts: RoleSwitchParts) -> RoleSwitch {
-        RoleSwitch { parts, lite: OnceLock::new(), tier: OnceLock::new(), master_clock: MasterClock::default() }
+        RoleSwitch { parts, extra: ExtraParts::default(), master_clock: MasterClock::default() }
     }
 
     /// The address of the master that this broker copies.
@@ -165,7 +162,7 @@ impl RoleSwitch {
         if let NewRole::Slave { id: id @ ..=0, .. } = to {
             return Err(ChangeError::SlaveId(id));
         }
-        if let (NewRole::Elected { .. }, Some(tier)) = (&to, self.tier.get()) {
+        if let (NewRole::Elected { .. }, Some(tier)) = (&to, self.extra.tier.get()) {
             tier.check_master(&parts.store).map_err(std::io::Error::other)?;
         }
         tracing::info!(epoch, ?to, "the role of the broker changes");

@@ -29,5 +29,5 @@ pub(super) fn attach(parts: &Parts, tier: Tier) {
         (!identity.role.is_slave() && identity.role.epoch() == epoch).then_some(mastership)
     });
     tier.commit_progress(super::tier_progress::sampler(parts));
-    let _ = parts.role_switch.tier.set(tier);
+    let _ = parts.role_switch.extra.tier.set(tier);
 }

@@ -180,7 +180,7 @@ impl RuntimeInfo {
         if let Some(report) = self.corruption() {
             table.add(CORRUPTION_ENTRY, report);
         }
-        if let Some(tier) = self.role_switch.tier.get().map(tier::Tier::status) {
+        if let Some(tier) = self.role_switch.extra.tier.get().map(tier::Tier::status) {
             table.add("tierUploadLagBytes", tier.lag_bytes);
             table.add(TIER_LAG_ENTRY, tier.lag_time.as_secs());
             table.add(TIER_CORRUPT_READS_ENTRY, tier.recent_corrupt_reads);

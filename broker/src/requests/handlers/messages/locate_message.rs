@@ -10,7 +10,8 @@ use store::ReadError;
 
 use crate::base::identity::Identity;
 use crate::base::message::refusal::Refusal;
-use crate::reports::backlog::{BacklogCounter, ListCursor};
+use crate::produce::pending::Cursor;
+use crate::reports::backlog::{BacklogCounter, parse_cursor};
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -72,7 +73,7 @@ impl Handler for ListPending {
     type Request<'a> = ListRequest<'a>;
 
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        let cursor = request.cursor.as_deref().map_or(Some(ListCursor::default()), ListCursor::parse);
+        let cursor = request.cursor.as_deref().map_or(Some(Cursor::default()), parse_cursor);
         let Some((kind, cursor)) = PendingKind::from_name(&request.kind).zip(cursor) else {
             return Reply::error(ResponseCode::INVALID_PARAMETER, "the kind or the cursor is invalid").into();
         };
