@@ -1,0 +1,69 @@
+//! Opens the store, and connects it to the tables and to replication.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use store::Store;
+use store::rollback_point::RollbackPoint;
+use tier::Tier;
+
+use super::open_store;
+use super::tables::Tables;
+use crate::cluster::replication::{ControllerMode, Ha, HaParts};
+use crate::cluster::shadow::Shadow;
+use crate::roles::arrivals::Arrivals;
+use crate::wiring::start_error::StartError;
+
+/// The store and its replication.
+pub(super) struct Storage {
+    pub(super) store: Arc<Store>,
+    pub(super) ha: Arc<Ha>,
+    pub(super) arrivals: Arc<Arrivals>,
+    pub(super) unknown_topic: Arc<AtomicBool>,
+    pub(super) was_killed: bool,
+    /// Whether the unconfirmed end of the log is not readable.
+    pub(super) hides_rest: bool,
+}
+
+impl Storage {
+    pub(super) fn open(tables: &Tables, tier: Option<&Tier>, shadow: Option<Shadow>) -> Result<Storage, StartError> {
+        let Tables { identity, config, store_config, topics, groups, offsets, filters, .. } = tables;
+        let arrivals = Arc::new(Arrivals::default());
+        let was_killed = open_store::note_last_stop(&config.load(), &store_config.load())?.is_some();
+        let hides_rest = config.load().enable_controller_mode && ControllerMode::hides_rest(&store_config.load());
+        let (store, unknown_topic) =
+            open_store::open(identity, hides_rest, store_config, topics, filters, &arrivals, tier)?;
+        if let Some(tier) = tier.filter(|_| !identity.role.is_slave()) {
+            tier.check_master(&store).map_err(std::io::Error::other)?;
+        }
+        groups.attach(&store);
+        topics.attach(&store, groups.clone());
+        let controller_mode = match config.load().enable_controller_mode {
+            true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
+            false => None,
+        };
+        if controller_mode.is_none() || offsets.saved_log_offset().is_none() {
+            RollbackPoint::discard(&store_config.load().root_dir())?;
+        }
+        if let Some(controller_mode) = controller_mode.as_ref().map(Arc::downgrade) {
+            store.set_confirmed_end(move || controller_mode.upgrade().map_or(0, |it| it.confirmed_end()));
+            offsets.keep_rollback_point(&store, &store_config.load().root_dir());
+        }
+        let ha = Ha::new(HaParts {
+            identity: identity.clone(),
+            store_config: store_config.clone(),
+            store: store.clone(),
+            controller_mode,
+        });
+        let ha = Arc::new(ha.with_shadow(shadow));
+        let (weak_ha, connected) = (Arc::downgrade(&ha), ha.connected());
+        store.on_growth(move || {
+            if connected.load(Ordering::Relaxed) > 0
+                && let Some(ha) = weak_ha.upgrade()
+            {
+                ha.push();
+            }
+        });
+        Ok(Storage { store, ha, arrivals, unknown_topic, was_killed, hides_rest })
+    }
+}
