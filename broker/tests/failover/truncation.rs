@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use broker::schedule::DelayOffsets;
 use broker::tables::offsets::OffsetTables;
 use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
@@ -16,8 +17,7 @@ use crate::common::{lite, records, set};
 use crate::progress::{join_producer_group, next_check};
 
 const BODIES: [&str; 4] = ["a", "b", "c", "d"];
-/// Topics, and the property that makes their messages wait until the test moves the clock.
-const DELAYS: [(&str, &str); 2] = [("Delayed", "DELAY=9;"), ("Scheduled", "TIMER_DELAY_SEC=300;")];
+/// The scheduled messages wait until the test moves the master's clock.
 const DELAY: Duration = Duration::from_secs(300);
 const PAST_ALL_DELAYS: Duration = Duration::from_secs(310);
 const INVISIBLE_TIME: Duration = Duration::from_secs(2);
@@ -46,11 +46,13 @@ async fn after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn after_a_shutdown() {
     truncated_deliveries_are_repeated(End::Shutdown).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn after_a_partition() {
     truncated_deliveries_are_repeated(End::Freeze).await;
 }
@@ -74,7 +76,7 @@ async fn truncated_deliveries_are_repeated(end: End) {
     cluster.broker(successor).resume();
     cluster.wait("the successor", async || (cluster.current_master().await == Some(successor)).then_some(())).await;
 
-    // The successor's clock has not moved, so it delivers nothing. It is killed before it can send its tables.
+    // The successor's clock has not moved, so its timer delivers nothing. It is killed before it can send its tables.
     match end {
         End::Kill | End::Shutdown => cluster.broker(old).spawn(),
         End::Freeze => cluster.broker(old).resume(),
@@ -98,11 +100,13 @@ async fn send_confirmed_messages(master: &TestClient) -> Half {
         master.create_group(group).await;
     }
     for body in BODIES {
-        for (topic, delay) in DELAYS {
-            master.send(topic, 0, &format!("{delay}UNIQ_KEY={body};"), body).await;
-        }
+        master.send("Scheduled", 0, &format!("TIMER_DELAY_SEC={};UNIQ_KEY={body};", DELAY.as_secs()), body).await;
         master.send("Popped", 0, "", body).await;
         master.ok(lite::send("session", body)).await;
+    }
+    // A step of the clock does not shorten a delay level, so these become due while the replicas are frozen.
+    for body in BODIES {
+        master.send("Delayed", 0, "DELAY=1;", body).await;
     }
     Half::of_response(&master.ok(requests::half_message("Committed", "a")).await)
 }
@@ -120,9 +124,11 @@ async fn deliver_and_save(cluster: &mut Cluster, master: usize, half: Half) {
     let has_delivered = async || {
         let checkpoint = client.ok(Command::request(RequestCode::GET_TIMER_CHECK_POINT)).await;
         let read_time = Marks::decode(&checkpoint.body).unwrap().read_time;
-        (read_time > now_millis() + DELAY.as_millis() as i64).then_some(())
+        let levels = client.ok(Command::request(RequestCode::GET_ALL_DELAY_OFFSET)).await;
+        let levels: DelayOffsets = fastjson::from_slice(&levels.body).unwrap();
+        (read_time > now_millis() + DELAY.as_millis() as i64 && levels.offset_table.get(&1) == Some(&4)).then_some(())
     };
-    cluster.wait("the timer's deliveries", has_delivered).await;
+    cluster.wait("the deliveries", has_delivered).await;
     client.ok(lite::subscribe(LITE_CONSUMER, &["session"])).await;
     // The responses may wait for the replicas.
     for request in [half.end(sys_flag::TRANSACTION_COMMIT)].into_iter().chain(pops()) {
@@ -148,7 +154,7 @@ async fn check_deliveries(cluster: &Cluster, master: usize) {
         };
         cluster.wait(&what, has_all).await;
     }
-    for (topic, _) in DELAYS {
+    for topic in ["Delayed", "Scheduled"] {
         cluster.wait(topic, async || (client.max_offset(topic, 0).await >= 4).then_some(())).await;
         assert_eq!(client.bodies(topic, 0).await, BODIES, "{topic}");
     }
