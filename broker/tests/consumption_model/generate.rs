@@ -107,9 +107,23 @@ const CHANGES: [Kind; 5] = [
     ("SendLater", 1, |g| Op::SendLater { topic: g.consumer().1, queue: 0, color: Red, delay: Delay::Timer(150_000) }),
 ];
 
+/// Added to about half of the operations by [`pending_case`].
+const PENDING: [Kind; 5] = [
+    ("SendLater", 8, |g| Op::SendLater {
+        topic: g.consumer().1,
+        queue: g.queue(),
+        color: Red,
+        delay: g.choose(&[Delay::Level(2), Delay::Timer(1000), Delay::Timer(7000), Delay::Timer(150_000)]),
+    }),
+    ("Prepare", 1, |g| Op::Prepare { topic: g.consumer().1, queue: g.queue(), color: Red }),
+    ("Recall", 3, |g| Op::Recall(g.below(3))),
+    ("RepeatRecall", 2, |g| Op::RepeatRecall(g.below(3))),
+    ("WithStoppedTimer", 1, |g| Op::WithStoppedTimer(g.consumer().1, g.below(3))),
+];
+
 /// `skipped` names operations to leave out, and `Lag` for that invariant. Odd seeds use gRPC.
 pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
-    let mut g = Generator { state: seed, consumers: Vec::new(), filters: Vec::new(), owners: &[] };
+    let mut g = Generator::new(seed);
     let (protocol, starts) = match seed % 2 {
         0 => (Protocol::Remoting, [Start::First, Start::First, Start::LastIfExpired, Start::Last]),
         _ => (Protocol::Grpc, [Start::LastIfExpired, Start::LastIfExpired, Start::LastIfExpired, Start::Last]),
@@ -132,6 +146,7 @@ pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     let renewal = RENEWAL.into_iter().filter(|(name, ..)| has_owners && !skipped.contains(name));
     let (special, basic): (&[Kind], &[Kind]) = match topology {
         Topology::SingleBroker => (&SINGLE_BROKER, &[]),
+        Topology::PollingSlave => (&[], &[]),
         Topology::ReplicaGroup => (&REPLICA_GROUP, &REPLICA_GROUP_BASIC),
     };
     let optional = OPTIONAL.iter().chain(special).filter(|(name, ..)| g.below(3) > 0 && !skipped.contains(name));
@@ -140,7 +155,7 @@ pub fn case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; weight]).collect();
     let ops = (0..OPS_PER_CASE).map(|_| g.choose(&weighted)(&mut g)).collect();
     match topology {
-        Topology::SingleBroker => Case { settings, ops },
+        Topology::SingleBroker | Topology::PollingSlave => Case { settings, ops },
         Topology::ReplicaGroup => Case { settings, ops: with_side_flows(ops, &mut g, skipped) },
     }
 }
@@ -150,7 +165,7 @@ pub fn tiered_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
     // A tier belongs to the names of its broker.
     let skipped = [skipped, &["ExpireLog", "RenameBroker", "RenameCluster"]].concat();
     let Case { mut settings, ops: plain } = case(seed, topology, &skipped);
-    let mut g = Generator { state: !seed, consumers: Vec::new(), filters: Vec::new(), owners: &[] };
+    let mut g = Generator::new(!seed);
     let mut ops = Vec::new();
     for op in plain {
         // The lag of a filter is estimated from local messages.
@@ -166,11 +181,29 @@ pub fn tiered_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
 
 /// A case of [`case`] with forced deletion, members that differ, and changes of the protocol.
 pub fn changing_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
-    let Case { settings, ops: plain } = case(seed, topology, skipped);
+    with_further_ops(case(seed, topology, skipped), seed, &CHANGES, skipped)
+}
+
+/// A case of [`case`] with many pending messages, and with the event that is most dangerous for them in its topology.
+pub fn pending_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
+    let (event, unsupported): (Kind, &[&str]) = match topology {
+        // A recall handle names its broker.
+        Topology::SingleBroker => (("RestartWithoutTimer", 1, |_| Op::RestartWithoutTimer), &["RenameBroker"]),
+        Topology::ReplicaGroup => (("Truncate", 2, |g| Op::Truncate(g.consumer())), &[]),
+        // A slave does not poll the messages in flight, and learns of expired and deleted queues only seconds later.
+        Topology::PollingSlave => {
+            (("Promote", 2, |_| Op::Promote), &["Lag", "ExpireLog", "RecreateTopic", "RecreateGroup"])
+        }
+    };
+    let skipped = [skipped, unsupported].concat();
+    with_further_ops(case(seed, topology, &skipped), seed, &[&PENDING[..], &[event]].concat(), &skipped)
+}
+
+fn with_further_ops(Case { settings, ops: plain }: Case, seed: u64, kinds: &[Kind], skipped: &[&str]) -> Case {
     let popping = plain.iter().filter_map(|op| if let Op::Pop(args) = op { Some(args.by) } else { None });
     let consumers = popping.chain([(GROUPS[0], TOPICS[0])]).collect();
     let mut g = Generator { state: !seed, consumers, filters: Vec::new(), owners: &[] };
-    let kinds = CHANGES.iter().filter(|(name, ..)| !skipped.contains(name));
+    let kinds = kinds.iter().filter(|(name, ..)| !skipped.contains(name));
     let weighted: Vec<_> = kinds.flat_map(|(_, weight, make)| vec![make; *weight]).collect();
     let mut ops = Vec::new();
     for op in plain {
@@ -199,7 +232,7 @@ fn with_side_flows(ops: Vec<Op>, g: &mut Generator, skipped: &[&str]) -> Vec<Op>
     all
 }
 
-struct Generator {
+pub struct Generator {
     state: u64,
     consumers: Vec<Consumer>,
     filters: Vec<Filter>,
@@ -207,15 +240,19 @@ struct Generator {
 }
 
 impl Generator {
+    pub fn new(seed: u64) -> Generator {
+        Generator { state: seed, consumers: Vec::new(), filters: Vec::new(), owners: &[] }
+    }
+
     /// SplitMix64: no update of a dependency changes what a seed means.
-    fn below(&mut self, end: usize) -> usize {
+    pub fn below(&mut self, end: usize) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((mixed ^ (mixed >> 31)) % end as u64) as usize
     }
 
-    fn choose<T: Copy>(&mut self, values: &[T]) -> T {
+    pub fn choose<T: Copy>(&mut self, values: &[T]) -> T {
         values[self.below(values.len())]
     }
 

@@ -31,7 +31,7 @@ async fn redeliveries(settings: Settings, stop: Stop) -> Vec<u32> {
     client.ok(request.clone()).await;
     server.advance(10_000);
     match settings.topology {
-        Topology::SingleBroker => server.restart(stop, 1000).await,
+        Topology::SingleBroker | Topology::PollingSlave => server.restart(stop, 1000).await,
         Topology::ReplicaGroup => server.stop_master(stop).await.unwrap(),
     }
     let (client, mut minutes) = (TestClient::connect(server.addr()).await, Vec::new());

@@ -15,6 +15,7 @@ mod operation;
 mod regressions;
 mod runner;
 mod shrink;
+mod two_masters;
 mod violation;
 
 use std::env;
@@ -66,6 +67,21 @@ fn changing_groups_and_forced_deletion_match_the_model() {
 #[test]
 fn changing_groups_and_forced_deletion_match_the_model_across_elections() {
     check(generate::changing_case, Topology::ReplicaGroup, seeds(0..by_level(1, 6)));
+}
+
+#[test]
+fn pending_messages_match_the_model_with_and_without_the_timer() {
+    check(generate::pending_case, Topology::SingleBroker, seeds(0..by_level(3, 24)));
+}
+
+#[test]
+fn pending_messages_match_the_model_across_truncations() {
+    check(generate::pending_case, Topology::ReplicaGroup, seeds(0..by_level(1, 6)));
+}
+
+#[test]
+fn pending_messages_match_the_model_across_promotions_of_a_slave() {
+    check(generate::pending_case, Topology::PollingSlave, seeds(0..by_level(1, 8)));
 }
 
 fn check(generate: fn(u64, Topology, &[&str]) -> Case, topology: Topology, seeds: Range<u64>) {

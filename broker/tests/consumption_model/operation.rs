@@ -36,6 +36,8 @@ pub enum Topology {
     SingleBroker,
     /// Three brokers in controller mode, with `allAckInSyncStateSet=true` and `minInSyncReplicas=2`.
     ReplicaGroup,
+    /// A master with a slave that polls its tables, as users of RocketMQ 4 run it.
+    PollingSlave,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -299,6 +301,16 @@ pub enum Op {
     SendBack,
     /// Recalls one of the timed messages that are not due.
     Recall(usize),
+    /// Recalls a message again that is not due yet.
+    RepeatRecall(usize),
+    /// Schedules a message and recalls one, while the timer takes no messages (`timerStopEnqueue`).
+    WithStoppedTimer(Topic, usize),
+    /// Restarts with `timerWheelEnable=false`, and then with the timer.
+    RestartWithoutTimer,
+    /// The master delivers and pops while no replica gets its log. It loses that tail, and is elected again.
+    Truncate(Consumer),
+    /// An operator restarts the slave as the master, and adds a slave with a copy of its store.
+    Promote,
 }
 
 impl Op {

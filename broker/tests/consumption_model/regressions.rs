@@ -12,7 +12,7 @@ use crate::operation::Start::*;
 use crate::operation::Target::*;
 use crate::operation::Topic::*;
 use crate::operation::Topology::*;
-use crate::operation::{Case, Consumer, Millis, Op, PopArgs, RetryMode, Settings};
+use crate::operation::{Case, Consumer, Delay, Millis, Op, PopArgs, RetryMode, Settings};
 use crate::runner::run;
 
 pub const ASYNC: Settings = Settings {
@@ -194,4 +194,28 @@ fn retries_follow_their_group_once_across_crashes() {
     let recreate = RecreateGroup { group: Shop, clean_offset: true };
     check(ASYNC, &[send(3), pop(SHOP, 3, 1000), to_pulls, Crash(100), Locate(0), to_pops, Crash(100), to_pops]);
     check(ASYNC, &[send(3), pop(SHOP, 3, 1000), to_pulls, Restart(100), recreate, to_pops]);
+}
+
+const SCHEDULE: Op = SendLater { topic: Orders, queue: 0, color: Red, delay: Delay::Timer(150_000) };
+
+#[test]
+fn a_repeated_recall_hides_no_other_message() {
+    check(ASYNC, &[SCHEDULE, SCHEDULE, SCHEDULE, Recall(0), Advance(200), RepeatRecall(0), Advance(200), Flush, Flush]);
+}
+
+#[test]
+fn a_recall_counts_before_the_timer_takes_it() {
+    check(ASYNC, &[SCHEDULE, WithStoppedTimer(Orders, 0), WithStoppedTimer(Orders, 1)]);
+}
+
+#[test]
+fn a_disabled_timer_has_its_pending_messages() {
+    check(ASYNC, &[SCHEDULE, SCHEDULE, SCHEDULE, Recall(0), RestartWithoutTimer]);
+}
+
+#[test]
+fn a_truncation_takes_deliveries_and_pops_back() {
+    let later = |delay| SendLater { topic: Orders, queue: 0, color: Red, delay };
+    let waiting = [later(Delay::Timer(7000)), later(Delay::Level(2))];
+    check(GROUP, &[&[send(4), pop(SHOP, 1, 1000)][..], &waiting, &[Truncate(SHOP)]].concat());
 }

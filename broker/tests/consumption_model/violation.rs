@@ -18,6 +18,8 @@ pub enum Invariant {
     Lag,
     /// `locate` reports a state that the model allows.
     Location,
+    /// The list, the count and the report of `drain` have exactly the pending messages.
+    Pending,
     /// A valid request succeeds.
     Response,
     /// Topics, groups and request modes are as their last acknowledged change left them.

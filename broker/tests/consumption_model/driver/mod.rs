@@ -15,7 +15,7 @@ pub use self::client::Client;
 pub use self::metrics::Metrics;
 pub use self::node::temp_dir;
 pub use self::remoting::{Commit, Half, Producer, SPARE};
-pub use self::server::Server;
+pub use self::server::{Server, TimerMode};
 pub use self::snapshot::Snapshot;
 use crate::model::{ClientId, Message, QueueId};
 use crate::operation::{Color, Consumer, Filter, Group, Millis, Settings};

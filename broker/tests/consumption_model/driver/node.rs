@@ -17,6 +17,8 @@ use tokio::task::{JoinHandle, block_in_place};
 use super::snapshot::Snapshot;
 use crate::operation::Stop;
 
+const WORKERS: usize = 2;
+
 pub struct Node {
     dir: TempDir,
     metrics_port: FreePort,
@@ -56,7 +58,7 @@ impl Node {
     }
 
     pub async fn start(&mut self, setup: BrokerSetup, proxy: Option<ProxySetup>) {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build().unwrap();
         let mut running = runtime.spawn(broker::start_with_proxy(setup, proxy)).await.unwrap().unwrap();
         let addr = running.addr();
         let (requests, mut received) = mpsc::unbounded_channel::<oneshot::Sender<_>>();
@@ -92,6 +94,21 @@ impl Node {
                 snapshot.restore(self.dir.path()).unwrap();
             }),
         }
+    }
+
+    /// Keeps the tasks from running, as SIGSTOP does, until the result is dropped.
+    pub fn freeze(&self) -> impl Sized + use<> {
+        let block_worker = |_| {
+            let (started, has_started) = std::sync::mpsc::channel();
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            self.process.as_ref().unwrap().runtime.spawn(async move {
+                started.send(()).unwrap();
+                _ = released.recv();
+            });
+            block_in_place(|| has_started.recv_timeout(LIMIT)).unwrap();
+            release
+        };
+        (0..WORKERS).map(block_worker).collect::<Vec<_>>()
     }
 
     pub fn wipe(&mut self) {

@@ -5,7 +5,7 @@ use crate::operation::{Group, Millis, Topic};
 use crate::violation::{Checked, Invariant};
 
 /// The timer rounds delivery times, so the clock never stops this close to one.
-const DELIVERY_MARGIN: Millis = 200;
+pub const DELIVERY_MARGIN: Millis = 200;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Deferred {

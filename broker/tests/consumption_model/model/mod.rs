@@ -15,7 +15,7 @@ mod subscription;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::cursor::Cursor;
-pub use self::deferred::Deferred;
+pub use self::deferred::{DELIVERY_MARGIN, Deferred};
 pub use self::lease::{Lease, LeaseId, State};
 pub use self::queue::{Message, QueueId};
 pub use self::renewal::{ClientId, Event, Renewal};

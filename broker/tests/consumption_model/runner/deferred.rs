@@ -7,7 +7,7 @@ use test_support::LIMIT;
 
 use super::Runner;
 use crate::driver::{Half, Producer};
-use crate::model::{Deferred, Message, QueueId};
+use crate::model::{DELIVERY_MARGIN, Deferred, Message, QueueId};
 use crate::operation::{Color, Delay, GROUPS, Outcome, TOPICS, Topic};
 use crate::violation::{Checked, Invariant};
 
@@ -39,7 +39,7 @@ impl Runner {
         self.recall_handles.extend(handle.map(|handle| (message.id, handle)));
         self.due_times.push(now + delay.millis());
         self.model.deferred.push(Deferred { topic, queue, message, due: Some(now + delay.millis()) });
-        Ok(())
+        self.check_pending().await
     }
 
     /// The clock stands still, and a message that is still deferred is not due.
@@ -47,9 +47,22 @@ impl Runner {
         let has_handle = |(_, deferred): &(usize, &Deferred)| self.recall_handles.contains_key(&deferred.message.id);
         let recallable: Vec<_> = self.model.deferred.iter().enumerate().filter(has_handle).map(|(at, _)| at).collect();
         let Some(index) = index.checked_rem(recallable.len()) else { return Ok(()) };
-        let Deferred { topic, message, .. } = self.model.deferred.remove(recallable[index]);
+        let deferred = self.model.deferred.remove(recallable[index]);
+        self.recalled.push(deferred);
+        self.send_recall(deferred).await
+    }
+
+    pub(super) async fn repeat_recall(&mut self, index: usize) -> Checked {
+        let now = self.server.now();
+        self.recalled.retain(|recalled| recalled.due > Some(now + DELIVERY_MARGIN));
+        let Some(index) = index.checked_rem(self.recalled.len()) else { return Ok(()) };
+        self.send_recall(self.recalled[index]).await
+    }
+
+    async fn send_recall(&mut self, Deferred { topic, message, .. }: Deferred) -> Checked {
         self.trace.push(format!("    recall of #{}", message.id));
         self.client.recall(topic, &self.recall_handles[&message.id]).await?;
+        self.check_pending().await?;
         self.server.await_dispatch().await;
         // Retention waits for the slot.
         self.side_flows.has_delayed = true;

@@ -1,11 +1,12 @@
 //! Changes of the master, and the metadata that must survive them.
 
 use serde_json::{Value, json};
+use test_cluster::requests;
 
 use super::Runner;
 use crate::driver::{Client, SPARE};
-use crate::model::{ClientId, MAX_POP_TIME_LEAD};
-use crate::operation::{Change, Departure, Disk, Failover, Stop, Target, Topology};
+use crate::model::{ClientId, MAX_POP_TIME_LEAD, QueueId};
+use crate::operation::{Change, Consumer, Departure, Disk, Failover, Group, Stop, Target, Topology};
 use crate::violation::{Checked, Invariant};
 
 impl Runner {
@@ -56,6 +57,34 @@ impl Runner {
             Stop::Crash => self.transactions.crash(),
         }
         self.recover(stop).await
+    }
+
+    /// Nothing in the lost tail has happened for the model, except that time has passed.
+    pub(super) async fn truncate(&mut self, by: Consumer) -> Checked {
+        self.server.start_replica(Disk::Kept).await?;
+        self.client.write_to_replica(None).await;
+        self.advance(0).await?;
+        self.await_batched_state().await?;
+        let (group, topic) = (format!("{:?}", by.0), format!("{:?}", by.1));
+        let pop = self
+            .model
+            .of(by)
+            .cursor(QueueId::Normal(0))
+            .position
+            .is_set()
+            .then(|| requests::pop(&group, &topic, 0).field("order", by.0 == Group::Fifo));
+        self.server.truncate_master(pop, self.model.unambiguous_step(self.server.now(), 8000)).await?;
+        self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
+        self.recover(Stop::Crash).await
+    }
+
+    pub(super) async fn promote(&mut self) -> Checked {
+        // Pop times run ahead of a clock that stands still, and the new master must start after them.
+        self.advance(MAX_POP_TIME_LEAD).await?;
+        self.server.promote_slave().await;
+        self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
+        self.transactions.crash();
+        self.recover(Stop::Crash).await
     }
 
     /// Waits until the replicas have the state that the master batches. The response to an admin change does that.

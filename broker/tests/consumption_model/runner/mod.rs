@@ -7,6 +7,7 @@ mod locations;
 mod members;
 mod offsets;
 mod owners;
+mod pending;
 mod pops;
 mod side_flows;
 
@@ -19,7 +20,7 @@ use self::acks::Receipt;
 use self::deferred::Transactions;
 use self::side_flows::SideFlows;
 use crate::driver::{Client, Server};
-use crate::model::{ClientId, Extent, Model, QueueId};
+use crate::model::{ClientId, Deferred, Extent, Model, QueueId};
 use crate::operation::{
     Case, Color, Consumer, Disk, GROUPS, Group, Millis, Op, Outcome, RENEWAL_LIMIT, RetryMode, Settings, Stop, TOPICS,
     Topic, Topology,
@@ -48,6 +49,7 @@ struct Runner {
     transactions: Transactions,
     /// By the id of the message.
     recall_handles: BTreeMap<u64, String>,
+    recalled: Vec<Deferred>,
     /// Of all delayed and timed messages, also of recalled ones.
     due_times: Vec<Millis>,
     side_flows: SideFlows,
@@ -78,6 +80,7 @@ pub fn run(case: &Case) -> Result<(), Failure> {
             receipts,
             transactions,
             recall_handles,
+            recalled: Vec::new(),
             due_times: Vec::new(),
             side_flows,
             known_clients,
@@ -109,6 +112,7 @@ impl Runner {
             self.check_lag().await?;
             if self.executed.is_multiple_of(5) && !op.tolerates_outage() {
                 self.check_locations(self.executed / 5).await?;
+                self.check_pending().await?;
             }
         }
         self.server.end_outage().await;
@@ -131,6 +135,8 @@ impl Runner {
         self.advance(ALL_TIMEOUTS).await?;
         self.check_send_backs().await?;
         self.check_compacted_topic().await?;
+        self.check_pending().await?;
+        self.server.check_layout()?;
         self.check_lag().await
     }
 
@@ -222,6 +228,11 @@ impl Runner {
             Op::SendKeyed(key) => self.send_keyed(key).await?,
             Op::SendBack => self.send_back().await?,
             Op::Recall(index) => self.recall(index).await?,
+            Op::RepeatRecall(index) => self.repeat_recall(index).await?,
+            Op::WithStoppedTimer(topic, index) => self.with_stopped_timer(topic, index).await?,
+            Op::RestartWithoutTimer => self.restart_without_timer().await?,
+            Op::Truncate(by) => self.truncate(by).await?,
+            Op::Promote => self.promote().await?,
             Op::FailOver(failover) => {
                 self.fail_over(failover).await?;
                 self.check_compacted_topic().await?;
@@ -280,7 +291,7 @@ impl Runner {
 
     async fn save_offsets(&mut self) -> Checked {
         match self.settings.topology {
-            Topology::SingleBroker => {}
+            Topology::SingleBroker | Topology::PollingSlave => {}
             Topology::ReplicaGroup => self.await_batched_state().await?,
         }
         self.server.save_offsets();

@@ -127,6 +127,10 @@ impl Runner {
                 self.ack(id).await?;
             }
         }
+        if self.ready(args).is_empty() {
+            // gRPC rejects the first handle of a message after its first invisible time, although a change has extended it.
+            self.advance(30_000).await?;
+        }
         Ok(())
     }
 

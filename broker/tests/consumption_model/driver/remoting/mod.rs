@@ -3,6 +3,7 @@
 mod admin;
 mod deferred;
 mod members;
+mod pending;
 mod side_flows;
 
 use std::collections::BTreeMap;

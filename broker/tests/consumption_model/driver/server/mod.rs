@@ -1,7 +1,9 @@
 //! The brokers with their clock, their files and their periodic work: everything that a client cannot do.
 
 mod replicas;
+mod slave;
 mod tier;
+mod truncation;
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -10,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use broker::parts::Parts;
-use config::{FlushDiskType, MetricsExporterType, ProxySetup};
+use config::{BrokerRole, FlushDiskType, MetricsExporterType, ProxySetup, store_layout};
 use store::Store;
 use test_support::LIMIT;
 
@@ -30,10 +32,18 @@ const TIMER_PRECISION: Millis = 100;
 const REVIVE_DELAY: Millis = 300;
 const LOG_FILE_SIZE: u64 = 256 * 1024;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TimerMode {
+    Enabled,
+    Disabled,
+}
+
 pub struct Server {
     /// The names for the next startup.
     pub broker: Name,
     pub cluster: Name,
+    /// The next startup uses it.
+    pub timer: TimerMode,
     settings: Settings,
     nodes: Vec<Node>,
     /// The index of the master in `nodes`, and its parts.
@@ -50,6 +60,7 @@ impl Server {
         let (broker, cluster) = (Name("bk", 1), Name("C", 1));
         let (brokers, control_plane) = match settings.topology {
             Topology::SingleBroker => (1, None),
+            Topology::PollingSlave => (2, None),
             Topology::ReplicaGroup => (3, Some(ControlPlane::start().await)),
         };
         let nodes = (0..brokers).map(|_| Node::new()).collect();
@@ -57,6 +68,7 @@ impl Server {
         let mut server = Server {
             broker,
             cluster,
+            timer: TimerMode::Enabled,
             settings,
             nodes,
             master: 0,
@@ -71,13 +83,15 @@ impl Server {
             server.open(node).await;
         }
         match settings.topology {
-            Topology::SingleBroker => server.parts = Some(server.nodes[0].parts().await),
+            Topology::SingleBroker | Topology::PollingSlave => server.parts = Some(server.nodes[0].parts().await),
             Topology::ReplicaGroup => server.await_master().await.unwrap(),
         }
         server
     }
 
     async fn open(&mut self, node: usize) {
+        let is_slave = self.settings.topology == Topology::PollingSlave && node != self.master;
+        let master = is_slave.then(|| self.addr().to_string());
         let node = &mut self.nodes[node];
         let setup = common::setup(node.dir(), |setup| {
             if let Some(control_plane) = &self.control_plane {
@@ -100,6 +114,10 @@ impl Server {
             broker.transaction_time_out = -1;
             broker.transaction_check_max = i32::MAX;
             store.flush_disk_type = if self.settings.sync_flush { FlushDiskType::Sync } else { FlushDiskType::Async };
+            if is_slave {
+                (broker.broker_id, store.broker_role) = (1, BrokerRole::Slave);
+            }
+            store.timer_wheel_enable = self.timer == TimerMode::Enabled;
             store.timer_precision_ms = TIMER_PRECISION as i32;
             store.mapped_file_size_commit_log = LOG_FILE_SIZE as i32;
             store.mapped_file_size_timer_log = 52 * 1024;
@@ -122,6 +140,9 @@ impl Server {
             setup
         });
         node.start(setup, proxy).await;
+        if let Some(master) = master {
+            node.parts().await.slave.found_master(&master, None).await;
+        }
     }
 
     pub async fn stop(mut self) {
@@ -223,6 +244,21 @@ impl Server {
 
     pub async fn metrics(&self) -> Metrics {
         Metrics::scrape(self.settings, self.nodes[self.master].metrics_port()).await
+    }
+
+    /// Checks that the manual names every entry of the master's store, and that the table of files has every table.
+    pub fn check_layout(&self) -> Checked {
+        let page = include_str!("../../../../../docs/internals/store-format.md");
+        let documented: Vec<_> = page.split("```").nth(1).unwrap().split([' ', '\n', '/']).collect();
+        let root = self.nodes[self.master].dir();
+        for entry in [root.to_owned(), root.join("config")].into_iter().flat_map(|dir| dir.read_dir().unwrap()) {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            let suffixes = [".tmp", ".bak", ".copy", "-confirmed", "-tables"];
+            let name = suffixes.into_iter().fold(&*name, |name, suffix| name.trim_end_matches(suffix));
+            let is_listed = !name.ends_with(".json") || store_layout::ALL.iter().any(|file| file.name() == name);
+            Invariant::Metadata.require(documented.contains(&name) && is_listed, || format!("no layout has {name}"))?;
+        }
+        Ok(())
     }
 
     fn last_log_file(&self) -> u64 {

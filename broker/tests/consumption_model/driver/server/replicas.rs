@@ -92,7 +92,7 @@ impl Server {
         }
     }
 
-    async fn await_same_master(&mut self) -> Checked {
+    pub(super) async fn await_same_master(&mut self) -> Checked {
         let before = self.master;
         self.await_master().await?;
         Invariant::Response.require(self.master == before, || "a replica has replaced a healthy master".into())
