@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::cargo::{program, target};
 use crate::level::Level;
+use crate::results::{self, Outcome};
 use crate::steps::STEPS;
 use crate::{cpu_time, skips};
 
@@ -15,6 +16,9 @@ use crate::{cpu_time, skips};
 pub(crate) const MEASURE_TASK: &str = "measure-step";
 /// The task in which this program runs one step.
 pub(crate) const RUN_TASK: &str = "run-step";
+
+/// Further environment variables of a step.
+pub(crate) type Variables = [(&'static str, String)];
 
 /// How a step shares the machine and the terminal.
 #[derive(Clone, Copy)]
@@ -34,18 +38,31 @@ pub(crate) struct Usage {
 }
 
 /// Runs a step in a child process.
-pub(crate) fn run_step(step: &str, level: Level, priority: Priority, arguments: &[String]) -> Usage {
+pub(crate) fn run_step(
+    step: &str,
+    level: Level,
+    priority: Priority,
+    arguments: &[String],
+    variables: &Variables,
+) -> Usage {
     let start = Instant::now();
     let _ = fs::remove_file(cpu_time_file(step));
-    let result = spawn(step, level, priority, arguments).unwrap_or_else(|error| Err(error.to_string()));
+    let result = spawn(step, level, priority, arguments, variables).unwrap_or_else(|error| Err(error.to_string()));
     let millis = fs::read_to_string(cpu_time_file(step)).ok().and_then(|text| text.parse().ok());
     Usage { result, wall_time: start.elapsed(), cpu_time: Duration::from_millis(millis.unwrap_or_default()) }
 }
 
-fn spawn(step: &str, level: Level, priority: Priority, arguments: &[String]) -> io::Result<Result<(), String>> {
+fn spawn(
+    step: &str,
+    level: Level,
+    priority: Priority,
+    arguments: &[String],
+    variables: &Variables,
+) -> io::Result<Result<(), String>> {
     let mut command = program("nice".as_ref());
     command.args(["-n", if matches!(priority, Priority::Background) { "19" } else { "0" }]);
     command.arg(own_path()?).args([MEASURE_TASK, step]).args(arguments).envs(level.variable()).envs(skips::variable());
+    command.envs(variables.iter().cloned());
     let (status, hint) = match priority {
         Priority::Foreground => (command.status()?, "see its output above".to_owned()),
         Priority::Background => {
@@ -75,11 +92,12 @@ pub(crate) fn measure(arguments: &[String]) -> Result<bool, String> {
 pub(crate) fn run_here(arguments: &[String]) -> Result<bool, String> {
     let (name, arguments) = arguments.split_first().ok_or("expected the name of a step")?;
     let step = STEPS.iter().find(|step| step.name == name).ok_or(format!("no step is called {name}"))?;
-    match (step.install)() {
-        Ok(()) => (step.run)(arguments)?,
-        Err(reason) => skips::missing_tool(&format!("the step {name}"), &reason)?,
-    }
-    Ok(true)
+    let result = match (step.install)() {
+        Ok(()) => (step.run)(arguments),
+        Err(reason) => skips::missing_tool(&format!("the step {name}"), &reason),
+    };
+    results::record(&format!("step {name}"), Outcome::of(result.is_ok()));
+    result.map(|()| true)
 }
 
 /// Returns the arguments of `cargo test` with which it starts each test program through a task of this program.

@@ -21,8 +21,11 @@ mod node;
 mod packages;
 mod panics;
 mod platforms;
+mod preparation;
 mod prometheus;
 mod python;
+mod results;
+mod selection;
 mod shell;
 mod skips;
 mod slow;
@@ -34,12 +37,18 @@ mod times;
 use std::process::ExitCode;
 
 use level::Level;
+use results::{Results, Tree};
+use selection::Selection;
 
 const USAGE: &str = "\
 cargo xtask TASK
 
   test [--full] [STEP...]
                    what CI runs, or only these steps and what they need; --full adds the slow suites
+  test --full --failed [STEP...]
+                   the tests that have failed or have not run since the last --full; needs a change after a failure
+  test --full --changed REV [STEP...]
+                   only the slow tests that the changes since a git revision can affect
   stress [FILTER...] [--minutes N] [--copies N] [--seed N] [--full]
                    repeats tests with injected delays, many at a time, to provoke races; FILTER goes to cargo-nextest
   record-api FILE  writes the public Rust API, as a release records it
@@ -108,9 +117,41 @@ fn main() -> ExitCode {
 }
 
 fn test(arguments: Vec<String>) -> Result<bool, String> {
-    let (flags, names): (Vec<_>, Vec<_>) = arguments.into_iter().partition(|argument| argument == "--full");
-    let level = if flags.is_empty() { Level::Default } else { Level::Full };
-    steps::choose(&names, level).map(|steps| task::run_all(&steps, level, &[]))
+    let mut level = Level::Default;
+    let mut selection = Selection::All;
+    let mut names = Vec::new();
+    let mut arguments = arguments.into_iter();
+    while let Some(argument) = arguments.next() {
+        let is_chosen = !matches!(selection, Selection::All);
+        match argument.as_str() {
+            "--full" => level = Level::Full,
+            "--failed" | "--changed" if is_chosen => return Err("pass either --failed or --changed".to_owned()),
+            "--failed" => selection = Selection::NotPassed(Results::load()),
+            "--changed" => {
+                selection = Selection::changed_since(&arguments.next().ok_or("--changed needs a revision")?)?
+            }
+            _ => names.push(argument),
+        }
+    }
+    let steps = steps::selected(steps::choose(&names, level)?, &selection);
+    let mut variables = vec![selection.variable()];
+    match (level, &selection) {
+        (Level::Default, Selection::All) => {}
+        (Level::Default, _) => return Err("--failed and --changed need --full".to_owned()),
+        (Level::Full, Selection::NotPassed(results)) => {
+            let tree = Tree::current()?;
+            results.check_changed(&tree)?;
+            variables.push(tree.variable());
+        }
+        (Level::Full, _) => {
+            if matches!(selection, Selection::All) && names.is_empty() {
+                results::clear();
+            }
+            // A source archive has no git repository.
+            variables.extend(Tree::current().map(|tree| tree.variable()));
+        }
+    }
+    Ok(task::run_all(&steps, level, &[], &variables))
 }
 
 fn record_api(arguments: &[String]) -> Result<bool, String> {
@@ -120,5 +161,5 @@ fn record_api(arguments: &[String]) -> Result<bool, String> {
 
 /// Builds the programs under test and runs the compatibility tests with arguments for cargo test.
 fn compat(arguments: &[String]) -> Result<bool, String> {
-    steps::choose(&["compat"], Level::Full).map(|steps| task::run_all(&steps, Level::Full, arguments))
+    steps::choose(&["compat"], Level::Full).map(|steps| task::run_all(&steps, Level::Full, arguments, &[]))
 }

@@ -4,17 +4,18 @@ use std::fs::File;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::cargo::{binaries_dir, built, cargo, run, target};
+use crate::cargo::{binaries_dir, cargo, output, run, target};
 use crate::level::Level;
-use crate::{conda, skips};
+use crate::selection::{Selection, Speed};
+use crate::{conda, preparation, skips, slow};
 
 const BINARIES_FILE: &str = "nextest-binaries.json";
 const METADATA_FILE: &str = "nextest-metadata.json";
 
-/// Builds all test programs, and records them for [`command`]. The slow tests also need the last release.
+/// Builds all test programs, and records them for [`command`].
 pub(crate) fn build(level: Level) -> Result<(), String> {
     if level == Level::Full {
-        run(&mut built("build-last-release"))?;
+        preparation::run(level)?;
     }
     let file = |name| File::create(target().join(name)).map_err(|error| format!("{name}: {error}"));
     run(cargo().args(["metadata", "--locked", "--format-version=1", "--no-deps"]).stdout(file(METADATA_FILE)?))?;
@@ -29,7 +30,22 @@ pub(crate) fn command(subcommand: &str, level: Level) -> Command {
     command.arg("--binaries-metadata").arg(target().join(BINARIES_FILE));
     command.arg("--cargo-metadata").arg(target().join(METADATA_FILE));
     command.env("FERROMQ_BIN_DIR", binaries_dir()).envs(level.variable()).envs(skips::variable());
+    command.envs(preparation::variable());
     command
+}
+
+/// Returns the last arguments of the command `run`, which limit it to the current selection.
+pub(crate) fn selected_tests() -> Result<Vec<String>, String> {
+    let selection = Selection::current();
+    if matches!(selection, Selection::All) {
+        return Ok(Vec::new());
+    }
+    let list = |level| output(command("list", level).arg("--message-format=oneline"));
+    let (all, quick) = (list(Level::Full)?, list(Level::Default)?);
+    let speed = |name: &str| if quick.lines().any(|line| line == name) { Speed::Quick } else { Speed::Slow };
+    let selected = all.lines().filter(|name| selection.includes(name, speed(name)));
+    let names = selected.filter_map(|name| Some(name.split_once(' ')?.1));
+    Ok(["--no-tests=pass", "--", "--exact", slow::NO_TEST].into_iter().chain(names).map(str::to_owned).collect())
 }
 
 fn nextest() -> Command {

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use crate::cargo::output;
 use crate::level::Level;
-use crate::panics;
+use crate::selection::{Selection, Speed};
+use crate::{panics, results};
 
 /// The task in which cargo starts this program for a test program whose output goes to the terminal.
 pub(crate) const TASK: &str = "run-with-slow-tests";
 /// The task of [`run_unless_compat`].
 pub(crate) const UNIT_TASK: &str = "run-test-program";
+/// No test has this name.
+pub(crate) const NO_TEST: &str = "no test";
 /// A process that a test has left behind can keep the output open.
 const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -39,6 +42,10 @@ pub(crate) fn run_and_keep_output(mut command: Command) -> Result<(ExitStatus, S
     std::thread::spawn(move || {
         let mut output = Vec::new();
         for mut line in BufReader::new(stdout).split(b'\n').map_while(Result::ok) {
+            // cargo-nextest indents the output of a failed test, which therefore reports nothing.
+            if let Some((name, outcome)) = results::reported(&String::from_utf8_lossy(&line)) {
+                results::record(&name, outcome);
+            }
             line.push(b'\n');
             let _ = std::io::stdout().write_all(&line);
             output.extend(line);
@@ -66,6 +73,16 @@ fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
         // This runs nothing, but prints the reasons.
         let report = output(Command::new(program).args(["--color=never", "--exact"]).args(&ignored))?;
         command.arg("--include-ignored").args(not_slow(&ignored, &report)?.iter().flat_map(|name| ["--skip", name]));
+    }
+    let selection = Selection::current();
+    if !matches!(selection, Selection::All) {
+        let all = output(Command::new(program).arg("--list"))?;
+        let speed = |name: &str| if ignored.contains(&name) { Speed::Slow } else { Speed::Quick };
+        let names = all.lines().filter_map(|line| line.strip_suffix(": test"));
+        // Without any name, the program would run all tests.
+        command
+            .args(["--exact", NO_TEST])
+            .args(names.filter(|name| selection.includes(&format!("compat {name}"), speed(name))));
     }
     Ok(command)
 }

@@ -6,9 +6,10 @@ use std::time::Instant;
 
 use crate::cargo::{binaries_dir, built, cargo, run, target};
 use crate::level::Level;
+use crate::selection::{Selection, Speed};
 use crate::{
     browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, nextest, node,
-    prometheus, python, shell, skips, slow, times,
+    preparation, prometheus, python, shell, skips, slow, times,
 };
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
@@ -109,6 +110,17 @@ pub(crate) fn choose(names: &[impl AsRef<str>], level: Level) -> Result<Vec<&'st
     Ok(STEPS.iter().filter(|step| named(step) || (step.level <= level && (names.is_empty() || needed(step)))).collect())
 }
 
+/// Removes the steps that a selection omits. The steps with tests, and those that they need, always stay.
+pub(crate) fn selected(mut steps: Vec<&'static Step>, selection: &Selection) -> Vec<&'static Step> {
+    let is_chosen = |step: &Step| {
+        let speed = if step.level == Level::Full { Speed::Slow } else { Speed::Quick };
+        ["unit", COMPAT].contains(&step.name) || selection.includes(&format!("step {}", step.name), speed)
+    };
+    let needed: Vec<&str> = steps.iter().filter(|step| is_chosen(step)).flat_map(|step| step.needs).copied().collect();
+    steps.retain(|step| is_chosen(step) || needed.contains(&step.name));
+    steps
+}
+
 /// Returns a line with name and description for each step.
 pub(crate) fn list() -> String {
     let mark = |step: &Step| if step.level == Level::Full { "(--full) " } else { "" };
@@ -186,7 +198,7 @@ fn unit_with_nextest(threads: &str) -> Result<(), String> {
     nextest::build(Level::current())?;
     times::add(&times::file("unit"), start.elapsed(), "build");
     let mut command = nextest::command("run", Level::current());
-    command.args(["--test-threads", threads]);
+    command.args(["--test-threads", threads]).args(nextest::selected_tests()?);
     let (status, output) = slow::run_and_keep_output(command)?;
     nextest::test_runs(&output).for_each(|run| times::add(&times::file("unit"), run.duration, run.name));
     status.success().then_some(()).ok_or(format!("nextest: {status}"))
@@ -197,7 +209,9 @@ fn compat(arguments: &[String]) -> Result<(), String> {
     times::remove("compat");
     let jvms = target().join("compat-jvms");
     let _ = fs::remove_file(&jvms);
+    preparation::run(Level::current())?;
     let result = run(cargo_for_all("test")
+        .envs(preparation::variable())
         .args(child::as_runner(slow::TASK)?)
         .args(["--test", COMPAT])
         .args(arguments)
@@ -238,6 +252,15 @@ mod tests {
         assert_eq!(names(&["compat"], Level::Default), ["binaries", "java", "go", "python", "node", "compat"]);
         assert_eq!(names(&["failover"], Level::Default), ["binaries", "failover"]);
         assert!(!names(&[], Level::Default).contains(&"failover"));
+    }
+
+    #[test]
+    fn a_repetition_has_the_failed_steps_with_their_needs() {
+        let passed =
+            STEPS.iter().filter(|step| step.name != "api").map(|step| format!("passed c t step {}\n", step.name));
+        let selection = Selection::NotPassed(crate::results::Results::parse(&passed.collect::<String>()));
+        let steps = selected(choose(&["format", "api"], Level::Full).unwrap(), &selection);
+        assert_eq!(steps.iter().map(|step| step.name).collect::<Vec<_>>(), ["docs", "binaries", "api"]);
     }
 
     #[test]

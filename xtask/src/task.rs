@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use crate::cargo::{self, cargo, run, target};
-use crate::child::{self, Priority, Usage};
+use crate::child::{self, Priority, Usage, Variables};
 use crate::level::Level;
 use crate::steps::{self, BACKGROUND, Step};
 use crate::{panics, skips, times};
@@ -32,13 +32,13 @@ impl End {
 
 /// Runs all steps, even after a failure, and prints a table and the slowest parts at the end. Returns true if all
 /// passed.
-pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String]) -> bool {
+pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String], variables: &Variables) -> bool {
     let start = Instant::now();
     panics::take();
     skips::take();
     let ends = schedule(steps, |step, priority| {
         println!("\n=== {}: {}", step.name, step.about);
-        child::run_step(step.name, level, priority, arguments)
+        child::run_step(step.name, level, priority, arguments, variables)
     });
     let skips = skips::take();
     print!("\n{}", table(&ends, &skips, start.elapsed()));
