@@ -55,7 +55,10 @@ impl GoScenarios {
 }
 
 /// Builds `go-clients` if a source is newer than the program, and returns the program's path.
-fn program() -> PathBuf {
+///
+/// # Panics
+/// Go is missing or fails.
+pub fn program() -> PathBuf {
     let sources = workspace().join("testing/go-clients");
     let program = target().join("go-clients").join("scenarios");
     let _lock = lock("go-clients");
@@ -64,6 +67,7 @@ fn program() -> PathBuf {
         let mut command = Command::new("go");
         command.args(["build", "-buildvcs=false", "-trimpath", "-o"]).arg(&program).arg(".");
         command.current_dir(&sources).env("CGO_ENABLED", "0");
+        test_support::before_build(&command);
         match command.status() {
             Ok(status) => assert!(status.success(), "{command:?}: {status}"),
             Err(error) => panic!("{command:?}: {error}. The compatibility tests need Go 1.18 or newer."),

@@ -68,7 +68,7 @@ pub fn grpc_client() -> ClassPath {
 }
 
 /// Downloads the Java gRPC SDK 5.0.3 once.
-pub(super) fn old_grpc_client() -> ClassPath {
+pub fn old_grpc_client() -> ClassPath {
     artifacts("java-grpc-client", "org.apache.rocketmq", &["rocketmq-client-java"], "5.0.3")
 }
 

@@ -32,7 +32,7 @@ pub use minio::Minio;
 pub use permits::{Permits, Semaphore};
 pub use ports::{FreePort, free_broker_port, free_port};
 pub use process::Process;
-pub use programs::{binary, target, workspace};
+pub use programs::{before_build, binary, target, workspace};
 pub use s3_server::S3Server;
 pub use server_panics::fail_on_server_panic;
 pub use skip::skip;

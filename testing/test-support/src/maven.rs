@@ -58,6 +58,7 @@ pub fn maven() -> Command {
 
 /// Runs Maven or a tool of the JDK, which must succeed.
 pub fn run(mut command: Command) {
+    crate::before_build(&command);
     match command.status() {
         Ok(status) => assert!(status.success(), "{command:?}: {status}"),
         Err(error) => panic!("{command:?}: {error}. The compatibility tests need a JDK (11 or newer) and Maven."),

@@ -17,6 +17,15 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
+/// Must precede each download and each build for a test.
+///
+/// # Panics
+/// `cargo xtask test` runs this test. It has run `prepare-tests` before, so that program lacks this item.
+pub fn before_build(what: impl std::fmt::Debug) {
+    let is_prepared = std::env::var_os("FERROMQ_TESTS_ARE_PREPARED").is_some();
+    assert!(!is_prepared, "a test must not run {what:?}: add it to compat-tests/src/bin/prepare-tests.rs");
+}
+
 /// Returns the root of the workspace.
 pub fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("a crate inside the workspace")

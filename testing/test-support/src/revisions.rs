@@ -57,6 +57,7 @@ pub fn build(revision: &str, profile: Profile, programs: &[&str]) -> io::Result<
     if programs.iter().all(|program| kept.join(program).exists()) {
         return Ok(kept);
     }
+    crate::before_build(format_args!("the build of {revision}"));
     // One place for all sources, so that their builds share the dependencies.
     let (source, archive) = (directory.join("source"), directory.join("source.tar"));
     let _ = fs::remove_dir_all(&source);

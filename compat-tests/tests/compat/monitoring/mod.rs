@@ -39,6 +39,10 @@ fn promtool_accepts_the_files_and_every_alert_fires_on_its_condition() {
         let output = output.expect("promtool runs; `cargo xtask test prometheus` provides it");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
     }
+}
+
+#[test]
+fn every_alert_has_a_test_and_a_section_in_the_manual() {
     let [rules, tests, manual] = ["alerts.yml", "alerts.test.yml", "../docs/monitoring.md"].map(read);
     for rule in rules.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();

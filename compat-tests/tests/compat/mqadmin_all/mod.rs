@@ -30,6 +30,19 @@ use tools::{Tool, Tools};
 /// Rates and heartbeat times can change between two runs, so a case that differs is repeated.
 const MAX_ATTEMPTS_PER_CASE: usize = 3;
 
+/// The number of commands of Java's `mqadmin`.
+const JAVA_COMMANDS: usize = 96;
+
+#[test]
+fn the_cases_cover_as_many_commands_as_java_has_and_ours_lists_them() {
+    let help = std::process::Command::new(test_support::binary("mqadmin")).output().unwrap().stdout;
+    let help = String::from_utf8(help).unwrap();
+    let ours: BTreeSet<_> = help.lines().filter_map(|line| line.strip_prefix("   ")?.split(' ').next()).collect();
+    let table = Table::load();
+    let covered: BTreeSet<_> = table.cases.iter().filter(|case| case.exit_code == 0).map(Case::name).collect();
+    assert_eq!(covered.intersection(&ours).count(), JAVA_COMMANDS, "{:?}", covered.difference(&ours));
+}
+
 #[test]
 #[ignore = "slow"]
 fn every_command_behaves_like_javas() {
@@ -49,7 +62,7 @@ fn every_command_behaves_like_javas() {
     let listed = tools.java_commands();
     let succeeding = table.cases.iter().filter(|case| case.exit_code == 0);
     let covered: BTreeSet<_> = succeeding.map(|case| case.name().to_owned()).collect();
-    assert_eq!(listed.len(), 96, "{listed:?}");
+    assert_eq!(listed.len(), JAVA_COMMANDS, "{listed:?}");
     assert_eq!(Vec::from_iter(listed.difference(&covered)), [""; 0], "commands without a case that succeeds");
 
     let mut failed = Vec::new();
