@@ -13,6 +13,15 @@
 //! | [`backend`] | what the service needs from brokers |
 //! | `caller`, `rpc`, `error` | the sender of a call, its method, and its failure |
 //! | [`proto`] | the messages |
+//!
+//! One service has two back ends (`backend/`). Sends, receives and acks are typed calls, which the broker serves from
+//! its core and `mqproxy` over remoting. Everything else is a remoting request, built once; the broker passes it to its
+//! own handlers over a connection without a socket. Each client's session has its own such connection to each broker.
+//! Its heartbeats put it into the brokers' tables, and the brokers' requests on it become telemetry commands.
+//!
+//! After the HTTP/2 preface the connection's task keeps the socket and polls hyper. A call runs on that task and is
+//! spawned only if it waits, so the responses of one read take one write. Each request is assembled and checked against
+//! the budget before it is decoded, and a delivered message is encoded straight from its record.
 
 pub mod backend;
 mod caller;

@@ -2,6 +2,9 @@
 //!
 //! A topic is synchronized when it is created or changed, when this broker becomes the master, and when a sender has
 //! seen other brokers than the layout has. The name servers tell who to ask; each broker's word on itself decides.
+//!
+//! The masters of a topic store its layout, not the name servers, which may lose their disks or be Java's. A sender
+//! asks every broker in the route before it uses a layout, so each of them has saved it by then.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -6,6 +6,13 @@
 //! In controller mode connections begin with a [`handshake`], the log has [epochs](store::epochs), [`divergence`] finds
 //! what the master does not have, and [`sync_set`] decides which replicas must have a message. [`confirmed`] keeps
 //! confirmed messages from truncation. The rest of the broker uses [`ControllerMode`].
+//!
+//! The appending thread feeds a slave that has caught up, and its connection's task feeds a lagging one. A slave keeps
+//! only whole records, and compares its tail with the master's before it replicates.
+//!
+//! A connection counts as a replica once the controller confirms that its broker is alive. `lease` decides whether a
+//! master may acknowledge alone. Positions only grow in a running store, so a replica truncates its closed store, and
+//! restarts within its process.
 
 mod ack_delay;
 pub mod acks;

@@ -2,6 +2,9 @@
 //!
 //! **Nothing is lost:** the committed offset passes a message only when it is acknowledged or in a checkpoint.
 //! **Flushed acknowledgements stay:** each move of the offset is in the log, where [`recovery`](super::recovery) finds it.
+//!
+//! A flush runs before the response if sends wait for the disk or for replicas, or if the invisible time is below six
+//! seconds. Otherwise it runs five times a second, and a message that is acknowledged soon needs no checkpoint.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

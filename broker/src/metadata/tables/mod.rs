@@ -1,4 +1,7 @@
 //! The tables in the files of `config/`: topics, groups, offsets and others.
+//!
+//! Each table is in memory. Its `SavedTable` knows whether the file is stale, and merges concurrent saves. A producer's
+//! first message to a topic waits until the topic is on disk.
 
 pub mod attributes;
 mod case_conflict;

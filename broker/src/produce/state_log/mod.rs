@@ -6,6 +6,10 @@
 //!
 //! Threads: each section has a lock that orders its records. There is none for all of them, so a thread may flush one
 //! section while it holds the locks of another table.
+//!
+//! A master appends changes every 100 ms, and before a response that needs them. A connecting replica gets a snapshot
+//! through the log, which also undoes whatever it knew alone. Pops, deliveries and commits are records already, so
+//! recovery finds them in the log after the last entry of their section.
 
 mod inventory;
 mod position;

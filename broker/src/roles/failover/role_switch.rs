@@ -4,6 +4,9 @@
 //! else, and its store takes the last append before it takes a copied record. It goes on sending its log to its
 //! own slaves. So the master of a group is replaced without a loss in three steps: it becomes a slave without a
 //! master, the successor copies the rest and becomes master, and the old master becomes its slave.
+//!
+//! The store knows no roles: it accepts either messages or replicated records, and during a change neither. So every
+//! acknowledged message precedes the first replicated one.
 
 use std::sync::Arc;
 use std::time::Duration;

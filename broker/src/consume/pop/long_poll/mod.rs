@@ -2,6 +2,9 @@
 //!
 //! The thread that dispatches a message also pops it for a waiting request and passes it to its [`Responder`], so no
 //! other thread has to wake up.
+//!
+//! A new message wakes one pop for each waiting group, and visits no other groups, of which clients can create very
+//! many. With very many waiting groups, a task wakes them instead of the dispatching thread.
 
 pub(super) mod list;
 pub(super) mod listeners;

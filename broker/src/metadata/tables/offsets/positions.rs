@@ -2,6 +2,8 @@
 //!
 //! Invariant: every message before `committed` is consumed, skipped, or covered by a checkpoint in the commit log.
 //! Messages from there to `next_pop` are popped, but only memory knows it, so a crash delivers them again.
+//!
+//! A commit or a reset starts a new epoch, and a pop moves the position only within the epoch in which it has read it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

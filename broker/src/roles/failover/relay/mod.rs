@@ -9,6 +9,9 @@
 //! | `upstream` | the connection to the master on behalf of one client |
 //! | `queue` | the requests of a session that wait or are in flight |
 //! | `long_polls` | the end of forwarded long polls at shutdown |
+//!
+//! Whoever holds a client's connection, a replica or a proxy, keeps a `remoting::Introduction` and sends it to each new
+//! master.
 
 mod long_polls;
 mod queue;
