@@ -3,10 +3,12 @@
 //! A request uses `+name` to set an attribute and `-name` to remove it. Stored names have no sign.
 
 use std::collections::{BTreeMap, HashSet};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::body::subscription_group::SubscriptionGroupConfig;
 use crate::sharding::FAILOVER_BROKERS;
 
 /// The attributes of topics, or those of groups.
@@ -73,6 +75,17 @@ pub fn starts_as_requested(attributes: &Attributes) -> bool {
     attributes.get(CONSUME_START).is_some_and(|value| value == REQUESTED)
 }
 
+/// The attribute that limits a group's messages per second on each broker.
+#[doc(hidden)]
+pub const CONSUME_RATE: &str = "consume.rate";
+const MAX_CONSUME_RATE: i64 = 1_000_000;
+
+/// Returns the number of messages per second that a group may get from one broker.
+#[doc(hidden)]
+pub fn consume_rate(group: &SubscriptionGroupConfig) -> Option<NonZeroU32> {
+    group.attributes.as_ref()?.get(CONSUME_RATE)?.parse().ok()
+}
+
 /// The attributes of topics.
 pub const TOPIC: &[Attribute] = &[
     Attribute { name: "queue.type", changeable: false, values: Values::OneOf(&["BatchCQ", "SimpleCQ"]) },
@@ -100,6 +113,8 @@ pub const GROUP: &[Attribute] = &[
     Attribute { name: "lite.sub.client.quota", changeable: true, values: Values::Range(-1, i64::MAX) },
     Attribute { name: "lite.sub.client.max.event.cnt", changeable: true, values: Values::Range(10, i64::MAX) },
     Attribute { name: "lite.sub.wildcard", changeable: true, values: Values::Any },
+    // The following attributes do not exist in Java.
+    Attribute { name: CONSUME_RATE, changeable: true, values: Values::Range(1, MAX_CONSUME_RATE) },
 ];
 
 /// Applies the attributes of a request. `current` is `None` for a new topic or group.

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use remoting::body::diagnostics::{Block, MemberReport};
+use remoting::attributes::CONSUME_RATE;
+use remoting::body::diagnostics::{Block, MemberReport, Throttle};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::units::{counted, duration, number, percent, rate};
@@ -212,6 +213,9 @@ impl<'a> Case<'a> {
 
     fn throttled(&self) -> Option<Finding> {
         let throttles = self.group.throttles.as_deref().filter(|_| !self.lagging.is_empty())?;
+        if let Some(finding) = self.rate_limited(throttles) {
+            return Some(finding);
+        }
         let summary = format!("The quota {} limits its requests for messages.", throttles.first()?.1.key);
         let lines = throttles.iter().map(|(address, throttle)| {
             let (key, ago) = (&throttle.key, duration(Duration::from_millis(throttle.age)));
@@ -230,6 +234,21 @@ impl<'a> Case<'a> {
                 .evidence(self.lag_line().into_iter().chain(self.rates_line()))
                 .advice("Raise the quota with updateBrokerConfig, or fetch more messages with each request.")
                 .commands(throttles.iter().map(show)),
+        )
+    }
+
+    fn rate_limited(&self, throttles: &[(String, Throttle)]) -> Option<Finding> {
+        let limiting = throttles.iter().filter(|(_, throttle)| throttle.key == CONSUME_RATE);
+        let addresses = Some(Vec::from_iter(limiting.map(|(address, _)| address))).filter(|all| !all.is_empty())?;
+        let remove = |address: &&String| {
+            self.command("alterSubGroup").option("-b", address).option("--attributes", format!("-{CONSUME_RATE}"))
+        };
+        Some(
+            self.finding(Cause::Throttled, Severity::Warning, format!("Its attribute {CONSUME_RATE} limits it."))
+                .evidence(addresses.iter().map(|address| format!("on {address} its requests wait for the rate")))
+                .evidence(self.lag_line().into_iter().chain(self.rates_line()))
+                .advice("Unless the limit is intended, raise it or remove it.")
+                .commands(addresses.iter().map(remove)),
         )
     }
 

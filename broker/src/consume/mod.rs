@@ -8,3 +8,4 @@ pub mod long_polling;
 pub(crate) mod offset_reuse;
 pub mod pop;
 pub mod pull;
+pub(crate) mod rate_limit;

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use config::BrokerConfig;
 use remoting::attributes::starts_as_requested;
+use smallvec::SmallVec;
 use store::queue::Bound;
 use store::{Queue, ReadError, ReadRequest, ReadResult, ReadStatus};
 
@@ -24,6 +25,7 @@ use crate::access::filter::BatchFilter;
 use crate::base::limits::{LimitExceeded, Priority};
 use crate::base::message::refusal::Refusal;
 use crate::base::names;
+use crate::consume::rate_limit::Permit;
 use crate::metadata::tables::offsets::{Position, Positions};
 use crate::metadata::tables::topics::Topic;
 use crate::produce::send::random_queue;
@@ -33,6 +35,7 @@ struct Scan<'a> {
     popper: &'a Popper,
     config: &'a BrokerConfig,
     fetch: &'a Fetch,
+    max_messages: usize,
     now: Timestamp,
     read: ReadResult,
     popped: Popped,
@@ -50,8 +53,25 @@ struct Source<'a> {
 
 impl Popper {
     /// Takes messages without waiting. The caller dispatches afterwards. The failure of a queue is returned only if no
-    /// other queue has messages.
-    pub(super) fn fetch(&self, config: &BrokerConfig, fetch: &Fetch) -> Result<Popped, Refusal> {
+    /// other queue has messages. A pop that has waited for the group's rate brings its `permit`.
+    #[inline]
+    pub(super) fn fetch(
+        &self,
+        config: &BrokerConfig,
+        fetch: &Fetch,
+        permit: Option<Permit>,
+    ) -> Result<Popped, Refusal> {
+        let Some(limiter) = &fetch.rate_limiter else { return self.scan(config, fetch, fetch.max_messages) };
+        let Some(permit) = permit.or_else(|| limiter.try_acquire(fetch.max_messages)) else {
+            // A new group must get its position now, or it would skip the messages that arrive while it waits.
+            return Ok(Popped { is_throttled: true, left: SmallVec::new(), ..self.scan(config, fetch, 0)? });
+        };
+        let popped = self.scan(config, fetch, fetch.max_messages.min(permit.messages()))?;
+        permit.spend(popped.len() as u64);
+        Ok(popped)
+    }
+
+    fn scan(&self, config: &BrokerConfig, fetch: &Fetch, max_messages: usize) -> Result<Popped, Refusal> {
         let (now, ordered) = (Timestamp::now(), fetch.attempt_id.is_some());
         let mut popped = Popped::new(self.clock.pop_time(now).0, if ordered { ORDERED } else { self.log.next_queue() });
         popped.counts = ordered.then(String::new);
@@ -60,7 +80,8 @@ impl Popper {
         let random = random_queue(ScanOptions::RANDOM_RANGE).unwrap_or_default();
         let priority_factor = self.priority_factor(&topic, subscription.group());
         let order = ScanOrder::new(config, ScanOptions { random, ordered, priority_factor });
-        let mut scan = Scan { popper: self, config, fetch, now, read: ReadResult::default(), popped, failure: None };
+        let read = ReadResult::default();
+        let mut scan = Scan { popper: self, config, fetch, max_messages, now, read, popped, failure: None };
         let retry_topics = || self.retry_topics(config, subscription.topic(), subscription.group());
         if ordered {
             // These messages are redriven, or stem from concurrent consumption. They get a response of their own.
@@ -120,7 +141,7 @@ impl<'a> Scan<'a> {
         };
         let mut visits = 0;
         while let Some(id) = ready.next(&mut round) {
-            if self.popped.len() >= fetch.max_messages || visits >= MAX_VISITED_QUEUES && !self.popped.is_empty() {
+            if self.popped.len() >= self.max_messages || visits >= MAX_VISITED_QUEUES && !self.popped.is_empty() {
                 // Another pop continues here.
                 return self.popped.left.push(Event::Queue(id));
             }
@@ -257,7 +278,7 @@ impl<'a> Scan<'a> {
     /// Reads from the position on, and adds what it finds to the result. Returns the offset of the next pop.
     fn take(&mut self, source: Source<'_>, state: &mut QueueState, mut position: Position) -> Result<i64, Refusal> {
         let (parts, queue) = (&self.popper.parts, &source.queue.queue);
-        let room = self.fetch.max_messages.saturating_sub(self.popped.len());
+        let room = self.max_messages.saturating_sub(self.popped.len());
         if room == 0 || !self.popped.accepts(source.kind) || position.next_pop == queue.max_offset() {
             return Ok(position.next_pop);
         }

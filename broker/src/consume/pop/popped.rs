@@ -38,6 +38,8 @@ pub struct Popped {
     pub(super) bytes: usize,
     /// Set if a queue's next message is being downloaded.
     pub(super) download: Option<Missing>,
+    /// The group's rate has allowed no read.
+    pub(super) is_throttled: bool,
 }
 
 /// The messages of one queue.

@@ -31,6 +31,7 @@ use crate::access::filter::ConsumerFilters;
 use crate::base::identity::Identity;
 use crate::base::limits::{LimitExceeded, Priority};
 use crate::base::message::refusal::Refusal;
+use crate::consume::rate_limit::RateLimiters;
 use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
@@ -74,6 +75,7 @@ pub struct Popper {
     pub topics: Subscriptions,
     pub(super) log: Arc<ReviveLog>,
     pub(crate) owners: Owners,
+    pub(super) rate_limiters: Arc<RateLimiters>,
     pub(super) returns: Arc<Returns>,
     pub(super) former_names: FormerNames,
     pub(super) waiting: WaitingList<Waiter>,
@@ -113,6 +115,7 @@ impl Popper {
             topics: Subscriptions::default(),
             log,
             owners: Owners::default(),
+            rate_limiters: Arc::default(),
             returns: Arc::default(),
             waiting: WaitingList::new(false),
             notifications: WaitingList::new(true),
@@ -132,6 +135,11 @@ impl Popper {
             popper.defer_recovery();
         }
         popper
+    }
+
+    /// Makes the pops of a group share its rate with its pulls.
+    pub(crate) fn with_rate_limiters(self, rate_limiters: Arc<RateLimiters>) -> Popper {
+        Popper { rate_limiters, ..self }
     }
 
     /// The journal of ordered batches.
@@ -272,6 +280,7 @@ impl Popper {
         let exists = |topic: &str, group: &str| self.parts.topics.contains(topic) && self.parts.groups.contains(group);
         self.topics.clean(now.saturating_sub(idle), self.revived(), exists);
         self.owners.clean();
+        self.rate_limiters.clean();
     }
 
     /// For a topic with priorities: the percentage of the group's pops that read by them.

@@ -18,6 +18,7 @@ use crate::access::filter::Filter;
 use crate::base::limits;
 use crate::base::message::refusal::{FAQ, Refusal, no_group};
 use crate::base::names::{RETRY_PREFIX, RETRY_TOPIC_MAX};
+use crate::consume::rate_limit::RateLimiter;
 use crate::metadata::tables::offsets::Expression;
 use crate::metadata::tables::topics::{PERM_READ, Topic};
 
@@ -82,6 +83,7 @@ pub(super) struct Fetch {
     /// Set for an ordered pop.
     pub(super) attempt_id: Option<Box<str>>,
     pub(super) renewal: Option<Arc<Renewal>>,
+    pub(super) rate_limiter: Option<Arc<RateLimiter>>,
 }
 
 impl Fetch {
@@ -115,7 +117,7 @@ impl Popper {
             return Err(Refusal::new(ResponseCode::SYSTEM_ERROR, remark));
         }
         let queue_id = request.queue_id.unwrap_or(ALL_QUEUES).max(ALL_QUEUES);
-        let settings = self.check_consumer(topic, group, queue_id, request.client)?;
+        let (settings, group_settings) = self.check_consumer(topic, group, queue_id, request.client)?;
         if request.mode == PopMode::Concurrent {
             check_retry_topic(topic, group)?;
         }
@@ -134,6 +136,7 @@ impl Popper {
                 PopMode::Ordered { attempt_id } => Some(attempt_id.into()),
             },
             renewal: None,
+            rate_limiter: self.rate_limiters.of(&group_settings),
         })
     }
 
@@ -156,7 +159,7 @@ impl Popper {
         group: &str,
         queue_id: i32,
         client: SocketAddr,
-    ) -> Result<Arc<Topic>, Refusal> {
+    ) -> Result<(Arc<Topic>, Arc<SubscriptionGroupConfig>), Refusal> {
         let settings = self.readable_topic(topic)?;
         if queue_id >= settings.read_queue_nums {
             return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, settings.illegal_queue(queue_id, client)));
@@ -166,7 +169,7 @@ impl Popper {
             return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
         };
         check_group(group, Some(&found))?;
-        Ok(settings)
+        Ok((settings, found))
     }
 
     /// Repeats the permission checks for a request that has waited.

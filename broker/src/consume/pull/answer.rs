@@ -89,7 +89,7 @@ impl Puller {
             // acknowledged messages are dispatched first.
             self.parts.store.catch_up();
         }
-        let mut messages = self.read_or_defer(&config, &checked, &request, request.offset);
+        let mut messages = self.read_or_defer(&config, &checked, &request, request.offset, None);
         if logical.is_some() {
             // Its offsets are converted below.
             self.load(&checked, &mut messages);

@@ -19,6 +19,7 @@ mod page;
 mod read;
 mod request;
 mod reuse;
+mod throttled;
 mod vectored;
 mod wait;
 mod waiter;
@@ -37,6 +38,7 @@ use crate::cluster::inherited_tail::InheritedTail;
 use crate::cluster::namesrv_link::other_masters::OtherMasters;
 use crate::consume::long_polling::LongPolling;
 use crate::consume::pull::cold_limits::ColdControl;
+use crate::consume::rate_limit::RateLimiters;
 use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
@@ -47,6 +49,7 @@ pub use check::{Checked, Rejection};
 pub use page::{Page, Status};
 pub use read::Messages;
 pub use request::{Client, Request, Subscription};
+use throttled::ThrottledPulls;
 use waiter::Waiter;
 
 /// The number of pulls that read from the disk at a time. More would hold up the syncs of the log.
@@ -95,6 +98,8 @@ pub struct Puller {
     broadcast: BroadcastOffsets,
     /// Empty outside controller mode.
     inherited: Arc<InheritedTail>,
+    rate_limiters: Arc<RateLimiters>,
+    throttled: ThrottledPulls,
     /// No pull may wait any more, because the broker is about to close its connections.
     is_stopping: AtomicBool,
 }
@@ -111,6 +116,8 @@ impl Puller {
             disk,
             broadcast,
             inherited: Arc::default(),
+            rate_limiters: Arc::default(),
+            throttled: ThrottledPulls::default(),
             is_stopping: AtomicBool::new(false),
         }
     }
@@ -118,5 +125,10 @@ impl Puller {
     /// Makes pulls end at the confirm offset, also where the store has dispatched more.
     pub(crate) fn with_inherited_tail(self, inherited: Arc<InheritedTail>) -> Puller {
         Puller { inherited, ..self }
+    }
+
+    /// Returns the limiters of `consume.rate`, which the pops of a group must share with its pulls.
+    pub(crate) fn rate_limiters(&self) -> &Arc<RateLimiters> {
+        &self.rate_limiters
     }
 }

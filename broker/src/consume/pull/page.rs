@@ -105,6 +105,12 @@ impl Page {
         page
     }
 
+    /// Returns the page that says that there is no message at this offset for now.
+    pub(super) fn nothing_new(config: &BrokerConfig, checked: &Checked, offset: i64) -> Page {
+        let status = Status::OffsetOverflowOne;
+        Page { status, code: status.code(offset), ..Page::pull_again(config, checked, offset) }
+    }
+
     /// The end of a read that has not begun.
     pub(super) fn empty(checked: &Checked) -> Page {
         Page {

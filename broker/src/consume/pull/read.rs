@@ -16,6 +16,7 @@ use super::{Puller, Request};
 use crate::access::filter::{BatchFilter, Filter};
 use crate::base::message::properties::Known;
 use crate::base::names;
+use crate::consume::rate_limit::Permit;
 use crate::produce::forward::SharedRetryFilter;
 
 /// The maximum number of bytes in an answer. The store's limits for one read are far below it.
@@ -31,6 +32,8 @@ pub struct Messages {
     deferred: Option<Deferred>,
     /// Set if the first message is unavailable.
     pub(super) missing: Option<Missing>,
+    /// The group's rate has allowed no read.
+    pub(super) is_throttled: bool,
 }
 
 thread_local! {
@@ -52,7 +55,7 @@ const EMPTY: ReadResult = ReadResult {
 impl Messages {
     /// A result without messages.
     pub(super) fn none(page: Page) -> Messages {
-        Messages { page, read: READ.replace(EMPTY), deferred: None, missing: None }
+        Messages { page, read: READ.replace(EMPTY), deferred: None, missing: None, is_throttled: false }
     }
 
     /// Whether [`Messages::load`] has to wait for the disk.
@@ -103,7 +106,7 @@ impl Puller {
     /// Reads a queue from an offset on. Does not wait for messages, nor for their dispatch, see
     /// [`Store::catch_up`](store::Store::catch_up).
     pub fn read(&self, config: &BrokerConfig, checked: &Checked, request: &Request<'_>, from: i64) -> Messages {
-        let mut messages = self.read_or_defer(config, checked, request, from);
+        let mut messages = self.read_or_defer(config, checked, request, from, None);
         self.load(checked, &mut messages);
         messages
     }
@@ -116,14 +119,33 @@ impl Puller {
         }
     }
 
-    /// As [`Puller::read`], but leaves [`Messages::load`] to the caller.
+    /// As [`Puller::read`], but leaves [`Messages::load`] to the caller. A request that has waited for the group's rate
+    /// brings its `permit`.
+    #[inline]
     pub(super) fn read_or_defer(
         &self,
         config: &BrokerConfig,
         checked: &Checked,
         request: &Request<'_>,
         from: i64,
+        permit: Option<Permit>,
     ) -> Messages {
+        let Some(limiter) = self.rate_limiters.of(&checked.group) else {
+            return self.read_unlimited(config, checked, request, from);
+        };
+        let Some(permit) = permit.or_else(|| limiter.try_acquire(request.wanted_messages())) else {
+            let page = Page::nothing_new(config, checked, from);
+            let mut messages = Messages::none(page);
+            messages.is_throttled = true;
+            return messages;
+        };
+        let max_messages = request.max_messages.min(i32::try_from(permit.messages()).unwrap_or(i32::MAX));
+        let messages = self.read_unlimited(config, checked, &Request { max_messages, ..*request }, from);
+        permit.spend(count_messages(checked, &messages.read));
+        messages
+    }
+
+    fn read_unlimited(&self, config: &BrokerConfig, checked: &Checked, request: &Request<'_>, from: i64) -> Messages {
         let mut messages = Messages::none(Page::empty(checked));
         let Messages { page, read, deferred, .. } = &mut messages;
         let (mut took, mut error) = (Duration::ZERO, None);
@@ -211,12 +233,17 @@ impl Puller {
         let reading =
             checked.group_pulls.reading(|| self.parts.stats.reading(counted(request.group), counted(request.topic)));
         let user = !names::is_system_group(request.group) && checked.topic.send_cache.user;
-        let messages = match checked.queue.as_ref().is_some_and(|queue| queue.is_batch()) {
-            true => read.records.iter().map(|record| inner_messages(record)).sum(),
-            false => read.records.len() as u64,
-        };
+        let messages = count_messages(checked, read);
         let bytes = read.bytes as u64;
         self.parts.stats.got(reading, request.queue_id, messages, bytes, took, user);
+    }
+}
+
+#[inline]
+fn count_messages(checked: &Checked, read: &ReadResult) -> u64 {
+    match checked.queue.as_ref().is_some_and(|queue| queue.is_batch()) {
+        true => read.records.iter().map(|record| inner_messages(record)).sum(),
+        false => read.records.len() as u64,
     }
 }
 

@@ -32,6 +32,12 @@ pub struct Request<'a> {
     pub client: Client,
 }
 
+impl Request<'_> {
+    pub(super) fn wanted_messages(&self) -> usize {
+        usize::try_from(self.max_messages).unwrap_or(0)
+    }
+}
+
 /// The subscription of a [`Request`].
 #[derive(Clone, Copy)]
 pub enum Subscription<'a> {

@@ -14,6 +14,7 @@ use super::check::Checked;
 use super::page::Page;
 use super::waiter::{Waiter, queue_key};
 use super::{Messages, Puller, Request};
+use crate::consume::rate_limit::Permit;
 
 impl Puller {
     /// Answers the first waiters of a queue with new messages; [`Puller::serve_waiting`] answers the others.
@@ -35,6 +36,7 @@ impl Puller {
         tokio::select! {
             () = self.long_polling.run(stop, |waiter| self.resume(waiter), |waiter| self.give_up(waiter)) => {}
             () = confirmed => {}
+            () = self.serve_throttled() => {}
         }
     }
 
@@ -50,7 +52,8 @@ impl Puller {
     #[cold]
     pub(crate) fn reject_waiters(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        let rejection = Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the broker is stopping");
+        self.rate_limiters.stop();
+        let rejection = stopping();
         self.long_polling.take_all().into_iter().for_each(|waiter| waiter.reply_to.send(&rejection));
     }
 
@@ -80,7 +83,12 @@ impl Puller {
     }
 
     /// Checks the new messages for a waiter: answers it if one matches, otherwise it goes on waiting.
-    fn resume(&self, mut waiter: Waiter) {
+    fn resume(&self, waiter: Waiter) {
+        self.resume_with(waiter, None);
+    }
+
+    /// As [`Puller::resume`]. The `permit` is that of a waiter whose turn has come.
+    pub(super) fn resume_with(&self, mut waiter: Waiter, mut permit: Option<Permit>) {
         loop {
             if !waiter.reply_to.conn().is_open() {
                 return;
@@ -90,7 +98,11 @@ impl Puller {
             waiter = still_waiting;
             let mut from = waiter.checked;
             loop {
-                let messages = self.read(&config, &checked, &waiter.request(), from);
+                let mut messages = self.read_or_defer(&config, &checked, &waiter.request(), from, permit.take());
+                if messages.is_throttled {
+                    return self.throttled.add(Waiter { checked: from, group: checked.group, ..waiter });
+                }
+                self.load(&checked, &mut messages);
                 let page = messages.page;
                 let moved = page.next > from;
                 let passed_over = page.code == ResponseCode::PULL_RETRY_IMMEDIATELY && moved;
@@ -177,6 +189,10 @@ impl Puller {
             let _ = pulls.subscription.set(kind, text);
         }
     }
+}
+
+pub(super) fn stopping() -> Reply {
+    Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "the broker is stopping")
 }
 
 /// The deadline of a wait in milliseconds. Very long waits are limited.

@@ -1,4 +1,4 @@
-//! What the attributes of a topic mean for the store.
+//! What the attributes of a topic mean for the store, and which attributes of a group exclude each other.
 
 use remoting::attributes::retention;
 pub use remoting::attributes::{Attribute, AttributeError, Attributes, CLEANUP, GROUP, RETENTION, TOPIC, alter};
@@ -15,6 +15,15 @@ pub fn policy(attributes: &Attributes) -> TopicPolicy {
 /// Gives the store the policy of a topic.
 pub(crate) fn apply(store: &Store, topic: &str, attributes: &Attributes) -> Result<(), StoreError> {
     store.set_topic_policy(topic, TopicPolicy { keep: retention(attributes, store.is_tiered()), ..policy(attributes) })
+}
+
+/// Rejects the attributes that a lite group would ignore.
+pub(crate) fn check_lite_group(attributes: &Attributes) -> Result<(), AttributeError> {
+    let is_lite = attributes.get("lite.bind.topic").is_some_and(|topic| !topic.is_empty());
+    match attributes.keys().find(|name| is_lite && name.starts_with("consume.")) {
+        Some(name) => Err(AttributeError::new(format!("a group with lite.bind.topic cannot have {name}"))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

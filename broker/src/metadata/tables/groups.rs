@@ -228,7 +228,9 @@ impl Groups {
                     self.check_case(group.name(), known)?;
                 }
                 let request = group.attributes.take().unwrap_or_default();
-                group.attributes = Some(attributes::alter(attributes::GROUP, current.as_ref(), &request)?);
+                let altered = attributes::alter(attributes::GROUP, current.as_ref(), &request)?;
+                attributes::check_lite_group(&altered)?;
+                group.attributes = Some(altered);
                 ready.push(group);
             }
             for group in ready.into_iter().filter(|group| !self.is_light(group.name())) {

@@ -74,7 +74,7 @@ impl Consumption {
             off_worker(|| store.sync_log(FLUSH_LIMIT)).map_err(|_| store.appended())
         });
         offsets.take_ahead(store.log_range().end);
-        let popper = Arc::new(Popper::new(
+        let popper = Popper::new(
             PopperParts {
                 identity: identity.clone(),
                 config: config.clone(),
@@ -90,7 +90,8 @@ impl Consumption {
             },
             revive_log.clone(),
             *was_killed,
-        ));
+        );
+        let popper = Arc::new(popper.with_rate_limiters(puller.rate_limiters().clone()));
         popper.watch_members(&clients.consumers);
         offsets.set_snapshot_source(Arc::downgrade(&popper));
         if !hides_rest {

@@ -28,6 +28,7 @@ use super::request::Fetch;
 use super::{AutoRenew, Event, Poll, PopRequest, Popped, Popper, Received, Subscription, Unsent};
 use crate::access::authorization::Principal;
 use crate::base::message::refusal::{DOWNLOAD_POLL_INTERVAL, FETCH_TIMEOUT, Refusal};
+use crate::consume::rate_limit::Permit;
 
 /// The longest wait; clients may ask for any time.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -150,7 +151,7 @@ impl Popper {
             self.parts.store.catch_up();
         }
         let seen = poll.as_ref().map_or(0, |poll| fetch.subscription.listen(poll));
-        let completion = match (self.fetch(config, &fetch), poll) {
+        let completion = match (self.fetch(config, &fetch, None), poll) {
             (Ok(popped), poll) if popped.is_empty() && (poll.is_some() || popped.download.is_some()) => match suspend()
             {
                 Ok((responder, principal)) => {
@@ -171,6 +172,10 @@ impl Popper {
 
     /// Lets a pop that has found nothing wait.
     fn park(self: &Arc<Self>, waiter: Waiter, seen: u64, limits: Limits, popped: Popped) -> Waiters {
+        if popped.is_throttled {
+            self.runtime.spawn(Arc::clone(self).resume_in_turn(waiter));
+            return Waiters::new();
+        }
         if popped.moved && popped.rest > 0 {
             self.search(waiter);
             return Waiters::new();
@@ -258,15 +263,21 @@ impl Popper {
         self.resume(smallvec![waiter]);
     }
 
+    /// Goes on with a pop when its group's rate allows that. No arrival wakes it meanwhile.
+    async fn resume_in_turn(self: Arc<Self>, waiter: Waiter) {
+        let Some(limiter) = waiter.fetch.rate_limiter.clone() else { return self.resume(smallvec![waiter]) };
+        let deadline = waiter.deadline.checked_sub(EARLY).unwrap_or(waiter.deadline);
+        self.resume(match limiter.acquire(waiter.fetch.max_messages, deadline).await {
+            Some(permit) => self.look_again(waiter, Some(permit)),
+            None => self.abandon(waiter, Completion::timeout()),
+        });
+    }
+
     /// Lets waiters look for messages. Those that find none wait on.
     fn resume(self: &Arc<Self>, mut woken: Waiters) {
         for _ in 0..MAX_INLINE_RESUMES {
             let Some(waiter) = woken.pop() else { return };
-            let seen = waiter.fetch.subscription.listen(&waiter.poll);
-            woken.extend(match self.refetch(&waiter, waiter.deadline) {
-                Ok(Some(popped)) if popped.is_empty() => self.park(waiter, seen, NO_LIMITS, popped),
-                result => self.finish(waiter, result),
-            });
+            woken.extend(self.look_again(waiter, None));
         }
         if !woken.is_empty() {
             let popper = Arc::clone(self);
@@ -274,14 +285,22 @@ impl Popper {
         }
     }
 
+    fn look_again(self: &Arc<Self>, waiter: Waiter, permit: Option<Permit>) -> Waiters {
+        let seen = waiter.fetch.subscription.listen(&waiter.poll);
+        match self.refetch(&waiter, waiter.deadline, permit) {
+            Ok(Some(popped)) if popped.is_empty() => self.park(waiter, seen, NO_LIMITS, popped),
+            result => self.finish(waiter, result),
+        }
+    }
+
     /// Looks for messages again. `None`: the pop must take none, because it would hide or skip them in vain.
-    fn refetch(&self, waiter: &Waiter, deadline: Instant) -> Result<Option<Popped>, Refusal> {
+    fn refetch(&self, waiter: &Waiter, deadline: Instant, permit: Option<Permit>) -> Result<Option<Popped>, Refusal> {
         let config = self.parts.config.load();
         self.reauthorize(&config, &waiter.fetch.subscription, &waiter.principal)?;
         if !waiter.is_connected() || Instant::now() >= deadline || waiter.fetch.is_outdated() {
             return Ok(None);
         }
-        self.fetch(&config, &waiter.fetch).map(Some)
+        self.fetch(&config, &waiter.fetch, permit).map(Some)
     }
 
     fn finish(&self, waiter: Waiter, refetched: Result<Option<Popped>, Refusal>) -> Waiters {
@@ -302,7 +321,7 @@ impl Popper {
         };
         // It looks for messages once more, because a filter may have stopped it.
         let time_out = |waiter: Waiter| {
-            let refetched = self.refetch(&waiter, waiter.deadline + MAX_LATENESS);
+            let refetched = self.refetch(&waiter, waiter.deadline + MAX_LATENESS, None);
             self.resume(self.finish(waiter, refetched));
         };
         tokio::select! {

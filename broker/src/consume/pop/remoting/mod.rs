@@ -150,7 +150,7 @@ impl Popper {
         conn: &ConnHandle,
     ) -> Result<Arc<Topic>, Refusal> {
         check_broker(&self.parts.config.load(), "peeking")?;
-        self.check_consumer(topic, group, queue_id, conn.peer())
+        Ok(self.check_consumer(topic, group, queue_id, conn.peer())?.0)
     }
 }
 

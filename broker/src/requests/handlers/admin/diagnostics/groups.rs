@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::{BrokerConfig, Live};
+use remoting::attributes::CONSUME_RATE;
 use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
 use remoting::body::heartbeat::MessageModel;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -17,6 +18,7 @@ use crate::access::quotas::Quotas;
 use crate::base::names;
 use crate::consume::lite;
 use crate::consume::pull::cold_limits::ColdControl;
+use crate::consume::rate_limit::RateLimiters;
 use crate::metadata::stats::{Stats, now_millis};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::{Topic, TopicTable};
@@ -35,6 +37,7 @@ pub(super) struct GroupReports {
     consumers: Arc<Consumers>,
     quotas: Arc<Quotas>,
     cold: Arc<ColdControl>,
+    rate_limiters: Arc<RateLimiters>,
     stats: Arc<Stats>,
     store: Arc<Store>,
     lag: ConsumerLag,
@@ -75,6 +78,7 @@ impl GroupReports {
             consumers: parts.clients.consumers.clone(),
             quotas: parts.quotas.clone(),
             cold: parts.cold.clone(),
+            rate_limiters: parts.puller.rate_limiters().clone(),
             stats: parts.stats.clone(),
             store: parts.store.clone(),
             lag: ConsumerLag::new(parts),
@@ -106,17 +110,18 @@ impl GroupReports {
         };
         let dead_letters = self.topics.get(&format!("{}{name}", names::DLQ_PREFIX));
         let dead_letters = dead_letters.map(|topic| topic_report(&self.store, &topic, false)).unwrap_or_default();
-        let cold_reads = (self.cold.is_on() && self.cold.is_used_up(name)).then(|| Throttle {
-            key: "cgColdReadThreshold".to_owned(),
-            receives: true,
-            ..Throttle::default()
-        });
+        let own_limits = [
+            (self.cold.is_on() && self.cold.is_used_up(name)).then_some("cgColdReadThreshold"),
+            self.rate_limiters.is_throttled(&group.config).then_some(CONSUME_RATE),
+        ];
+        let throttle = |key: &str| Throttle { key: key.to_owned(), receives: true, ..Throttle::default() };
+        let own_limits = own_limits.into_iter().flatten().map(throttle);
         GroupReport {
             broadcasting,
             dead_letters: dead_letters.messages,
             dead_letters_end: dead_letters.end,
             disabled_by: self.blocks(&group, broadcasting),
-            throttles: throttles.iter().filter(|it| group.is_throttled_by(it)).cloned().chain(cold_reads).collect(),
+            throttles: throttles.iter().filter(|it| group.is_throttled_by(it)).cloned().chain(own_limits).collect(),
             topics: group.topics.iter().filter_map(progress).collect(),
             members: group.members.into_iter().map(member).collect(),
             name: group.name,

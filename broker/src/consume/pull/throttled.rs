@@ -1,0 +1,51 @@
+//! Pulls that wait for their group's [rate](crate::consume::rate_limit).
+
+use std::sync::atomic::Ordering;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::wait::stopping;
+use super::{Puller, Waiter};
+
+/// Passes throttled pulls to a task, because the thread that dispatches messages cannot wait.
+#[derive(Default)]
+pub(super) struct ThrottledPulls {
+    new: Mutex<Vec<Waiter>>,
+    added: Notify,
+}
+
+impl ThrottledPulls {
+    pub(super) fn add(&self, waiter: Waiter) {
+        self.new.lock().push(waiter);
+        self.added.notify_one();
+    }
+}
+
+impl Puller {
+    /// Serves the throttled pulls in turn. It never returns.
+    pub(super) async fn serve_throttled(&self) {
+        let mut waiting = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                () = self.throttled.added.notified() => {
+                    let new = std::mem::take(&mut *self.throttled.new.lock());
+                    waiting.extend(new.into_iter().map(|waiter| self.serve_in_turn(waiter)));
+                }
+                Some(()) = waiting.next() => {}
+            }
+        }
+    }
+
+    async fn serve_in_turn(&self, waiter: Waiter) {
+        let Some(limiter) = self.rate_limiters.of(&waiter.group) else { return self.give_up(waiter) };
+        let wanted = waiter.request().wanted_messages();
+        match limiter.acquire(wanted, waiter.deadline).await {
+            _ if self.is_stopping.load(Ordering::Relaxed) => waiter.reply_to.send(&stopping()),
+            Some(permit) => self.resume_with(waiter, Some(permit)),
+            None => self.give_up(waiter),
+        }
+    }
+}
