@@ -50,7 +50,9 @@ fn add_crate(json: &Path, items: &mut Items) -> Result<()> {
     for public in api.items() {
         // Fields, variants, impls and methods are facts about their type or trait.
         let owner_of = |id: &Id| parents.get(id).copied().filter(|parent| !is_module(parent));
-        let owner = std::iter::successors(Some(public.id()), owner_of).last().unwrap_or(public.id());
+        // An impl such as `From<A> for B` is listed for both types, so `parents` knows only one of its parents.
+        let parent = public.parent_id().filter(|parent| !is_module(parent));
+        let owner = std::iter::successors(parent, owner_of).last().unwrap_or(public.id());
         let item = items.entry(definition(&docs, owner)).or_default();
         if owner == public.id() {
             item.paths.insert(path(public));

@@ -86,6 +86,10 @@ fn compatible_changes_are_accepted() {
         ("pub const C: u8 = 1;", "pub const C: u8 = 2;"),
         ("pub trait U { fn f(); }", "pub trait U { fn f() {} }"),
         (
+            "pub struct A(u8); pub struct B(u8); impl From<A> for B { fn from(a: A) -> B { B(a.0) } }",
+            "pub struct B(u8); pub struct A(u8); impl From<A> for B { fn from(a: A) -> B { B(a.0) } }",
+        ),
+        (
             "pub struct L<'a>(&'a u8); impl<'a> L<'a> { pub fn f() {} }",
             "pub struct L<'a>(&'a u8); impl L<'_> { pub fn f() {} }",
         ),
