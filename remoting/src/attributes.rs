@@ -86,6 +86,33 @@ pub fn consume_rate(group: &SubscriptionGroupConfig) -> Option<NonZeroU32> {
     group.attributes.as_ref()?.get(CONSUME_RATE)?.parse().ok()
 }
 
+/// The attribute that decides how the members of a group get messages.
+#[doc(hidden)]
+pub const CONSUME_MODE: &str = "consume.mode";
+/// With this mode, the push consumers of a group share its queues.
+#[doc(hidden)]
+pub const SHARED: &str = "SHARED";
+/// The attribute that limits the messages of a shared queue that one member holds.
+#[doc(hidden)]
+pub const CONSUME_INFLIGHT: &str = "consume.inflight";
+const DEFAULT_INFLIGHT: usize = 32;
+/// Clients stop pulling a queue by default when they hold more of its messages.
+const MAX_INFLIGHT: i64 = 1000;
+
+/// Whether a group has `consume.mode=SHARED`.
+#[doc(hidden)]
+#[inline]
+pub fn has_shared_queues(group: &SubscriptionGroupConfig) -> bool {
+    group.attributes.as_ref().and_then(|attributes| attributes.get(CONSUME_MODE)).is_some_and(|mode| mode == SHARED)
+}
+
+/// Returns how many messages of a shared queue one member may hold.
+#[doc(hidden)]
+pub fn max_in_flight(group: &SubscriptionGroupConfig) -> usize {
+    let value = group.attributes.as_ref().and_then(|attributes| attributes.get(CONSUME_INFLIGHT));
+    value.and_then(|value| value.parse().ok()).filter(|limit| *limit > 0).unwrap_or(DEFAULT_INFLIGHT)
+}
+
 /// The attributes of topics.
 pub const TOPIC: &[Attribute] = &[
     Attribute { name: "queue.type", changeable: false, values: Values::OneOf(&["BatchCQ", "SimpleCQ"]) },
@@ -115,6 +142,8 @@ pub const GROUP: &[Attribute] = &[
     Attribute { name: "lite.sub.wildcard", changeable: true, values: Values::Any },
     // The following attributes do not exist in Java.
     Attribute { name: CONSUME_RATE, changeable: true, values: Values::Range(1, MAX_CONSUME_RATE) },
+    Attribute { name: CONSUME_MODE, changeable: true, values: Values::OneOf(&[SHARED]) },
+    Attribute { name: CONSUME_INFLIGHT, changeable: true, values: Values::Range(1, MAX_INFLIGHT) },
 ];
 
 /// Applies the attributes of a request. `current` is `None` for a new topic or group.

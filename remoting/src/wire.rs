@@ -75,6 +75,9 @@ impl Language {
     pub const JAVA: Language = Language(0);
     /// The C++ client.
     pub const CPP: Language = Language(1);
+    /// The Go client.
+    #[doc(hidden)]
+    pub const GO: Language = Language(9);
     /// Any language without a name of its own.
     pub const OTHER: Language = Language(7);
     /// Names in the order of their numbers.

@@ -9,3 +9,4 @@ pub(crate) mod offset_reuse;
 pub mod pop;
 pub mod pull;
 pub(crate) mod rate_limit;
+pub(crate) mod shared_groups;

@@ -14,6 +14,8 @@ use parking_lot::RwLock;
 use remoting::attributes::consume_rate;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::base::limits;
 
@@ -27,6 +29,7 @@ const THROTTLED_PERIOD: Duration = Duration::from_secs(15);
 #[derive(Default)]
 pub(crate) struct RateLimiters {
     by_group: RwLock<HashMap<Box<str>, Arc<RateLimiter>>>,
+    waiting: TaskTracker,
     stop: CancellationToken,
 }
 
@@ -91,9 +94,16 @@ impl RateLimiters {
         limits::shrink_if_sparse(&mut by_group);
     }
 
-    /// Ends all waits, also later ones, because the broker is stopping.
-    pub(crate) fn stop(&self) {
+    /// Returns a token that a throttled request keeps until it has its response, or waits for messages again.
+    pub(crate) fn track(&self) -> TaskTrackerToken {
+        self.waiting.token()
+    }
+
+    /// Ends all waits, also later ones, because the broker is stopping. It returns when their responses are written.
+    pub(crate) async fn stop(&self) {
         self.stop.cancel();
+        self.waiting.close();
+        self.waiting.wait().await;
     }
 }
 

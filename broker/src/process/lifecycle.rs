@@ -32,6 +32,8 @@ use crate::reports::metrics::{Exporter, Source};
 use crate::wiring::parts::Parts;
 use crate::wiring::start_error::StartError;
 
+/// A shutdown waits so long for the responses to requests that have waited for their group's rate.
+const THROTTLED_RESPONSES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a former master that is stopping looks whether its clients have left.
 const CLIENTS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -266,6 +268,8 @@ impl Running {
         let unhurried = async {
             // 2. The ports close, and requests that have arrived are answered.
             self.parts.puller.reject_waiters();
+            let _ = tokio::time::timeout(THROTTLED_RESPONSES_TIMEOUT, self.parts.puller.rate_limiters().stop()).await;
+            self.parts.popper.end_shared_pulls();
             self.listeners.stop().await;
             if let Some(handover) = &self.handover {
                 handover.prepare().await;

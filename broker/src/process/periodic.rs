@@ -111,6 +111,7 @@ impl TaskSpawner<'_> {
         self.every("pop-order-save", |_| 10 * SECOND, |parts, _| parts.popper.save_order());
         self.every("pop-deadlines", |_| SECOND, limit_invisible_times());
         self.every("pop-cleanup", |_| 60 * SECOND, |parts, now| parts.popper.clean(now.wall_millis));
+        self.every("shared-queues", |_| SECOND / 2, |parts, now| parts.shared_groups().expire(now.monotonic));
         self.every("client-expiry", |_| 10 * SECOND, expire_clients());
         self.every("consumer-notifications", notification_interval, |parts, _| parts.clients.consumers.tell_waiting());
         self.every("broadcast-offsets", |_| 5 * SECOND, |parts, _| off_worker(|| parts.puller.commit_broadcast_offsets()));

@@ -40,6 +40,7 @@ use crate::consume::lite::{LiteParts, LiteTopics};
 use crate::consume::pop::Popper;
 use crate::consume::pull::Puller;
 use crate::consume::pull::cold_limits::ColdControl;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::stats::Stats;
 use crate::metadata::store_origin::StoreOrigin;
 use crate::metadata::tables::groups::Groups;
@@ -325,6 +326,12 @@ impl Parts {
                 stats: self.stats.clone(),
             })
         })
+    }
+
+    /// The members of the groups with shared queues.
+    pub(crate) fn shared_groups(&self) -> &Arc<SharedGroups> {
+        let create = || SharedGroups::new(self.popper.clone(), self.groups.clone(), self.clients.consumers.clone());
+        self.role_switch.extra.shared_groups.get_or_init(|| Arc::new(create()))
     }
 
     /// The reader of pending messages.

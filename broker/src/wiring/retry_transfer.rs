@@ -76,7 +76,9 @@ impl RetryTransfer {
             return;
         }
         let popped_at = |topic: &str| popper.topics.find(topic, group).map_or(0, |pops| pops.requested.used_at());
-        let pulled_at = |topic: &str| offsets.pulls(group, topic).map_or(0, |pulls| pulls.subscription.used_at());
+        let pulled_at = |topic: &str| {
+            offsets.pulls(group, topic).map_or(0, |pulls| pulls.subscription.used_at().max(pulls.shared_at()))
+        };
         let consumed = offsets.topics_except_lite(group);
         if self.consumers.subscription(group, &own).is_none() {
             if consumed.iter().any(|topic| popped_at(topic) > pulled_at(&own).max(popped_at(&own))) {

@@ -390,6 +390,11 @@ impl Consumers {
         self.table.read().groups.get(group).is_some_and(|group| group.client_ids.contains_key(client_id))
     }
 
+    /// Returns the client id of the member on a connection.
+    pub(crate) fn client_id_on(&self, group: &str, conn: &ConnHandle) -> Option<Arc<str>> {
+        Some(self.table.read().groups.get(group)?.members.get(&conn.id())?.client.id.clone())
+    }
+
     /// The member with a client id.
     pub fn client(&self, group: &str, client_id: &str) -> Option<Client> {
         let table = self.table.read();
@@ -412,7 +417,7 @@ impl Consumers {
     }
 
     /// Asks the members of a group to rebalance, unless the group has disabled such notices.
-    pub(super) fn request_rebalance(&self, group: &str) {
+    pub(crate) fn request_rebalance(&self, group: &str) {
         let members = self.table.read().groups.get(group).filter(|it| it.wants_notices).map(Group::connections);
         if let Some(members) = members {
             self.tell(group, members);

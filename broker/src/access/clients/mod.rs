@@ -25,6 +25,7 @@ pub use housekeeping::{Clients, ScanClock};
 pub use locks::QueueLocks;
 pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
+pub(crate) use reported::ask_running_info;
 
 /// A connected client.
 #[derive(Clone)]

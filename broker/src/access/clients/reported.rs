@@ -109,12 +109,16 @@ impl ReportedSubscriptions {
     }
 }
 
-async fn ask(conn: &ConnHandle, group: &str, topic: &str) -> Option<(Arc<SubscriptionData>, Reservation)> {
+/// Asks a client for the state of its consumer. It returns `None` if the client does not respond in time.
+pub(crate) async fn ask_running_info(conn: &ConnHandle, group: &str, client_id: Option<&str>) -> Option<Command> {
     // Only a heartbeat has the client id. Java's client needs the field, but ignores its value.
-    let header =
-        GetConsumerRunningInfo { consumer_group: group.into(), client_id: "unknown".into(), ..Default::default() };
-    let request = Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).header(&header);
-    let response = conn.call(request, REPORT_TIMEOUT).await.ok()?;
+    let client_id = client_id.unwrap_or("unknown").into();
+    let header = GetConsumerRunningInfo { consumer_group: group.into(), client_id, ..Default::default() };
+    conn.call(Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).header(&header), REPORT_TIMEOUT).await.ok()
+}
+
+async fn ask(conn: &ConnHandle, group: &str, topic: &str) -> Option<(Arc<SubscriptionData>, Reservation)> {
+    let response = ask_running_info(conn, group, None).await?;
     let (info, _memory) = decode_body::<RunningInfo>(&response.body).ok()?;
     let subscription = info.subscription_set.into_iter().find(|subscription| subscription.topic == topic)?;
     let memory = MEMBERS.try_reserve(subscription_size(&subscription), Priority::Bulk).ok()?;

@@ -134,7 +134,13 @@ impl Popper {
         Ok(durable)
     }
 
-    fn ack_locked(&self, queue: &GroupQueue, state: &mut QueueState, handle: &Handle<'_>, offsets: &[i64]) -> Written {
+    pub(super) fn ack_locked(
+        &self,
+        queue: &GroupQueue,
+        state: &mut QueueState,
+        handle: &Handle<'_>,
+        offsets: &[i64],
+    ) -> Written {
         if !self.is_own(handle.broker) {
             return self.write_ack(queue.place(), handle, offsets);
         }

@@ -56,6 +56,8 @@ impl Wanted {
             expression: self.shared.requested.expression(),
             attempt_id: self.attempt.clone(),
             renewal: None,
+            rate_limiter: None,
+            claim: None,
         }
     }
 }
@@ -83,7 +85,7 @@ impl Popper {
 
     #[deprecated = "use `receive`, which reports errors"]
     pub fn pop(&self, config: &BrokerConfig, wanted: &Wanted) -> Popped {
-        self.fetch(config, &wanted.to_fetch()).unwrap_or_else(|_| Popped::new(now_millis(), 0))
+        self.fetch(config, &wanted.to_fetch(), None).unwrap_or_else(|_| Popped::new(now_millis(), 0))
     }
 
     #[deprecated = "use `receive`, which checks the user again after a wait"]

@@ -17,6 +17,7 @@ use super::order::{self, Attempt, Place};
 use super::popped::MAX_RESPONSE_BYTES;
 use super::ready::{MAX_VISITED_QUEUES, is_wide, queue_count};
 use super::request::Fetch;
+use super::shared::Response;
 use super::{
     ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
     ScanOrder, TopicKind,
@@ -92,7 +93,9 @@ impl Popper {
             }
         }
         for kind in order.topics() {
-            if kind.is_retry() {
+            if kind.is_retry() && fetch.is_shared_pull() {
+                // The members pull their own retry topic, and cannot commit the messages of another one.
+            } else if kind.is_retry() {
                 let mut retries = retry_topics();
                 retries.sort_by_key(|retry| TopicKind::of(&retry.topic_name) != kind);
                 retries.iter().for_each(|retry| scan.topic(retry, order.queues(retry.read_queue_nums)));
@@ -244,9 +247,10 @@ impl<'a> Scan<'a> {
         let is_requested = starts_as_requested(&source.topic.attributes);
         // By default the last message is delivered, as in Java.
         let latest = (queue.max_offset() - i64::from(!is_requested)).max(0);
-        let offset = match from_earliest || is_new()? || !is_requested && self.starts_in_memory(queue) {
-            true => min,
-            false => latest.min(self.first_since_creation(source)?.unwrap_or(i64::MAX)),
+        let offset = match &self.fetch.claim {
+            Some(claim) if !source.kind.is_retry() => claim.start_in(queue),
+            _ if from_earliest || is_new()? || !is_requested && self.starts_in_memory(queue) => min,
+            _ => latest.min(self.first_since_creation(source)?.unwrap_or(i64::MAX)),
         };
         // After a crash the group must not count as new, or it would skip to the end once more. One record is enough
         // for all queues that it reads from their first message on.
@@ -315,6 +319,10 @@ impl<'a> Scan<'a> {
         if !self.popped.has_room_for(self.read.bytes) {
             return Ok(start);
         }
+        if self.fetch.claim.as_ref().is_some_and(|claim| !claim.accepts(start)) {
+            self.popped.has_lost_claim = true;
+            return Ok(start);
+        }
         let id =
             self.popper.issue_id(state, CheckpointId { start, pop_time: Timestamp(self.popped.pop_time) }, self.now)?;
         if id.pop_time.0 != self.popped.pop_time && !self.popped.is_empty() {
@@ -381,6 +389,10 @@ impl<'a> Scan<'a> {
         let durable = self.popper.add_batch(source.queue, state, id, batch).inspect_err(|_| set_next(id.start))?;
         // A later record covers the earlier ones.
         self.popped.durable = durable.or(self.popped.durable.take());
+        if let Some((claim, renewal)) = self.fetch.claim.as_ref().zip(self.fetch.renewal.as_ref()) {
+            let next = self.read.offsets.last().map_or(id.start, |last| last + 1);
+            claim.add(Response { id, revive_queue: self.popped.revive_queue, next, renewal: renewal.clone() });
+        }
         Ok(())
     }
 

@@ -15,6 +15,7 @@
 //! | [`revive`] | redelivers messages whose invisible time is over |
 //! | [`order`] | ordered pops, which block their queue instead of writing checkpoints |
 //! | `renewal` | keeps messages invisible while their owner is a member of the group |
+//! | `shared` | serves the pulls of a group with `consume.mode=SHARED` as pops |
 //! | `unsent` | gives messages back that never reached their consumer |
 //! | `admin` | resets and deletions |
 
@@ -47,6 +48,7 @@ pub mod revive;
 pub mod revive_log;
 mod role;
 mod scan_order;
+pub(crate) mod shared;
 mod subscriptions;
 mod topic_kind;
 mod unsent;
@@ -68,7 +70,7 @@ pub use popper::{Popper, PopperParts};
 pub use queue::{GroupQueue, QueueState};
 pub use renewal::{AutoRenew, RenewalId};
 pub use request::{InitialPosition, PopMode, PopRequest};
-use role::not_master;
+pub(crate) use role::not_master;
 pub use scan_order::{ScanOptions, ScanOrder};
 pub use subscriptions::{ALL_QUEUES, Event, Poll, Subscription, Subscriptions};
 pub use topic_kind::{TopicKind, origin};

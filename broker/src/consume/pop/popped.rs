@@ -40,6 +40,8 @@ pub struct Popped {
     pub(super) download: Option<Missing>,
     /// The group's rate has allowed no read.
     pub(super) is_throttled: bool,
+    /// The queue has messages that this shared pull may not get, so its client has to pull again.
+    pub(super) has_lost_claim: bool,
 }
 
 /// The messages of one queue.

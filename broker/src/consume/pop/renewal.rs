@@ -6,18 +6,22 @@
 //!
 //! A response can be lost while its consumer lives. So a pop with an id is renewed only after it is *confirmed*: a later
 //! request reports that the response has arrived. Until then its invisible time applies.
+//!
+//! The messages of a shared pull have a [`Lease`] instead, which does not depend on membership.
 
 use std::collections::HashMap;
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 use remoting::ResponseCode;
 
 use super::clock::{InvisibleTime, Timestamp};
 use super::in_flight::InFlight;
+use super::shared::lease::{Lease, Release};
 use super::{MEMORY, Popper};
 use crate::access::clients::{Consumers, Departure};
 use crate::base::limits::{self, Priority, Reservation};
@@ -34,6 +38,14 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Ordered batches are dropped after this time.
 const MAX_LIMIT: Duration = Duration::from_secs(24 * 3600);
 const MAX_CLIENT_ID_BYTES: usize = 1024;
+/// The messages of a released lease return after this time.
+const RELEASE_GRACE: Duration = Duration::from_millis(300);
+/// One owner with this id has all leases of a group.
+const LEASE_OWNER: &str = "shared queues";
+/// The stored id of a lease has this prefix.
+const LEASE_PREFIX: &str = "s";
+/// A lease of this run is unknown only after its acknowledgement was written. This time is a safeguard.
+const UNKNOWN_LEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks the broker to keep the messages of a pop invisible while a client is a member of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +77,7 @@ pub(crate) struct Renewal {
     is_confirmed: AtomicBool,
     /// The revive queue of the pop, once it has a checkpoint.
     revive_queue: OnceLock<i32>,
+    pub(super) lease: Option<Lease>,
 }
 
 /// A client in one group.
@@ -113,6 +126,9 @@ impl Renewal {
     /// the epoch).
     pub(crate) fn end(&self, pop_time: i64) -> i64 {
         let Owner { group, client_id, membership, departures, .. } = &*self.owner;
+        if let Some(lease) = &self.lease {
+            return self.end_of_lease(lease, Timestamp(pop_time));
+        }
         // A departure is recorded before the member is removed.
         let is_member = membership.consumers.get().is_some_and(|consumers| consumers.has_member(group, client_id));
         let Departures { unregistered, removed } = *departures.lock();
@@ -136,6 +152,28 @@ impl Renewal {
             _ => deadline(pop_time, pop_time + self.invisible_time),
         };
         end.min(limit).0
+    }
+
+    /// Ends a lease, so that its unacknowledged messages return. The one at `timed_out` counts as an attempt.
+    pub(super) fn release(&self, timed_out: Option<i64>) {
+        if let Some(Lease::Granted(release)) = &self.lease {
+            release.get_or_init(|| Release { at: Instant::now(), timed_out });
+            self.owner.membership.generation.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    fn end_of_lease(&self, lease: &Lease, pop_time: Timestamp) -> i64 {
+        let serving_since = Timestamp(self.owner.membership.serving_since.load(Ordering::SeqCst));
+        let now = Timestamp::now();
+        let deadline = |time: InvisibleTime| workers::clock::deadline(pop_time.0, (pop_time + time).0);
+        match (lease, lease.release()) {
+            // The revival must first read the acknowledgements from before the release.
+            (_, Some(release)) if release.at.elapsed() < RELEASE_GRACE => now.0,
+            (_, Some(_)) => 0,
+            (Lease::Granted(_), None) => deadline(self.limit),
+            (Lease::Unknown, None) if pop_time < serving_since || pop_time.is_ahead_of(now) => 0,
+            (Lease::Unknown, None) => deadline(self.invisible_time),
+        }
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
@@ -168,11 +206,14 @@ impl Drop for Renewal {
     }
 }
 
-/// The stored form: invisible time, limit, id or `-`, whether it is confirmed, and client id, separated by spaces.
+/// The stored form: invisible time, limit, id or `-`, whether it is confirmed, and client id, separated by spaces. The
+/// id of a lease has a prefix.
 impl fmt::Display for Renewal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let id: &dyn fmt::Display = self.id.as_ref().map_or(&"-", |id| &id.0);
-        write!(f, "{} {} {id} {} {}", self.invisible_time.0, self.limit.0, self.is_confirmed(), self.owner.client_id)
+        let prefix = if self.lease.is_some() { LEASE_PREFIX } else { "" };
+        let Renewal { invisible_time, limit, owner, .. } = self;
+        write!(f, "{} {} {prefix}{id} {} {}", invisible_time.0, limit.0, self.is_confirmed(), owner.client_id)
     }
 }
 
@@ -204,7 +245,15 @@ impl Owners {
             }
         };
         let limit = invisible_time.max(limit.min(MAX_LIMIT).into());
-        Ok(owner.renewal(id, invisible_time, limit))
+        Ok(owner.renewal(id, invisible_time, limit, None))
+    }
+
+    /// Creates the lease for the messages of one shared pull.
+    pub(super) fn grant_lease(&self, group: &str) -> Arc<Renewal> {
+        let owner = self.find(group, LEASE_OWNER).unwrap_or_else(|| self.insert(group, LEASE_OWNER));
+        // A random id does not match that of a checkpoint from an earlier run.
+        let id = RenewalId(RandomState::new().hash_one(()));
+        owner.renewal(Some(id), UNKNOWN_LEASE_TIMEOUT.into(), MAX_LIMIT.into(), Some(Lease::Granted(OnceLock::new())))
     }
 
     /// Reads the stored form of a [`Renewal`], even beyond the memory limit. All readers of a pop share one.
@@ -212,10 +261,13 @@ impl Owners {
         let mut words = stored.splitn(5, ' ');
         let mut time = || words.next()?.parse().ok().map(InvisibleTime);
         let (invisible_time, limit) = (time()?, time()?);
-        let id = words.next()?.parse().ok().map(RenewalId);
+        let id = words.next()?;
+        let lease = id.starts_with(LEASE_PREFIX).then_some(Lease::Unknown);
+        let id = id.trim_start_matches(LEASE_PREFIX).parse().ok().map(RenewalId);
         let (is_confirmed, client_id) = (words.next()?.parse().ok()?, words.next()?);
         let owner = self.find(group, client_id).unwrap_or_else(|| self.insert(group, client_id));
-        let renewal = id.and_then(|id| owner.find(id)).unwrap_or_else(|| owner.renewal(id, invisible_time, limit));
+        let renewal =
+            id.and_then(|id| owner.find(id)).unwrap_or_else(|| owner.renewal(id, invisible_time, limit, lease));
         renewal.is_confirmed.fetch_or(is_confirmed, Ordering::SeqCst);
         Some(renewal)
     }
@@ -282,9 +334,10 @@ impl Owner {
         id: Option<RenewalId>,
         invisible_time: InvisibleTime,
         limit: InvisibleTime,
+        lease: Option<Lease>,
     ) -> Arc<Renewal> {
         let (owner, is_confirmed, revive_queue) = (self.clone(), AtomicBool::new(id.is_none()), OnceLock::new());
-        let renewal = Arc::new(Renewal { owner, invisible_time, limit, id, is_confirmed, revive_queue });
+        let renewal = Arc::new(Renewal { owner, invisible_time, limit, id, is_confirmed, revive_queue, lease });
         if let Some(id) = id {
             self.renewals.lock().insert(id, Arc::downgrade(&renewal));
         }

@@ -12,6 +12,7 @@ use store::clock::now_millis;
 use super::order::Attempt;
 use super::record::CheckPoint;
 use super::renewal::Renewal;
+use super::shared::Claim;
 use super::{ALL_QUEUES, AutoRenew, InvisibleTime, Popper, Subscription};
 use crate::access::authorization::Principal;
 use crate::access::filter::Filter;
@@ -84,6 +85,8 @@ pub(super) struct Fetch {
     pub(super) attempt_id: Option<Box<str>>,
     pub(super) renewal: Option<Arc<Renewal>>,
     pub(super) rate_limiter: Option<Arc<RateLimiter>>,
+    /// Only the pull of a shared queue has a claim.
+    pub(super) claim: Option<Box<Claim>>,
 }
 
 impl Fetch {
@@ -99,7 +102,13 @@ impl Fetch {
     /// Whether the topic or the group was deleted since, or the group has changed its filter. An outdated filter would
     /// skip messages that the new one matches.
     pub(super) fn is_outdated(&self) -> bool {
-        self.subscription.is_closed() || self.subscription.requested.expression() != self.expression
+        // Each member of a shared queue has its own filter.
+        self.subscription.is_closed()
+            || !self.is_shared_pull() && self.subscription.requested.expression() != self.expression
+    }
+
+    pub(super) fn is_shared_pull(&self) -> bool {
+        self.renewal.as_ref().is_some_and(|renewal| renewal.lease.is_some())
     }
 }
 
@@ -137,6 +146,7 @@ impl Popper {
             },
             renewal: None,
             rate_limiter: self.rate_limiters.of(&group_settings),
+            claim: None,
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use remoting::attributes::has_shared_queues;
 use remoting::header::PullMessage;
 use remoting::server::{ConnHandle, Cx, Outcome, ReplyTo};
 use remoting::{Reply, ResponseCode};
@@ -11,13 +12,15 @@ use tokio::sync::Semaphore;
 use super::before_heartbeat::ClientHints;
 use super::logical::Located;
 use super::request::COMMIT;
+use super::shared::GroupPull;
 use super::wait::deadline;
 use super::{Messages, Page, Puller, Rejection, Request, Status, Subscription, Waiter};
 use crate::access::authorization::Principal;
 use crate::base::message::refusal::{FETCH_TIMEOUT, Refusal};
+use crate::consume::shared_groups::SharedGroups;
 
 /// Flag: the pull may wait for messages.
-const SUSPEND: i32 = 1 << 1;
+pub(super) const SUSPEND: i32 = 1 << 1;
 /// Flag: the request contains its subscription.
 const SUBSCRIPTION: i32 = 1 << 2;
 
@@ -29,11 +32,11 @@ pub(super) fn without_effects(sys_flag: i32) -> i32 {
 impl Puller {
     /// Handles a pull; `lite` for LITE_PULL_MESSAGE. If it waits, its sender is not authorized again.
     pub fn answer_pull(self: &Arc<Self>, cx: &mut Cx<'_>, header: &PullMessage<'_>, lite: bool) -> Outcome {
-        self.answer_pull_as(cx, header, lite, &Principal::unchecked)
+        self.answer_pull_as(cx, header, lite, None, &Principal::unchecked)
     }
 
-    /// Whether a replica in controller mode leaves a pull to the master: it commits an offset, or it asks for an offset
-    /// that this broker does not have, which only the master may correct.
+    /// Whether a replica in controller mode leaves a pull to the master: it commits an offset, its group has shared
+    /// queues, or it asks for an offset that this broker does not have, which only the master may correct.
     pub(crate) fn needs_master(&self, header: &PullMessage<'_>) -> bool {
         let queue = self.parts.store.queue(&header.topic, header.queue_id);
         let offsets = queue.map_or(0..=0, |queue| queue.min_offset()..=queue.max_offset());
@@ -41,6 +44,7 @@ impl Puller {
             || !offsets.contains(&header.queue_offset)
             || self.parts.store.check_restored(&header.topic, header.queue_id).is_err()
             || !self.parts.topics.contains(&header.topic)
+            || self.parts.groups.get(&header.consumer_group).is_some_and(|group| has_shared_queues(&group))
             || self.parts.offsets.has_reuse(&header.consumer_group, &header.topic, header.queue_id)
     }
 
@@ -50,6 +54,7 @@ impl Puller {
         cx: &mut Cx<'_>,
         header: &PullMessage<'_>,
         lite: bool,
+        shared_groups: Option<&Arc<SharedGroups>>,
         principal: &dyn Fn() -> Principal,
     ) -> Outcome {
         let mut request = request_of(cx, header, lite);
@@ -70,6 +75,16 @@ impl Puller {
             Ok(checked) => checked,
             Err(rejection) => return self.reject_or_ask(cx, &config, header, &request, rejection),
         };
+        if has_shared_queues(&checked.group)
+            && let Some(groups) = shared_groups.filter(|_| !lite)
+        {
+            let is_static = logical.is_some();
+            let pull =
+                GroupPull { config: &config, header, request: &request, checked: &checked, is_static, principal };
+            if let Some(outcome) = self.answer_shared(cx, groups, &pull) {
+                return outcome;
+            }
+        }
         let broadcaster = self.broadcaster(header, &request, &checked);
         let broadcaster = broadcaster.filter(|_| config.enable_broadcast_offset_store && logical.is_none());
         if let Some(client) = &broadcaster

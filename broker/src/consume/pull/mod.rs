@@ -19,6 +19,7 @@ mod page;
 mod read;
 mod request;
 mod reuse;
+mod shared;
 mod throttled;
 mod vectored;
 mod wait;

@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::wait::stopping;
 use super::{Puller, Waiter};
@@ -13,18 +14,17 @@ use super::{Puller, Waiter};
 /// Passes throttled pulls to a task, because the thread that dispatches messages cannot wait.
 #[derive(Default)]
 pub(super) struct ThrottledPulls {
-    new: Mutex<Vec<Waiter>>,
+    new: Mutex<Vec<(Waiter, TaskTrackerToken)>>,
     added: Notify,
 }
 
-impl ThrottledPulls {
-    pub(super) fn add(&self, waiter: Waiter) {
-        self.new.lock().push(waiter);
-        self.added.notify_one();
-    }
-}
-
 impl Puller {
+    /// Lets a pull wait for its turn.
+    pub(super) fn throttle(&self, waiter: Waiter) {
+        self.throttled.new.lock().push((waiter, self.rate_limiters.track()));
+        self.throttled.added.notify_one();
+    }
+
     /// Serves the throttled pulls in turn. It never returns.
     pub(super) async fn serve_throttled(&self) {
         let mut waiting = FuturesUnordered::new();
@@ -32,14 +32,14 @@ impl Puller {
             tokio::select! {
                 () = self.throttled.added.notified() => {
                     let new = std::mem::take(&mut *self.throttled.new.lock());
-                    waiting.extend(new.into_iter().map(|waiter| self.serve_in_turn(waiter)));
+                    waiting.extend(new.into_iter().map(|(waiter, token)| self.serve_in_turn(waiter, token)));
                 }
                 Some(()) = waiting.next() => {}
             }
         }
     }
 
-    async fn serve_in_turn(&self, waiter: Waiter) {
+    async fn serve_in_turn(&self, waiter: Waiter, _token: TaskTrackerToken) {
         let Some(limiter) = self.rate_limiters.of(&waiter.group) else { return self.give_up(waiter) };
         let wanted = waiter.request().wanted_messages();
         match limiter.acquire(wanted, waiter.deadline).await {

@@ -52,7 +52,6 @@ impl Puller {
     #[cold]
     pub(crate) fn reject_waiters(&self) {
         self.is_stopping.store(true, Ordering::Relaxed);
-        self.rate_limiters.stop();
         let rejection = stopping();
         self.long_polling.take_all().into_iter().for_each(|waiter| waiter.reply_to.send(&rejection));
     }
@@ -100,7 +99,7 @@ impl Puller {
             loop {
                 let mut messages = self.read_or_defer(&config, &checked, &waiter.request(), from, permit.take());
                 if messages.is_throttled {
-                    return self.throttled.add(Waiter { checked: from, group: checked.group, ..waiter });
+                    return self.throttle(Waiter { checked: from, group: checked.group, ..waiter });
                 }
                 self.load(&checked, &mut messages);
                 let page = messages.page;

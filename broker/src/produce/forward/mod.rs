@@ -14,4 +14,4 @@ pub use local::{Destination, Forwarded, Forwarder, ForwarderParts, NoDestination
 pub(crate) use local::{destination_was_deleted, final_destination};
 pub(crate) use recovery::{JavaPosition, MAX_SCAN_BYTES, TIME_MARGIN, file_before, is_copy_of};
 pub use remote::{EscapeBridge, EscapeError};
-pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, marks_pop_retry};
+pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, add_origin, marks_pop_retry};

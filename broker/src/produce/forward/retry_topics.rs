@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use store::record::RecordView;
+use store::record::{MessageId, RecordView};
 use store::{All, Queue, ReadFilter, ReadRequest, ReadResult, Store, StoreError};
 
 use super::{Destination, Forwarded, Forwarder};
@@ -212,6 +212,21 @@ fn pairs(retry_topic: &str) -> impl Iterator<Item = (&str, &str)> {
     let name = retry_topic.strip_prefix(names::RETRY_PREFIX).unwrap_or_default();
     let (separator, count) = if name.contains('+') { ('+', 1) } else { ('_', usize::MAX) };
     name.match_indices(separator).take(count).map(move |(at, _)| (&name[..at], &name[at + 1..]))
+}
+
+/// Gives the copy of a message in a push consumer's retry topic, or in a dead letter topic, its first topic and its first id.
+pub(crate) fn add_origin(properties: &mut Properties, original: &RecordView<'_>, destination: &str) {
+    if properties.get(Known::RetryTopic).is_none() {
+        properties.append(Known::RetryTopic, original.topic_bytes());
+    }
+    if properties.text(Known::OriginMessageId).is_none_or(|id| id.trim().is_empty()) {
+        let phys_offset = u64::try_from(original.phys_offset()).unwrap_or(0);
+        let id = MessageId { host: original.store_host(), phys_offset };
+        properties.put(Known::OriginMessageId, id.to_string().as_bytes());
+    }
+    if marks_pop_retry(destination, properties) {
+        properties.remove(Known::OriginGroup);
+    }
 }
 
 /// Whether the properties would mark a message in this topic as a pop retry.

@@ -18,7 +18,10 @@ impl ConsumerLag {
         let owner = self.topics.retry_owner(name).filter(|owner| *owner.group == *group);
         let origin = owner.as_ref().map_or(name, |owner| &owner.topic);
         let popped_at = self.popper.topics.find(origin, group).map_or(0, |pops| pops.requested.used_at());
-        let pulled_at = self.offsets.pulls(group, name).map_or(0, |pulls| pulls.subscription.used_at());
+        let pulls = self.offsets.pulls(group, name);
+        // The members of a shared queue get single messages, as with pops.
+        let popped_at = popped_at.max(pulls.as_ref().map_or(0, |pulls| pulls.shared_at()));
+        let pulled_at = pulls.map_or(0, |pulls| pulls.subscription.used_at());
         let mut queues: Vec<_> =
             self.of_queues(group, topic, deadline).iter().map(|lag| self.queue_report(group, lag)).collect();
         queues.sort_by_key(|queue| queue.id);

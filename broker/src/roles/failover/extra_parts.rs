@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::cluster::namesrv_link::layout_sync::LayoutSync;
 use crate::consume::lite::LiteTopics;
+use crate::consume::shared_groups::SharedGroups;
 use crate::produce::pending::PendingSources;
 
 /// The role switch stores this struct. `Parts` has a method for each member, which creates it at its first use.
@@ -12,6 +13,7 @@ pub(crate) struct ExtraParts {
     pub(crate) layout_sync: OnceLock<Arc<LayoutSync>>,
     pub(crate) lite: OnceLock<Arc<LiteTopics>>,
     pub(crate) pending: OnceLock<Arc<PendingSources>>,
+    pub(crate) shared_groups: OnceLock<Arc<SharedGroups>>,
     /// It stays empty without tiered storage.
     pub(crate) tier: OnceLock<tier::Tier>,
 }

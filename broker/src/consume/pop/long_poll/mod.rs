@@ -20,6 +20,7 @@ use store::clock::now_millis;
 use store::{Arrival, Missing, ReadError};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use self::list::{EARLY, Limits, Parked, Request};
 use self::listeners::Woken;
@@ -68,6 +69,10 @@ impl Completion {
 pub(super) trait Responder: Send {
     /// Whether the client still waits. A pop that it has cancelled takes no messages.
     fn is_open(&self) -> bool;
+    /// Whether the client has changed its filter, which only the client of a shared pull can do while it waits.
+    fn has_new_filter(&self) -> bool {
+        false
+    }
     /// Called on any thread, and must not block.
     fn respond(self: Box<Self>, popper: &Popper, fetch: &Fetch, completion: Completion);
 }
@@ -172,8 +177,11 @@ impl Popper {
 
     /// Lets a pop that has found nothing wait.
     fn park(self: &Arc<Self>, waiter: Waiter, seen: u64, limits: Limits, popped: Popped) -> Waiters {
+        if popped.has_lost_claim {
+            return self.complete(waiter, Completion::Popped(popped));
+        }
         if popped.is_throttled {
-            self.runtime.spawn(Arc::clone(self).resume_in_turn(waiter));
+            self.runtime.spawn(Arc::clone(self).resume_in_turn(waiter, self.rate_limiters.track()));
             return Waiters::new();
         }
         if popped.moved && popped.rest > 0 {
@@ -264,11 +272,11 @@ impl Popper {
     }
 
     /// Goes on with a pop when its group's rate allows that. No arrival wakes it meanwhile.
-    async fn resume_in_turn(self: Arc<Self>, waiter: Waiter) {
+    async fn resume_in_turn(self: Arc<Self>, waiter: Waiter, _token: TaskTrackerToken) {
         let Some(limiter) = waiter.fetch.rate_limiter.clone() else { return self.resume(smallvec![waiter]) };
         let deadline = waiter.deadline.checked_sub(EARLY).unwrap_or(waiter.deadline);
         self.resume(match limiter.acquire(waiter.fetch.max_messages, deadline).await {
-            Some(permit) => self.look_again(waiter, Some(permit)),
+            Some(permit) => self.resume_one(waiter, Some(permit)),
             None => self.abandon(waiter, Completion::timeout()),
         });
     }
@@ -277,7 +285,7 @@ impl Popper {
     fn resume(self: &Arc<Self>, mut woken: Waiters) {
         for _ in 0..MAX_INLINE_RESUMES {
             let Some(waiter) = woken.pop() else { return };
-            woken.extend(self.look_again(waiter, None));
+            woken.extend(self.resume_one(waiter, None));
         }
         if !woken.is_empty() {
             let popper = Arc::clone(self);
@@ -285,7 +293,7 @@ impl Popper {
         }
     }
 
-    fn look_again(self: &Arc<Self>, waiter: Waiter, permit: Option<Permit>) -> Waiters {
+    fn resume_one(self: &Arc<Self>, waiter: Waiter, permit: Option<Permit>) -> Waiters {
         let seen = waiter.fetch.subscription.listen(&waiter.poll);
         match self.refetch(&waiter, waiter.deadline, permit) {
             Ok(Some(popped)) if popped.is_empty() => self.park(waiter, seen, NO_LIMITS, popped),
@@ -297,7 +305,11 @@ impl Popper {
     fn refetch(&self, waiter: &Waiter, deadline: Instant, permit: Option<Permit>) -> Result<Option<Popped>, Refusal> {
         let config = self.parts.config.load();
         self.reauthorize(&config, &waiter.fetch.subscription, &waiter.principal)?;
-        if !waiter.is_connected() || Instant::now() >= deadline || waiter.fetch.is_outdated() {
+        if !waiter.is_connected()
+            || Instant::now() >= deadline
+            || waiter.fetch.is_outdated()
+            || waiter.responder.has_new_filter()
+        {
             return Ok(None);
         }
         self.fetch(&config, &waiter.fetch, permit).map(Some)
@@ -333,6 +345,14 @@ impl Popper {
         }
         self.give_back();
         self.end_long_polls();
+    }
+
+    /// Responds to the waiting pulls of shared queues. The other pops wait on.
+    pub(crate) fn end_shared_pulls(self: &Arc<Self>) {
+        let (pulls, pops): (Waiters, Waiters) =
+            self.waiting.take_all().into_iter().partition(|waiter| waiter.fetch.is_shared_pull());
+        pulls.into_iter().for_each(|pull| pull.responder.respond(self, &pull.fetch, Completion::timeout()));
+        self.resume(pops);
     }
 
     /// Responds to all waiting pops and notifications without messages.

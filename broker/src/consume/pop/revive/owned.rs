@@ -115,6 +115,11 @@ impl OwnedCheckpoints {
         expired
     }
 
+    /// Returns the renewal of the checkpoint `at`.
+    pub fn renewal(&self, at: i64) -> Option<Arc<Renewal>> {
+        self.points.get(&at).map(|owned| owned.renewal.clone())
+    }
+
     /// The open checkpoints.
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Owned> {
         self.points.values()

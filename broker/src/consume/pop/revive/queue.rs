@@ -15,6 +15,7 @@ use crate::base::names;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CONFIRMATION, CheckPoint, DONE};
 use crate::consume::pop::revive_log::{Copier, LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
+use crate::consume::pop::shared::lease::Lease;
 use crate::consume::pop::{GroupQueue, Popper, origin};
 use crate::metadata::tables::offsets::Offsets;
 
@@ -212,7 +213,7 @@ impl ReviveQueue {
     fn revive(&mut self, at: i64, expired: &Expired, tools: &mut Tools<'_>) {
         // Without a new checkpoint this one stays open, and is tried again in the next turn.
         let postpone = |offset, tools: &Tools<'_>| self.put_again(&expired.point, offset, tools);
-        let Some(done) = redeliver(expired, tools, postpone) else { return self.open.remove(at) };
+        let Some(done) = redeliver(expired, None, tools, postpone) else { return self.open.remove(at) };
         self.open.finish(at, &done);
         let point = &expired.point;
         let queue = tools.popper.topics.find_queue(&point.topic, &point.group, point.queue_id);
@@ -227,7 +228,9 @@ impl ReviveQueue {
 
     /// Delivers the messages of a checkpoint again whose renewal has ended. Failures are tried again in the next turn.
     fn release(&mut self, at: i64, expired: &Expired, tools: &mut Tools<'_>) {
-        let Some(done) = redeliver(expired, tools, |_, _| false) else { return self.owned.remove(at) };
+        let renewal = self.owned.renewal(at);
+        let lease = renewal.as_ref().and_then(|renewal| renewal.lease.as_ref());
+        let Some(done) = redeliver(expired, lease, tools, |_, _| false) else { return self.owned.remove(at) };
         let point = &expired.point;
         if done.is_empty() {
             return;
@@ -292,7 +295,12 @@ fn prefetch<'e>(checkpoints: impl Iterator<Item = &'e Expired>, tools: &Tools<'_
 
 /// Copies messages to their retry topic. `postpone` gets the offsets for which that is not possible now, and returns
 /// whether it takes care of them. Returns the offsets that are done; `None` if their topic or group was deleted.
-fn redeliver(expired: &Expired, tools: &mut Tools<'_>, postpone: impl Fn(i64, &Tools<'_>) -> bool) -> Option<Vec<i64>> {
+fn redeliver(
+    expired: &Expired,
+    lease: Option<&Lease>,
+    tools: &mut Tools<'_>,
+    postpone: impl Fn(i64, &Tools<'_>) -> bool,
+) -> Option<Vec<i64>> {
     let (point, popper) = (&expired.point, tools.popper);
     let is_own = popper.owns(point);
     let affected = [&point.topic, origin(&point.topic, &point.group), &names::retry_topic(&point.group)];
@@ -305,9 +313,10 @@ fn redeliver(expired: &Expired, tools: &mut Tools<'_>, postpone: impl Fn(i64, &T
     }
     let mut done = Vec::new();
     for &offset in &expired.offsets {
-        let retried = match is_own {
-            true => tools.retry.put(point, offset),
-            false => tools.retry.put_from_elsewhere(point, offset),
+        let retried = match lease {
+            _ if !is_own => tools.retry.put_from_elsewhere(point, offset),
+            Some(lease) => tools.retry.put_for_pulls(point, offset, lease),
+            None => tools.retry.put(point, offset),
         };
         match retried {
             Retried::Done => _ = tools.revived.insert((point.topic.to_string(), point.group.to_string())),

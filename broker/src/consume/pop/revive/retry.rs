@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
+use remoting::body::subscription_group::SubscriptionGroupConfig;
 use store::record::RecordView;
 use store::{NewMessage, ReadError, RecordSlice, Store};
 use workers::clock::MAX_SMALL_STEP;
@@ -14,10 +15,11 @@ use crate::base::message::MessageType;
 use crate::base::message::properties::{Known, Properties};
 use crate::base::names;
 use crate::consume::pop::clock::Timestamp;
+use crate::consume::pop::shared::lease::Lease;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
-use crate::produce::forward::{Destination, EscapeBridge, Forwarded, Forwarder, copy_of};
+use crate::produce::forward::{Destination, EscapeBridge, Forwarded, Forwarder, add_origin, copy_of};
 
 /// What the copies of messages need.
 #[derive(Clone)]
@@ -121,6 +123,46 @@ impl Retry {
         }
     }
 
+    /// Stores a message of a shared pull in the retry topic that the group's members pull. After its last attempt, it
+    /// becomes a dead letter instead.
+    pub(super) fn put_for_pulls(&mut self, point: &CheckPoint<'_>, offset: i64, lease: &Lease) -> Retried {
+        let record = match self.record(point, offset) {
+            Ok(record) => record,
+            Err(reason) => return reason,
+        };
+        let Ok(view) = RecordView::parse(&record) else { return Retried::Gone };
+        let RetryParts { topics, groups, forwarder, .. } = &self.parts;
+        let group = groups.get(&point.group).unwrap_or_else(|| Arc::new(SubscriptionGroupConfig::named(&point.group)));
+        let has_timed_out = lease.release().is_some_and(|release| release.timed_out == Some(offset));
+        let is_dead = has_timed_out && view.reconsume_times() >= group.retry_max_times;
+        let topic = if is_dead { names::dlq_topic(&point.group) } else { names::retry_topic(&point.group) };
+        topics.create_with_queues(&topic, 1);
+        let reconsume_times = view.reconsume_times().saturating_add(i32::from(has_timed_out));
+        let message = NewMessage { reconsume_times, ..copy_of(&view) };
+        self.properties.fill_from(&view, &[Known::Delay]);
+        add_origin(&mut self.properties, &view, &topic);
+        let to = Destination { topic: &topic, queue_id: 0 };
+        let forwarded = forwarder.put_changed(&view, &message, to, &mut self.properties);
+        if is_dead && matches!(forwarded, Forwarded::Done(_)) {
+            let position = view.phys_offset();
+            tracing::info!(group = %point.group, offset = position, "a message that always times out became a dead letter");
+        }
+        self.count(&topic, forwarded)
+    }
+
+    fn count(&self, topic: &str, forwarded: Forwarded) -> Retried {
+        match forwarded {
+            Forwarded::Done(appended) => {
+                if let Some(appended) = appended {
+                    self.parts.forwarder.count(topic, MessageType::Normal, &appended);
+                }
+                Retried::Done
+            }
+            Forwarded::Never => Retried::Gone,
+            Forwarded::Later => Retried::Later,
+        }
+    }
+
     fn put_copy(&mut self, point: &CheckPoint<'_>, view: &RecordView<'_>) -> Retried {
         let claimed = match origin(&point.topic, &point.group) {
             origin if origin.starts_with(names::RETRY_PREFIX) => Ok(point.topic.to_string()),
@@ -137,16 +179,8 @@ impl Retry {
         }
         properties.put(Known::OriginGroup, point.group.as_bytes());
         let to = Destination { topic: &topic, queue_id };
-        match self.parts.forwarder.put_changed(view, &message, to, properties) {
-            Forwarded::Done(appended) => {
-                if let Some(appended) = appended {
-                    self.parts.forwarder.count(&topic, MessageType::Normal, &appended);
-                }
-                Retried::Done
-            }
-            Forwarded::Never => Retried::Gone,
-            Forwarded::Later => Retried::Later,
-        }
+        let forwarded = self.parts.forwarder.put_changed(view, &message, to, properties);
+        self.count(&topic, forwarded)
     }
 
     /// The message at a queue offset, or what is to be done without it.

@@ -76,6 +76,8 @@ impl RequestSubscription {
 pub(crate) struct PullState {
     pub(crate) offsets: Arc<Pulled>,
     pub(crate) subscription: RequestSubscription,
+    /// The time of the latest pull of a shared queue, in ms since the epoch.
+    shared_at: AtomicI64,
     pair_bytes: usize,
     memory: Mutex<Reservation>,
 }
@@ -83,7 +85,17 @@ pub(crate) struct PullState {
 impl PullState {
     pub(super) fn new(pair_bytes: usize) -> PullState {
         let memory = Mutex::new(MEMORY.reserve(pair_bytes));
-        PullState { offsets: Arc::default(), subscription: RequestSubscription::default(), pair_bytes, memory }
+        let subscription = RequestSubscription::default();
+        PullState { offsets: Arc::default(), subscription, shared_at: AtomicI64::new(0), pair_bytes, memory }
+    }
+
+    pub(crate) fn note_shared_pull(&self, now: i64) {
+        self.shared_at.store(now, Ordering::Relaxed);
+    }
+
+    /// Returns the time of the latest pull of a shared queue, or 0.
+    pub(crate) fn shared_at(&self) -> i64 {
+        self.shared_at.load(Ordering::Relaxed)
     }
 
     /// Sets the pull offset of a queue and returns the previous one.

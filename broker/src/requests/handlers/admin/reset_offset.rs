@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
+use remoting::attributes::has_shared_queues;
 use remoting::body::fastjson::ObjectKey;
 use remoting::body::message_queue::MessageQueue;
 use remoting::body::offset_table::ResetOffsets;
@@ -80,7 +81,9 @@ impl Handler for ResetOffset {
             peer = %cx.conn().client(),
             "an administrator resets offsets"
         );
-        let done = if self.config.load().use_server_side_reset_offset {
+        // The commits of members that share queues cannot move their group.
+        let is_shared = self.groups.get(&request.group).is_some_and(|group| has_shared_queues(&group));
+        let done = if self.config.load().use_server_side_reset_offset || is_shared {
             self.on_this_side(&request)
         } else {
             self.at_the_members(&request, cx.request().language == Language::CPP)

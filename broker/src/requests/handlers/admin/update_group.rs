@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use remoting::attributes::{CONSUME_MODE, has_shared_queues};
 use remoting::body::fastjson;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupList};
 use remoting::header::Empty;
@@ -9,6 +10,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::base::names;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::queue_limit;
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
@@ -21,7 +23,9 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Read(group), &[Action::Create])],
-    create: |parts| Arc::new(UpdateGroup { groups: parts.groups.clone() }),
+    create: |parts| {
+        Arc::new(UpdateGroup { groups: parts.groups.clone(), shared_groups: parts.shared_groups().clone() })
+    },
 };
 
 pub(super) const LIST: Route = Route {
@@ -30,7 +34,9 @@ pub(super) const LIST: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Read(groups), &[Action::Create])],
-    create: |parts| Arc::new(UpdateGroupList { groups: parts.groups.clone() }),
+    create: |parts| {
+        Arc::new(UpdateGroupList { groups: parts.groups.clone(), shared_groups: parts.shared_groups().clone() })
+    },
 };
 
 fn group(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
@@ -46,11 +52,13 @@ fn groups(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 /// Sets one group.
 struct UpdateGroup {
     groups: Arc<Groups>,
+    shared_groups: Arc<SharedGroups>,
 }
 
 /// Sets several groups, all or none.
 struct UpdateGroupList {
     groups: Arc<Groups>,
+    shared_groups: Arc<SharedGroups>,
 }
 
 impl Handler for UpdateGroup {
@@ -58,7 +66,7 @@ impl Handler for UpdateGroup {
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         match fastjson::from_slice::<Option<SubscriptionGroupConfig>>(cx.body()) {
-            Ok(group) => set(&self.groups, group.into_iter().collect()).into(),
+            Ok(group) => set(&self.groups, &self.shared_groups, group.into_iter().collect()).into(),
             Err(error) => bad_body(&error).into(),
         }
     }
@@ -69,13 +77,13 @@ impl Handler for UpdateGroupList {
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         match fastjson::from_slice::<SubscriptionGroupList>(cx.body()) {
-            Ok(list) => set(&self.groups, list.group_config_list).into(),
+            Ok(list) => set(&self.groups, &self.shared_groups, list.group_config_list).into(),
             Err(error) => bad_body(&error).into(),
         }
     }
 }
 
-fn set(groups: &Groups, requested: Vec<SubscriptionGroupConfig>) -> Reply {
+fn set(groups: &Groups, shared_groups: &SharedGroups, requested: Vec<SubscriptionGroupConfig>) -> Reply {
     for group in &requested {
         if let Err(error) = names::check_group(group.name()) {
             return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
@@ -83,9 +91,20 @@ fn set(groups: &Groups, requested: Vec<SubscriptionGroupConfig>) -> Reply {
         if let Err(error) = queue_limit::check(group.retry_queue_nums) {
             return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
         }
+        let sets_mode = group.attributes.iter().flatten().any(|(key, _)| key.strip_prefix('+') == Some(CONSUME_MODE));
+        if sets_mode && !shared_groups.popper.can_redeliver() {
+            let remark = format!("{CONSUME_MODE} needs timerWheelEnable=true on this broker");
+            return Reply::error(ResponseCode::INVALID_PARAMETER, remark);
+        }
     }
+    let is_shared = |name: &str| groups.get(name).is_some_and(|group| has_shared_queues(&group));
+    let before: Vec<_> = requested.iter().map(|group| (group.name().to_owned(), is_shared(group.name()))).collect();
     match groups.update(requested) {
-        Ok(()) => Reply::ok(),
+        Ok(()) => {
+            let changed = before.iter().filter(|(name, was_shared)| is_shared(name) != *was_shared);
+            changed.for_each(|(name, _)| shared_groups.mode_changed(name));
+            Reply::ok()
+        }
         // Java answers with an exception here, unlike for topics.
         Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, format!("java.lang.RuntimeException: {error}")),
     }

@@ -8,6 +8,7 @@ use remoting::{Reply, RequestCode};
 
 use crate::access::clients::{Client, Clients};
 use crate::access::users::Users;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
@@ -23,6 +24,7 @@ pub(super) const ROUTE: Route = Route {
             clients: parts.clients.clone(),
             groups: parts.groups.clone(),
             users: parts.users.clone(),
+            shared_groups: parts.shared_groups().clone(),
         })
     },
 };
@@ -32,6 +34,7 @@ struct Unregister {
     clients: Clients,
     groups: Arc<Groups>,
     users: Arc<Users>,
+    shared_groups: Arc<SharedGroups>,
 }
 
 impl Handler for Unregister {
@@ -53,6 +56,7 @@ impl Handler for Unregister {
             };
             self.clients.consumers.unregister_client(&group, &sender, notify);
             self.clients.unlock_after_departure(&group, &sender.id);
+            self.shared_groups.unregister(&group, cx.conn());
         }
         Reply::ok().into()
     }

@@ -10,7 +10,7 @@ use remoting::body::topic::FLAG_UNIT_SUB;
 use remoting::header::{ConsumerSendMsgBack, Header, REQUIRE_COPY};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
-use store::record::{MessageId, RecordView};
+use store::record::RecordView;
 use store::{ReadError, Store};
 
 use crate::base::identity::Identity;
@@ -21,7 +21,7 @@ use crate::base::names;
 use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
-use crate::produce::forward::marks_pop_retry;
+use crate::produce::forward::add_origin;
 use crate::produce::send::{DLQ_QUEUES, MAX_RECONSUME_VERSION, Message, Sender, random_queue, respond_when_durable};
 use crate::produce::state_log::message_at;
 use crate::requests::handlers::access::{Access, Action, Names};
@@ -126,10 +126,7 @@ impl SendBack {
             queue_id = 0;
             self.topics.create_for_send_back(&topic, DLQ_QUEUES, rw, false, 0);
         }
-        let mut properties = copied_properties(&view, level);
-        if marks_pop_retry(&topic, &properties) {
-            properties.remove(Known::OriginGroup);
-        }
+        let mut properties = copied_properties(&view, level, &topic);
         let message = Message {
             flag: view.flag(),
             sys_flag: view.sys_flag(),
@@ -159,19 +156,16 @@ impl SendBack {
 }
 
 /// Sets the properties of the copy: its origin and its delay.
-fn copied_properties(view: &RecordView<'_>, level: i32) -> Properties {
+fn copied_properties(view: &RecordView<'_>, level: i32, destination: &str) -> Properties {
     let mut properties = Properties::default();
     properties.fill_from(view, &[]);
+    // Java stores this property before the next two.
     if properties.get(Known::RetryTopic).is_none() {
         properties.append(Known::RetryTopic, view.topic_bytes());
     }
     properties.put(Known::Wait, b"false");
     properties.put(Known::Delay, itoa::Buffer::new().format(level).as_bytes());
-    if properties.text(Known::OriginMessageId).is_none_or(|id| id.trim().is_empty()) {
-        let phys_offset = u64::try_from(view.phys_offset()).unwrap_or(0);
-        let id = MessageId { host: view.store_host(), phys_offset };
-        properties.put(Known::OriginMessageId, id.to_string().as_bytes());
-    }
+    add_origin(&mut properties, view, destination);
     properties
 }
 

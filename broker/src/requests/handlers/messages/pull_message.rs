@@ -8,6 +8,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 
 use crate::access::users::Users;
 use crate::consume::pull::Puller;
+use crate::consume::shared_groups::SharedGroups;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, Condition, OnReplica, Route};
 use crate::wiring::parts::Parts;
@@ -21,7 +22,7 @@ pub(super) const ROUTE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), users: parts.users.clone(), lite: false }),
+    create: |parts| Arc::new(Pull::new(parts)),
 };
 
 pub(super) const LITE: Route = Route {
@@ -33,7 +34,7 @@ pub(super) const LITE: Route = Route {
         Access::Group(Names::Field("consumerGroup"), &[Action::Sub]),
         Access::Topic(Names::Field("topic"), &[Action::Sub]),
     ],
-    create: |parts| Arc::new(Pull { puller: parts.puller.clone(), users: parts.users.clone(), lite: true }),
+    create: |parts| Arc::new(Pull { lite: true, ..Pull::new(parts) }),
 };
 
 fn needs_master(parts: &Parts) -> Condition {
@@ -45,7 +46,15 @@ fn needs_master(parts: &Parts) -> Condition {
 struct Pull {
     puller: Arc<Puller>,
     users: Arc<Users>,
+    shared_groups: Arc<SharedGroups>,
     lite: bool,
+}
+
+impl Pull {
+    fn new(parts: &Parts) -> Pull {
+        let shared_groups = parts.shared_groups().clone();
+        Pull { puller: parts.puller.clone(), users: parts.users.clone(), shared_groups, lite: false }
+    }
 }
 
 impl Handler for Pull {
@@ -53,6 +62,7 @@ impl Handler for Pull {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let (conn, frame) = (cx.conn(), cx.request());
-        self.puller.answer_pull_as(cx, &request, self.lite, &|| self.users.principal(conn, frame))
+        self.puller
+            .answer_pull_as(cx, &request, self.lite, Some(&self.shared_groups), &|| self.users.principal(conn, frame))
     }
 }

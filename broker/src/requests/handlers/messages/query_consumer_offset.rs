@@ -10,6 +10,8 @@ use crate::access::clients::Consumers;
 use crate::base::message::refusal::Refusal;
 use crate::cluster::static_topics::LogicalOffsets;
 use crate::consume::group_start::{GroupStarts, Start, StartQuery};
+use crate::consume::pop::not_master;
+use crate::consume::shared_groups::{Service, SharedGroups};
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -35,6 +37,7 @@ pub(super) const ROUTE: Route = Route {
             starts: Arc::new(starts),
             consumers: parts.clients.consumers.clone(),
             logical: parts.logical.clone(),
+            shared_groups: parts.shared_groups().clone(),
         })
     },
 };
@@ -44,6 +47,7 @@ struct QueryConsumerOffset {
     starts: Arc<GroupStarts>,
     consumers: Arc<Consumers>,
     logical: Arc<LogicalOffsets>,
+    shared_groups: Arc<SharedGroups>,
 }
 
 fn response(start: Start) -> Reply {
@@ -66,7 +70,15 @@ impl Handler for QueryConsumerOffset {
             }
         }
         let committed = self.starts.offsets.query(&request.consumer_group, &request.topic, queue_id);
-        if let Some(offset) = committed.filter(|offset| *offset >= 0) {
+        if let Some(mut offset) = committed.filter(|offset| *offset >= 0) {
+            let (group, popper) = (&*request.consumer_group, &self.shared_groups.popper);
+            match self.shared_groups.service(group, cx.conn(), cx.request().language) {
+                Some(Service::Ordinary) => {}
+                _ if popper.is_master() => offset = popper.shared_start(group, &request.topic, queue_id, offset),
+                // Only the master knows what the member holds. The client repeats its query at its next rebalance.
+                Some(Service::Shared(_)) => return not_master().into(),
+                None => {}
+            }
             return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
         }
         if let Err(error) = self.starts.store.check_restored(&request.topic, queue_id) {

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{RequestCode, ResponseCode};
+use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 use store::lmq::is_lmq;
 
 use crate::access::authorization::Authorizer;
 use crate::access::users::Users;
+use crate::base::message::refusal::Refusal;
 use crate::base::names;
 use crate::cluster::static_topics::{Commit, LogicalOffsets};
+use crate::consume::shared_groups::{Service, SharedGroups};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
@@ -36,6 +38,7 @@ pub(super) const ROUTE: Route = Route {
             offsets: parts.offsets.clone(),
             store: parts.store.clone(),
             logical: parts.logical.clone(),
+            shared_groups: parts.shared_groups().clone(),
             users: parts.users.clone(),
             authorizer: Authorizer::new(&parts.identity.cluster, parts.quotas.clone(), parts.topics.clone()),
         })
@@ -60,6 +63,7 @@ struct UpdateConsumerOffset {
     offsets: Arc<Offsets>,
     store: Arc<Store>,
     logical: Arc<LogicalOffsets>,
+    shared_groups: Arc<SharedGroups>,
     users: Arc<Users>,
     authorizer: Authorizer,
 }
@@ -117,13 +121,59 @@ impl Handler for UpdateConsumerOffset {
             let remark = settings.illegal_queue(queue_id, cx.conn().peer());
             return cx.write(ResponseCode::SUCCESS, Some(&remark), &Empty, &[]);
         }
-        if self.offsets.is_commit_stale(group, topic, queue_id, offset) {
-            return cx.write(ResponseCode::SUCCESS, Some("Offset has been previously reset"), &Empty, &[]);
+        let language = cx.request().language;
+        let Some(service) = self.shared_groups.service(group, cx.conn(), language) else {
+            let offsets = self.offsets.clone();
+            let shared_groups = self.shared_groups.clone();
+            let conn = cx.conn().clone();
+            let group = group.to_owned();
+            let topic = topic.to_owned();
+            return Outcome::Later(Box::pin(async move {
+                let service = shared_groups.identify(&group, &conn, language).await;
+                let commit = OffsetCommit { group: &group, topic: &topic, queue_id, offset };
+                let applied = service.and_then(|service| commit.apply(&service, &offsets, &shared_groups));
+                applied.map_or_else(Reply::from, |_| Reply::ok())
+            }));
+        };
+        match (OffsetCommit { group, topic, queue_id, offset }).apply(&service, &self.offsets, &self.shared_groups) {
+            Ok(Applied::Yes) => {
+                self.create_retry_topic(cx, group, topic);
+                cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
+            }
+            Ok(Applied::Stale) => {
+                cx.write(ResponseCode::SUCCESS, Some("Offset has been previously reset"), &Empty, &[])
+            }
+            Err(refusal) => cx.write(refusal.code, Some(&refusal.remark), &Empty, &[]),
         }
-        if let Err(exceeded) = self.offsets.try_commit(group, topic, queue_id, offset) {
-            return cx.write(ResponseCode::SYSTEM_ERROR, Some(&exceeded.to_string()), &Empty, &[]);
+    }
+}
+
+/// A valid request.
+struct OffsetCommit<'a> {
+    group: &'a str,
+    topic: &'a str,
+    queue_id: i32,
+    offset: i64,
+}
+
+enum Applied {
+    Yes,
+    /// The client has not learned of a reset yet.
+    Stale,
+}
+
+impl OffsetCommit<'_> {
+    /// The commit of a sharing member acknowledges its own messages, and never sets the group's offset.
+    fn apply(&self, service: &Service, offsets: &Offsets, shared_groups: &SharedGroups) -> Result<Applied, Refusal> {
+        let OffsetCommit { group, topic, queue_id, offset } = *self;
+        match service {
+            Service::Shared(member) => member.queues.commit(&shared_groups.popper, group, topic, queue_id, offset)?,
+            Service::Ordinary if offsets.is_commit_stale(group, topic, queue_id, offset) => return Ok(Applied::Stale),
+            Service::Ordinary => {
+                let committed = offsets.try_commit(group, topic, queue_id, offset);
+                committed.map_err(|exceeded| Refusal::new(ResponseCode::SYSTEM_ERROR, exceeded.to_string()))?;
+            }
         }
-        self.create_retry_topic(cx, group, topic);
-        cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
+        Ok(Applied::Yes)
     }
 }

@@ -1,0 +1,242 @@
+//! Decides which members of a group with `consume.mode=SHARED` share its queues, and notices when they leave.
+//!
+//! A sharing member gets only its own id as the list of members, so it pulls every queue. The pop core serves those
+//! pulls (`pop::shared`). All other clients of the group get ordinary queues.
+//!
+//! No heartbeat says whether a listener is orderly, and after a restart requests arrive before any heartbeat. So the broker
+//! asks each connection once (GET_CONSUMER_RUNNING_INFO), and applies none of its pulls and commits until it knows.
+//!
+//! A member is a connection. A client on a new connection may have dropped its cache meanwhile, so its commits do not
+//! acknowledge what it got on an earlier one.
+
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use parking_lot::RwLock;
+use remoting::attributes::has_shared_queues;
+use remoting::body::heartbeat::{ConsumeType, MessageModel};
+use remoting::body::subscription_group::SubscriptionGroupConfig;
+use remoting::server::{ConnHandle, Protocol};
+use remoting::{Language, ResponseCode};
+use serde::Deserialize;
+use tokio::sync::OnceCell;
+
+use crate::access::clients::{Consumers, ask_running_info};
+use crate::base::limits::{self, MEMBERS, Priority, Reservation, decode_body};
+use crate::base::message::refusal::Refusal;
+use crate::consume::pop::Popper;
+use crate::consume::pop::shared::MemberQueues;
+use crate::metadata::tables::groups::Groups;
+
+/// A member keeps its messages for this time after it has left. Java's client sends its last commits after it unregisters.
+const DEPARTURE_GRACE: Duration = Duration::from_secs(3);
+/// A client that has reported no consumer of the group is asked again after this time.
+const NO_CONSUMER_LIFETIME: Duration = Duration::from_secs(5);
+/// The memory of a [`Member`] without the name of its group.
+const MEMBER_BYTES: usize = 512;
+
+/// See the module documentation.
+pub(crate) struct SharedGroups {
+    pub(crate) popper: Arc<Popper>,
+    groups: Arc<Groups>,
+    consumers: Arc<Consumers>,
+    members: RwLock<HashMap<Box<str>, Members>>,
+}
+
+/// The members of one group, by connection.
+type Members = HashMap<u64, Arc<Member>>;
+
+/// One connection in one group.
+pub(crate) struct Member {
+    pub(crate) queues: MemberQueues,
+    conn: ConnHandle,
+    report: OnceCell<Report>,
+    created_at: Instant,
+    left_at: OnceLock<Instant>,
+    _memory: Reservation,
+}
+
+/// What a client has said about its consumer of the group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Report {
+    /// It is a clustering push consumer with a concurrent listener.
+    Concurrent,
+    Other,
+    /// The client is a tool, or has stopped its consumer.
+    NoConsumer,
+}
+
+/// How the requests of a connection are served.
+pub(crate) enum Service {
+    Ordinary,
+    Shared(Arc<Member>),
+}
+
+#[derive(Deserialize)]
+struct RunningInfo {
+    properties: Properties,
+}
+
+#[derive(Deserialize)]
+struct Properties {
+    #[serde(rename = "PROP_CONSUME_TYPE")]
+    consume_type: String,
+    #[serde(rename = "PROP_CONSUMEORDERLY")]
+    is_orderly: String,
+    /// Go's client reports no model.
+    #[serde(rename = "messageModel")]
+    message_model: Option<String>,
+}
+
+impl Member {
+    pub(crate) fn has_left(&self) -> bool {
+        self.left_at.get().is_some()
+    }
+
+    fn service(self: Arc<Self>) -> Option<Service> {
+        Some(if *self.report.get()? == Report::Concurrent { Service::Shared(self) } else { Service::Ordinary })
+    }
+
+    fn is_obsolete(&self, now: Instant) -> bool {
+        if !self.conn.is_open() {
+            self.left_at.get_or_init(|| now);
+        }
+        let has_passed = |since: Instant, time: Duration| now.saturating_duration_since(since) >= time;
+        self.left_at.get().is_some_and(|left_at| has_passed(*left_at, DEPARTURE_GRACE))
+            || self.report.get() == Some(&Report::NoConsumer) && has_passed(self.created_at, NO_CONSUMER_LIFETIME)
+    }
+}
+
+impl SharedGroups {
+    pub(crate) fn new(popper: Arc<Popper>, groups: Arc<Groups>, consumers: Arc<Consumers>) -> SharedGroups {
+        SharedGroups { popper, groups, consumers, members: RwLock::default() }
+    }
+
+    /// Returns how a connection is served, or `None` if its client has to be [asked](SharedGroups::identify) first.
+    pub(crate) fn service(&self, group: &str, conn: &ConnHandle, language: Language) -> Option<Service> {
+        match self.groups.get(group) {
+            Some(group) if has_shared_queues(&group) => self.service_in_shared_group(&group, conn, language),
+            _ => Some(Service::Ordinary),
+        }
+    }
+
+    /// As [`SharedGroups::service`], for a group that has the attribute.
+    pub(crate) fn service_in_shared_group(
+        &self,
+        group: &SubscriptionGroupConfig,
+        conn: &ConnHandle,
+        language: Language,
+    ) -> Option<Service> {
+        // The rules for commits are verified only with these two clients.
+        let is_known_client =
+            conn.protocol() == Protocol::Remoting && matches!(language, Language::JAVA | Language::GO);
+        if !is_known_client || !self.popper.can_redeliver() {
+            return Some(Service::Ordinary);
+        }
+        self.find(group.name(), conn)?.service()
+    }
+
+    /// Asks the client on a connection what kind of consumer it is. The requests of a connection share one question.
+    pub(crate) async fn identify(
+        &self,
+        group: &str,
+        conn: &ConnHandle,
+        language: Language,
+    ) -> Result<Service, Refusal> {
+        let member = self.find_or_create(group, conn)?;
+        member.report.get_or_try_init(|| self.ask(group, conn, language)).await?;
+        member.service().ok_or_else(Refusal::busy)
+    }
+
+    /// Notes that a member has unregistered.
+    pub(crate) fn unregister(&self, group: &str, conn: &ConnHandle) {
+        if let Some(member) = self.find(group, conn) {
+            member.left_at.get_or_init(Instant::now);
+        }
+    }
+
+    /// Makes the members of a group rebalance, because the group has begun or ceased to share its queues.
+    pub(crate) fn mode_changed(&self, group: &str) {
+        let members = self.members.write().remove(group).unwrap_or_default();
+        members.values().for_each(|member| member.queues.close(&self.popper));
+        self.consumers.request_rebalance(group);
+    }
+
+    /// Returns the messages of members that have left or are stuck at `now`.
+    pub(crate) fn expire(&self, now: Instant) {
+        let all: Vec<_> = self.members.read().iter().map(|(name, members)| (name.clone(), members.clone())).collect();
+        for (name, members) in all {
+            let group = self.groups.get(&name).filter(|group| has_shared_queues(group));
+            for (conn, member) in members {
+                match &group {
+                    Some(group) if !member.is_obsolete(now) && self.popper.is_master() => {
+                        member.queues.expire(&self.popper, consume_timeout(group), now);
+                    }
+                    Some(_) if !member.is_obsolete(now) => member.queues.close(&self.popper),
+                    _ => {
+                        self.remove(&name, conn);
+                        member.queues.close(&self.popper);
+                    }
+                }
+            }
+        }
+    }
+
+    fn find(&self, group: &str, conn: &ConnHandle) -> Option<Arc<Member>> {
+        self.members.read().get(group)?.get(&conn.id()).cloned()
+    }
+
+    fn find_or_create(&self, group: &str, conn: &ConnHandle) -> Result<Arc<Member>, Refusal> {
+        let memory = MEMBERS.try_reserve(MEMBER_BYTES + group.len(), Priority::Normal)?;
+        let create = || {
+            Arc::new(Member {
+                queues: MemberQueues::default(),
+                conn: conn.clone(),
+                report: OnceCell::new(),
+                created_at: Instant::now(),
+                left_at: OnceLock::new(),
+                _memory: memory,
+            })
+        };
+        Ok(self.members.write().entry(group.into()).or_default().entry(conn.id()).or_insert_with(create).clone())
+    }
+
+    fn remove(&self, group: &str, conn: u64) {
+        let mut groups = self.members.write();
+        let Some(members) = groups.get_mut(group) else { return };
+        members.remove(&conn);
+        limits::shrink_if_sparse(members);
+        if members.is_empty() {
+            groups.remove(group);
+        }
+    }
+
+    async fn ask(&self, group: &str, conn: &ConnHandle, language: Language) -> Result<Report, Refusal> {
+        let unknown = |reason: &str| {
+            Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group {group} has shared queues, and {reason}"))
+        };
+        let client_id = self.consumers.client_id_on(group, conn);
+        // Go's client responds only if the request has its id.
+        if client_id.is_none() && language == Language::GO {
+            return Err(unknown("this connection has sent no heartbeat yet"));
+        }
+        let response = ask_running_info(conn, group, client_id.as_deref()).await;
+        let response = response.ok_or_else(|| unknown("this client has not said what kind of consumer it is"))?;
+        if response.code != ResponseCode::SUCCESS.0 {
+            return Ok(Report::NoConsumer);
+        }
+        let Ok((RunningInfo { properties }, _memory)) = decode_body(&response.body) else { return Ok(Report::Other) };
+        let is_clustering = match properties.message_model {
+            Some(model) => model == MessageModel::Clustering.name(),
+            None => self.consumers.find(group, "").is_some_and(|it| it.message_model == Some(MessageModel::Clustering)),
+        };
+        let is_concurrent =
+            properties.consume_type == ConsumeType::Passively.name() && properties.is_orderly == "false";
+        Ok(if is_clustering && is_concurrent { Report::Concurrent } else { Report::Other })
+    }
+}
+
+fn consume_timeout(group: &SubscriptionGroupConfig) -> Duration {
+    Duration::from_secs(60 * u64::from(group.consume_timeout_minute.max(1).unsigned_abs()))
+}
