@@ -2,6 +2,7 @@
 
 mod agreement;
 mod routes;
+mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +41,8 @@ pub struct Audit {
     pub(crate) name_server_panics: BTreeMap<String, String>,
     /// A sentence about each pair of brokers that claim one name and id.
     pub(crate) conflicts: BTreeSet<String>,
+    /// The lagging groups whose members could share their queues.
+    pub(crate) shareable_groups: Vec<String>,
 }
 
 impl Audit {
@@ -85,6 +88,7 @@ impl Admin {
         audit.has_all_records = group.is_none() && !is_restricted && records.len() == masters.len();
         audit.disagreements = agreement::compare(&records);
         if snapshot.gaps.iter().all(|gap| !gap.denied || gap.what != Missing::Groups) {
+            audit.shareable_groups = self.shareable_groups(snapshot, &masters).await;
             self.audit_backlogs(masters, group, &mut audit).await;
         }
         audit.routes = self.audit_routes(snapshot, &records).await;

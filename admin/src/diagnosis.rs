@@ -37,6 +37,7 @@ pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
 /// As [`diagnose`], with the findings of an audit of the snapshot.
 pub fn diagnose_audited(snapshot: &Snapshot, audit: &Audit, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = diagnose(snapshot, thresholds);
+    findings.iter_mut().for_each(|finding| audit::recommend_shared_queues(finding, audit, snapshot));
     findings.extend(audit::findings(audit, snapshot, thresholds));
     findings.sort_by_key(|finding| Reverse(finding.severity));
     findings

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use remoting::attributes::{CONSUME_MODE, SHARED};
 use remoting::body::backlog::{Backlog, Blocked, Obstacle, Undelivered};
 
 use super::cluster::panicked_jobs;
@@ -48,6 +49,24 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
         findings.push(panicked_jobs(Subject::NameServer { address: address.clone() }, jobs));
     }
     findings
+}
+
+/// Adds shared queues as a remedy to the finding of a group that could use them.
+pub(super) fn recommend_shared_queues(finding: &mut Finding, audit: &Audit, snapshot: &Snapshot) {
+    let Subject::Group { name } = &finding.subject else { return };
+    let is_cured = matches!(finding.cause, Cause::StuckQueue | Cause::MoreMembersThanQueues);
+    let Some(group) = snapshot.group(name).filter(|_| is_cured && audit.shareable_groups.contains(name)) else {
+        return;
+    };
+    let brokers = snapshot.brokers.iter().filter(|broker| group.queues().any(|(_, queue)| queue.broker == broker.name));
+    for cluster in BTreeSet::from_iter(brokers.map(|broker| &broker.cluster)) {
+        let command = CommandLine::new("alterSubGroup").option("-c", cluster).option("-g", &group.name);
+        finding.commands.push(command.option("--attributes", format!("+{CONSUME_MODE}={SHARED}")));
+    }
+    finding.advice.push_str(
+        " If the order within a queue does not matter, let the members share the queues with alterSubGroup. That needs \
+         no change to the application.",
+    );
 }
 
 fn about(broker: &Broker) -> Subject {
@@ -218,7 +237,13 @@ fn disagreement(record: &Record, settings: &[&Disagreement]) -> Finding {
         Kind::Acl | Kind::DefaultAcl => "updateAcl or copyAcl",
         Kind::Ban => "a file's section bans",
     };
-    Finding::new(Cause::BrokersDisagree, Severity::Warning, subject, format!("The {record} differs between brokers."))
+    let has_mixed_modes =
+        settings.iter().any(|it| it.setting.as_ref().is_some_and(|name| name.ends_with(CONSUME_MODE)));
+    let (severity, effect) = match has_mixed_modes {
+        true => (Severity::Critical, ", so its members repeat each other's messages"),
+        false => (Severity::Warning, ""),
+    };
+    Finding::new(Cause::BrokersDisagree, severity, subject, format!("The {record} differs between brokers{effect}."))
         .evidence(settings.iter().map(line))
         .advice(format!(
             "Decide which value is right, and set it on all brokers with {command}, or apply your metadata file."
