@@ -1,5 +1,6 @@
 //! The list of consumer groups.
 
+mod consumption;
 mod delete;
 mod details;
 mod reset;
@@ -23,6 +24,11 @@ pub(crate) const ROUTES: &[Route] = &[
     Route::page("/group", |request| Box::pin(details::group(request))),
     Route::page("/group/stack", |request| Box::pin(details::stack(request))),
     Route::destructive("/group/reset", |it| Box::pin(reset::preview(it)), |it| Box::pin(reset::apply(it))),
+    Route::destructive(
+        "/group/consumption",
+        |it| Box::pin(consumption::preview(it)),
+        |it| Box::pin(consumption::apply(it)),
+    ),
     Route::destructive("/group/delete", |it| Box::pin(delete::preview(it)), |it| Box::pin(delete::apply(it))),
 ];
 

@@ -10,4 +10,5 @@ pub(crate) mod groups;
 pub(crate) mod login;
 pub(crate) mod messages;
 pub(crate) mod overview;
+mod plan;
 pub(crate) mod topics;

@@ -65,6 +65,17 @@ fn from_the_first_message_to_a_reset_a_crash_and_a_deletion() {
     servers.broker.as_mut().unwrap().start_again(&[&servers.namesrv]);
     until("the recovery", || client.get("/group?name=billing").text().contains("Lag 7 messages"));
 
+    let tab = "/group?name=billing&tab=consumption";
+    client.get(tab).assert(200, "One member for each queue Unlimited");
+    let preview = client.submit(&client.get(tab), "/group/consumption", &[("mode", "SHARED"), ("rate", "20")]);
+    preview.assert(200, "+consume.mode=SHARED,+consume.rate=20").assert(200, "may be delivered twice");
+    client.submit(&preview, "/group/consumption", &[]).assert(200, "up to 32 messages for each member 20 messages per");
+    client
+        .submit(&client.get(tab), "/group/consumption", &[("inflight", "5000")])
+        .assert(400, "value is not in range(1, 1000)");
+    let preview = client.submit(&client.get(tab), "/group/consumption", &[("mode", ""), ("rate", "")]);
+    client.submit(&preview, "/group/consumption", &[]).assert(200, "One member for each queue Unlimited");
+
     let preview = client.submit(&client.get("/group?name=billing"), "/group/delete", &[]);
     preview.assert(200, "Unconsumed messages 7").assert(200, &format!("-b {broker} -g billing -r true"));
     assert_eq!(offset(), Some(1));

@@ -9,14 +9,15 @@ use admin::snapshot::{Count, GroupDetails, GroupState, Mode, QueueDetails};
 use maud::{Markup, html};
 use remoting::body::diagnostics::MemberReport;
 
-use super::{dead_letters, incomplete, lag_time, rate, reset, status};
+use super::{consumption, dead_letters, incomplete, lag_time, rate, reset, status};
 use crate::pages::findings;
 use crate::request::Request;
 use crate::response::{Failure, Response};
 use crate::sampler::Sample;
 use crate::ui::{self, Column, Icon, Page, Table, Tabs, Tone, Url, chart, form, format};
 
-const TABS: &[(&str, &str)] = &[("queues", "Queues"), ("members", "Members"), ("reset", "Reset offsets")];
+const TABS: &[(&str, &str)] =
+    &[("queues", "Queues"), ("members", "Members"), ("consumption", "Consumption"), ("reset", "Reset offsets")];
 
 pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     let (name, sample) = (request.required("name")?, request.sample().await?);
@@ -24,6 +25,7 @@ pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     let tabs = Tabs::new(request, Url::group(name), TABS);
     let tab = match tabs.selected {
         "members" => members(request, group),
+        "consumption" => consumption::tab(request, name).await?,
         "reset" => reset::form(request, group),
         _ => queues(request, name, &request.admin().group_details(&sample.snapshot, group).await),
     };
@@ -61,7 +63,7 @@ fn subtitle(group: &GroupState) -> Markup {
     const MAX_TOPICS: usize = 5;
     let topics: Vec<_> = group.topics.iter().filter(|topic| !topic.is_retry()).collect();
     html! {
-        (match group.mode { Mode::Pull => "Pulls", Mode::Pop => "Pops", Mode::Broadcast => "Broadcasts" })
+        (match group.mode { Mode::Pull => "Pulls", Mode::Pop => "Shares the queues of", Mode::Broadcast => "Broadcasts" })
         @if topics.is_empty() { " no topic" }
         @for (position, topic) in topics.iter().take(MAX_TOPICS).enumerate() {
             (if position == 0 { " " } else { ", " }) (ui::link(Url::topic(&topic.name), &topic.name))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
 
-use admin::metadata::{Change, Difference, Hazard, Kind, Patch, Plan, Record};
+use admin::metadata::{Change, Hazard, Kind, Patch, Plan, Record};
 use admin::topics::TopicConfig;
 use admin::{Broker, CommandLine, Error, PerBroker, Replicas, Target};
 use maud::{Markup, html};
@@ -13,6 +13,7 @@ use remoting::body::topic::{PERM_READ, PERM_WRITE};
 use super::{READ_WRITE, detail, permission};
 use crate::action::{Done, Preview};
 use crate::pages::cluster::{Cluster, missing_brokers};
+use crate::pages::plan::differences;
 use crate::request::Request;
 use crate::response::{Failure, Response};
 use crate::ui::{self, Column, Page, Table, Tone, Url, form};
@@ -129,15 +130,6 @@ pub(super) async fn tab(request: &Request, topic: &str) -> Result<Markup, Failur
 pub(super) async fn preview_edit(request: &Request) -> Result<Preview, Failure> {
     let topic = request.required("name")?;
     let (plan, missing) = (plan(request).await?, missing_brokers(request).await);
-    type Row<'a> = (&'a str, Difference);
-    let rows =
-        plan.changes.iter().flat_map(|change| change.differences().into_iter().map(|it| (change.broker_name(), it)));
-    let table = Table::new(rows)
-        .column(Column::text("Broker", |(broker, _): &Row<'_>| (*broker).to_owned()))
-        .column(Column::text("Setting", |(_, difference): &Row<'_>| difference.setting.clone()))
-        .column(Column::text("Now", |(_, difference): &Row<'_>| html! { span.mono { (difference.old) } }))
-        .column(Column::text("After", |(_, difference): &Row<'_>| html! { strong.mono { (difference.new) } }))
-        .empty(html! { div.empty { "The settings stay as they are." } });
     let sets_retention = plan.changes.iter().any(|change| change.attribute_changes().contains_key("+retention.hours"));
     let effect = html! {
         (missing)
@@ -145,7 +137,7 @@ pub(super) async fn preview_edit(request: &Request) -> Result<Preview, Failure> 
             (ui::notice(if hazard.needs_force() { Tone::Critical } else { Tone::Warning }, sentence(hazard)))
         }
         @if sets_retention { (ui::notice(Tone::Warning, "Messages older than the retention time expire at once.")) }
-        (table.render(request))
+        (differences(request, &plan))
     };
     let is_forced = plan.hazards.iter().any(Hazard::needs_force);
     let button = if is_forced { "Apply anyway" } else { "Apply" };
