@@ -2,6 +2,9 @@
 
 use std::io::Write;
 
+use config::store_layout;
+use serde_json::Value;
+
 use super::{CtlError, StoreDir};
 use crate::error::{StoreError, io_error};
 use crate::json_file::{JsonFile, Loaded, journaled_files, remove_needless_guard};
@@ -30,5 +33,26 @@ pub(super) fn export(store: &StoreDir, out: &mut dyn Write) -> Result<(), CtlErr
             writeln!(out, "the Java broker maps a file for each: raise vm.max_map_count")?;
         }
     }
+    for group in groups_with_shared_queues(store)? {
+        writeln!(
+            out,
+            "the group {group} has shared queues, and the Java broker would not deliver the messages that its members \
+             held. Start FerroMQ, run `mqadmin alterSubGroup -c CLUSTER -g {group} --attributes=-consume.mode`, and wait a \
+             minute"
+        )?;
+    }
     Ok(writeln!(out, "{}: Java's files are complete", store.root().display())?)
+}
+
+fn groups_with_shared_queues(store: &StoreDir) -> Result<Vec<String>, StoreError> {
+    let Loaded::Text { text, .. } = JsonFile::new(store_layout::GROUPS.path(store.root())).load()? else {
+        return Ok(Vec::new());
+    };
+    // Only FerroMQ sets the attribute, and it writes this table as standard JSON.
+    let table: Value = serde_json::from_str(&text).unwrap_or_default();
+    let groups = table["subscriptionGroupTable"].as_object().into_iter().flatten();
+    Ok(groups
+        .filter(|(_, group)| group["attributes"]["consume.mode"] == "SHARED")
+        .map(|(name, _)| name.clone())
+        .collect())
 }
