@@ -196,6 +196,20 @@ impl TestClient {
         self.write_raw(&encode(&Command { opaque: request.opaque, flag: FLAG_RESPONSE, ..response })).await;
     }
 
+    /// Returns a future that gives each request of the server with this code a successful response, until the current
+    /// connection closes.
+    pub fn respond_to_all(&self, code: RequestCode, body: String) -> impl Future<Output = ()> + use<> {
+        let connection = self.connected();
+        async move {
+            while let Ok(request) = connection.take(|frame| !frame.is_response() && frame.code == code.0).await {
+                let response = Command { code: 0, flag: FLAG_RESPONSE, ..request }.body(body.clone());
+                if connection.write(&encode(&response)).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
     /// Waits until bytes arrive, without reading them.
     pub async fn wait_readable(&self) {
         timeout(LIMIT, self.connected().stream().peek(&mut [0])).await.expect("bytes before the timeout").unwrap();

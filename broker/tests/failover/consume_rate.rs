@@ -1,0 +1,96 @@
+//! Groups with `consume.rate`. A slow machine only lowers a rate, so these tests check upper bounds.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use remoting::{Command, ResponseCode};
+use test_cluster::requests::{self, create_group, set};
+use test_cluster::responses::{number, records};
+use test_cluster::{Cluster, TestClient};
+use test_support::eventually;
+
+const RATE: usize = 20;
+const QUEUES: i32 = 4;
+const BACKLOG_PER_QUEUE: usize = 100;
+const LONG_POLL_MILLIS: i32 = 60_000;
+/// The pull may wait, and contains its subscription.
+const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
+
+async fn start() -> Cluster {
+    let cluster = Cluster::builder().proxies(1).start().await;
+    cluster.create_topic(requests::create_topic("T", QUEUES), [0]).await;
+    for queue in 0..QUEUES {
+        cluster.client(0).ok(requests::batch("T", queue, "", &[("", "m"); BACKLOG_PER_QUEUE])).await;
+    }
+    set_rate(&cluster.client(0), RATE).await;
+    cluster
+}
+
+async fn set_rate(broker: &TestClient, rate: usize) {
+    broker.ok(create_group("G", &format!(r#","attributes":{{"+consume.rate":"{rate}"}}"#))).await;
+}
+
+fn long_pull(queue: i32, offset: i64) -> Command {
+    let pull = set(requests::pull("G", "T", queue, offset, "*"), "sysFlag", SUSPEND_WITH_SUBSCRIPTION);
+    set(pull, "suspendTimeoutMillis", LONG_POLL_MILLIS)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pulls_and_pops_share_the_rate_without_errors_and_no_queue_starves() {
+    let mut cluster = start().await;
+    let clients = [cluster.client(0), cluster.proxy(0).client()];
+    let started = Instant::now();
+    let consume = async |queue: i32| {
+        let client = &clients[usize::from(queue >= 2)];
+        let mut received = 0;
+        for _ in 0..4 {
+            let request = match queue % 2 {
+                0 => long_pull(queue, i64::try_from(received).unwrap()),
+                _ => set(requests::pop("G", "T", queue), "pollTime", LONG_POLL_MILLIS),
+            };
+            received += records(&client.ok(request).await.body).len();
+        }
+        received
+    };
+    let received = join_all((0..QUEUES).map(consume)).await;
+    let allowed = RATE as f64 * (1.0 + started.elapsed().as_secs_f64());
+    assert!(received.iter().sum::<usize>() as f64 <= allowed, "{received:?} exceed {allowed}");
+    assert!(received.iter().all(|messages| *messages >= 4), "{received:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_request_that_may_not_wait_ends_empty_and_doctor_names_the_rate() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    set_rate(&client, 1).await;
+    client.commit_offset("G", "T", 0, 0).await;
+    client.heartbeat("a", "G", &["T"]).await;
+    eventually(async || {
+        let response = client.call(requests::pull("G", "T", 0, 7, "*")).await;
+        response.code == ResponseCode::PULL_NOT_FOUND.0 && number(&response, "nextBeginOffset") == 7
+    })
+    .await;
+    eventually(async || {
+        let pop = client.call(requests::pop("G", "T", 1)).await;
+        pop.code == ResponseCode::POLLING_TIMEOUT.0
+            && cluster.mqadmin().run("doctor --quick --max-lag 1s").await.stdout.contains("consume.rate limits it")
+    })
+    .await;
+    client.ok(create_group("G", r#","attributes":{"-consume.rate":""}"#)).await;
+    assert_eq!(records(&client.ok(long_pull(0, 0)).await.body).len(), 32);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopping_broker_responds_to_throttled_pulls() {
+    let mut cluster = start().await;
+    let client = cluster.client(0);
+    set_rate(&client, 1).await;
+    let mut last = 0;
+    for _ in 0..100 {
+        last = client.write(long_pull(0, 0)).await;
+    }
+    // The broker handles the requests of a connection in their order.
+    client.max_offset("T", 0).await;
+    cluster.broker(0).stop().await;
+    assert_eq!(client.response(last).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
+}

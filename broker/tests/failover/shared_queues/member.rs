@@ -1,0 +1,190 @@
+//! A push consumer that a test moves step by step. It treats its cache and its commits as the Java and Go clients do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use remoting::{Command, Language, RequestCode, ResponseCode};
+use serde_json::{Value, json};
+use test_cluster::TestClient;
+use test_cluster::requests::{self, set, without};
+use test_cluster::responses::{Stored, number, records};
+use tokio::task::JoinHandle;
+
+pub const GROUP: &str = "G";
+pub const TOPIC: &str = "T";
+pub const RETRY_TOPIC: &str = "%RETRY%G";
+const COMMIT: i32 = 1;
+const SUSPEND: i32 = 2;
+
+/// A topic and a queue id.
+pub type Queue = (&'static str, i32);
+pub const FIRST: Queue = (TOPIC, 0);
+pub const RETRIES: Queue = (RETRY_TOPIC, 0);
+
+/// The client's state of one queue.
+#[derive(Debug, Default)]
+pub struct Cache {
+    pub messages: BTreeMap<i64, Stored>,
+    pub next: i64,
+    /// It only grows, and is -1 until it is known.
+    pub commit: i64,
+    highest: i64,
+}
+
+pub struct Member {
+    pub client: TestClient,
+    pub language: Language,
+    pub caches: BTreeMap<Queue, Cache>,
+    /// The bodies of the messages that it has consumed.
+    pub consumed: Vec<String>,
+    id: String,
+    report: Value,
+    responder: Option<JoinHandle<()>>,
+}
+
+pub fn concurrent() -> Value {
+    json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false", "messageModel": "CLUSTERING"})
+}
+
+impl Member {
+    /// Joins the group as a concurrent push consumer, and rebalances.
+    pub async fn join(id: &str, client: TestClient) -> Member {
+        let mut member = Member::new(id, client, concurrent());
+        member.heartbeat().await.unwrap();
+        member.members().await;
+        member
+    }
+
+    /// `report` is what it tells the broker about itself.
+    pub fn new(id: &str, client: TestClient, report: Value) -> Member {
+        let (caches, consumed) = Default::default();
+        Member { client, language: Language::JAVA, caches, consumed, id: id.to_owned(), report, responder: None }
+    }
+
+    pub async fn heartbeat(&mut self) -> io::Result<Command> {
+        self.call(requests::heartbeat(&self.id, GROUP, &[TOPIC, RETRY_TOPIC])).await
+    }
+
+    /// Continues on a new connection, with its caches.
+    pub fn reconnect(&mut self, client: TestClient) {
+        self.responder.take().iter().for_each(JoinHandle::abort);
+        std::mem::replace(&mut self.client, client).close();
+    }
+
+    /// Sends a request, and responds to the broker's questions meanwhile.
+    pub async fn call(&mut self, request: Command) -> io::Result<Command> {
+        if self.responder.is_none() {
+            // This call opens the connection that the responder reads.
+            self.client.try_call(requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "none")])).await?;
+            let body = json!({"properties": self.report}).to_string();
+            self.responder =
+                Some(tokio::spawn(self.client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, body)));
+        }
+        self.client.try_call(Command { language: self.language, ..request }).await
+    }
+
+    pub async fn members(&mut self) -> Vec<String> {
+        let list = requests::request(RequestCode::GET_CONSUMER_LIST_BY_GROUP, &[("consumerGroup", GROUP)]);
+        let response = self.call(list).await.unwrap();
+        let ids = test_cluster::responses::json(&response)["consumerIdList"].clone();
+        BTreeSet::from_iter(serde_json::from_value::<Vec<String>>(ids).unwrap()).into_iter().collect()
+    }
+
+    /// Returns its next pull, after a query if it has no cache of the queue.
+    pub async fn next_pull(&mut self, queue @ (topic, id): Queue) -> io::Result<Command> {
+        if !self.caches.contains_key(&queue) {
+            let response = self.call(requests::query_offset(GROUP, topic, id)).await?;
+            let commit = match ResponseCode(response.code) {
+                ResponseCode::SUCCESS => number(&response, "offset"),
+                ResponseCode::QUERY_NOT_FOUND => -1,
+                code => return Err(io::Error::other(format!("{code:?}"))),
+            };
+            self.caches.insert(queue, Cache { next: commit.max(0), commit, ..Cache::default() });
+        }
+        let Cache { next, commit, .. } = self.caches[&queue];
+        let pull = without(requests::pull(GROUP, topic, id, next, ""), "subscription");
+        let pull = set(set(pull, "sysFlag", if commit > 0 { COMMIT } else { 0 }), "commitOffset", commit);
+        Ok(set(set(pull, "subVersion", 100), "maxMsgNums", 4))
+    }
+
+    /// Sends a long poll, and returns its opaque when the broker has handled it.
+    pub async fn begin_long_poll(&mut self, queue: Queue) -> i32 {
+        let pull = self.next_pull(queue).await.unwrap();
+        let flags = number(&pull, "sysFlag") | i64::from(SUSPEND);
+        let opaque = self.client.write(set(set(pull, "sysFlag", flags), "suspendTimeoutMillis", 60_000)).await;
+        // The broker handles the requests of a connection in their order.
+        self.client.max_offset(queue.0, queue.1).await;
+        opaque
+    }
+
+    pub async fn try_pull(&mut self, queue: Queue) -> io::Result<ResponseCode> {
+        let pull = self.next_pull(queue).await?;
+        let response = self.call(pull).await?;
+        Ok(self.receive(queue, &response))
+    }
+
+    /// Pulls once, and returns the bodies in its cache.
+    pub async fn pull(&mut self, queue: Queue) -> Vec<String> {
+        self.try_pull(queue).await.unwrap();
+        self.cached(queue)
+    }
+
+    pub fn cached(&self, queue: Queue) -> Vec<String> {
+        self.caches.get(&queue).iter().flat_map(|cache| cache.messages.values()).map(|it| it.body.clone()).collect()
+    }
+
+    pub fn receive(&mut self, queue: Queue, response: &Command) -> ResponseCode {
+        let cache = self.caches.get_mut(&queue).expect("a cache");
+        let code = ResponseCode(response.code);
+        match code {
+            ResponseCode::SUCCESS => {
+                for message in records(&response.body) {
+                    assert!(message.queue_offset >= cache.next.max(cache.commit), "{message:?} is below {cache:?}");
+                    cache.highest = message.queue_offset;
+                    cache.messages.insert(message.queue_offset, message);
+                }
+                cache.next = number(response, "nextBeginOffset");
+            }
+            ResponseCode::PULL_NOT_FOUND | ResponseCode::PULL_RETRY_IMMEDIATELY => {
+                cache.next = number(response, "nextBeginOffset");
+                if cache.messages.is_empty() {
+                    cache.commit = cache.commit.max(cache.next);
+                }
+            }
+            ResponseCode::PULL_OFFSET_MOVED => _ = self.caches.remove(&queue),
+            _ => {}
+        }
+        code
+    }
+
+    /// Consumes the cached message at an index, if there is one.
+    pub fn consume(&mut self, queue: Queue, index: usize) {
+        let Some(cache) = self.caches.get_mut(&queue) else { return };
+        let Some(offset) = cache.messages.keys().nth(index).copied() else { return };
+        self.consumed.extend(cache.messages.remove(&offset).map(|message| message.body));
+        cache.commit = cache.commit.max(cache.messages.keys().next().copied().unwrap_or(cache.highest + 1));
+    }
+
+    pub fn consume_all(&mut self, queue: Queue) {
+        self.cached(queue).iter().for_each(|_| self.consume(queue, 0));
+    }
+
+    pub async fn commit(&mut self, queue @ (topic, id): Queue) -> io::Result<()> {
+        match self.caches.get(&queue).filter(|cache| cache.commit >= 0) {
+            Some(cache) => self.call(requests::commit_offset(GROUP, topic, id, cache.commit)).await.map(drop),
+            None => Ok(()),
+        }
+    }
+
+    pub async fn unregister(&mut self) {
+        let fields = [("clientID", self.id.as_str()), ("consumerGroup", GROUP)];
+        self.call(requests::request(RequestCode::UNREGISTER_CLIENT, &fields)).await.unwrap();
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.responder.iter().for_each(JoinHandle::abort);
+        self.client.close();
+    }
+}
