@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"time"
@@ -17,6 +18,7 @@ func registerDepartures() {
 	part("sql-after-restart", sqlAfterRestart)         // enablePropertyFilter=true
 	part("take-over", takeOver)                        // another client holds the locks of --topic for --group
 	part("shared-producer-group", sharedProducerGroup) // frequent transaction checks
+	part("shared-queues", sharedQueues)                // --group has consume.mode=SHARED, and --topic has one queue
 }
 
 // startRequested checks that new groups start where they ask in a young topic.
@@ -70,6 +72,41 @@ func takeOver(r *run) string {
 	r.await("48 steps", time.Minute, func() bool { return got.count() >= 48 }, func() any { return got.count() })
 	got.check(16, 0, 3)
 	return "16 keys with 3 steps each, in order"
+}
+
+// sharedQueues checks that three consumers all work on one queue, and that two of them take over from the third.
+func sharedQueues(r *run) string {
+	topic := r.option("topic")
+	from := r.producer()
+	r.awaitRoute(topic)
+	all := &received{}
+	var members []rocketmq.PushConsumer
+	var got []*received
+	for range [3]int{} {
+		own := &received{}
+		handle := func(ctx context.Context, messages ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
+			if _, err := own.handle(ctx, messages...); err != nil {
+				return consumer.ConsumeRetryLater, err
+			}
+			return all.handle(ctx, messages...)
+		}
+		members = append(members, r.pushConsumer(r.option("group"), topic, everything, handle))
+		got = append(got, own)
+	}
+	var expected []string
+	r.await("a message for each member", time.Minute, func() bool {
+		prefix := fmt.Sprintf("round%d-", len(expected))
+		send(from, topic, prefix, 3)
+		expected = append(expected, numbered(prefix, 3)...)
+		return len(got[0].bodies()) > 0 && len(got[1].bodies()) > 0 && len(got[2].bodies()) > 0
+	}, func() any { return len(all.bodies()) })
+	all.await(r, len(expected), time.Minute)
+	must("a shutdown", members[0].Shutdown())
+	send(from, topic, "later", 30)
+	expected = append(expected, numbered("later", 30)...)
+	all.await(r, len(expected), time.Minute)
+	equal("bodies", sorted(expected), all.bodies())
+	return "each of 3 members got messages of one queue, and no message came twice"
 }
 
 // application is a transaction producer with a topic of its own.

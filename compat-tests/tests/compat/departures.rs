@@ -81,3 +81,16 @@ fn go_applications_that_share_a_producer_group_get_their_own_checks() {
     GoScenarios::new(&servers).run("shared-producer-group");
     servers.stop();
 }
+
+#[test]
+#[ignore = "slow"]
+fn go_consumers_share_one_queue() {
+    let servers = Servers::start(&ferromq());
+    let mut broker = Connection::open(&servers.broker());
+    for topic in ["T", "%RETRY%G"] {
+        broker.ok(requests::create_topic(topic, 1));
+    }
+    broker.ok(requests::create_group("G", r#","attributes":{"+consume.mode":"SHARED"}"#));
+    GoScenarios::new(&servers).option("topic", "T").option("group", "G").run("shared-queues");
+    servers.stop();
+}

@@ -5,10 +5,12 @@
 //!
 //! - `start GROUP CONSUMER POSITION FILTER_TYPE FILTER BROKER`. The position is `first`, `last` or Unix milliseconds.
 //!   Until a second member joins, the consumer takes only the queues of `BROKER`, unless that is `*`.
+//! - `worker ID GROUP TOPIC LISTENER_MILLIS` starts a push consumer whose shutdown waits for its listener. The journal and
+//!   `stop` name it by its id instead of its group. After `hang`, the listeners of all workers never return.
 //! - `stop GROUP` shuts one consumer down. `exit` shuts all of them down, and ends the process.
 //!
 //! All members append to one journal, so its lines are in the order of their events: `MILLIS MEMBER WORD GROUP TEXT`.
-//! The words are `READY`, `STARTING`, `STARTED`, `CONSUMED` with the body, `STOPPED` and `FAILED`.
+//! The words are `READY`, `STARTING`, `STARTED`, `CONSUMED` with the body, `HANGING`, `STOPPED` and `FAILED`.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};

@@ -13,6 +13,7 @@ mod producer;
 mod report;
 mod run;
 mod servers;
+mod shared_queues;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,9 +21,8 @@ use std::time::Duration;
 use compat_tests::harness::{ServerKind, java_servers};
 use test_support::{block_on, target};
 
-use self::member::Client;
 use self::plan::Plan;
-use self::run::Run;
+use self::run::{Outcome, Run};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A name server, three brokers and a proxy.
@@ -57,13 +57,25 @@ fn log_directory(name: &str, kind: ServerKind) -> PathBuf {
 fn no_group_skips_a_message() {
     let plan = Plan::from_environment();
     println!("{plan:?}");
-    for client in Client::ALL {
-        client.classes();
-    }
-    let mut outcomes = on_each_implementation(async |kind| {
+    let outcomes = on_each_implementation(async |kind| {
         Run::execute(kind, &plan, log_directory(&format!("seed-{}", plan.seed), kind)).await
     });
-    report::print(&plan, &mut outcomes);
+    judge(&plan, outcomes);
+}
+
+/// All remoting groups get and lose the attribute, so the orderly and lite pull consumers must ignore it.
+#[test]
+#[ignore = "slow"]
+fn no_group_skips_a_message_while_its_mode_changes() {
+    let plan = Plan::from_environment().with_mode_changes();
+    println!("{plan:?}");
+    let kind = ServerKind::FerroMq;
+    let outcome = block_on(Run::execute(kind, &plan, log_directory(&format!("shared-{}", plan.seed), kind)));
+    judge(&plan, vec![(kind, outcome)]);
+}
+
+fn judge(plan: &Plan, mut outcomes: Vec<(ServerKind, Outcome)>) {
+    report::print(plan, &mut outcomes);
     for (_, outcome) in outcomes.iter().filter(|(kind, _)| *kind == ServerKind::FerroMq) {
         let violations = outcome.checker.violations.counts();
         assert_eq!(violations, [], "seed {}; the logs are in {}", plan.seed, outcome.directory.display());

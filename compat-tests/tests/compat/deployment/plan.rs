@@ -77,6 +77,10 @@ pub(super) enum Event {
     AddBroker,
     /// The connections of an instance become silent.
     LostConnection,
+    /// The remoting groups get `consume.mode=SHARED`, on one master some seconds before the others.
+    Share,
+    /// They lose the attribute in the same way.
+    StopSharing,
 }
 
 impl Event {
@@ -91,8 +95,9 @@ impl Event {
     ];
 
     fn parse(name: &str) -> Event {
-        let event = Event::ALL.into_iter().find(|event| format!("{event:?}") == name);
-        event.unwrap_or_else(|| panic!("{name} is none of {:?}", Event::ALL))
+        let all = [&Event::ALL[..], &[Event::Share, Event::StopSharing]].concat();
+        let event = all.iter().find(|event| format!("{event:?}") == name);
+        *event.unwrap_or_else(|| panic!("{name} is none of {all:?}"))
     }
 }
 
@@ -112,6 +117,17 @@ impl Plan {
             plan.events = names.split_terminator(',').map(Event::parse).zip([0, 1].into_iter().cycle()).collect();
         }
         plan
+    }
+
+    /// Shares the queues before the first event, and interrupts that for some events in the middle.
+    pub(super) fn with_mode_changes(mut self) -> Plan {
+        let mut random = fastrand::Rng::with_seed(self.seed);
+        let stop = random.usize(0..=self.events.len());
+        let resume = (stop + random.usize(0..2)).min(self.events.len().saturating_sub(1));
+        for (index, event) in [(resume, Event::Share), (stop.min(resume), Event::StopSharing), (0, Event::Share)] {
+            self.events.insert(index, (event, random.usize(0..2)));
+        }
+        self
     }
 
     fn new(seed: u64) -> Plan {

@@ -20,9 +20,10 @@ pub(super) const FREEZE: &str = "member freeze";
 pub(super) const BROKER_RESTART: &str = "broker restart";
 pub(super) const BROKER_HANG: &str = "broker hang";
 pub(super) const ADD_BROKER: &str = "added broker";
+pub(super) const MODE_CHANGE: &str = "mode change";
 
 /// The rows of the table. Each has the pause that the fault itself or a timeout of the remoting clients explains.
-const ROWS: [(&str, Duration); 9] = [
+const ROWS: [(&str, Duration); 10] = [
     (START, Duration::ZERO),
     (JOIN, Duration::ZERO),
     (ROLLOUT, Duration::ZERO),
@@ -35,6 +36,7 @@ const ROWS: [(&str, Duration); 9] = [
     (BROKER_HANG, FREEZE_TIME),
     // The interval of route lookups.
     (ADD_BROKER, Duration::from_secs(30)),
+    (MODE_CHANGE, Duration::ZERO),
 ];
 /// A pause is *long* if it exceeds the explained one by more than this.
 pub(super) const MAX_UNEXPLAINED_PAUSE: Duration = Duration::from_secs(5);

@@ -59,6 +59,7 @@ pub(super) struct Run<'p> {
     proxy: SocketAddr,
     /// The number of brokers that have the topic.
     brokers: usize,
+    is_shared: bool,
     /// The start of the groups with [`Position::Timestamp`], in Unix milliseconds.
     timestamp: u64,
     checker: Arc<Mutex<Checker>>,
@@ -70,6 +71,9 @@ pub(super) struct Run<'p> {
 
 impl Run<'_> {
     pub(super) async fn execute(kind: ServerKind, plan: &Plan, directory: PathBuf) -> Outcome {
+        for client in Client::ALL {
+            client.classes();
+        }
         let cluster = servers::start(kind).await;
         let (_proxy, proxy) = servers::start_proxy(kind, &cluster).await;
         let checker = Arc::new(Mutex::new(Checker::new(FLOWS)));
@@ -85,6 +89,7 @@ impl Run<'_> {
             cluster,
             proxy,
             brokers: FIRST_BROKERS.len(),
+            is_shared: false,
             timestamp: 0,
             checker,
             producer: Arc::new(Mutex::new(producer)),
@@ -186,6 +191,7 @@ impl Run<'_> {
                 sleep(FREEZE_TIME).await;
                 self.cluster.broker(target).resume();
             }
+            Event::Share | Event::StopSharing => self.change_mode(event == Event::Share, target).await,
             Event::AddBroker => self.add_broker().await,
             Event::LostConnection => {
                 self.begin(report::LOST_CONNECTION);
@@ -204,12 +210,25 @@ impl Run<'_> {
         self.remove_instance(old).await;
     }
 
+    async fn change_mode(&mut self, is_shared: bool, first_broker: usize) {
+        self.begin(report::MODE_CHANGE);
+        self.is_shared = is_shared;
+        servers::set_mode(&self.cluster, &self.plan.groups, first_broker, is_shared).await;
+        sleep(REBALANCE_TIME).await;
+        for broker in (0..self.brokers).filter(|broker| *broker != first_broker) {
+            servers::set_mode(&self.cluster, &self.plan.groups, broker, is_shared).await;
+        }
+    }
+
     async fn add_broker(&mut self) {
         let added = self.brokers;
         assert!(added < BROKERS, "only one broker can be added");
         servers::start_brokers(&mut self.cluster, &[added]).await;
         self.begin(report::ADD_BROKER);
         servers::create_groups(&self.cluster, &self.plan.groups, &[added]).await;
+        if self.is_shared {
+            servers::set_mode(&self.cluster, &self.plan.groups, added, true).await;
+        }
         self.cluster.create_topic(create_topic(&topic(), QUEUES_PER_BROKER as i32), [added]).await;
         self.producer.lock().unwrap().add_broker(&self.cluster);
         self.brokers += 1;
@@ -330,8 +349,10 @@ impl Run<'_> {
         for &group in &self.plan.groups {
             let is_done = async |run: &Run<'_>| {
                 let is_complete = run.checker().start_report(group.id()).skipped.is_empty();
+                // The offsets of shared queues pass the messages that members hold.
                 is_complete
-                    || group.client != Client::Grpc
+                    || !run.is_shared
+                        && group.client != Client::Grpc
                         && run.lags(group, run.brokers).await.iter().all(|it| *it == Some(0))
             };
             // After a timeout, the report lists the missing messages.

@@ -9,6 +9,7 @@ use test_cluster::requests::{create_group, create_topic, message};
 use test_cluster::{Builder, CLUSTER_NAME, Cluster};
 use test_support::{LoggedProcess, eventually_within};
 
+use super::member::Client;
 use super::plan::{BROKERS, Group, QUEUES_PER_BROKER, topic};
 
 const COMMIT_LOG_FILE_BYTES: usize = 1 << 20;
@@ -76,6 +77,13 @@ pub(super) async fn start_proxy(kind: ServerKind, cluster: &Cluster) -> (Proxy, 
 pub(super) async fn create_groups(cluster: &Cluster, groups: &[Group], brokers: &[usize]) {
     for client in brokers.iter().map(|broker| cluster.client(*broker)) {
         join_all(groups.iter().map(|group| client.ok(create_group(&group.name(), "")))).await;
+    }
+}
+
+pub(super) async fn set_mode(cluster: &Cluster, groups: &[Group], broker: usize, is_shared: bool) {
+    let change = if is_shared { r#""+consume.mode":"SHARED""# } else { r#""-consume.mode":"""# };
+    for group in groups.iter().filter(|group| group.client != Client::Grpc) {
+        cluster.client(broker).ok(create_group(&group.name(), &format!(r#","attributes":{{{change}}}"#))).await;
     }
 }
 

@@ -38,6 +38,7 @@ import org.apache.rocketmq.common.message.MessageQueue;
  */
 public final class Member {
     private static final long PROCESSING_MILLIS = 20;
+    private static final int WORKER_THREADS = 8;
     private static final int START_TIMEOUT_MILLIS = 60_000;
 
     private final String name;
@@ -45,6 +46,7 @@ public final class Member {
     private final String topic;
     private final OutputStream journal;
     private final Map<String, AutoCloseable> consumers = new ConcurrentHashMap<>();
+    private volatile boolean isHanging;
 
     private Member(String[] args) throws IOException {
         name = args[0];
@@ -101,8 +103,17 @@ public final class Member {
                     consumers.put(words[1], words[2].equals("JavaLitePull") ? startLitePull(words) : startPush(words));
                     record("STARTED", words[1], "-");
                     break;
+                case "worker":
+                    consumers.put(words[1], startWorker(words[1], words[2], words[3], Long.parseLong(words[4])));
+                    record("STARTED", words[1], "-");
+                    break;
+                case "hang":
+                    isHanging = true;
+                    record("HANGING", "-", "-");
+                    break;
                 case "stop":
                     consumers.remove(words[1]).close();
+                    record("STOPPED", words[1], "-");
                     break;
                 case "exit":
                     for (Map.Entry<String, AutoCloseable> consumer : consumers.entrySet()) {
@@ -141,6 +152,28 @@ public final class Member {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
+        start(consumer, consumer::start);
+        return consumer::shutdown;
+    }
+
+    /** Starts a concurrent push consumer whose listener takes some time, and whose shutdown waits for that listener. */
+    private AutoCloseable startWorker(String id, String group, String workerTopic, long listenerMillis) throws MQClientException {
+        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
+        consumer.setNamesrvAddr(nameServer);
+        consumer.setInstanceName(id);
+        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
+        consumer.setConsumeThreadMin(WORKER_THREADS);
+        consumer.setAwaitTerminationMillisWhenShutdown(START_TIMEOUT_MILLIS);
+        consumer.subscribe(workerTopic, "*");
+        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+            try {
+                Thread.sleep(isHanging ? Long.MAX_VALUE : listenerMillis);
+            } catch (InterruptedException e) {
+                return ConsumeConcurrentlyStatus.RECONSUME_LATER;
+            }
+            record("CONSUMED", id, new String(messages.get(0).getBody(), StandardCharsets.UTF_8));
+            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+        });
         start(consumer, consumer::start);
         return consumer::shutdown;
     }
