@@ -191,9 +191,10 @@ pub fn pending_case(seed: u64, topology: Topology, skipped: &[&str]) -> Case {
         Topology::SingleBroker => (("RestartWithoutTimer", 1, |_| Op::RestartWithoutTimer), &["RenameBroker"]),
         Topology::ReplicaGroup => (("Truncate", 2, |g| Op::Truncate(g.consumer())), &[]),
         // A slave does not poll the messages in flight, and learns of expired and deleted queues only seconds later.
-        Topology::PollingSlave => {
-            (("Promote", 2, |_| Op::Promote), &["Lag", "ExpireLog", "RecreateTopic", "RecreateGroup"])
-        }
+        Topology::PollingSlave => (
+            ("Promote", 2, |g| if g.below(3) == 0 { Op::PromoteLagging(8000) } else { Op::Promote }),
+            &["Lag", "ExpireLog", "RecreateTopic", "RecreateGroup"],
+        ),
     };
     let skipped = [skipped, unsupported].concat();
     with_further_ops(case(seed, topology, &skipped), seed, &[&PENDING[..], &[event]].concat(), &skipped)

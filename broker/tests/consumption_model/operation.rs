@@ -311,6 +311,8 @@ pub enum Op {
     Truncate(Consumer),
     /// An operator restarts the slave as the master, and adds a slave with a copy of its store.
     Promote,
+    /// As `Promote`, but the slave lacks the log of this last period.
+    PromoteLagging(Millis),
 }
 
 impl Op {

@@ -219,3 +219,10 @@ fn a_truncation_takes_deliveries_and_pops_back() {
     let waiting = [later(Delay::Timer(7000)), later(Delay::Level(2))];
     check(GROUP, &[&[send(4), pop(SHOP, 1, 1000)][..], &waiting, &[Truncate(SHOP)]].concat());
 }
+
+#[test]
+fn a_lagging_slave_does_not_adopt_the_progress_of_deliveries_that_it_lacks() {
+    let later = |delay| SendLater { topic: Orders, queue: 0, color: Red, delay };
+    let settings = Settings { topology: PollingSlave, check_lag: false, ..ASYNC };
+    check(settings, &[later(Delay::Timer(7000)), later(Delay::Level(2)), PromoteLagging(8000)]);
+}

@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use test_cluster::requests;
+use test_support::eventually;
 
 use super::Runner;
 use crate::driver::{Client, SPARE};
 use crate::model::{ClientId, MAX_POP_TIME_LEAD, QueueId};
-use crate::operation::{Change, Consumer, Departure, Disk, Failover, Group, Stop, Target, Topology};
+use crate::operation::{Change, Consumer, Departure, Disk, Failover, Group, Millis, Stop, Target, Topology};
 use crate::violation::{Checked, Invariant};
 
 impl Runner {
@@ -64,6 +65,7 @@ impl Runner {
         self.server.start_replica(Disk::Kept).await?;
         self.client.write_to_replica(None).await;
         self.advance(0).await?;
+        let replay_position = self.server.saved_replay_position();
         self.await_batched_state().await?;
         let (group, topic) = (format!("{:?}", by.0), format!("{:?}", by.1));
         let pop = self
@@ -73,15 +75,19 @@ impl Runner {
             .position
             .is_set()
             .then(|| requests::pop(&group, &topic, 0).field("order", by.0 == Group::Fifo));
+        if pop.is_some() {
+            // Until the next checkpoint, a replay of the state log would repair the saved offsets by chance.
+            eventually(async || self.server.saved_replay_position() != replay_position).await;
+        }
         self.server.truncate_master(pop, self.model.unambiguous_step(self.server.now(), 8000)).await?;
         self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
         self.recover(Stop::Crash).await
     }
 
-    pub(super) async fn promote(&mut self) -> Checked {
+    pub(super) async fn promote(&mut self, lag: Option<Millis>) -> Checked {
         // Pop times run ahead of a clock that stands still, and the new master must start after them.
         self.advance(MAX_POP_TIME_LEAD).await?;
-        self.server.promote_slave().await;
+        self.server.promote_slave(lag.map(|lag| self.model.unambiguous_step(self.server.now(), lag))).await;
         self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
         self.transactions.crash();
         self.recover(Stop::Crash).await

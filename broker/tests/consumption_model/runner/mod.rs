@@ -232,7 +232,8 @@ impl Runner {
             Op::WithStoppedTimer(topic, index) => self.with_stopped_timer(topic, index).await?,
             Op::RestartWithoutTimer => self.restart_without_timer().await?,
             Op::Truncate(by) => self.truncate(by).await?,
-            Op::Promote => self.promote().await?,
+            Op::Promote => self.promote(None).await?,
+            Op::PromoteLagging(lag) => self.promote(Some(lag)).await?,
             Op::FailOver(failover) => {
                 self.fail_over(failover).await?;
                 self.check_compacted_topic().await?;
