@@ -10,7 +10,12 @@ const NOTICE: &str = "模型翻译";
 /// Returns each translation with its original, by their paths below `docs/`.
 fn translations() -> Vec<(String, String)> {
     let mut pairs = vec![("../README.zh-CN.md".to_owned(), "../README.md".to_owned())];
-    pairs.extend(page::names_in("zh/").into_iter().map(|name| (name.clone(), name.replacen("zh/", "", 1))));
+    let recipes = page::names_in("develop/");
+    for name in page::names_in("zh/") {
+        let recipe = Some(name.replacen("zh/", "develop/", 1)).filter(|recipe| recipes.contains(recipe));
+        let original = recipe.unwrap_or_else(|| name.replacen("zh/", "", 1));
+        pairs.push((name, original));
+    }
     pairs
 }
 

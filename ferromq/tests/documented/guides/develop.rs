@@ -31,7 +31,8 @@ fn the_pages_show_the_current_examples() {
         page::assert_current(name, &parts);
     }
     let page_count = std::fs::read_dir(page::root().join("docs/develop")).unwrap().count();
-    assert_eq!(page_count, pages.len(), "no test runs one of the pages");
+    // The broker's tests of shared queues run the commands of `shared-queues.md`.
+    assert_eq!(page_count, pages.len() + 1, "no test runs one of the pages");
 }
 
 #[test]
