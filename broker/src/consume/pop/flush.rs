@@ -46,8 +46,9 @@ impl Popper {
         let limit = usize::try_from(self.parts.config.load().pop_ck_max_buffer_size).unwrap_or(0);
         let can_buffer = self.dirty.batches.fetch_add(1, Ordering::Relaxed) < limit
             && InFlight::can_buffer(batch.renewal.as_ref().map_or(batch.invisible_time, |it| it.invisible_time))
-            // A shared pull has no receipt handle that a lost checkpoint would void.
-            && (batch.renewal.as_ref().is_some_and(|it| it.lease.is_some()) || !self.parts.sender.waits_for_safety());
+            // The offset of another member would pass a buffered batch. After a crash, it could become the group's offset.
+            && batch.renewal.as_ref().is_none_or(|renewal| renewal.lease.is_none())
+            && !self.parts.sender.waits_for_safety();
         state.in_flight.insert(id, batch);
         if can_buffer {
             self.mark_dirty(queue, state);

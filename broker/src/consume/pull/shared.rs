@@ -20,9 +20,11 @@ use super::wait::stopping;
 use super::{Checked, Page, Puller, Request, Status};
 use crate::access::authorization::Principal;
 use crate::base::message::refusal::Refusal;
+use crate::consume::pop::Popper;
 use crate::consume::pop::shared::{PullResponder, Pulled, SharedPull};
 use crate::consume::shared_groups::{Member, Service, SharedGroups};
 use crate::metadata::tables::topics::Topic;
+use crate::produce::send::Durable;
 
 /// A pull of a group with shared queues, after its checks.
 pub(super) struct GroupPull<'a> {
@@ -48,8 +50,13 @@ struct WaitingPull {
 /// The response to a shared pull.
 enum Response {
     Now(Page, Vec<RecordSlice>),
-    /// The records have to be read from the disk.
-    FromDisk(Page, Vec<RecordSlice>),
+    /// The records have to be read from the disk, or their checkpoint is not durable yet.
+    Deferred {
+        page: Page,
+        records: Vec<RecordSlice>,
+        is_cold: bool,
+        durable: Option<Durable>,
+    },
     After(Duration, Page),
     Error(Reply),
 }
@@ -154,8 +161,12 @@ impl Puller {
             ..empty_page
         };
         match pulled {
-            Pulled::Messages { records, next, is_cold: false } => Response::Now(page(Status::Found, next), records),
-            Pulled::Messages { records, next, is_cold: true } => Response::FromDisk(page(Status::Found, next), records),
+            Pulled::Messages { records, next, is_cold: false, durable: None } => {
+                Response::Now(page(Status::Found, next), records)
+            }
+            Pulled::Messages { records, next, is_cold, durable } => {
+                Response::Deferred { page: page(Status::Found, next), records, is_cold, durable }
+            }
             Pulled::Nothing if self.is_stopping.load(Ordering::Relaxed) => Response::Error(stopping()),
             Pulled::Nothing => Response::Now(empty_page, Vec::new()),
             Pulled::AtLimit { wait } => Response::After(wait, empty_page),
@@ -195,13 +206,17 @@ impl PullResponder for WaitingPull {
 impl Response {
     async fn into_reply(self, conn: ConnHandle) -> Reply {
         match self {
-            Response::Now(page, records) | Response::FromDisk(page, records) => {
+            Response::Now(page, records) => reply_with(&page, &records),
+            Response::Deferred { page, records, is_cold, durable } => {
+                // After an error the client repeats its pull, which returns the messages.
+                if let Err(refusal) = Popper::confirm_ordered(durable).await {
+                    return refusal.into();
+                }
                 let _reservation = conn.reserve_response(records.iter().map(|record| record.len()).sum()).await;
-                let encoded = tokio::task::spawn_blocking(move || {
-                    let mut body = Vec::new();
-                    append(&records, &mut body);
-                    reply(&page).body(body)
-                });
+                if !is_cold {
+                    return reply_with(&page, &records);
+                }
+                let encoded = tokio::task::spawn_blocking(move || reply_with(&page, &records));
                 encoded.await.unwrap_or_else(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()))
             }
             Response::After(wait, page) => {
@@ -215,6 +230,12 @@ impl Response {
 
 fn reply(page: &Page) -> Reply {
     Reply::code(page.code).remark(page.status.name()).header(page)
+}
+
+fn reply_with(page: &Page, records: &[RecordSlice]) -> Reply {
+    let mut body = Vec::new();
+    append(records, &mut body);
+    reply(page).body(body)
 }
 
 fn append(records: &[RecordSlice], out: &mut Vec<u8>) {

@@ -164,6 +164,19 @@ async fn a_commit_before_the_first_heartbeat_skips_nothing_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_skips_nothing_if_the_attribute_is_removed_just_after_a_crash() {
+    let (mut cluster, a, mut b) = two_members_with_messages().await;
+    b.consume_all(FIRST);
+    cluster.broker(0).kill();
+    drop(a);
+    cluster.broker(0).start().await;
+    alter(&cluster.client(0), ORDINARY).await;
+    b.reconnect(TestClient::new(cluster.addr(0)));
+    b.heartbeat().await.unwrap();
+    assert_eq!(consume_until(&mut b, &[FIRST, RETRIES], &bodies(0..4)).await[..4], bodies(0..4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn held_messages_return_after_a_failover_and_the_old_master_forwards() {
     let mut cluster = start(Cluster::replica_group()).await;
     let master = cluster.master_client().await;

@@ -23,7 +23,6 @@ use smallvec::SmallVec;
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::clock::CheckpointId;
-use crate::consume::pop::in_flight::FlushScope;
 use crate::consume::pop::renewal::Renewal;
 use crate::consume::pop::{GroupQueue, Handle, MEMORY, Popper, QueueState, TopicKind};
 
@@ -228,15 +227,8 @@ impl Locked<'_> {
 
     /// Returns the messages of the responses from an index on.
     fn release_from(&mut self, first: usize, timed_out: Option<i64>) {
-        if first >= self.member.responses.len() {
-            return;
-        }
         for response in self.member.responses.drain(first..) {
             response.renewal.release(timed_out);
-        }
-        // The messages return through their checkpoints. After a failure, the periodic flush writes those.
-        if self.popper.is_master() {
-            let _ = self.popper.flush(self.queue, self.state, FlushScope::All);
         }
     }
 }

@@ -3,8 +3,11 @@
 //! [`MemberQueue`] decides what the requests of a member prove. Messages that it releases return through the group's
 //! retry topic. This module knows neither connections nor frames; `consume::shared_groups` knows the members.
 //!
+//! A response leaves only when its checkpoint is as durable as a send. So all messages below a member's offset are
+//! acknowledged or in a checkpoint, and that offset may become the group's when the queues are no longer shared.
+//!
 //! A client's commit only grows, so a member must never get a message below its offset. If it is ahead of its group, as
-//! after a crash or a reset, the messages in between go to the retry topic. If they are many, the client starts anew.
+//! after a reset or a power loss, the messages in between go to the retry topic. If they are many, the client starts anew.
 
 pub(super) mod lease;
 mod member_queue;
@@ -23,7 +26,6 @@ use store::{Queue, RecordSlice};
 
 pub(super) use self::member_queue::Response;
 use self::member_queue::{MemberQueue, Status, Usage};
-use super::in_flight::FlushScope;
 use super::long_poll::{Completion, Responder};
 use super::record::CheckPoint;
 use super::request::Fetch;
@@ -32,6 +34,7 @@ use crate::access::authorization::Principal;
 use crate::access::filter::Filter;
 use crate::base::message::refusal::Refusal;
 use crate::metadata::tables::topics::Topic;
+use crate::produce::send::Durable;
 
 /// At most so many messages go to the retry topic because a member is ahead of its group.
 const MAX_SKIPPED_MESSAGES: i64 = 256;
@@ -63,6 +66,8 @@ pub(crate) enum Pulled {
         next: i64,
         /// Reading the records may block.
         is_cold: bool,
+        /// The response must wait for this.
+        durable: Option<Durable>,
     },
     Nothing,
     /// The member holds as many messages as it may. Only its next pull brings a new commit.
@@ -137,11 +142,11 @@ impl<R: PullResponder> Responder for WaitingPull<R> {
 impl From<Completion> for Pulled {
     fn from(completion: Completion) -> Pulled {
         match completion {
-            Completion::Popped(Popped { mut batches, is_cold, .. }) => match batches.pop() {
+            Completion::Popped(Popped { mut batches, is_cold, durable, .. }) => match batches.pop() {
                 Some(batch) => {
                     let next = batch.messages.last().map_or(batch.start, |(offset, _)| offset + 1);
                     let records = batch.messages.into_iter().map(|(_, record)| record).collect();
-                    Pulled::Messages { records, next, is_cold }
+                    Pulled::Messages { records, next, is_cold, durable }
                 }
                 None => Pulled::Nothing,
             },
@@ -330,6 +335,6 @@ impl Popper {
             fetch.renewal.iter().for_each(|renewal| renewal.release(None));
             self.fetch(config, &fetch, None)?;
         }
-        self.flush(queue, &mut queue.lock(), FlushScope::All).map(drop)
+        Ok(())
     }
 }
