@@ -18,6 +18,7 @@ use super::sessions::{Origin, Receipt, Session};
 use super::{Responses, Service, millis, validate};
 use crate::backend::{Broker, BrokerRoute, Receive, ReceiveId, ReceiveMode, Renewal, TopicRoute, Traffic};
 use crate::proto::{ClientType, Code};
+use crate::remote::is_unregistered;
 use crate::{Caller, Error, proto};
 
 const MAX_BATCH_SIZE: usize = 32;
@@ -172,7 +173,15 @@ impl Service {
         let readable = || route.brokers.iter().filter(|broker| is_readable(broker));
         let any = || readable().nth(fastrand::usize(..readable().count().max(1)));
         let broker = readable().find(|broker| *broker.name == *name).or_else(any);
-        self.backend.broker(&broker.ok_or_else(no_readable_queue)?.name, topic).await
+        let mut result = self.backend.broker(&broker.ok_or_else(no_readable_queue)?.name, topic).await;
+        // The cached route can still list a broker that has just left the name servers.
+        for other in readable() {
+            if !result.as_ref().is_err_and(is_unregistered) {
+                break;
+            }
+            result = self.backend.broker(&other.name, topic).await;
+        }
+        result
     }
 }
 
