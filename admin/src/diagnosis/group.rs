@@ -176,7 +176,7 @@ impl<'a> Case<'a> {
         }
         addresses.retain(|_, addresses| addresses.len() > 1);
         let (id, first) = addresses.first_key_value()?;
-        let summary = format!("{} members share the client id {id}, so some queues have no consumer.", first.len());
+        let summary = format!("{} members share the client id {id}, so they consume the same queues.", first.len());
         Some(
             self.finding(Cause::DuplicateClientId, self.critical_if_lagging(), summary)
                 .evidence(addresses.iter().map(|(id, addresses)| format!("{id} connects from {}", some(addresses))))

@@ -75,7 +75,7 @@ fn check_live_views(mqadmin: &Mqadmin) {
 async fn check_owners(namesrv: &str) {
     let admin = Admin::new(Settings::new(namesrv));
     let snapshot = admin.snapshot(&Scope::Cluster, None).await;
-    for (group, owned) in [("search-index", 2), ("billing", 4), ("fraud-check", 4)] {
+    for (group, owned) in [("search-index", 4), ("billing", 4), ("fraud-check", 4)] {
         let details = admin.group_details(&snapshot, snapshot.group(group).unwrap()).await;
         let queues = details.queues.iter().filter(|queue| !queue.topic.starts_with('%') && queue.owners.len() == 1);
         // A member has three seconds to respond, which a busy machine can exceed.
