@@ -65,7 +65,7 @@ pub(super) fn recommend_shared_queues(finding: &mut Finding, audit: &Audit, snap
     }
     finding.advice.push_str(
         " If the order within a queue does not matter, let the members share the queues with alterSubGroup. That needs \
-         no change to the application.",
+         no change to the application. A member that hangs then holds only a few messages, until you restart it.",
     );
 }
 

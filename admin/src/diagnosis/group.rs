@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use remoting::attributes::CONSUME_RATE;
+use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE};
 use remoting::body::diagnostics::{Block, MemberReport, Throttle};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
@@ -40,7 +40,7 @@ pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, threshol
     if findings.is_empty() {
         findings.extend([case.skew(), case.idle_members()].into_iter().flatten());
     }
-    findings.extend(case.retry_storm());
+    findings.extend([case.stuck_members(), case.retry_storm()].into_iter().flatten());
     if findings.is_empty() {
         findings.extend(case.throughput());
     }
@@ -216,6 +216,7 @@ impl<'a> Case<'a> {
         if let Some(finding) = self.rate_limited(throttles) {
             return Some(finding);
         }
+        let throttles = Vec::from_iter(throttles.iter().filter(|(_, throttle)| throttle.key != CONSUME_INFLIGHT));
         let summary = format!("The quota {} limits its requests for messages.", throttles.first()?.1.key);
         let lines = throttles.iter().map(|(address, throttle)| {
             let (key, ago) = (&throttle.key, duration(Duration::from_millis(throttle.age)));
@@ -228,12 +229,13 @@ impl<'a> Case<'a> {
             }
         });
         let show = |(address, _): &(String, _)| CommandLine::new("getBrokerConfig").option("-b", address);
+        let lines = Vec::from_iter(lines);
         Some(
             self.finding(Cause::Throttled, Severity::Warning, summary)
                 .evidence(lines)
                 .evidence(self.lag_line().into_iter().chain(self.rates_line()))
                 .advice("Raise the quota with updateBrokerConfig, or fetch more messages with each request.")
-                .commands(throttles.iter().map(show)),
+                .commands(throttles.into_iter().map(show)),
         )
     }
 
@@ -286,6 +288,34 @@ impl<'a> Case<'a> {
                 )
                 .advice(advice)
                 .commands([message.option("-i", queue.queue_id).option("-o", oldest(queue))])
+                .commands([self.command("consumerStatus").flag("-s")]),
+        )
+    }
+
+    /// The other members of a shared queue continue, so the queue's offsets do not show a stuck one.
+    fn stuck_members(&self) -> Option<Finding> {
+        let is_stuck = |(_, throttle): &&(String, Throttle)| {
+            throttle.key == CONSUME_INFLIGHT && Duration::from_millis(throttle.age) >= self.max_lag
+        };
+        let stuck = Vec::from_iter(self.group.throttles.iter().flatten().filter(is_stuck));
+        let longest = duration(Duration::from_millis(stuck.iter().map(|(_, throttle)| throttle.age).max()?));
+        let messages = counted(stuck.iter().map(|(_, throttle)| throttle.count).sum(), "message");
+        let line = |(broker, throttle): &&(String, Throttle)| {
+            let address = throttle.address.as_deref().unwrap_or_default();
+            let member = self.members.iter().find(|member| member.address == address);
+            let name = member.map_or(address, |member| &member.client_id);
+            let topic = throttle.topic.as_deref().unwrap_or_default();
+            format!("on {broker} the member {name} holds {} of a queue of {topic}", counted(throttle.count, "message"))
+        };
+        let summary =
+            format!("Members hold {messages} of shared queues, and have made no progress for up to {longest}.");
+        Some(
+            self.finding(Cause::StuckQueue, Severity::Warning, summary)
+                .evidence(stuck.iter().map(line))
+                .advice(
+                    "The other members continue. Look at the member's stack, and fix or restart it. Its messages return \
+                     when it stops, or after the group's consumeTimeoutMinute.",
+                )
                 .commands([self.command("consumerStatus").flag("-s")]),
         )
     }

@@ -10,6 +10,7 @@
 //! acknowledge what it got on an earlier one.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,7 @@ use crate::access::clients::{Consumers, ask_running_info};
 use crate::base::limits::{self, MEMBERS, Priority, Reservation, decode_body};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::Popper;
-use crate::consume::pop::shared::MemberQueues;
+use crate::consume::pop::shared::{Holding, MemberQueues};
 use crate::metadata::tables::groups::Groups;
 
 /// A member keeps its messages for this time after it has left. Java's client sends its last commits after it unregisters.
@@ -181,6 +182,15 @@ impl SharedGroups {
                 }
             }
         }
+    }
+
+    /// Returns what the members of a group hold, each with the address of its client.
+    pub(crate) fn holdings(&self, group: &str) -> Vec<(SocketAddr, Holding)> {
+        let members = self.members.read().get(group).cloned().unwrap_or_default();
+        let of_member = |member: Arc<Member>| {
+            member.queues.holdings(&self.popper).into_iter().map(move |holding| (member.conn.client(), holding))
+        };
+        members.into_values().flat_map(of_member).collect()
     }
 
     fn find(&self, group: &str, conn: &ConnHandle) -> Option<Arc<Member>> {

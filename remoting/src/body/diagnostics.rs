@@ -289,6 +289,9 @@ pub struct QueueProgress {
 }
 
 /// Similar requests that a quota has rejected.
+///
+/// With the key `consume.inflight`, it is a member that makes no progress in a shared queue. `address` then has the
+/// member's port too, `count` is the number of messages that it holds, and `age` is the time without progress.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Throttle {

@@ -63,6 +63,22 @@ async fn doctor_recommends_shared_queues_unless_the_listener_is_orderly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_a_member_that_holds_messages_without_progress() {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..4).await;
+    let mut hanging = Member::join("hanging", TestClient::new(cluster.addr(0))).await;
+    eventually(async || {
+        hanging.pull(FIRST).await;
+        let found = findings(&cluster, "--quick --max-lag 1s", "stuck-queue").await;
+        found.iter().any(|finding| finding.contains("the member hanging holds 4 messages of a queue of T"))
+    })
+    .await;
+    hanging.consume_all(FIRST);
+    hanging.commit(FIRST).await.unwrap();
+    assert_eq!(findings(&cluster, "--quick --max-lag 1s", "stuck-queue").await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_reports_masters_that_disagree_about_the_mode() {
     let cluster = start(Cluster::builder().masters(2)).await;
     assert_eq!(findings(&cluster, "--quick", "brokers-disagree").await, [""; 0]);

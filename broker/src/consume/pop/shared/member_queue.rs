@@ -71,6 +71,14 @@ pub(in crate::consume::pop) struct Response {
     pub(in crate::consume::pop) renewal: Arc<Renewal>,
 }
 
+/// The messages that a member holds of one queue.
+pub(crate) struct Holding {
+    pub(crate) topic: String,
+    pub(crate) messages: usize,
+    /// The member has acknowledged none of them for this time.
+    pub(crate) stalled_for: Duration,
+}
+
 /// Whether a member still uses a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Usage {
@@ -119,6 +127,15 @@ impl MemberQueue {
                 locked.end(Status::MustRestart, lowest);
             }
             Usage::InUse
+        })
+    }
+
+    /// Returns what the member holds, unless that is nothing.
+    pub(crate) fn holding(&self, popper: &Popper) -> Option<Holding> {
+        self.change(popper, |locked| {
+            let messages = Some(locked.held_messages()).filter(|messages| *messages > 0)?;
+            let topic = self.queue.queue.topic().to_owned();
+            Some(Holding { topic, messages, stalled_for: locked.member.last_progress.elapsed() })
         })
     }
 

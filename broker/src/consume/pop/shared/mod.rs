@@ -24,6 +24,7 @@ use remoting::body::subscription_group::SubscriptionGroupConfig;
 use store::clock::now_millis;
 use store::{Queue, RecordSlice};
 
+pub(crate) use self::member_queue::Holding;
 pub(super) use self::member_queue::Response;
 use self::member_queue::{MemberQueue, Status, Usage};
 use super::long_poll::{Completion, Responder};
@@ -184,6 +185,12 @@ impl MemberQueues {
         for member in all.iter().filter(|member| member.expire(popper, consume_timeout, now) == Usage::Abandoned) {
             self.0.lock().remove(&key(&member.queue));
         }
+    }
+
+    /// Returns what the member holds of each queue.
+    pub(crate) fn holdings(&self, popper: &Popper) -> Vec<Holding> {
+        let all = Vec::from_iter(self.0.lock().values().cloned());
+        all.iter().filter_map(|member| member.holding(popper)).collect()
     }
 
     /// Returns all messages of the member to its group.

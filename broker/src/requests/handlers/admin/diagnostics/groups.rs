@@ -1,10 +1,11 @@
 //! The reports of consumer groups.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::{BrokerConfig, Live};
-use remoting::attributes::CONSUME_RATE;
+use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE};
 use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
 use remoting::body::heartbeat::MessageModel;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -19,6 +20,7 @@ use crate::base::names;
 use crate::consume::lite;
 use crate::consume::pull::cold_limits::ColdControl;
 use crate::consume::rate_limit::RateLimiters;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::stats::{Stats, now_millis};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::{Topic, TopicTable};
@@ -29,6 +31,9 @@ use crate::wiring::parts::Parts;
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// A client that is still throttled has tried again within this time.
 const MAX_THROTTLE_AGE_MS: u64 = 15_000;
+/// A member commits every five seconds, so a shorter time without progress says nothing.
+const MIN_REPORTED_STALL: Duration = Duration::from_secs(6);
+const MAX_REPORTED_STALLS: usize = 64;
 
 pub(super) struct GroupReports {
     config: Arc<Live<BrokerConfig>>,
@@ -38,6 +43,7 @@ pub(super) struct GroupReports {
     quotas: Arc<Quotas>,
     cold: Arc<ColdControl>,
     rate_limiters: Arc<RateLimiters>,
+    shared_groups: Arc<SharedGroups>,
     stats: Arc<Stats>,
     store: Arc<Store>,
     lag: ConsumerLag,
@@ -79,6 +85,7 @@ impl GroupReports {
             quotas: parts.quotas.clone(),
             cold: parts.cold.clone(),
             rate_limiters: parts.puller.rate_limiters().clone(),
+            shared_groups: parts.shared_groups().clone(),
             stats: parts.stats.clone(),
             store: parts.store.clone(),
             lag: ConsumerLag::new(parts),
@@ -115,7 +122,7 @@ impl GroupReports {
             self.rate_limiters.is_throttled(&group.config).then_some(CONSUME_RATE),
         ];
         let throttle = |key: &str| Throttle { key: key.to_owned(), receives: true, ..Throttle::default() };
-        let own_limits = own_limits.into_iter().flatten().map(throttle);
+        let own_limits = own_limits.into_iter().flatten().map(throttle).chain(self.stalled_members(name));
         GroupReport {
             broadcasting,
             dead_letters: dead_letters.messages,
@@ -126,6 +133,22 @@ impl GroupReports {
             members: group.members.into_iter().map(member).collect(),
             name: group.name,
         }
+    }
+
+    /// Reports each shared queue in which a member makes no progress, because `consume.inflight` then stops that member.
+    fn stalled_members(&self, group: &str) -> impl Iterator<Item = Throttle> {
+        let mut stalled = self.shared_groups.holdings(group);
+        stalled.retain(|(_, holding)| holding.stalled_for >= MIN_REPORTED_STALL);
+        stalled.sort_by_key(|(_, holding)| Reverse(holding.stalled_for));
+        stalled.into_iter().take(MAX_REPORTED_STALLS).map(|(address, holding)| Throttle {
+            address: Some(address.to_string()),
+            age: u64::try_from(holding.stalled_for.as_millis()).unwrap_or(u64::MAX),
+            count: holding.messages as u64,
+            key: CONSUME_INFLIGHT.to_owned(),
+            receives: true,
+            topic: Some(holding.topic),
+            user: None,
+        })
     }
 
     fn blocks(&self, group: &Listed, broadcasting: bool) -> Vec<Block> {
