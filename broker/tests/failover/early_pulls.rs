@@ -136,6 +136,16 @@ async fn an_sql92_pull_is_rejected_if_the_report_is_useless() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn messages_count_as_lag_before_the_first_commit() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    client.heartbeat("c", "G", &["T"]).await;
+    assert_eq!(bodies(&client, set(pull("TAG", 100), "queueOffset", 1)).await, "bc");
+    let progress = cluster.mqadmin().ok("consumerProgress -g G -t T").await.stdout;
+    assert!(progress.contains("Consume Diff Total: 2"), "{progress}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_broker_responds_to_waiting_pulls() {
     let mut cluster = start().await;
     let client = cluster.client(0);

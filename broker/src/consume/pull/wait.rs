@@ -177,6 +177,11 @@ impl Puller {
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
         let pulls = &checked.group_pulls.state;
         self.parts.offsets.record_pull(pulls, request.queue_id, next, || {
+            if self.parts.offsets.query(request.group, request.topic, request.queue_id).is_none()
+                && self.parts.consumers.subscription(request.group, request.topic).is_some()
+            {
+                pulls.first_offsets.lock().insert(request.queue_id, request.offset.min(next));
+            }
             if let Some(queue) = &checked.queue {
                 self.check_first_pull(request.group, &request.client.address, queue, request.offset.min(next));
                 self.commit_first_pull(request, &checked.topic, queue);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::body::consume_stats::OffsetWrapper;
-use remoting::body::heartbeat::MessageModel;
+use remoting::body::heartbeat::{ConsumeType, MessageModel};
 use store::clock::now_millis;
 use store::{Queue, Store};
 
@@ -169,6 +169,10 @@ impl ConsumerLag {
             // Its members keep their offsets themselves.
             Some(Some(MessageModel::Broadcasting)) => pulled.or(committed)?,
             _ if committed.is_some() || has_begun() => committed.unwrap_or(min),
+            // A push consumer commits nothing while it hangs in its first messages.
+            Some(_) if members.as_ref().is_some_and(|it| it.consume_type == Some(ConsumeType::Passively)) => {
+                self.offsets.pulls(group, topic)?.first_offsets.lock().get(&queue.id()).copied().or(pulled)?
+            }
             Some(_) => pulled?,
             None => return None,
         };

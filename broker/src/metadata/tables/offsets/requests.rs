@@ -1,5 +1,6 @@
 //! What the requests of a group say about a topic: how far it has pulled, and its filter. Consumer lag uses both.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -75,6 +76,8 @@ impl RequestSubscription {
 #[derive(Debug)]
 pub(crate) struct PullState {
     pub(crate) offsets: Arc<Pulled>,
+    /// The offset at which a member began in each queue in which its group had no offset.
+    pub(crate) first_offsets: Mutex<BTreeMap<i32, i64>>,
     pub(crate) subscription: RequestSubscription,
     /// The time of the latest pull of a shared queue, in ms since the epoch.
     shared_at: AtomicI64,
@@ -86,7 +89,14 @@ impl PullState {
     pub(super) fn new(pair_bytes: usize) -> PullState {
         let memory = Mutex::new(MEMORY.reserve(pair_bytes));
         let subscription = RequestSubscription::default();
-        PullState { offsets: Arc::default(), subscription, shared_at: AtomicI64::new(0), pair_bytes, memory }
+        PullState {
+            offsets: Arc::default(),
+            first_offsets: Mutex::default(),
+            subscription,
+            shared_at: AtomicI64::new(0),
+            pair_bytes,
+            memory,
+        }
     }
 
     pub(crate) fn note_shared_pull(&self, now: i64) {
