@@ -256,6 +256,10 @@ impl Popper {
     ) -> Result<(Fetch, Claim), Pulled> {
         let (subscription, member) = self.open_shared_queue(queues, pull).map_err(Pulled::Rejected)?;
         let min_offset = pull.offset.max(pull.commit.unwrap_or(0));
+        if min_offset > member.queue.queue.max_offset() {
+            // The offset may be that of acknowledged messages that are not in their queue yet.
+            self.parts.store.catch_up();
+        }
         let position = || self.next_offset(pull.group.name(), &member.queue.queue);
         let has_position =
             self.parts.offsets.position(pull.group.name(), &pull.topic.topic_name, pull.queue_id).is_some();
