@@ -90,6 +90,9 @@ impl Runner {
         self.server.promote_slave(lag.map(|lag| self.model.unambiguous_step(self.server.now(), lag))).await;
         self.client = Client::connect(self.server.addr(), self.server.broker, self.settings).await;
         self.transactions.crash();
+        // A slave does not poll the messages in flight, so they may count as consumed until they return.
+        let cursors = self.model.subscriptions.values_mut().flat_map(|subscription| subscription.cursors.values_mut());
+        cursors.flat_map(|cursor| &mut cursor.leases).for_each(|lease| lease.counted = None);
         self.recover(Stop::Crash).await
     }
 
