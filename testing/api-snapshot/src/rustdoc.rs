@@ -51,8 +51,9 @@ fn add_crate(json: &Path, items: &mut Items) -> Result<()> {
         // Fields, variants, impls and methods are facts about their type or trait.
         let owner_of = |id: &Id| parents.get(id).copied().filter(|parent| !is_module(parent));
         // An impl such as `From<A> for B` is listed for both types, so `parents` knows only one of its parents.
-        let parent = public.parent_id().filter(|parent| !is_module(parent));
-        let owner = std::iter::successors(parent, owner_of).last().unwrap_or(public.id());
+        let is_impl = matches!(docs.index[&public.id()].inner, ItemEnum::Impl(_));
+        let start = if is_impl { public.parent_id() } else { Some(public.id()) };
+        let owner = std::iter::successors(start, owner_of).last().unwrap_or(public.id());
         let item = items.entry(definition(&docs, owner)).or_default();
         if owner == public.id() {
             item.paths.insert(path(public));
