@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use remoting::attributes::has_shared_queues;
+use remoting::attributes::{CONSUME_MODE, SHARED, has_shared_queues};
 use remoting::body::heartbeat::{ConsumeType, MessageModel};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::server::{ConnHandle, Protocol};
@@ -155,6 +155,18 @@ impl SharedGroups {
         if let Some(member) = self.find(group, conn) {
             member.left_at.get_or_init(Instant::now);
         }
+    }
+
+    /// Checks that a group may stop sharing its queues. After a loss of the log's end, only a shared pull returns the
+    /// messages below its member's offset to the group. An ordinary commit would skip them.
+    pub(crate) fn check_end_of_sharing(&self, group: &str) -> Result<(), Refusal> {
+        let Some(time) = self.popper.shared_recovery_time(group) else { return Ok(()) };
+        let remark = format!(
+            "the group {group} must keep {CONSUME_MODE}={SHARED} until its members have reconnected, because this broker may \
+             have lost which messages they hold. Repeat the command when the group has no lag, or in {} s",
+            time.as_secs() + 1
+        );
+        Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
     }
 
     /// Makes the members of a group rebalance, because the group has begun or ceased to share its queues.

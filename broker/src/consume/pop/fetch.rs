@@ -216,7 +216,10 @@ impl<'a> Scan<'a> {
             return Ok(());
         }
         // The position is reset already. Until the notice for pull consumers is taken, commits are ignored.
-        popper.parts.offsets.take_reset(&source.queue.group, queue.topic(), queue.id());
+        let (offsets, group) = (&popper.parts.offsets, &source.queue.group);
+        if !self.fetch.is_shared_pull() || offsets.shared_recovery_time(group, queue.topic(), queue.id()).is_none() {
+            offsets.take_reset(group, queue.topic(), queue.id());
+        }
         if self.fetch.attempt_id.is_some() && !state.in_flight.buffer().is_empty() {
             // An ordered pop starts at the committed offset.
             popper.flush(source.queue, &mut state, FlushScope::All)?;

@@ -10,6 +10,7 @@ use test_support::{eventually, eventually_within};
 
 use super::member::{FIRST, GROUP, Member, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
 use super::{ORDINARY, SHARED, alter, bodies, consume_until, send, start};
+use crate::backup::{back_up, restore};
 
 async fn join(cluster: &Cluster, id: &str) -> Member {
     Member::join(id, TestClient::new(cluster.addr(0))).await
@@ -177,6 +178,43 @@ async fn a_member_skips_nothing_if_the_attribute_is_removed_just_after_a_crash()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_attribute_stays_after_a_power_loss_until_no_member_can_be_ahead() {
+    let (mut cluster, backup) = (start(Cluster::builder()).await, tempfile::tempdir().unwrap());
+    let (mut a, mut b) = (join(&cluster, "a").await, join(&cluster, "b").await);
+    a.pull(FIRST).await;
+    send(&cluster.client(0), 0..8).await;
+    cluster.broker(0).stop().await;
+    back_up(&cluster.store(0), backup.path(), || {});
+    cluster.broker(0).start().await;
+    for (member, expected) in [(&mut a, 0..4), (&mut b, 4..8)] {
+        member.reconnect(TestClient::new(cluster.addr(0)));
+        member.heartbeat().await.unwrap();
+        member.members().await;
+        assert_eq!(member.pull(FIRST).await, bodies(expected));
+    }
+    b.consume_all(FIRST);
+    drop(a);
+
+    // The restored store has the messages, and lacks the records of both responses.
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
+    restore(backup.path(), None, &cluster.store(0));
+    cluster.broker(0).start().await;
+    let mut c = join(&cluster, "c").await;
+    assert_eq!(c.pull(FIRST).await, bodies(0..4));
+    cluster.broker(0).restart().await;
+    let response = cluster.client(0).call(create_group(GROUP, &format!(r#","attributes":{{{ORDINARY}}}"#))).await;
+    assert!(response.remark.unwrap_or_default().contains("must keep consume.mode=SHARED"));
+
+    b.reconnect(TestClient::new(cluster.addr(0)));
+    b.heartbeat().await.unwrap();
+    b.members().await;
+    b.pull(FIRST).await;
+    alter(&cluster.client(0), ORDINARY).await;
+    assert_eq!(consume_until(&mut b, &[FIRST, RETRIES], &bodies(0..8)).await, bodies(0..8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn held_messages_return_after_a_failover_and_the_old_master_forwards() {
     let mut cluster = start(Cluster::replica_group()).await;
     let master = cluster.master_client().await;
@@ -232,7 +270,7 @@ async fn unsuitable_topics_groups_and_brokers_get_a_clear_error() {
 
     let cluster = Cluster::builder().key("timerWheelEnable", false).start().await;
     let response = cluster.client(0).call(create_group(GROUP, &format!(r#","attributes":{{{SHARED}}}"#))).await;
-    assert_eq!(response.remark.unwrap(), "consume.mode needs timerWheelEnable=true on this broker");
+    assert_eq!(response.remark.unwrap(), "consume.mode=SHARED needs timerWheelEnable=true on this broker");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -240,6 +240,11 @@ impl Popper {
         self.parts.store_config.load().timer_wheel_enable
     }
 
+    /// Returns how long members of a group may still reconnect with messages whose checkpoints the log has lost.
+    pub(crate) fn shared_recovery_time(&self, group: &str) -> Option<Duration> {
+        self.parts.offsets.longest_shared_recovery_time(group)
+    }
+
     /// Returns the offset that a member starts at, which is not above any message in flight. The first pull then releases
     /// all that the member has held before, even if this broker cannot tell which member has asked.
     pub(crate) fn shared_start(&self, group: &str, topic: &str, queue_id: i32, committed: i64) -> i64 {

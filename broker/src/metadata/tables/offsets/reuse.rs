@@ -47,6 +47,22 @@ impl Offsets {
         matches!(self.pending_reset(group, topic, queue_id), Some(Reset::Reuse { .. } | Reset::QueueRestart))
     }
 
+    /// Returns how long a member of a shared queue may still reconnect with an offset above the group's position. The log
+    /// has then lost the records of the messages in between.
+    pub(crate) fn shared_recovery_time(&self, group: &str, topic: &str, queue_id: i32) -> Option<Duration> {
+        let Reset::Reuse { end, since } = self.pending_reset(group, topic, queue_id)? else { return None };
+        let is_behind = self.position(group, topic, queue_id)?.next_pop < end;
+        RECONNECT_TIMEOUT.checked_sub(since.elapsed()).filter(|_| is_behind)
+    }
+
+    /// Returns the longest [`Offsets::shared_recovery_time`] of a group.
+    pub(crate) fn longest_shared_recovery_time(&self, group: &str) -> Option<Duration> {
+        let of_topic = |topic: String| {
+            self.reuses(group, &topic).into_keys().filter_map(|id| self.shared_recovery_time(group, &topic, id)).max()
+        };
+        self.reset.topics_of(group).into_iter().filter_map(of_topic).max()
+    }
+
     /// Forgets the reuses for groups that have stopped, and so remember no offsets.
     pub(crate) fn expire_reuses(&self, now: Instant, is_subscribed: impl Fn(&str, &str) -> bool) {
         let is_old = |reset: &Reset| matches!(reset, Reset::Reuse { since, .. } if now > *since + RECONNECT_TIMEOUT);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use remoting::attributes::{CONSUME_MODE, has_shared_queues};
+use remoting::attributes::{CONSUME_MODE, SHARED, has_shared_queues};
 use remoting::body::fastjson;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupList};
 use remoting::header::Empty;
@@ -84,6 +84,7 @@ impl Handler for UpdateGroupList {
 }
 
 fn set(groups: &Groups, shared_groups: &SharedGroups, requested: Vec<SubscriptionGroupConfig>) -> Reply {
+    let is_shared = |name: &str| groups.get(name).is_some_and(|group| has_shared_queues(&group));
     for group in &requested {
         if let Err(error) = names::check_group(group.name()) {
             return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
@@ -91,13 +92,19 @@ fn set(groups: &Groups, shared_groups: &SharedGroups, requested: Vec<Subscriptio
         if let Err(error) = queue_limit::check(group.retry_queue_nums) {
             return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
         }
-        let sets_mode = group.attributes.iter().flatten().any(|(key, _)| key.strip_prefix('+') == Some(CONSUME_MODE));
-        if sets_mode && !shared_groups.popper.can_redeliver() {
-            let remark = format!("{CONSUME_MODE} needs timerWheelEnable=true on this broker");
-            return Reply::error(ResponseCode::INVALID_PARAMETER, remark);
+        let mode = group.attributes.iter().flatten().find(|(key, _)| key.get(1..) == Some(CONSUME_MODE));
+        let Some((key, value)) = mode else { continue };
+        if key.starts_with('+') && value == SHARED {
+            if !shared_groups.popper.can_redeliver() {
+                let remark = format!("{CONSUME_MODE}={SHARED} needs timerWheelEnable=true on this broker");
+                return Reply::error(ResponseCode::INVALID_PARAMETER, remark);
+            }
+        } else if is_shared(group.name())
+            && let Err(refusal) = shared_groups.check_end_of_sharing(group.name())
+        {
+            return refusal.into();
         }
     }
-    let is_shared = |name: &str| groups.get(name).is_some_and(|group| has_shared_queues(&group));
     let before: Vec<_> = requested.iter().map(|group| (group.name().to_owned(), is_shared(group.name()))).collect();
     match groups.update(requested) {
         Ok(()) => {
