@@ -1,5 +1,6 @@
 //! Groups with `consume.mode=SHARED`.
 
+mod crossings;
 mod member;
 mod operating;
 mod random;
