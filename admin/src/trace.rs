@@ -1,8 +1,11 @@
-//! The traces that clients write about sending and consuming a message.
+//! The traces that clients and the gRPC service write about sending and consuming a message.
 //!
-//! The body of a trace message is a list of events. Each ends with `\x02`, and has `\x01` between its fields.
+//! `remoting::trace` describes their format.
+
+use std::time::Duration;
 
 use config::system_names;
+use remoting::trace::{DEFAULT_REGION, Event, MessageKind, Outcome, Step};
 use serde::Serialize;
 
 use crate::messages::{Found, Index, KeyQuery, Message};
@@ -33,6 +36,9 @@ pub struct TraceEvent {
     pub retries: Option<i32>,
     /// Of [`TraceKind::TransactionEnded`]: such as `COMMIT_MESSAGE`.
     pub transaction_state: Option<String>,
+    /// A delivery and its result have the same value.
+    #[serde(skip)]
+    attempt: Option<String>,
 }
 
 /// The kind of a [`TraceEvent`].
@@ -58,7 +64,10 @@ impl Admin {
     /// The trace topic has no route.
     pub async fn trace(&self, trace_topic: &str, id: &str) -> Result<Found<TraceEvent>, Error> {
         let mut found = self.trace_events(&KeyQuery::new(trace_topic, Index::Key, id)).await?;
-        found.items.sort_by_key(|event| event.timestamp);
+        // The events of one millisecond are in the order in which they can happen.
+        let order = [TraceKind::Sent, TraceKind::TransactionEnded, TraceKind::Received];
+        let rank = |event: &TraceEvent| order.iter().position(|kind| *kind == event.kind).unwrap_or(order.len());
+        found.items.sort_by_key(|event| (event.timestamp, rank(event)));
         Ok(found)
     }
 
@@ -77,27 +86,32 @@ impl Admin {
 
 /// The trace message for a send that began at `timestamp`.
 pub fn of_send(group: &str, message: &NewMessage, sent: &Sent, timestamp: i64, cost_millis: i64) -> NewMessage {
-    let [tag, keys] = [&message.tag, &message.keys].map(|text| text.as_deref().unwrap_or("null"));
-    let fields = [
-        "Pub",
-        &timestamp.to_string(),
-        sent.region.as_deref().unwrap_or("DefaultRegion"),
-        group,
-        &sent.queue.topic,
-        &sent.id,
+    let [tag, keys] = [&message.tag, &message.keys].map(|text| text.as_deref().unwrap_or_default());
+    let step = Step::Sent {
         tag,
-        keys,
-        &sent.queue.address,
-        &message.body.len().to_string(),
-        &cost_millis.to_string(),
-        "0",
-        &sent.offset_id,
-        &sent.is_confirmed().to_string(),
-    ];
-    let mut trace = NewMessage::new(fields.join("\x01") + "\x02");
-    trace.keys =
-        Some([Some(sent.id.as_str()), message.keys.as_deref()].into_iter().flatten().collect::<Vec<_>>().join(" "));
+        store_host: &sent.queue.address,
+        body_bytes: message.body.len(),
+        duration: Duration::from_millis(cost_millis.try_into().unwrap_or(0)),
+        kind: MessageKind::Normal,
+        offset_id: &sent.offset_id,
+        outcome: if sent.is_confirmed() { Outcome::Success } else { Outcome::Failure },
+    };
+    let region = sent.region.as_deref().unwrap_or(DEFAULT_REGION);
+    let event = Event { timestamp, region, group, topic: &sent.queue.topic, message_id: &sent.id, keys, step };
+    let (mut body, mut keys) = (String::new(), String::new());
+    event.write_to(&mut body);
+    event.write_keys_to(&mut keys);
+    let mut trace = NewMessage::new(body);
+    trace.keys = Some(keys.trim_end().to_owned());
     trace
+}
+
+/// Whether `event` is a delivery for which `events` has no result. The consumer still works on the message, or it has
+/// not responded in time.
+#[doc(hidden)]
+pub fn lacks_result(event: &TraceEvent, events: &[TraceEvent]) -> bool {
+    let is_result = |other: &TraceEvent| other.kind == TraceKind::Consumed && other.attempt == event.attempt;
+    event.kind == TraceKind::Received && !events.iter().any(is_result)
 }
 
 fn events(trace: &Message, id: &str) -> Vec<TraceEvent> {
@@ -110,6 +124,7 @@ fn events(trace: &Message, id: &str) -> Vec<TraceEvent> {
 fn parse(text: &str, id: &str, client_host: &str, sent_at: i64) -> Option<TraceEvent> {
     let fields: Vec<&str> = text.split('\x01').take(MAX_FIELDS).collect();
     let field = |index: usize| fields.get(index).copied();
+    let text = |index| field(index).map(str::to_owned);
     let number = |index| field(index)?.parse::<i64>().ok();
     let is_true = |index| field(index) == Some("true");
     // The positions of the id, the time and the group.
@@ -127,19 +142,20 @@ fn parse(text: &str, id: &str, client_host: &str, sent_at: i64) -> Option<TraceE
     let event = TraceEvent {
         kind,
         timestamp: number(time_at).unwrap_or(sent_at),
-        group: field(group_at).map(str::to_owned),
+        group: text(group_at),
         client_host: client_host.to_owned(),
         cost_millis: None,
         success: true,
         retries: None,
         transaction_state: None,
+        attempt: None,
     };
     Some(match kind {
         // Old clients write no offset id before the result.
         TraceKind::Sent => TraceEvent { cost_millis: number(10), success: is_true(12) || is_true(13), ..event },
-        TraceKind::Received => TraceEvent { retries: field(6)?.parse().ok(), ..event },
-        TraceKind::Consumed => TraceEvent { cost_millis: number(3), success: is_true(4), ..event },
-        TraceKind::TransactionEnded => TraceEvent { transaction_state: field(11).map(str::to_owned), ..event },
+        TraceKind::Received => TraceEvent { retries: field(6)?.parse().ok(), attempt: text(4), ..event },
+        TraceKind::Consumed => TraceEvent { cost_millis: number(3), success: is_true(4), attempt: text(1), ..event },
+        TraceKind::TransactionEnded => TraceEvent { transaction_state: text(11), ..event },
         TraceKind::Recalled => TraceEvent { success: is_true(6), ..event },
     })
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use config::spelling;
 use thiserror::Error;
 
 use crate::body::subscription_group::SubscriptionGroupConfig;
@@ -75,6 +76,15 @@ pub fn starts_as_requested(attributes: &Attributes) -> bool {
     attributes.get(CONSUME_START).is_some_and(|value| value == REQUESTED)
 }
 
+/// The attribute that makes the gRPC service write the traces of a topic's messages.
+const TRACE_ENABLED: &str = "trace.enabled";
+
+/// Whether a topic has `trace.enabled=true`.
+#[doc(hidden)]
+pub fn is_traced(attributes: &Attributes) -> bool {
+    attributes.get(TRACE_ENABLED).is_some_and(|value| value == "true")
+}
+
 /// The attribute that limits a group's messages per second on each broker.
 #[doc(hidden)]
 pub const CONSUME_RATE: &str = "consume.rate";
@@ -92,6 +102,9 @@ pub const CONSUME_MODE: &str = "consume.mode";
 /// With this mode, the push consumers of a group share its queues.
 #[doc(hidden)]
 pub const SHARED: &str = "SHARED";
+/// With this mode, each gRPC client of a group gets every message.
+#[doc(hidden)]
+pub const BROADCAST: &str = "BROADCAST";
 /// The attribute that limits the messages of a shared queue that one member holds.
 #[doc(hidden)]
 pub const CONSUME_INFLIGHT: &str = "consume.inflight";
@@ -103,7 +116,19 @@ const MAX_INFLIGHT: i64 = 1000;
 #[doc(hidden)]
 #[inline]
 pub fn has_shared_queues(group: &SubscriptionGroupConfig) -> bool {
-    group.attributes.as_ref().and_then(|attributes| attributes.get(CONSUME_MODE)).is_some_and(|mode| mode == SHARED)
+    consume_mode(group) == Some(SHARED)
+}
+
+/// Whether a group has `consume.mode=BROADCAST`.
+#[doc(hidden)]
+#[inline]
+pub fn is_broadcast(group: &SubscriptionGroupConfig) -> bool {
+    consume_mode(group) == Some(BROADCAST)
+}
+
+#[inline]
+fn consume_mode(group: &SubscriptionGroupConfig) -> Option<&str> {
+    group.attributes.as_ref()?.get(CONSUME_MODE).map(String::as_str)
 }
 
 /// Returns how many messages of a shared queue one member may hold.
@@ -123,10 +148,11 @@ pub const TOPIC: &[Attribute] = &[
         values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
     },
     Attribute { name: RESERVE_TIME, changeable: true, values: Values::Range(-1, i64::MAX) },
-    // The next three attributes do not exist in Java, which keeps unknown attributes unchanged.
+    // The next four attributes do not exist in Java, which keeps unknown attributes unchanged.
     Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
     Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },
     Attribute { name: CONSUME_START, changeable: true, values: Values::OneOf(&[REQUESTED]) },
+    Attribute { name: TRACE_ENABLED, changeable: true, values: Values::OneOf(&["true", "false"]) },
     Attribute { name: "lite.topic.expiration", changeable: true, values: Values::Range(-1, 30 * 24 * 60) },
 ];
 
@@ -142,7 +168,7 @@ pub const GROUP: &[Attribute] = &[
     Attribute { name: "lite.sub.wildcard", changeable: true, values: Values::Any },
     // The following attributes do not exist in Java.
     Attribute { name: CONSUME_RATE, changeable: true, values: Values::Range(1, MAX_CONSUME_RATE) },
-    Attribute { name: CONSUME_MODE, changeable: true, values: Values::OneOf(&[SHARED]) },
+    Attribute { name: CONSUME_MODE, changeable: true, values: Values::OneOf(&[SHARED, BROADCAST]) },
     Attribute { name: CONSUME_INFLIGHT, changeable: true, values: Values::Range(1, MAX_INFLIGHT) },
 ];
 
@@ -176,12 +202,15 @@ pub fn alter(
             }
             (Some(current), Some('-')) => {
                 if !current.contains_key(name) {
-                    return refuse(format!("attempt to delete a nonexistent key: {name}"));
+                    let hint = suggestion(name, current.keys().map(String::as_str));
+                    return refuse(format!("attempt to delete a nonexistent key: {name}{hint}"));
                 }
             }
             _ => return refuse(format!("wrong format key: {name}")),
         }
-        let Some(attribute) = attribute else { return refuse(format!("unsupported key: {name}")) };
+        let Some(attribute) = attribute else {
+            return refuse(format!("unsupported key: {name}{}", suggestion(name, known.iter().map(Attribute::name))));
+        };
         if current.is_some() && !attribute.changeable {
             return refuse(format!("attempt to update an unchangeable attribute. key: {name}"));
         }
@@ -193,6 +222,11 @@ pub fn alter(
         }
     }
     Ok(after)
+}
+
+/// Returns the end of an error that names the attribute which a misspelt `name` stands for. It is empty without one.
+fn suggestion<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    spelling::closest(name, known).map(|closest| format!(" (did you mean {closest}?)")).unwrap_or_default()
 }
 
 impl Values {
@@ -229,6 +263,26 @@ mod tests {
         let altered = alter(TOPIC, Some(&made), &set(&[("+message.type", "NORMAL")])).unwrap();
         assert_eq!(altered, set(&[("message.type", "NORMAL")]));
         assert_eq!(alter(TOPIC, Some(&made), &set(&[("-message.type", "")])).unwrap(), set(&[]));
+    }
+
+    #[test]
+    fn an_error_names_the_right_attribute_or_value() {
+        let current = set(&[("trace.enabled", "true")]);
+        for (known, key, value, error) in [
+            (TOPIC, "+trace.enable", "true", "unsupported key: trace.enable (did you mean trace.enabled?)"),
+            (TOPIC, "+traceEnabled", "true", "unsupported key: traceEnabled (did you mean trace.enabled?)"),
+            (TOPIC, "+trace.enabled", "yes", "value is not in set: [true, false]"),
+            (
+                TOPIC,
+                "-trace.enable",
+                "",
+                "attempt to delete a nonexistent key: trace.enable (did you mean trace.enabled?)",
+            ),
+            (GROUP, "+consumer.mode", "BROADCAST", "unsupported key: consumer.mode (did you mean consume.mode?)"),
+            (GROUP, "+consume.mode", "BROADCASTING", "value is not in set: [SHARED, BROADCAST]"),
+        ] {
+            assert_eq!(alter(known, Some(&current), &set(&[(key, value)])).unwrap_err().to_string(), error);
+        }
     }
 
     #[test]

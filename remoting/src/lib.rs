@@ -22,6 +22,8 @@ pub mod reply;
 pub mod server;
 pub mod sharding;
 pub mod tls;
+#[doc(hidden)]
+pub mod trace;
 pub mod wire;
 
 pub use code::{RequestCode, ResponseCode};

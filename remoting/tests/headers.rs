@@ -125,6 +125,7 @@ fn every_request_code_is_javas() {
     javas.insert("LIST_PENDING_MESSAGES".to_owned(), 900_013);
     javas.insert("CANCEL_SCHEDULED_MESSAGE".to_owned(), 900_014);
     javas.insert("PROMOTE_SHADOW".to_owned(), 900_015);
+    javas.insert("STORE_TRACE".to_owned(), 900_016);
     assert_eq!(ours, javas);
 }
 

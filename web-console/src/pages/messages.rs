@@ -5,6 +5,7 @@ mod detail;
 pub(super) mod list;
 mod lookup;
 pub(super) mod pending;
+mod timeline;
 
 use admin::messages::{Filter, Message, Order, Search, SearchPage};
 use admin::snapshot::TopicKind;

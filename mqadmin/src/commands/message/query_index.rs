@@ -1,7 +1,7 @@
 //! Lists what the brokers' indexes have for a key: messages, or the traces of one.
 
 use admin::messages::{Found, Index, KeyQuery};
-use admin::trace::{TRACE_TOPIC, TraceEvent, TraceKind};
+use admin::trace::{TRACE_TOPIC, TraceEvent, TraceKind, lacks_result};
 use admin::{Error, time};
 use serde::Serialize;
 
@@ -44,7 +44,7 @@ async fn by_key(context: &Context) -> Result<(), Failure> {
 }
 
 pub(super) const QUERY_MSG_TRACE_BY_ID: Command =
-    Command::query("queryMsgTraceById", "Shows who sent and consumed a message, from the clients' traces", |context| {
+    Command::query("queryMsgTraceById", "Shows who sent and consumed a message, from its trace", |context| {
         Box::pin(trace(context))
     })
     .options(&[
@@ -63,14 +63,22 @@ async fn trace(context: &Context) -> Result<(), Failure> {
         let mut groups: Vec<(&str, Vec<&TraceEvent>)> = Vec::new();
         for event in &found.items {
             let group = event.group.as_deref().unwrap_or_default();
+            let is_attempt = event.kind == TraceKind::Consumed || lacks_result(event, &found.items);
             match (event.kind, groups.iter_mut().find(|(name, _)| *name == group)) {
                 (TraceKind::Sent, _) => write_events(out, ["Pub", "#ProducerGroup", "#SendTime"], &[event]),
-                (TraceKind::Consumed, Some((_, events))) => events.push(event),
-                (TraceKind::Consumed, None) => groups.push((group, vec![event])),
+                (_, Some((_, events))) if is_attempt => events.push(event),
+                (_, None) if is_attempt => groups.push((group, vec![event])),
                 _ => {}
             }
         }
-        for (_, events) in java::map_order(groups) {
+        for (kind, name) in [(TraceKind::TransactionEnded, "EndTx"), (TraceKind::Recalled, "Recall")] {
+            let events = Vec::from_iter(found.items.iter().filter(|event| event.kind == kind));
+            if !events.is_empty() {
+                write_events(out, [name, "#ProducerGroup", "#Time"], &events);
+            }
+        }
+        for (_, mut events) in java::map_order(groups) {
+            events.sort_by_key(|event| event.timestamp);
             write_events(out, ["Sub", "#ConsumerGroup", "#ConsumerTime"], &events);
         }
     })
@@ -82,14 +90,15 @@ fn write_events(out: &mut Out, [kind, group_title, time_title]: [&str; 3], event
     };
     row(["#Type", group_title, "#ClientHost", time_title, "#CostTimes", "#Status"]);
     for event in events {
-        row([
-            kind,
-            event.group.as_deref().unwrap_or_default(),
-            &event.client_host,
-            &time::with_seconds(event.timestamp),
-            &format!("{}ms", event.cost_millis.unwrap_or(0)),
-            if event.success { "success" } else { "failed" },
-        ]);
+        let status = match (event.kind, event.transaction_state.as_deref()) {
+            (TraceKind::Received, _) => "no result",
+            (_, Some(state)) => state,
+            _ if event.success => "success",
+            _ => "failed",
+        };
+        let cost = event.cost_millis.map_or_else(|| "-".to_owned(), |millis| format!("{millis}ms"));
+        let group = event.group.as_deref().unwrap_or_default();
+        row([kind, group, &event.client_host, &time::with_seconds(event.timestamp), &cost, status]);
     }
     outln!(out);
 }

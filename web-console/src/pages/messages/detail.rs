@@ -1,16 +1,16 @@
 //! One message: its body, properties, state in each consumer group, and trace.
 
 use admin::messages::{
-    Consumption, ConsumptionState, Found, GroupLocation, GroupState, Message, MessageLocation, MessageState,
-    group_details, property,
+    Consumption, ConsumptionState, GroupLocation, GroupState, Message, MessageLocation, MessageState, group_details,
+    property,
 };
 use admin::text::one_line;
 use admin::topics::{DEAD_LETTER_PREFIX, is_group_topic};
-use admin::trace::{TRACE_TOPIC, TraceEvent, TraceKind};
+use admin::trace::TRACE_TOPIC;
 use admin::{CommandLine, Error, time};
 use maud::{Markup, html};
 
-use super::{body, id_url, list, pending, permalink, search_url};
+use super::{body, id_url, list, pending, permalink, search_url, timeline};
 use crate::action::{Done, Preview};
 use crate::pages::dead_letters;
 use crate::request::Request;
@@ -39,7 +39,7 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
             }
             div.stack {
                 (ui::card("Consumer groups", groups))
-                (ui::card("Trace", events(trace)))
+                (ui::card("Trace", timeline::render(trace)))
             }
         }
     };
@@ -206,45 +206,4 @@ fn groups(request: &Request, message: &Message, consumption: Result<Vec<Consumpt
         .column(Column::text("By committed offset", state))
         .empty(html! { div.empty { "No group consumes " (message.topic) "." } })
         .render(request)
-}
-
-fn events(trace: Result<Found<TraceEvent>, Error>) -> Markup {
-    let (events, failures) = match trace {
-        Ok(Found { items, failures, .. }) => (items, failures),
-        Err(Error::NotFound(_)) => Default::default(),
-        Err(error) => (Vec::new(), vec![error]),
-    };
-    html! {
-        @for error in &failures { (ui::unavailable("Trace", error)) }
-        @if !events.is_empty() {
-            ol.timeline { @for event in &events { (self::event(event)) } }
-        } @else if failures.is_empty() {
-            p.muted {
-                "No trace. It needs " code { "traceTopicEnable=true" } " on a broker, and tracing in the clients."
-            }
-        }
-    }
-}
-
-fn event(event: &TraceEvent) -> Markup {
-    let (tone, what) = match (event.kind, event.success) {
-        (TraceKind::Sent, true) => (Tone::Good, "Sent"),
-        (TraceKind::Sent, false) => (Tone::Critical, "Send failed"),
-        (TraceKind::Received, _) => (Tone::Info, "Received"),
-        (TraceKind::Consumed, true) => (Tone::Good, "Consumed"),
-        (TraceKind::Consumed, false) => (Tone::Critical, "Consumption failed"),
-        (TraceKind::TransactionEnded, _) => (Tone::Info, "Transaction ended"),
-        (TraceKind::Recalled, _) => (Tone::Warning, "Recalled"),
-    };
-    html! {
-        li.(tone.class()) {
-            div { strong { (what) } @if let Some(group) = &event.group { " · " span.name { (list::excerpt(group)) } } }
-            div.muted {
-                (time::format(event.timestamp, "%Y-%m-%d %H:%M:%S%.3f")) " · " (event.client_host)
-                @if let Some(millis) = event.cost_millis { " · " (millis) " ms" }
-                @if let Some(retries @ 1..) = event.retries { " · retry " (retries) }
-                @if let Some(state) = &event.transaction_state { " · " span.name { (list::excerpt(state)) } }
-            }
-        }
-    }
 }
