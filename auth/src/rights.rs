@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::net::IpAddr;
 
 use config::Network;
+use config::member_groups::public_name;
 use config::system_names;
 
 use crate::codes::{Action, Decision, PolicyType, ResourceKind, ResourcePattern};
@@ -98,7 +99,8 @@ fn refusal(user: &str, address: IpAddr, asked: &Asked<'_>, is_denied: bool) -> R
     }
 }
 
-/// A need after two replacements: a retry topic by its group, and a light queue by its topic.
+/// A need after three replacements: a retry topic by its group, a member group by its parent, and a light queue by its
+/// topic.
 struct Asked<'a> {
     kind: ResourceKind,
     name: Option<&'a str>,
@@ -118,9 +120,10 @@ impl<'a> Asked<'a> {
                 const PUB: u16 = 1 << Action::Pub as u16;
                 const SUB: u16 = 1 << Action::Sub as u16;
                 let actions = if actions & PUB != 0 { actions & !PUB | SUB } else { actions };
-                Asked { kind: ResourceKind::Group, name: Some(group), actions }
+                Asked { kind: ResourceKind::Group, name: Some(public_name(group)), actions }
             }
             (ResourceKind::Group, Some(group)) => Asked { kind, name: Some(group), actions },
+            (ResourceKind::Group, None) => Asked { kind, name: name.map(public_name), actions },
             (ResourceKind::Topic, None) => Asked { kind, name: name.map(topic_of), actions },
             _ => Asked { kind, name, actions },
         }
@@ -128,6 +131,9 @@ impl<'a> Asked<'a> {
 }
 
 fn topic_of(name: &str) -> &str {
+    if name.starts_with(system_names::DLQ_PREFIX) {
+        return public_name(name);
+    }
     name.strip_prefix(LITE_PREFIX).and_then(|name| name.split_once('$')).map_or(name, |(topic, _)| topic)
 }
 

@@ -402,7 +402,7 @@ pub struct BrokerConfig {
     "channelExpiredTimeout" channel_expired_timeout: i64 = 120_000, dynamic,
         "Heartbeat timeout after which a client is removed, in ms.";
     "subscriptionExpiredTimeout" subscription_expired_timeout: i64 = 600_000, dynamic,
-        "Time for which consumer lag uses the subscription of a pull or pop, in ms.";
+        "Time for which consumer lag uses the subscription of a pull or pop, and for which an absent gRPC client of a broadcast group keeps its state, in ms.";
     "estimateAccumulation" estimate_accumulation: bool = true, dynamic,
         "Estimate the consumer lag of a group with a filter by sampling.";
     "coldCtrStrategyEnable" cold_ctr_strategy_enable: bool = false, inert,

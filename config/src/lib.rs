@@ -30,6 +30,8 @@ mod listeners;
 pub mod live;
 pub mod live_file;
 pub mod load;
+#[doc(hidden)]
+pub mod member_groups;
 pub mod memory;
 mod message_store;
 mod message_store_paths;

@@ -240,7 +240,7 @@ fn disagreement(record: &Record, settings: &[&Disagreement]) -> Finding {
     let has_mixed_modes =
         settings.iter().any(|it| it.setting.as_ref().is_some_and(|name| name.ends_with(CONSUME_MODE)));
     let (severity, effect) = match has_mixed_modes {
-        true => (Severity::Critical, ", so its members repeat each other's messages"),
+        true => (Severity::Critical, ", so its members repeat each other's messages or miss some"),
         false => (Severity::Warning, ""),
     };
     Finding::new(Cause::BrokersDisagree, severity, subject, format!("The {record} differs between brokers{effect}."))

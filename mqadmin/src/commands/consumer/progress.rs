@@ -6,6 +6,7 @@ use admin::clients::{Stack, version_name};
 use admin::groups::{GroupOverview, GroupProgress, QueueProgress};
 use admin::topics::{Queue, RETRY_PREFIX, route_topic};
 use admin::{Partial, time};
+use config::member_groups::is_topic_of_member;
 use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -111,7 +112,10 @@ fn queues(out: &mut Out, report: &Report) {
 async fn all_groups(context: &Context) -> Result<(), Failure> {
     let admin = context.admin()?;
     let topics = java::set_order(admin.topic_names().await?);
-    let groups = topics.iter().filter_map(|topic| topic.strip_prefix(RETRY_PREFIX)?.split('+').next());
+    let groups = topics
+        .iter()
+        .filter(|topic| !is_topic_of_member(topic))
+        .filter_map(|topic| topic.strip_prefix(RETRY_PREFIX)?.split('+').next());
     let mut seen = BTreeSet::new();
     let groups = groups.filter(|group| seen.insert(*group)).map(str::to_owned).collect();
     let Partial { value: groups, brokers } = admin.group_overviews(groups).await?.into_iter().collect();
