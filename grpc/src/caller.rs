@@ -93,6 +93,11 @@ impl Caller {
         Caller { rpc, peer, deadline, started, metadata: values.join("\n").into(), connection: None, namespace: None }
     }
 
+    /// Returns this sender for a request that outlives its call.
+    pub(crate) fn without_call(&self) -> Caller {
+        Caller { deadline: None, connection: None, ..self.clone() }
+    }
+
     /// Returns the bytes that this keeps on the heap.
     pub(crate) fn metadata_bytes(&self) -> usize {
         self.metadata.len()
@@ -123,9 +128,10 @@ impl Caller {
         self.text(Key::Namespace)
     }
 
-    /// Whether the service sends a request for itself. It reads a half message, which a producer may not.
+    /// Whether the service sends a request for itself. It reads a half message or stores a trace, which a client may not.
     pub fn is_request_of_service(&self, request: &Command) -> bool {
         self.rpc == Rpc::EndTransaction && request.code == RequestCode::VIEW_MESSAGE_BY_ID.0
+            || request.code == RequestCode::STORE_TRACE.0
     }
 
     /// The language of the SDK.

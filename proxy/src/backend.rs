@@ -65,6 +65,10 @@ impl Backend for CheckedBackend {
         self.remote.sharded_route(topic)
     }
 
+    fn is_traced(&self, topic: &str) -> bool {
+        self.remote.is_traced(topic)
+    }
+
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {
         self.remote.group(group, topic)
     }

@@ -7,7 +7,7 @@ use config::ProxyConfig;
 use grpc::backend::Backend;
 use grpc::remote::Remote;
 use grpc::{Rpc, Service};
-use program::metrics::{Exported, Metric, Output, PROCESS, Settings, gauge, histogram};
+use program::metrics::{Exported, Metric, Output, PROCESS, Settings, counter, gauge, histogram};
 
 use crate::gateway::Gateway;
 
@@ -18,6 +18,9 @@ static METRICS: &[Metric<Arc<Exporter>>] = &[
     }),
     gauge("rocketmq_grpc_open_calls", &["method"], "gRPC calls in progress, long polls included.", |proxy, series| {
         Rpc::ALL.iter().for_each(|rpc| series.add(&[rpc.name()], proxy.service.statistics().open_calls(*rpc)));
+    }),
+    counter("rocketmq_grpc_trace_events_dropped_total", &[], "Trace events that were not stored.", |proxy, series| {
+        series.add(&[], proxy.service.statistics().dropped_trace_events());
     }),
     histogram(
         "rocketmq_grpc_latency_milliseconds",

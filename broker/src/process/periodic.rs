@@ -16,6 +16,7 @@ use crate::consume::pull::cold_limits;
 use crate::reports::backlog::RetentionGuard;
 use crate::requests::handlers::restore_subscriptions;
 use crate::roles::failover::{CopiedCounter, LogRepair};
+use crate::roles::member_expiry::MemberExpiry;
 use crate::wiring::parts::Parts;
 use crate::wiring::retry_transfer::RetryTransfer;
 
@@ -121,6 +122,9 @@ impl TaskSpawner<'_> {
         self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());
         self.every("topics-save", |_| SECOND, retry_topic_saves);
         self.every("retry-topic-owners", |_| SECOND, reconcile_retry_topics(self.parts));
+        let mut members = MemberExpiry::new(self.parts.deleter());
+        let interval = |parts: &Parts| millis(parts.config.load().subscription_expired_timeout / 10).min(60 * SECOND);
+        self.every("member-group-expiry", interval, move |_, now| off_worker(|| members.run(now.monotonic)));
         let retries = RetryTransfer::new(self.parts);
         self.every("retry-transfer", |_| SECOND, move |_, _| retries.run());
         let mut guard = RetentionGuard::new(self.parts);

@@ -107,6 +107,29 @@ impl Deleter {
         Ok(())
     }
 
+    /// Deletes member groups with their offsets, retries and dead letters.
+    ///
+    /// The store records only the deletion of their topics, because it keeps a record as long as its commit log. Offsets
+    /// that a recovery restores expire again.
+    pub(crate) fn delete_member_groups(&self, groups: BTreeSet<String>) -> Result<(), DeleteError> {
+        let topics = || {
+            let mut topics = self.retry_topics(|owner| groups.contains(&*owner.group));
+            let own = groups.iter().flat_map(|group| [names::retry_topic(group), names::dlq_topic(group)]);
+            topics.extend(own.filter(|topic| self.topics.contains(topic)));
+            topics
+        };
+        if !topics().is_empty() {
+            let deleted = self.delete(|| Targets { topics: topics(), groups: BTreeSet::new() })?;
+            self.link.delete_routes(deleted.topics);
+        }
+        let _running = self.topics.deletion_lock.running.lock();
+        let deletion = self.topics.deletion_lock.exclusive(|| Targets { topics: BTreeSet::new(), groups });
+        self.groups.forget_members(&deletion.targets.groups);
+        self.popper.forget(&deletion.targets);
+        self.forget_progress(&deletion.targets);
+        Ok(self.offsets.persist()?)
+    }
+
     /// Deletes only the settings of a group. If it is created again, it continues where it was. As in Java, a lite group
     /// always loses its offsets.
     pub(crate) fn delete_group_settings(&self, group: &str) -> Result<(), DeleteError> {

@@ -6,3 +6,4 @@ pub mod arrivals;
 pub mod controller_link;
 pub(crate) mod deletion;
 pub mod failover;
+pub(crate) mod member_expiry;

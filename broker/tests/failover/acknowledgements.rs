@@ -34,6 +34,7 @@ const HARMLESS: &[(&[Code], &str)] = &[
     (&[Code::LOCK_BATCH_MQ], "its handler waits for a new lock; a lost renewal leaves the lock that was granted"),
     (&[Code::LITE_SUBSCRIPTION_CTL, Code::RESTORE_LITE_SUBSCRIPTION], "it is repeated to a new master"),
     (&[Code::NOTIFICATION, Code::POLLING_INFO, Code::TRIGGER_LITE_DISPATCH], "it stores nothing"),
+    (&[Code::STORE_TRACE], "traces may have gaps, and no client waits for them"),
     (&[Code::CANCEL_LONG_POLL], "it stores nothing"),
     (&[Code::SYNC_GROUP_CREATION_TIME], "it precedes the pop, whose offset is replicated with it"),
     (&[Code::GET_CONSUMER_LIST_BY_GROUP, Code::QUERY_ASSIGNMENT, Code::CONSUME_MESSAGE_DIRECTLY], "it stores nothing"),

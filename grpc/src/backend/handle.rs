@@ -4,7 +4,7 @@
 //! start offset | pop time | invisible time | revive queue | topic kind | broker | queue id | offset | log offset
 //! ```
 //!
-//! A tenth word, which Java ignores, marks automatic renewal.
+//! A tenth word, which Java ignores, marks automatic renewal. The service may append further words (`handle_notes`).
 
 use std::borrow::Cow;
 use std::fmt;

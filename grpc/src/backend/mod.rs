@@ -47,6 +47,12 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { Ok(Arc::new(ShardedRoute::new(self.route(topic).await?, &QueueLayout::default(), None))) })
     }
 
+    /// Whether a topic has `trace.enabled=true`, as far as the lookups of its route have shown. It never waits.
+    #[doc(hidden)]
+    fn is_traced(&self, _topic: &str) -> bool {
+        false
+    }
+
     /// The settings of a consumer group, from a broker of `topic` if one is given. The group is created if the broker
     /// allows that.
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>>;

@@ -28,6 +28,7 @@ use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::ProxyConfig;
@@ -45,7 +46,7 @@ use remoting::client::{Client, ClientError, ClientOptions};
 use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
 use remoting::sharding::{LAYOUT_TIMEOUT, QueueLayout};
-use remoting::{Command, RequestCode, ResponseCode, SerializeType};
+use remoting::{Command, RequestCode, ResponseCode, SerializeType, attributes};
 use tokio::time::{Instant, timeout_at};
 
 use broker::RemoteBroker;
@@ -112,7 +113,9 @@ struct Shared {
     /// As `routes`.
     sharded_routes: Cache<(Arc<TopicRouteData>, Arc<ShardedRoute>)>,
     is_authorized: Option<Arc<IsAuthorized>>,
-    types: Cache<TopicType>,
+    topics: Cache<TopicSettings>,
+    /// False until a traced topic is loaded, which saves calls a lookup.
+    has_traced_topics: AtomicBool,
     groups: Cache<Arc<SubscriptionGroupConfig>>,
     /// By address, because the next master of a replica group may have another port.
     grpc_ports: Cache<GrpcEndpoint>,
@@ -120,6 +123,13 @@ struct Shared {
     prober: Arc<Prober>,
     /// The names of the brokers that get [`SLOW_BROKER_HEDGE_DELAY`].
     slow_brokers: Mutex<HashSet<String>>,
+}
+
+/// What the service needs from the attributes of a topic.
+#[derive(Clone, Copy)]
+struct TopicSettings {
+    topic_type: TopicType,
+    is_traced: bool,
 }
 
 /// What a master reports about its gRPC service.
@@ -172,7 +182,8 @@ impl Remote {
             routes: Cache::new(routes, refresh.min(REQUEST_TIMEOUT)),
             sharded_routes: Cache::new(routes, refresh),
             is_authorized,
-            types: Cache::new(
+            has_traced_topics: AtomicBool::new(false),
+            topics: Cache::new(
                 count(config.topic_config_cache_max_num),
                 seconds(config.topic_config_cache_refresh_seconds),
             ),
@@ -349,17 +360,20 @@ impl Remote {
         }
     }
 
-    async fn load_type(self, topic: String) -> Result<TopicType, LoadError> {
+    async fn load_topic(self, topic: String) -> Result<TopicSettings, LoadError> {
         let request = Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", &topic);
         let accept = |response| {
             let config: TopicConfig = fastjson::from_slice(&Error::check(response)?.body).map_err(malformed)?;
-            Ok(TopicType::of(&config.attributes))
+            let is_traced = attributes::is_traced(&config.attributes);
+            self.0.has_traced_topics.fetch_or(is_traced, Ordering::Relaxed);
+            Ok(TopicSettings { topic_type: TopicType::of(&config.attributes), is_traced })
         };
         self.ask(Some(&topic), request, accept).await
     }
 
     async fn build_route(&self, topic: &str, data: &TopicRouteData) -> Result<Arc<TopicRoute>, Error> {
-        let topic_type = self.0.types.get(topic, || self.clone().load_type(topic.to_owned())).await?;
+        let TopicSettings { topic_type, .. } =
+            self.0.topics.get(topic, || self.clone().load_topic(topic.to_owned())).await?;
         let brokers = self.broker_routes(data).await;
         Ok(Arc::new(TopicRoute::with_order_conf(topic_type, brokers, data.order_topic_conf.as_deref())))
     }
@@ -432,6 +446,10 @@ impl Backend for Remote {
             }
             Ok(route)
         })
+    }
+
+    fn is_traced(&self, topic: &str) -> bool {
+        self.0.has_traced_topics.load(Ordering::Relaxed) && self.0.topics.peek(topic).is_some_and(|it| it.is_traced)
     }
 
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {

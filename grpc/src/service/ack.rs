@@ -6,9 +6,12 @@ use std::time::Duration;
 use config::ProxyConfig;
 use futures_util::future::join_all;
 use remoting::body::diagnostics::{CLOCK_ENTRY, CLOCK_SINCE_FIELD};
+use remoting::trace::Outcome;
 use remoting::{Command, RequestCode};
 
+use super::handle_notes::{Attempt, ConsumerKind, HandleNotes};
 use super::request::BROKER_TIMEOUT;
+use super::trace::Subject;
 use super::{Service, millis, validate};
 use crate::backend::{Broker, Lease, ReceiptHandle, Redelivery};
 use crate::proto::{AckMessageEntry, AckMessageResultEntry, Code, Status};
@@ -58,13 +61,18 @@ impl Service {
         // Java requires only the group, but a forged handle would copy any message of the topic into its retry topic.
         self.authorize_subscription(caller, group, topic, None).await?;
 
-        let handle = request.receipt_handle.parse()?;
-        let lease = Lease { group, topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
+        let (handle, notes) = (request.receipt_handle.parse()?, HandleNotes::of(&request.receipt_handle));
+        let lease =
+            Lease { group: &notes.group(group), topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
         let redelivery = if request.suspend() { Redelivery::Suspended } else { Redelivery::Retry };
         let broker = self.broker_of_lease(caller, lease).await?;
         let changed = broker.change_visibility(caller, lease, invisible_time, redelivery).await;
         let changed = changed.map_err(|error| self.lease_error(&handle, error))?;
-        let receipt_handle = ReceiptHandle { log_offset: handle.log_offset, ..changed }.to_string();
+        let is_failure = |attempt: &Attempt| attempt.consumer == ConsumerKind::Push && redelivery == Redelivery::Retry;
+        if let Some(attempt) = notes.attempt.filter(is_failure) {
+            self.trace_result(caller, subject(lease, group, &request.message_id), attempt, Outcome::Failure);
+        }
+        let receipt_handle = format!("{}{notes}", ReceiptHandle { log_offset: handle.log_offset, ..changed });
         Ok(proto::ChangeInvisibleDurationResponse { status: Some(Status::ok()), receipt_handle })
     }
 
@@ -76,10 +84,15 @@ impl Service {
         entry: AckMessageEntry,
     ) -> AckMessageResultEntry {
         let result = async {
-            let handle = entry.receipt_handle.parse()?;
-            let lease = Lease { group, topic, lite_topic: non_empty(&entry.lite_topic), handle: &handle };
+            let (handle, notes) = (entry.receipt_handle.parse()?, HandleNotes::of(&entry.receipt_handle));
+            let lease =
+                Lease { group: &notes.group(group), topic, lite_topic: non_empty(&entry.lite_topic), handle: &handle };
             let broker = self.broker_of_lease(caller, lease).await?;
-            broker.acknowledge(caller, lease).await.map_err(|error| self.lease_error(&handle, error))
+            broker.acknowledge(caller, lease).await.map_err(|error| self.lease_error(&handle, error))?;
+            if let Some(attempt) = notes.attempt {
+                self.trace_result(caller, subject(lease, group, &entry.message_id), attempt, Outcome::Success);
+            }
+            Ok::<_, Error>(())
         };
         let status = Some(result.await.map_or_else(Status::from, |()| Status::ok()));
         AckMessageResultEntry { message_id: entry.message_id, receipt_handle: entry.receipt_handle, status }
@@ -124,6 +137,11 @@ impl Service {
         };
         Error { code, ..error }
     }
+}
+
+/// Returns the subject of a trace event. `group` is the one that the client has named.
+pub(super) fn subject<'a>(lease: Lease<'a>, group: &'a str, message_id: &'a str) -> Subject<'a> {
+    Subject { broker: &lease.handle.broker, topic: lease.topic, group, message_id, keys: "" }
 }
 
 pub(super) fn non_empty(text: &Option<String>) -> Option<&str> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Action, Need, ResourceKind};
+use config::member_groups::MemberId;
 use futures_util::future::join_all;
 use remoting::body::fastjson;
 use remoting::{Command, RequestCode};
@@ -109,11 +110,15 @@ impl Service {
         caller: &Caller,
         session: &Arc<Session>,
         group: &str,
+        member: Option<MemberId>,
         client_type: ClientType,
         broker: &Arc<dyn Broker>,
     ) -> Result<Link, Error> {
-        if session.profile().membership(group).is_none() {
-            session.update(|profile| join_if_new(profile, group, client_type))?;
+        if session.profile().membership(group).is_none_or(|known| known.member != member) {
+            session.update(|profile| {
+                let known = profile.membership(group).cloned();
+                profile.join(Membership { member, ..known.unwrap_or_else(|| Membership::new(group, client_type)) });
+            })?;
         }
         self.register_with(caller, session, broker).await
     }
@@ -127,7 +132,8 @@ impl Service {
         if let Some(local) = self.backend.local() {
             self.link(caller, session, &local)?;
         }
-        if self.direct_broker().is_none() {
+        // A broker starts a member group at its first heartbeat, and deletes it some time after the last one.
+        if self.direct_broker().is_none() || profile.groups.iter().any(|membership| membership.member.is_some()) {
             // A broker that is not found now is linked by a later heartbeat or on first use.
             let _ = tokio::time::timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile)).await;
         }
@@ -197,9 +203,9 @@ async fn register(caller: &Caller, session: &Session, profile: &Profile, link: &
 
 /// Lets brokers redeliver a consumer's messages at once. After a failure they notice the closed connection.
 async fn unregister(caller: &Caller, client_id: &str, profile: &Profile, links: &[Link]) {
-    for membership in &profile.groups {
+    for group in profile.groups.iter().flat_map(Membership::groups) {
         let request = Command::request(RequestCode::UNREGISTER_CLIENT).field("clientID", client_id);
-        call_all(caller, links, request.field("consumerGroup", &membership.group)).await;
+        call_all(caller, links, request.field("consumerGroup", group)).await;
     }
 }
 

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use remoting::header::REQUIRE_COPY;
+use remoting::trace::Outcome;
 use remoting::{Command, RequestCode};
 use store::record::{MAGIC_V1, MAGIC_V2, PHYS_OFFSET, RecordView};
 
-use super::ack::non_empty;
+use super::ack::{non_empty, subject};
+use super::handle_notes::HandleNotes;
 use super::request::BROKER_TIMEOUT;
 use super::{Service, message, validate};
 use crate::backend::{Broker, Lease, TopicKind};
@@ -23,8 +25,9 @@ impl Service {
         let (topic, group) = (validate::topic(&request.topic)?, validate::group(&request.group)?);
         self.authorize_subscription(caller, group, topic, None).await?;
 
-        let handle = request.receipt_handle.parse()?;
-        let lease = Lease { group, topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
+        let (handle, notes) = (request.receipt_handle.parse()?, HandleNotes::of(&request.receipt_handle));
+        let lease =
+            Lease { group: &notes.group(group), topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
         if handle.log_offset < 0 {
             return Err(Error::new(Code::InvalidReceiptHandle, "commit log offset is empty"));
         }
@@ -36,6 +39,9 @@ impl Service {
             return Err(Error::new(Code::Forbidden, reason));
         }
         forward(caller, &broker, lease, &request.message_id).await.map_err(|error| self.lease_error(&handle, error))?;
+        if let Some(attempt) = notes.attempt {
+            self.trace_result(caller, subject(lease, group, &request.message_id), attempt, Outcome::Failure);
+        }
         Ok(proto::ForwardMessageToDeadLetterQueueResponse { status: Some(Status::ok()) })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use config::member_groups::MemberId;
+use remoting::attributes::is_broadcast;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 
 use super::Service;
@@ -32,6 +34,11 @@ impl Group {
     /// Brokers discard the dead letters of a group without retry queues.
     pub(super) fn stores_dead_letters(&self) -> bool {
         self.0.retry_queue_nums > 0
+    }
+
+    /// Returns the id under which a client consumes, if the group broadcasts.
+    pub(super) fn member(&self, client_id: &str) -> Option<MemberId> {
+        is_broadcast(&self.0).then(|| MemberId::of_client(client_id))
     }
 
     /// The parent of the lite topics that the group consumes; `None` for a regular group.

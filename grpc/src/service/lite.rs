@@ -65,8 +65,9 @@ impl Service {
         let route = self.backend.route(topic).await?;
         let updates = route.brokers.iter().filter(|broker| is_readable(broker)).map(|broker| async {
             let broker = self.backend.broker(&broker.name, topic).await?;
-            let link =
-                self.register_consumer(caller, &session, group_name, ClientType::LitePushConsumer, &broker).await?;
+            let link = self
+                .register_consumer(caller, &session, group_name, None, ClientType::LitePushConsumer, &broker)
+                .await?;
             Error::check(link.connection.call(caller, command.clone(), SYNC_TIMEOUT).await?)
         });
         join_all(updates).await.into_iter().reduce(Result::and).ok_or_else(no_readable_queue)??;

@@ -65,6 +65,8 @@ enum Body {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Receipt<'a> {
     pub(super) handle: &'a ReceiptHandle,
+    /// The text of the [`HandleNotes`](super::handle_notes::HandleNotes).
+    pub(super) notes: &'a str,
     /// See [`Delivery::redeliveries`](crate::backend::Delivery::redeliveries).
     pub(super) redeliveries: i32,
 }
@@ -252,7 +254,7 @@ fn write_system_properties(
         out.timestamp(11, millis);
     }
     if let Some(receipt) = receipt {
-        out.display(12, receipt.handle);
+        out.nested(12, |handle| handle.append(receipt.handle, receipt.notes));
     }
     if view.queue_id() != 0 {
         out.integer(13, view.queue_id().into());

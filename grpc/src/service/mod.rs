@@ -4,6 +4,7 @@ mod ack;
 mod clients;
 mod dead_letter;
 mod groups;
+mod handle_notes;
 mod lite;
 mod message;
 mod namespaces;
@@ -17,6 +18,7 @@ mod route;
 mod send;
 mod sessions;
 mod telemetry;
+mod trace;
 mod transaction;
 mod validate;
 
@@ -48,6 +50,7 @@ pub struct Service {
     sessions: Sessions,
     queue_selector: send::QueueSelector,
     lite_rate_limiter: lite::RateLimiter,
+    traces: trace::Buffer,
 }
 
 impl Service {
@@ -71,16 +74,21 @@ impl Service {
             sessions: Sessions::new(Budget::process()),
             queue_selector: send::QueueSelector::default(),
             lite_rate_limiter: lite::RateLimiter::default(),
+            traces: trace::Buffer::default(),
         })
     }
 
-    /// Removes the sessions of clients that have gone, until `stop` is cancelled. Then it closes all sessions.
+    /// Removes the sessions of clients that have gone, and stores traces, until `stop` is cancelled. Then it closes all
+    /// sessions.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let timeout = millis(self.config.channel_expired_timeout);
         let interval = (timeout / 4).clamp(Duration::from_millis(10), Duration::from_secs(1));
-        while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
-            self.expire_sessions(timeout);
-        }
+        let expire_sessions = async {
+            while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+                self.expire_sessions(timeout);
+            }
+        };
+        tokio::join!(expire_sessions, self.store_traces(&stop));
         self.sessions.clear();
     }
 }

@@ -6,9 +6,11 @@ use auth::Action;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use remoting::header::RecallMessage;
+use remoting::trace::Step;
 use remoting::{Command, RequestCode};
 
 use super::request::BROKER_TIMEOUT;
+use super::trace::{PRODUCER_GROUP, Subject};
 use super::{Service, validate};
 use crate::backend::TopicType;
 use crate::proto::{self, Code, Status};
@@ -40,6 +42,10 @@ impl Service {
         let broker = self.backend.broker(&name, topic).await?;
         let response = Error::check(broker.call(caller, recall, BROKER_TIMEOUT).await?)?;
         let message_id = response.get("msgId").unwrap_or_default().to_owned();
+        if self.backend.is_traced(topic) {
+            let subject = Subject { broker: &name, topic, group: PRODUCER_GROUP, message_id: &message_id, keys: "" };
+            self.trace(caller, subject, store::clock::now_millis(), Step::Recalled);
+        }
         Ok(proto::RecallMessageResponse { status: Some(Status::ok()), message_id })
     }
 }

@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use config::ProxyConfig;
 use remoting::body::topic::PERM_READ;
+use remoting::trace::AttemptId;
+use store::clock::now_millis;
 use tokio::time::Instant;
 
 use self::batch::{Batch, Recipient};
 use super::ack::check_invisible_time;
+use super::handle_notes::{Attempt, ConsumerKind, HandleNotes};
 use super::message::Streamed;
 use super::sessions::{Origin, Receipt, Session};
 use super::{Responses, Service, millis, validate};
@@ -32,6 +35,7 @@ const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 struct Consumer<'a> {
     caller: &'a Caller,
     session: &'a Arc<Session>,
+    /// The client's member group, if its group broadcasts.
     group: &'a str,
     topic: &'a str,
     route: &'a TopicRoute,
@@ -98,7 +102,9 @@ impl Service {
         } else {
             ReceiveMode::Concurrent
         };
-        let consumer = Consumer { caller, session: &session, group: group_name, topic, route: &route };
+        let mut notes = HandleNotes { member: group.member(client_id), attempt: None };
+        let own_group = notes.group(group_name);
+        let consumer = Consumer { caller, session: &session, group: &own_group, topic, route: &route };
         let has_other_brokers = route.brokers.len() > 1 && !is_lite;
         // A push consumer has a receive open for each broker.
         let watches_other_brokers = has_other_brokers && !request.auto_renew;
@@ -107,8 +113,8 @@ impl Service {
         }
         let mut renewal = Renewal::Manual;
         if !session.is_terminated() {
-            self.register_consumer(caller, &session, group_name, client_type(is_lite, request.auto_renew), &broker)
-                .await?;
+            let client_type = client_type(is_lite, request.auto_renew);
+            self.register_consumer(caller, &session, group_name, notes.member, client_type, &broker).await?;
             if is_renewed {
                 let id = ReceiveId(fastrand::u64(..));
                 renewal = Renewal::Automatic { limit: millis(config.renew_max_time_millis), id };
@@ -119,12 +125,12 @@ impl Service {
             self.sync_group_start(consumer, &broker, start + polling_time).await?;
         }
 
-        let origin = Origin::new(group_name, (topic, named_broker, queue.id), attempt_id);
+        let origin = Origin::new(&own_group, (topic, named_broker, queue.id), attempt_id);
         let receipts = session.receipts_for_receive(origin, broker.name(), start);
         let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
         let timeout = polling_time.saturating_sub(start.elapsed());
         let receive = Receive {
-            group: group_name,
+            group: &own_group,
             topic,
             client_id,
             max_messages,
@@ -144,12 +150,17 @@ impl Service {
         if deliveries.is_empty() {
             return Err(Error::new(Code::MessageNotFound, "no new message"));
         }
+        if self.backend.is_traced(topic) {
+            let consumer = if request.auto_renew { ConsumerKind::Push } else { ConsumerKind::Simple };
+            notes.attempt = Some(Attempt { id: AttemptId(fastrand::u64(..)), started_at: now_millis(), consumer });
+        }
         let recipient = Recipient {
             service: self.clone(),
             caller: caller.clone(),
             broker: broker.clone(),
             group: group_name.to_owned(),
             topic: topic.to_owned(),
+            notes,
             lite_session: is_lite.then(|| session.clone()),
         };
         let mut batch = Batch::new(recipient, deliveries);

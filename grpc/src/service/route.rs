@@ -35,7 +35,7 @@ impl Service {
     ) -> Result<proto::QueryRouteResponse, Error> {
         let topic = validate::topic(&request.topic)?;
         self.authorize_topic(caller, topic, &[Action::Pub, Action::Sub]).await?;
-        let route = self.backend.route(topic).await?;
+        let route = self.backend.route(topic).await.map_err(|error| self.explain_missing(topic, error))?;
         let dialled = dialled(caller, request.endpoints);
         let mut queues = QueueList::default();
         for (broker, direct) in route.brokers.iter().zip(self.direct_endpoints(caller, topic, &route, &dialled).await) {
@@ -49,6 +49,20 @@ impl Service {
         }
         namespaces::unqualify(caller, &mut queues.queues);
         Ok(proto::QueryRouteResponse { status: Some(Status::ok()), message_queues: queues.queues })
+    }
+
+    /// Adds the command that creates a topic to the error that it is missing. gRPC clients never create topics.
+    #[cold]
+    pub(super) fn explain_missing(&self, topic: &str, mut error: Error) -> Error {
+        if error.code == Code::TopicNotFound {
+            // A valid topic name has no quote, but a shell would interpret its `|`.
+            let quote = if topic.contains('|') { "'" } else { "" };
+            error.message += &format!(
+                "\nCreate the topic with `mqadmin updateTopic -n NAME_SERVER -c CLUSTER -t {quote}{topic}{quote} \
+                 -a +message.type=NORMAL`, or with the type FIFO, DELAY or TRANSACTION."
+            );
+        }
+        error
     }
 
     pub(crate) async fn query_assignment(

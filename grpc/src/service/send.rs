@@ -5,6 +5,7 @@
 
 mod message;
 mod selector;
+mod trace;
 mod wire;
 
 use std::sync::Arc;
@@ -61,10 +62,10 @@ impl Service {
 
         let (sharded, unsharded);
         let target = if messages.iter().any(|message| message.sharding_key.is_some()) {
-            sharded = self.backend.sharded_route(topic).await?;
+            sharded = self.backend.sharded_route(topic).await.map_err(|error| self.explain_missing(topic, error))?;
             Target { topic, route: &sharded.route, sharded: Some(&sharded) }
         } else {
-            unsharded = self.backend.route(topic).await?;
+            unsharded = self.backend.route(topic).await.map_err(|error| self.explain_missing(topic, error))?;
             Target { topic, route: &unsharded, sharded: None }
         };
         if !topic.starts_with(RETRY_PREFIX) && !topic.starts_with(DLQ_PREFIX) {
@@ -75,6 +76,9 @@ impl Service {
         for batch in messages.chunks(if self.is_batch(topic, &messages) { messages.len() } else { 1 }) {
             match self.store(caller, target, batch).await {
                 Ok((broker, sent)) => {
+                    if self.backend.is_traced(topic) {
+                        self.trace_send(caller, target, broker, batch, &sent);
+                    }
                     entries.extend((0..).zip(batch).map(|(index, message)| stored(message, broker, &sent, index)));
                 }
                 Err(error) if entries.is_empty() => return Err(error),

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use auth::Action;
 use config::system_names::HALF_TOPIC;
 use remoting::header::{EndTransaction, ViewMessage};
+use remoting::trace::{Resolution, Step};
 use remoting::{Command, RequestCode, ResponseCode};
+use store::clock::now_millis;
 use store::record::{RecordView, sys_flag};
 
 use super::request::BROKER_TIMEOUT;
+use super::trace::{PRODUCER_GROUP, Subject};
 use super::{Service, validate};
 use crate::proto::{self, Code, Status, TransactionResolution, TransactionSource};
 use crate::{Caller, Error};
@@ -65,9 +68,9 @@ impl Service {
             invalid_id("the transaction id was issued by another server; a transaction check will resolve it")
         })?;
         let ok = proto::EndTransactionResponse { status: Some(Status::ok()) };
-        let commit_or_rollback = match request.resolution() {
-            TransactionResolution::Commit => sys_flag::TRANSACTION_COMMIT,
-            TransactionResolution::Rollback => sys_flag::TRANSACTION_ROLLBACK,
+        let (commit_or_rollback, resolution) = match request.resolution() {
+            TransactionResolution::Commit => (sys_flag::TRANSACTION_COMMIT, Resolution::Commit),
+            TransactionResolution::Rollback => (sys_flag::TRANSACTION_ROLLBACK, Resolution::Rollback),
             // The transaction stays open until the next check.
             TransactionResolution::Unspecified => return Ok(ok),
         };
@@ -81,9 +84,12 @@ impl Service {
             ResponseCode::SYSTEM_ERROR | ResponseCode::NO_PERMISSION => None,
             _ => Some(Error::check(half)?.body),
         };
-        if !half.is_some_and(|half| is_half_message(&half, id, topic, &request.message_id)) {
+        let half = half.as_deref().and_then(|half| RecordView::parse(half).ok());
+        let Some(half) = half.filter(|half| is_half_message(half, id, topic, &request.message_id)) else {
             return Err(invalid_id("the topic has no transaction with this transaction id and message id"));
-        }
+        };
+        // A consumer may get the message before the broker's response is here.
+        let (started_at, is_from_check) = (now_millis(), request.source() == TransactionSource::SourceServerCheck);
 
         let end = EndTransaction {
             bname: Some(id.broker.into()),
@@ -92,7 +98,7 @@ impl Service {
             tran_state_table_offset: id.queue_offset,
             commit_log_offset: id.log_offset,
             commit_or_rollback,
-            from_transaction_check: request.source() == TransactionSource::SourceServerCheck,
+            from_transaction_check: is_from_check,
             msg_id: Some(request.message_id.as_str().into()),
             transaction_id: Some(request.message_id.as_str().into()),
             ..EndTransaction::default()
@@ -103,20 +109,29 @@ impl Service {
             let reason = "the recovery duration of the transaction has passed; a transaction check will resolve it";
             return Err(Error::new(Code::BadRequest, reason));
         }
-        Error::check(response).map(|_| ok)
+        Error::check(response)?;
+        if self.backend.is_traced(topic) {
+            let step = Step::TransactionEnded {
+                tag: half.properties().get("TAGS").unwrap_or_default(),
+                store_host: &half.store_host().to_string(),
+                transaction_id: &request.transaction_id,
+                resolution,
+                is_from_check,
+            };
+            self.trace(caller, Subject::of_record(id.broker, topic, PRODUCER_GROUP, &half), started_at, step);
+        }
+        Ok(ok)
     }
 }
 
 /// Whether a record is the half message that a request means. Brokers compare only the producer group, which a
 /// remoting client may name after any topic. After a crash or a failover, another message may have the same offsets.
-fn is_half_message(record: &[u8], id: TransactionId<'_>, topic: &str, message_id: &str) -> bool {
-    RecordView::parse(record).is_ok_and(|view| {
-        let properties = view.properties();
-        view.topic_bytes() == HALF_TOPIC.as_bytes()
-            && view.queue_offset() == id.queue_offset
-            && properties.get("REAL_TOPIC") == Some(topic)
-            && properties.get("UNIQ_KEY").is_none_or(|key| message_id.is_empty() || key == message_id)
-    })
+fn is_half_message(record: &RecordView<'_>, id: TransactionId<'_>, topic: &str, message_id: &str) -> bool {
+    let properties = record.properties();
+    record.topic_bytes() == HALF_TOPIC.as_bytes()
+        && record.queue_offset() == id.queue_offset
+        && properties.get("REAL_TOPIC") == Some(topic)
+        && properties.get("UNIQ_KEY").is_none_or(|key| message_id.is_empty() || key == message_id)
 }
 
 fn invalid_id(reason: &str) -> Error {

@@ -1,7 +1,7 @@
 //! Counts connections and calls for metrics.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use remoting::histogram::{Buckets, Histogram};
@@ -20,6 +20,7 @@ const MAX_CODES: usize = 64;
 #[derive(Debug)]
 pub struct Statistics {
     connections: AtomicUsize,
+    dropped_trace_events: AtomicU64,
     /// In the order of [`Rpc::ALL`].
     methods: Vec<Method>,
 }
@@ -34,7 +35,11 @@ struct Method {
 impl Default for Statistics {
     fn default() -> Self {
         let method = |_| Method { open: AtomicUsize::new(0), durations: std::array::from_fn(|_| OnceLock::new()) };
-        Statistics { connections: AtomicUsize::new(0), methods: Rpc::ALL.iter().map(method).collect() }
+        Statistics {
+            connections: AtomicUsize::new(0),
+            dropped_trace_events: AtomicU64::new(0),
+            methods: Rpc::ALL.iter().map(method).collect(),
+        }
     }
 }
 
@@ -55,6 +60,16 @@ impl Statistics {
         Rpc::ALL.iter().flat_map(|&rpc| {
             self.method(rpc).durations.iter().map_while(OnceLock::get).map(move |known| (rpc, known.0, &known.1))
         })
+    }
+
+    /// Returns the number of trace events that the buffer had no room for, or that no broker has confirmed.
+    #[doc(hidden)]
+    pub fn dropped_trace_events(&self) -> u64 {
+        self.dropped_trace_events.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn trace_events_dropped(&self, events: usize) {
+        self.dropped_trace_events.fetch_add(events as u64, Ordering::Relaxed);
     }
 
     pub(super) fn connection_opened(&self) {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use auth::TopicOwner;
 use program::off_worker;
+use remoting::trace::TRACED_TOPIC;
 use store::Store;
 use store::record::RecordView;
 
@@ -46,12 +47,20 @@ pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64
         if is_shared_retry_topic(topics, view.topic()) {
             return unshared_retry_topic(&view);
         }
+        if let Some(topic) = traced_topic(&view) {
+            return Some(topic.to_owned());
+        }
         // In other topics the producer may have set the property.
         let real_topic = view.properties().get(Known::RealTopic.name());
         Some(real_topic.filter(|_| names::is_internal_topic(view.topic())).unwrap_or(view.topic()).to_owned())
     };
     let is_cached = store.wrote().get().saturating_sub(position) < CACHED_BYTES;
     if is_cached { look_up() } else { off_worker(look_up) }
+}
+
+/// Returns the topic whose events a trace message of the gRPC service has, or `None` for any other message.
+pub(crate) fn traced_topic<'a>(message: &RecordView<'a>) -> Option<&'a str> {
+    (message.topic() == names::TRACE_TOPIC).then(|| message.properties().get(TRACED_TOPIC)).flatten()
 }
 
 /// A position may lie inside a message whose bytes look like a record of another topic.

@@ -1,8 +1,9 @@
 //! Connected consumer groups: members, subscriptions, and notices of changes.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use config::member_groups::MemberId;
 use config::{BrokerConfig, Live};
 use parking_lot::{Mutex, RwLock};
 use remoting::body::diagnostics::SubscriptionSummary;
@@ -371,6 +372,18 @@ impl Consumers {
         let mut listed = HashSet::new();
         let ids = clients.filter(|client| listed.insert(&client.id)).map(|client| client.id.to_string());
         Some(ids.collect::<Vec<_>>()).filter(|ids| !ids.is_empty())
+    }
+
+    /// Returns the groups in which the connected clients of a broadcast group consume. That is a member group for each
+    /// gRPC client, and the group itself for all remoting clients.
+    pub(crate) fn consuming_groups(&self, parent: &str) -> BTreeSet<String> {
+        let table = self.table.read();
+        let clients = table.groups.get(parent).into_iter().flat_map(|group| group.members.values());
+        let group_of = |Member { client, .. }: &Member| match client.conn.protocol() {
+            Protocol::Remoting => parent.to_owned(),
+            _ => MemberId::of_client(&client.id).group_in(parent),
+        };
+        clients.map(group_of).collect()
     }
 
     /// The topics of a group's members, each with the time since which it has been subscribed to (ms since the epoch).

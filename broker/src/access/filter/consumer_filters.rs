@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
+use config::member_groups::parent_of;
 use config::store_layout;
 use config::{BrokerConfig, Live};
 use parking_lot::RwLock;
@@ -345,8 +346,13 @@ impl ConsumerFilters {
     }
 
     fn clean(&self, now: i64) {
-        let span = self.config.load().filter_data_clean_time_span;
-        let is_over = |entry: &Entry| entry.filter.is_dead() && now - entry.filter.dead_time >= span;
+        let config = self.config.load();
+        let span = |group: &str| match parent_of(group) {
+            Some(_) => config.subscription_expired_timeout,
+            None => config.filter_data_clean_time_span,
+        };
+        let is_over =
+            |Entry { filter, .. }: &Entry| filter.is_dead() && now - filter.dead_time >= span(&filter.consumer_group);
         if !self.topics.read().values().flat_map(|filters| filters.values()).any(is_over) {
             return;
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use config::BrokerConfig;
+use config::member_groups::parent_of;
 use remoting::attributes::starts_as_requested;
 use smallvec::SmallVec;
 use store::queue::Bound;
@@ -247,7 +248,7 @@ impl<'a> Scan<'a> {
         let from_earliest = self.fetch.initial_position == InitialPosition::Earliest || source.kind.is_retry();
         let store = &self.popper.parts.store;
         let is_new = || store.with_downloads(|| source.positions.is_new_queue(store, queue));
-        let is_requested = starts_as_requested(&source.topic.attributes);
+        let is_requested = starts_as_requested(&source.topic.attributes) || parent_of(&source.queue.group).is_some();
         // By default the last message is delivered, as in Java.
         let latest = (queue.max_offset() - i64::from(!is_requested)).max(0);
         let offset = match &self.fetch.claim {

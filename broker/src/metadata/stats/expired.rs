@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use config::member_groups::public_name;
 use parking_lot::Mutex;
 use store::Queue;
 use store::lmq::is_lmq;
@@ -26,7 +27,7 @@ impl ExpiredMessages {
     /// Counts messages that no consumer offset shows.
     pub(crate) fn add(&self, topic: &str, group: &str, messages: u64) {
         let mut losses = self.0.lock();
-        let loss = losses.entry((topic.to_owned(), group.to_owned())).or_default();
+        let loss = losses.entry((topic.to_owned(), public_name(group).to_owned())).or_default();
         (loss.messages, loss.skipped_at) = (loss.messages + messages, Some(Instant::now()));
     }
 
@@ -51,7 +52,7 @@ impl ExpiredMessages {
             return;
         }
         let mut losses = self.0.lock();
-        let loss = losses.entry((queue.topic().to_owned(), group.to_owned())).or_default();
+        let loss = losses.entry((queue.topic().to_owned(), public_name(group).to_owned())).or_default();
         let counted = loss.counted.insert(queue.id(), start).filter(|counted| *counted <= start);
         loss.messages += start.abs_diff(counted.unwrap_or(0).max(offset));
         loss.skipped_at = skipped_at.or(loss.skipped_at);

@@ -31,6 +31,7 @@ use crate::base::limits::{self, Priority, Reservation, STATISTICS};
 use crate::base::message::MessageType;
 use crate::base::names;
 use crate::metadata::group_topics::GroupTopics;
+use config::member_groups::parent_of;
 use days::Mornings;
 use seconds::{Second, Seconds};
 use window::Ticks;
@@ -218,8 +219,11 @@ impl Stats {
     }
 
     /// The counters of a group for a topic, created if they do not exist. The hot path keeps them. If there are too
-    /// many, new ones are not in the table, and tools do not see them.
+    /// many, new ones are not in the table, and tools do not see them. A member group counts for its parent, and its
+    /// retries for their topic.
     pub fn reading(&self, group: &str, topic: &str) -> Arc<ReadStats> {
+        let origin = || topic.strip_prefix(names::RETRY_PREFIX)?.strip_prefix(group)?.get(1..);
+        let (group, topic) = parent_of(group).map_or((group, topic), |parent| (parent, origin().unwrap_or(topic)));
         self.find_reading(group, topic).or_else(|| self.create_reading(group, topic)).unwrap_or_default()
     }
 

@@ -3,14 +3,18 @@
 //! Readers take a shared lock for one hash lookup and keep the [`Arc`]. Invariant: an administrator's change is
 //! on disk when it returns. Automatically created groups are saved within a second per MiB of the file.
 
+mod members;
+
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
+use config::member_groups::{parent_of, public_name};
 use config::store_layout;
 use config::{BrokerConfig, Live};
+use parking_lot::Mutex;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupTable};
 use remoting::body::topic::DataVersion;
 use serde::{Deserialize, Serialize};
@@ -43,6 +47,8 @@ pub struct Groups {
     light: bool,
     /// The number of groups from which on clients create no more.
     most_created: usize,
+    /// When this process first saw each member group, in ms since the epoch.
+    members: Mutex<HashMap<String, i64>>,
     deletions: OnceLock<Arc<Deletions>>,
     /// For the names of retry and dead-letter topics.
     case_rule: CaseRule,
@@ -94,6 +100,7 @@ impl Groups {
             has_forbidden,
             light: false,
             most_created: limits::CREATED_GROUPS,
+            members: Mutex::default(),
             deletions: OnceLock::new(),
             case_rule: CaseRule::default(),
             store: OnceLock::new(),
@@ -140,17 +147,26 @@ impl Groups {
         if self.is_light(name) {
             return Some(Arc::new(SubscriptionGroupConfig::named(name)));
         }
-        self.table.read().get(name)?.settings.clone()
+        let settings = self.table.read().get(name).and_then(|group| group.settings.clone());
+        settings.or_else(|| self.member_settings(name))
     }
 
     /// Whether the group exists.
     pub fn contains(&self, name: &str) -> bool {
-        self.is_light(name) || self.table.read().get(name).is_some_and(|group| group.settings.is_some())
+        self.is_light(name) || self.is_in_table(name) || self.broadcast_parent(name).is_some()
+    }
+
+    /// Whether the group exists, and is neither a light group nor a member group.
+    pub(crate) fn is_in_table(&self, name: &str) -> bool {
+        self.table.read().get(name).is_some_and(|group| group.settings.is_some())
     }
 
     /// The group. If it does not exist it is created with default settings, provided that
     /// `autoCreateSubscriptionGroup` is on, the name is legal, and there are not too many groups.
     pub fn find_or_create(&self, name: &str) -> Option<Arc<SubscriptionGroupConfig>> {
+        if parent_of(name).is_some() {
+            return self.find_or_add_member(name);
+        }
         if let Some(group) = self.get(name) {
             return Some(group);
         }
@@ -192,11 +208,15 @@ impl Groups {
 
     /// When a group was created, in ms since the epoch.
     pub(crate) fn created_at(&self, name: &str) -> Option<i64> {
-        self.table.read().get(name)?.created_at
+        let created_at = self.table.read().get(name).and_then(|group| group.created_at);
+        created_at.or_else(|| self.members.lock().get(name).copied())
     }
 
     /// Notes that a group has existed on another broker since `time`.
     pub(crate) fn backdate(&self, name: &str, time: i64) {
+        if let Some(created_at) = self.members.lock().get_mut(name) {
+            *created_at = time.min(*created_at);
+        }
         let mut table = self.table.write();
         if table.get(name).is_some_and(|group| group.created_at.is_some_and(|own| time < own)) {
             table.update(name, |group, _| Some(Group { created_at: Some(time), ..group? }));
@@ -231,6 +251,7 @@ impl Groups {
                 let altered = attributes::alter(attributes::GROUP, current.as_ref(), &request)?;
                 attributes::check_lite_group(&altered)?;
                 group.attributes = Some(altered);
+                members::check_parent(&group)?;
                 ready.push(group);
             }
             for group in ready.into_iter().filter(|group| !self.is_light(group.name())) {
@@ -294,7 +315,13 @@ impl Groups {
         if !self.has_forbidden.load(Ordering::Relaxed) {
             return 0;
         }
-        self.table.read().get(group).and_then(|group| group.forbidden.get(topic)).copied().unwrap_or(0).max(0)
+        self.table
+            .read()
+            .get(public_name(group))
+            .and_then(|group| group.forbidden.get(topic))
+            .copied()
+            .unwrap_or(0)
+            .max(0)
     }
 
     /// Sets or clears a bit.

@@ -22,6 +22,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock, Weak};
 
+use config::member_groups::parent_of;
 use config::store_layout;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
@@ -477,10 +478,10 @@ impl Offsets {
         let mut changed = false;
         let known =
             |topic: &str, group: &str| lite.contains(group, topic) || theirs.contains_key(&format!("{topic}@{group}"));
-        if self.light {
-            let expired = |group: &str, topic: &str| split_lite(topic).is_some() && !known(topic, group);
-            changed |= self.track_removed(self.committed.remove_if(expired));
-        }
+        let can_expire =
+            |group: &str, topic: &str| self.light && split_lite(topic).is_some() || parent_of(group).is_some();
+        let expired = |group: &str, topic: &str| can_expire(group, topic) && !known(topic, group);
+        changed |= self.track_removed(self.committed.remove_if(expired));
         if !recreated.is_empty() {
             let stale = |group: &str, topic: &str| recreated.contains(topic) && !known(topic, group);
             changed |= self.track_removed(self.committed.remove_if(stale));

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::member_groups::parent_of;
 use remoting::body::location::{GroupLocation, GroupState, Locations, MessageLocation, MessageState};
 use store::index::KeyKind;
 use store::record::{MessageId, RecordView};
@@ -63,7 +64,7 @@ impl BacklogCounter {
         let mut groups = BTreeSet::from_iter(self.offsets.groups_of(topic));
         groups.extend(self.consumers.groups_of(topic));
         groups.extend(self.lite_groups().filter(|(_, parent)| parent == topic).map(|(group, _)| group));
-        groups.retain(|group| !names::is_system_group(group));
+        groups.retain(|group| !names::is_system_group(group) && parent_of(group).is_none());
         let locator = MessageLocator::new(self, topic, groups);
         let mut found = locator.search(term, self.local_since());
         // A producer's id can look like an offset id.

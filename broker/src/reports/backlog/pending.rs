@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use config::member_groups::{parent_of, public_name};
 use remoting::body::backlog::{Backlog, Pending, State, Subscription};
 use store::lmq::is_lmq;
 
@@ -25,7 +26,8 @@ struct Counts(BTreeMap<(State, Option<String>, Option<String>), u64>);
 impl Counts {
     fn add(&mut self, state: State, group: Option<&str>, topic: Option<&str>, messages: u64) {
         if messages > 0 {
-            *self.0.entry((state, group.map(str::to_owned), topic.map(str::to_owned))).or_default() += messages;
+            *self.0.entry((state, group.map(public_name).map(str::to_owned), topic.map(str::to_owned))).or_default() +=
+                messages;
         }
     }
 }
@@ -108,7 +110,10 @@ impl BacklogCounter {
             self.topics.get(topic).iter().for_each(|topic| count(group, topic, *since));
         }
         for topic in self.topics.snapshot() {
-            let group = self.retry_group(&topic.topic_name).filter(|group| self.groups.contains(group));
+            let is_absent_member =
+                |group: &str| parent_of(group).is_some() && self.consumers.client_ids(group).is_none();
+            let group =
+                self.retry_group(&topic.topic_name).filter(|it| self.groups.contains(it) && !is_absent_member(it));
             group.iter().for_each(|group| count(group, &topic, 0));
         }
         // Groups of light queues are in no table.

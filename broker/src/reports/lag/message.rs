@@ -14,7 +14,8 @@ impl ConsumerLag {
         let (topic, offset) = (record.topic(), record.queue_offset());
         let Some(queue) = self.store.queue(topic, record.queue_id()) else { return GroupState::Unknown };
         let members = self.consumers.find(group, topic);
-        if members.as_ref().is_some_and(|members| members.message_model == Some(MessageModel::Broadcasting)) {
+        let model = members.as_ref().and_then(|members| members.message_model);
+        if model == Some(MessageModel::Broadcasting) || self.groups.is_broadcast(group) {
             return GroupState::Unknown;
         }
         let pulled = self.offsets.pulls(group, topic).and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());

@@ -2,6 +2,8 @@
 //!
 //! Lag is the sum of *ready* messages, which no consumer has, and messages *in flight*, which are pulled or popped and
 //! not consumed. Only readable queues count, and no expired message.
+//!
+//! In each queue, a group with `consume.mode=BROADCAST` has the lag of its slowest connected client.
 
 mod estimate;
 mod message;
@@ -25,6 +27,7 @@ use crate::base::names;
 use crate::consume::lite::LiteTopics;
 use crate::consume::pop::Popper;
 use crate::metadata::stats::Stats;
+use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::{Offsets, RequestSubscription};
 use crate::metadata::tables::topics::{Topic, TopicTable};
 use crate::wiring::parts::Parts;
@@ -34,6 +37,7 @@ pub(crate) struct ConsumerLag {
     config: Arc<Live<BrokerConfig>>,
     store_config: Arc<Live<MessageStoreConfig>>,
     topics: Arc<TopicTable>,
+    groups: Arc<Groups>,
     offsets: Arc<Offsets>,
     consumers: Arc<Consumers>,
     filters: Arc<ConsumerFilters>,
@@ -61,6 +65,7 @@ impl ConsumerLag {
             config: parts.config.clone(),
             store_config: parts.store_config.clone(),
             topics: parts.topics.clone(),
+            groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
             consumers: parts.clients.consumers.clone(),
             filters: parts.filters.clone(),
@@ -74,6 +79,9 @@ impl ConsumerLag {
 
     /// The topics in which a group has a position and that it still consumes, with their retry topics, sorted.
     pub(crate) fn topics_of(&self, group: &str) -> Vec<Arc<Topic>> {
+        if self.groups.is_broadcast(group) {
+            return self.subscribed_topics_of(group);
+        }
         self.consumed_topics(group, self.offsets.topics_except_lite(group).into_iter().collect())
     }
 
@@ -153,6 +161,17 @@ impl ConsumerLag {
 
     /// `None`: the group has not begun to consume the topic, so it is unknown where it will start.
     fn progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
+        if !self.groups.is_broadcast(group) {
+            return self.own_progress(group, queue);
+        }
+        let members = self.consumers.consuming_groups(group);
+        let slowest = members.iter().filter_map(|it| self.own_progress(it, queue)).min_by_key(|it| it.consumed);
+        let end = queue.max_offset();
+        slowest.or(Some(Progress { consumed: end, fetched: end, oldest_popped: None }))
+    }
+
+    /// As [`ConsumerLag::progress`], without the group's member groups.
+    fn own_progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
         let (topic, min) = (queue.topic(), queue.reported_min_offset().max(0));
         if let Some((taken, oldest)) = self.popper.progress(group, queue) {
             let fetched = taken.next.max(min);

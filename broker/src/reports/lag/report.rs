@@ -17,7 +17,10 @@ impl ConsumerLag {
         let name = topic.topic_name.as_str();
         let owner = self.topics.retry_owner(name).filter(|owner| *owner.group == *group);
         let origin = owner.as_ref().map_or(name, |owner| &owner.topic);
-        let popped_at = self.popper.topics.find(origin, group).map_or(0, |pops| pops.requested.used_at());
+        let is_broadcast = self.groups.is_broadcast(group);
+        let members = if is_broadcast { self.consumers.consuming_groups(group) } else { [group.to_owned()].into() };
+        let pops = members.iter().filter_map(|member| self.popper.topics.find(origin, member));
+        let popped_at = pops.map(|pops| pops.requested.used_at()).max().unwrap_or(0);
         let pulls = self.offsets.pulls(group, name);
         // The members of a shared queue get single messages, as with pops.
         let popped_at = popped_at.max(pulls.as_ref().map_or(0, |pulls| pulls.shared_at()));
@@ -27,8 +30,10 @@ impl ConsumerLag {
         queues.sort_by_key(|queue| queue.id);
         // Offsets also advance over messages that a filter skips or a slave delivers.
         let config = self.config.load();
-        let counts_all =
-            config.estimate_accumulation && !config.slave_read_enable && self.filter(group, name).is_none();
+        let counts_all = config.estimate_accumulation
+            && !config.slave_read_enable
+            && !is_broadcast
+            && self.filter(group, name).is_none();
         TopicProgress {
             topic: name.to_owned(),
             read_queues: u32::try_from(topic.read_queue_nums).unwrap_or(0),
@@ -47,7 +52,9 @@ impl ConsumerLag {
     }
 
     fn queue_report(&self, group: &str, lag: &QueueLag) -> QueueProgress {
-        let committed = self.offsets.query(group, lag.queue.topic(), lag.queue.id()).filter(|offset| *offset >= 0);
+        let committed = self.offsets.query(group, lag.queue.topic(), lag.queue.id());
+        // A broadcast group may still have the offsets of its time as an ordinary group.
+        let committed = committed.filter(|offset| *offset >= 0 && !self.groups.is_broadcast(group));
         QueueProgress {
             id: lag.queue.id(),
             end: unsigned(lag.end),

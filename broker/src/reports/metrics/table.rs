@@ -141,6 +141,7 @@ pub(super) const TABLE: &[Section] = &[
         counter("rocketmq_remoting_overload_total", &[], "Requests rejected with SYSTEM_BUSY (not in Java)", remoting::overload),
         histogram("rocketmq_grpc_latency_milliseconds", &["method", "status"], "Duration of gRPC calls; the status of a cancelled call is `code_unspecified` (not in Java)", grpc::durations),
         gauge("rocketmq_grpc_open_calls", &["method"], "gRPC calls in progress, including long polls and telemetry streams (not in Java)", grpc::open_calls),
+        counter("rocketmq_grpc_trace_events_dropped_total", &[], "Trace events of gRPC calls that were not stored (not in Java)", grpc::dropped_trace_events),
         gauge("rocketmq_grpc_connections", &[], "Open gRPC connections (not in Java)", grpc::connections),
     ], deprecated: &[
         counter("rocketmq_rpc_requests_total", &["request_code"], "Deprecated: use `rocketmq_rpc_latency_milliseconds_count`", deprecated::requests),

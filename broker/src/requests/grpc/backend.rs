@@ -82,6 +82,10 @@ impl Backend for BrokerBackend {
         }
     }
 
+    fn is_traced(&self, topic: &str) -> bool {
+        self.routes.is_traced(topic)
+    }
+
     fn group<'a>(&'a self, group: &'a str, topic: Option<&'a str>) -> Pending<'a, Arc<SubscriptionGroupConfig>> {
         // The master may have just created it, with other settings than the defaults.
         if self.own.master.has_controller && self.is_slave() && self.groups.get(group).is_none() {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::{BrokerConfig, Live};
@@ -10,8 +11,8 @@ use grpc::Error;
 use grpc::backend::{Backend, BrokerRoute, ShardedRoute, TopicRoute, TopicType};
 use grpc::proto::Code;
 use parking_lot::RwLock;
-use remoting::ResponseCode;
 use remoting::sharding::QueueLayout;
+use remoting::{ResponseCode, attributes};
 use store::lmq::is_lmq;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -45,6 +46,8 @@ pub(super) struct Routes {
     layouts: Arc<LayoutSync>,
     /// Only for topics that this broker has.
     entries: RwLock<HashMap<Box<str>, Entry>>,
+    /// False until the route of a traced topic of this broker is used, which saves calls a lookup.
+    has_traced_topics: AtomicBool,
 }
 
 #[derive(Default)]
@@ -103,6 +106,7 @@ impl Routes {
             others,
             layouts: parts.layout_sync().clone(),
             entries: RwLock::default(),
+            has_traced_topics: AtomicBool::new(false),
         }
     }
 
@@ -114,6 +118,12 @@ impl Routes {
     /// As [`Routes::cached`], for ordered messages.
     pub(super) fn cached_sharded(&self, topic: &str) -> Option<Arc<ShardedRoute>> {
         self.current(topic, |merged| merged.sharded.clone())
+    }
+
+    /// See [`Backend::is_traced`].
+    pub(super) fn is_traced(&self, topic: &str) -> bool {
+        let own = self.has_traced_topics.load(Ordering::Relaxed).then(|| self.topics.get(topic)).flatten();
+        own.map_or_else(|| self.others.signed.is_traced(topic), |topic| attributes::is_traced(&topic.attributes))
     }
 
     fn current<T>(&self, topic: &str, read: impl FnOnce(&Merged) -> Option<T>) -> Option<T> {
@@ -160,6 +170,7 @@ impl Routes {
         // The version is read first, so that a change meanwhile makes the result outdated.
         let version = self.version();
         let Some(topic) = self.topics.get(name).filter(|_| !is_lmq(name)) else { return self.elsewhere(name).await };
+        self.has_traced_topics.fetch_or(attributes::is_traced(&topic.attributes), Ordering::Relaxed);
         if let Some((done, deadline)) = self.start_lookup(&topic)
             && Instant::now() < deadline
         {

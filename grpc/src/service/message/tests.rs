@@ -43,7 +43,7 @@ fn record(pairs: &[(&str, &[u8])], body: &[u8], sys_flag: i32, born_timestamp: i
 
 /// What a client decodes.
 fn received(record: Record, redeliveries: i32) -> proto::Message {
-    let receipt = Receipt { handle: &HANDLE.parse().unwrap(), redeliveries };
+    let receipt = Receipt { handle: &HANDLE.parse().unwrap(), notes: "", redeliveries };
     let message =
         StoredMessage::new(record, Some("T"), None, Some(receipt), SdkLimits::None, &ProxyConfig::default()).unwrap();
     let converted = message.to_proto().unwrap();

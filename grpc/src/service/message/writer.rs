@@ -42,10 +42,14 @@ impl Writer {
     }
 
     pub(super) fn display(&mut self, field: u32, value: impl Display) {
-        self.nested(field, |out| {
-            // Writing to a vector cannot fail.
-            let _ = write!(out.0, "{value}");
-        });
+        self.nested(field, |out| out.append(value, ""));
+    }
+
+    /// Appends a value and a suffix to the content of a string field.
+    pub(super) fn append(&mut self, value: impl Display, suffix: &str) {
+        // Writing to a vector cannot fail.
+        let _ = write!(self.0, "{value}");
+        self.0.extend_from_slice(suffix.as_bytes());
     }
 
     /// A string of upper-case hexadecimal digits.

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 use config::system_names;
 use futures_util::future::join_all;
+use remoting::trace::{Outcome, Step};
+use store::record::RecordView;
 use store::record::properties::name::TAGS;
 use tokio::time::Instant;
 use tokio_stream::Stream;
@@ -20,8 +22,10 @@ use crate::backend::{Broker, Delivery, Filter, Lease, Redelivery, TopicKind};
 use crate::proto::receive_message_response::Content;
 use crate::proto::{Code, ReceiveMessageResponse, Status};
 use crate::service::groups::Group;
+use crate::service::handle_notes::HandleNotes;
 use crate::service::message::{self, Receipt, SdkLimits, StoredMessage, Streamed};
 use crate::service::sessions::{self, Session};
+use crate::service::trace::Subject;
 use crate::service::{Service, dead_letter, millis, validate};
 use crate::{Caller, Error};
 
@@ -39,6 +43,7 @@ pub(super) struct Recipient {
     pub(super) broker: Arc<dyn Broker>,
     pub(super) group: String,
     pub(super) topic: String,
+    pub(super) notes: HandleNotes,
     /// The session, if the group consumes lite topics.
     pub(super) lite_session: Option<Arc<Session>>,
 }
@@ -47,6 +52,8 @@ pub(super) struct Batch {
     recipient: Recipient,
     /// Empty once the stream has ended.
     deliveries: Vec<Delivery>,
+    /// The text that follows each receipt handle.
+    notes: String,
     next: Part,
     limits: SdkLimits,
     /// With automatic renewal, what the session gets at the end of the stream.
@@ -72,7 +79,15 @@ enum Disposal {
 
 impl Batch {
     pub(super) fn new(recipient: Recipient, deliveries: Vec<Delivery>) -> Batch {
-        Batch { limits: SdkLimits::of(&recipient.caller), recipient, deliveries, next: Part::Status, receipt: None }
+        let notes = if recipient.notes == HandleNotes::default() { String::new() } else { recipient.notes.to_string() };
+        Batch {
+            limits: SdkLimits::of(&recipient.caller),
+            recipient,
+            deliveries,
+            notes,
+            next: Part::Status,
+            receipt: None,
+        }
     }
 
     /// Removes the messages whose tag only has the hash of a subscribed one, and those without attempts left.
@@ -116,7 +131,7 @@ impl Batch {
 
     fn message(&self, delivery: &Delivery) -> Result<StoredMessage, Error> {
         let Recipient { service, caller, topic, .. } = &self.recipient;
-        let receipt = Receipt { handle: &delivery.handle, redeliveries: delivery.redeliveries };
+        let receipt = Receipt { handle: &delivery.handle, notes: &self.notes, redeliveries: delivery.redeliveries };
         StoredMessage::new(
             delivery.record.clone(),
             Some(topic),
@@ -141,6 +156,7 @@ impl Batch {
         let Recipient { group, topic, .. } = &self.recipient;
         tracing::warn!(group, topic, handle = %delivery.handle, "a message is too large for the consumer's SDK, or corrupt");
         self.release_from(1);
+        self.recipient.trace_deliveries(&self.deliveries);
         // The SDK cancels the call. If that released the message, the attempt would not count.
         self.deliveries.clear();
         // Nobody would acknowledge it, so it must not be renewed.
@@ -177,6 +193,7 @@ impl Stream for Batch {
                 }
             }
             Part::End => {
+                self.recipient.trace_deliveries(&self.deliveries);
                 self.deliveries.clear();
                 let is_awaited = self.recipient.caller.deadline.is_none_or(|deadline| Instant::now() < deadline);
                 if let Some((session, receipt)) = self.receipt.take().filter(|_| is_awaited) {
@@ -195,6 +212,21 @@ impl Drop for Batch {
 }
 
 impl Recipient {
+    /// Traces the messages that the client has got, if their topic is traced.
+    fn trace_deliveries(&self, deliveries: &[Delivery]) {
+        let Some(attempt) = self.notes.attempt else { return };
+        for delivery in deliveries {
+            let Ok(view) = message::parse(&delivery.record) else { continue };
+            let earlier_attempts = message::previous_attempts(&view, delivery.redeliveries);
+            let step = Step::Delivered { attempt: attempt.id, earlier_attempts };
+            self.service.trace(&self.caller, self.subject(&view), attempt.started_at, step);
+        }
+    }
+
+    fn subject<'a>(&'a self, record: &RecordView<'a>) -> Subject<'a> {
+        Subject::of_record(self.broker.name(), &self.topic, &self.group, record)
+    }
+
     /// Disposes of messages in a task of its own, which outlives a cancelled call.
     fn dispose_later(&self, messages: Vec<(Delivery, Disposal)>) {
         if messages.is_empty() {
@@ -210,7 +242,8 @@ impl Recipient {
     }
 
     async fn dispose(&self, delivery: &Delivery, disposal: Disposal) {
-        let Recipient { service, caller, broker, group, topic, lite_session } = self;
+        let Recipient { service, caller, broker, group, topic, notes, lite_session } = self;
+        let group = &*notes.group(group);
         let view = message::parse(&delivery.record).ok();
         let lite_topic = view.filter(|_| lite_session.is_some()).and_then(|view| message::lite_topic(&view));
         let lease = Lease { group, topic, lite_topic: lite_topic.as_deref(), handle: &delivery.handle };
@@ -222,7 +255,11 @@ impl Recipient {
             Disposal::Acknowledge => broker.acknowledge(caller, lease).await,
             Disposal::DeadLetter => {
                 let message_id = view.and_then(|view| view.uniq_key()).unwrap_or_default();
-                dead_letter::forward(caller, broker, lease, message_id).await
+                let forwarded = dead_letter::forward(caller, broker, lease, message_id).await;
+                if let (Ok(()), Some(attempt), Some(view)) = (&forwarded, notes.attempt, view) {
+                    service.trace_result(caller, self.subject(&view), attempt, Outcome::Failure);
+                }
+                forwarded
             }
             Disposal::Release => {
                 let delay = millis(service.config.invisible_time_millis_when_clear).saturating_sub(REDELIVERY_DELAY);

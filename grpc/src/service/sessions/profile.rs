@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use auth::{Action, Need, ResourceKind};
+use config::member_groups::MemberId;
 use remoting::body::heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData, SubscriptionData,
 };
@@ -35,6 +36,8 @@ pub(in crate::service) struct Profile {
 pub(in crate::service) struct Membership {
     pub group: String,
     pub client_type: ClientType,
+    /// The client's id in a group that broadcasts. It then also joins its member group.
+    pub member: Option<MemberId>,
     /// `None` until the client sends its settings.
     pub subscriptions: Option<Vec<Subscription>>,
     /// When it was created (ms since the epoch). Brokers keep the newest subscriptions of a group.
@@ -85,7 +88,9 @@ impl Profile {
             let topics = self.topics.iter().filter(|_| !without_sub);
             HeartbeatData {
                 client_id: Some(client_id.to_owned()),
-                consumer_data_set: groups.map(Membership::consumer_data).collect(),
+                consumer_data_set: groups
+                    .flat_map(|it| it.groups().map(|group_name| ConsumerData { group_name, ..it.consumer_data() }))
+                    .collect(),
                 producer_data_set: topics.map(|topic| ProducerData { group_name: topic.clone() }).collect(),
                 // Brokers ignore `without_sub` without a fingerprint.
                 heartbeat_fingerprint: without_sub.into(),
@@ -113,7 +118,12 @@ impl Membership {
     /// A membership whose subscriptions are not known.
     pub fn new(group: &str, client_type: ClientType) -> Membership {
         let version = store::clock::now_millis();
-        Membership { group: group.to_owned(), client_type, subscriptions: None, version }
+        Membership { group: group.to_owned(), client_type, member: None, subscriptions: None, version }
+    }
+
+    /// Returns the groups that the client joins on brokers. Tools see the first, and a member consumes in the second.
+    pub fn groups(&self) -> impl Iterator<Item = String> {
+        std::iter::once(self.group.clone()).chain(self.member.map(|member| member.group_in(&self.group)))
     }
 
     pub fn is_lite(&self) -> bool {

@@ -22,12 +22,14 @@ impl Service {
         session: &Arc<Session>,
         mut settings: Settings,
     ) -> Result<Settings, Error> {
-        let declared = declared_profile(&settings)?;
+        let mut declared = declared_profile(&settings)?;
         self.backend.authorize(caller, Access { needs: &declared.needs(), traffic: None }).await?;
-        settings.backoff_policy = Some(match (&mut settings.pub_sub, declared.groups.first()) {
+        settings.backoff_policy = Some(match (&mut settings.pub_sub, declared.groups.first_mut()) {
             (Some(PubSub::Publishing(publishing)), _) => complete_publishing(publishing, &self.config),
             (Some(PubSub::Subscription(subscription)), Some(membership)) => {
-                complete_subscription(subscription, &self.group_to_join(membership).await?, &self.config)
+                let group = self.group_to_join(membership).await?;
+                membership.member = group.member(&session.id);
+                complete_subscription(subscription, &group, &self.config)
             }
             _ => return Err(Error::new(Code::BadRequest, "there is no publishing or subscription data in settings")),
         });

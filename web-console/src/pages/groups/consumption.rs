@@ -1,4 +1,4 @@
-//! Shows and edits how a group consumes: whether its members share the queues, and its rate.
+//! Shows and edits how a group consumes: how its members get messages, and its rate.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -7,7 +7,8 @@ use admin::metadata::{Change, Kind, Patch, Plan, Record};
 use admin::{Broker, Replicas, Target};
 use maud::{Markup, html};
 use remoting::attributes::{
-    CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE, SHARED, consume_rate, has_shared_queues, max_in_flight,
+    BROADCAST, CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE, SHARED, consume_rate, has_shared_queues, is_broadcast,
+    max_in_flight,
 };
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 
@@ -18,7 +19,11 @@ use crate::request::Request;
 use crate::response::Failure;
 use crate::ui::{self, Column, Table, Tone, Url, form};
 
-const MODES: [(&str, &str); 2] = [("", "One member for each queue"), (SHARED, "Shared by all members")];
+const MODES: [(&str, &str); 3] = [
+    ("", "One member for each queue"),
+    (SHARED, "Shared by all members"),
+    (BROADCAST, "Broadcast to each gRPC client"),
+];
 
 /// Returns the settings on each master, and the form that edits them.
 pub(super) async fn tab(request: &Request, group: &str) -> Result<Markup, Failure> {
@@ -33,6 +38,7 @@ pub(super) async fn tab(request: &Request, group: &str) -> Result<Markup, Failur
         .column(Column::text("Broker", |(broker, _): &Row<'_>| ui::link(Url::broker(&broker.address), &broker.name)))
         .column(Column::text("Queues", |(_, config): &Row<'_>| match has_shared_queues(config) {
             true => format!("Shared, with up to {} messages for each member", max_in_flight(config)),
+            false if is_broadcast(config) => MODES[2].1.to_owned(),
             false => MODES[0].1.to_owned(),
         }))
         .column(Column::text("Rate", |(_, config): &Row<'_>| {
@@ -64,8 +70,10 @@ pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
     let plan = plan(request).await?;
     let changes_mode =
         plan.changes.iter().any(|it| it.attribute_changes().keys().any(|key| key.ends_with(CONSUME_MODE)));
+    let starts_broadcast = changes_mode && request.get("mode") == Some(BROADCAST);
     let effect = html! {
         (missing_brokers(request).await)
+        @if starts_broadcast { (ui::notice(Tone::Warning, "gRPC clients will not get the messages that the group has not consumed yet.")) }
         @if changes_mode { (ui::notice(Tone::Warning, "Messages that the members hold now may be delivered twice.")) }
         (differences(request, &plan))
     };

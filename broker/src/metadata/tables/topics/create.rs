@@ -151,6 +151,11 @@ impl TopicTable {
         changed
     }
 
+    /// Returns the trace topic, which is created if it does not exist.
+    pub(crate) fn create_trace_topic(&self) -> Arc<Topic> {
+        self.create_if_absent(TopicConfig::new(names::TRACE_TOPIC, 1, PERM_READ | PERM_WRITE))
+    }
+
     /// The topic, created with these settings if it does not exist. An existing topic stays as it is.
     pub fn create_if_absent(&self, topic: TopicConfig) -> Arc<Topic> {
         let created = {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use config::member_groups::parent_of;
 use program::metrics::Series;
 use remoting::body::heartbeat::ConsumeType;
 
@@ -24,9 +25,8 @@ pub(in crate::reports::metrics) fn producers(scrape: &Scrape, series: &mut Serie
 pub(in crate::reports::metrics) fn consumers(scrape: &Scrape, series: &mut Series<'_>) {
     let mut counts = BTreeMap::<_, u64>::new();
     let table = &scrape.parts().clients.consumers;
-    for (group, membership) in
-        table.names().into_iter().filter_map(|group| Some((group.clone(), table.membership(&group)?)))
-    {
+    let groups = table.names().into_iter().filter(|group| parent_of(group).is_none());
+    for (group, membership) in groups.filter_map(|group| Some((group.clone(), table.membership(&group)?))) {
         let mode = match membership.consume_type {
             Some(ConsumeType::Actively) => "pull",
             Some(ConsumeType::Pop) => "pop",

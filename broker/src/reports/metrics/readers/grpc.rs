@@ -11,6 +11,12 @@ pub(in crate::reports::metrics) fn connections(scrape: &Scrape, series: &mut Ser
     }
 }
 
+pub(in crate::reports::metrics) fn dropped_trace_events(scrape: &Scrape, series: &mut Series<'_>) {
+    if let Some(service) = &scrape.grpc {
+        series.add(&[], service.statistics().dropped_trace_events());
+    }
+}
+
 pub(in crate::reports::metrics) fn open_calls(scrape: &Scrape, series: &mut Series<'_>) {
     let Some(service) = &scrape.grpc else { return };
     for rpc in Rpc::ALL {

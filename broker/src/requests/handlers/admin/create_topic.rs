@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
+use remoting::attributes::is_traced;
 use remoting::body::fastjson;
 use remoting::body::topic::{PERM_WRITE, TopicConfig, TopicFilterType};
 use remoting::body::topic_config_list::TopicConfigList;
@@ -126,6 +127,9 @@ impl Setter {
             Ok(changed) => changed,
             Err(error) => return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()).into(),
         };
+        if changed.iter().any(|topic| is_traced(&topic.attributes)) {
+            self.topics.create_trace_topic();
+        }
         self.link.topics_changed(&changed);
         changed.iter().for_each(|topic| self.popper.topic_changed(&topic.topic_name));
         let link = self.link.clone();

@@ -3,11 +3,12 @@
 //! With `useServerSideResetOffset` (the default) the group's next pull of each queue gets the new offset.
 //! Otherwise the connected members are notified (220) and reset themselves.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
 use config::{BrokerConfig, Live};
-use remoting::attributes::has_shared_queues;
+use remoting::attributes::{has_shared_queues, is_broadcast};
 use remoting::body::fastjson::ObjectKey;
 use remoting::body::message_queue::MessageQueue;
 use remoting::body::offset_table::ResetOffsets;
@@ -81,9 +82,9 @@ impl Handler for ResetOffset {
             peer = %cx.conn().client(),
             "an administrator resets offsets"
         );
-        // The commits of members that share queues cannot move their group.
-        let is_shared = self.groups.get(&request.group).is_some_and(|group| has_shared_queues(&group));
-        let done = if self.config.load().use_server_side_reset_offset || is_shared {
+        // The commits of members that share queues cannot move their group, and gRPC clients commit nothing.
+        let has_mode = self.groups.get(&request.group).is_some_and(|it| has_shared_queues(&it) || is_broadcast(&it));
+        let done = if self.config.load().use_server_side_reset_offset || has_mode {
             self.on_this_side(&request)
         } else {
             self.at_the_members(&request, cx.request().language == Language::CPP)
@@ -135,7 +136,11 @@ impl ResetOffset {
         if moved.is_empty() {
             return Err(Reply::error(ResponseCode::SYSTEM_ERROR, "No queues to reset."));
         }
-        let saved = self.popper.reset_offsets(group, topic, &moved);
+        let mut groups =
+            if is_broadcast(&group_settings) { self.consumers.consuming_groups(group) } else { BTreeSet::new() };
+        groups.insert(group.to_owned());
+        let saved =
+            groups.iter().map(|group| self.popper.reset_offsets(group, topic, &moved)).fold(Ok(()), Result::and);
         self.lite.offset_reset(group, topic);
         saved.map_err(|error| {
             Reply::error(ResponseCode::SYSTEM_ERROR, format!("the offsets are reset, but cannot be saved: {error}"))

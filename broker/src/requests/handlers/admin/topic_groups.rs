@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::member_groups::parent_of;
 use remoting::RequestCode;
 use remoting::body::group_list::GroupList;
 use remoting::header::QueryTopicConsumeByWho;
@@ -37,6 +38,7 @@ impl Handler for TopicGroups {
         let connected = self.consumers.groups_of(&request.topic);
         // Java's broker keeps offsets of broadcasting consumers as those of a group `GROUP@broadcast`.
         let with_offsets = self.offsets.groups_of(&request.topic).into_iter().filter(|group| !group.contains('@'));
-        json(&GroupList { group_list: connected.into_iter().chain(with_offsets).collect() }).into()
+        let groups = connected.into_iter().chain(with_offsets).filter(|group| parent_of(group).is_none());
+        json(&GroupList { group_list: groups.collect() }).into()
     }
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use config::member_groups::parent_of;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
 use remoting::body::heartbeat::{ConsumeType, ConsumerData, HeartbeatData};
@@ -92,7 +93,8 @@ impl Heartbeat {
     /// Makes the groups and their retry topics.
     fn create<'d>(&self, principal: &Principal, groups: impl Iterator<Item = &'d ConsumerData>) {
         let retry = groups.filter_map(|data| {
-            let group = self.groups.find_or_create(&data.group_name)?;
+            // No tool looks for the retry topic of a member group.
+            let group = self.groups.find_or_create(&data.group_name).filter(|it| parent_of(it.name()).is_none())?;
             Some(TopicConfig {
                 order: data.subscription_data_set.iter().any(|data| self.topics.is_ordered(&data.topic)),
                 topic_sys_flag: if data.unit_mode { FLAG_UNIT_SUB } else { 0 },
@@ -116,8 +118,8 @@ impl Heartbeat {
         let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
         let notify = group.notify_consumer_ids_changed_enable;
         self.clients.consumers.try_register(client, data, subscriptions, notify, now_millis())?;
-        // Clients can invent any number of light groups.
-        let is_kept = !is_lmq(&data.group_name);
+        // Clients can invent any number of light groups and member groups.
+        let is_kept = !is_lmq(&data.group_name) && parent_of(&data.group_name).is_none();
         let before = is_kept.then(|| self.fingerprints.lock().insert(data.group_name.clone(), fingerprint)).flatten();
         Ok(before.is_some_and(|before| before != fingerprint) || unknown)
     }

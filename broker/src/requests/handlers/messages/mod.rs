@@ -25,6 +25,7 @@ mod reply_message;
 mod resume_check_half_message;
 mod search_offset;
 mod send_message;
+mod store_trace;
 mod update_consumer_offset;
 mod view_message;
 
@@ -61,6 +62,7 @@ pub(super) const ROUTES: &[Route] = &[
     queue_layout::ROUTE,
     group_creation_time::ROUTE,
     broker_time::ROUTE,
+    store_trace::ROUTE,
     locate_message::LOCATE,
     locate_message::LIST,
     recall_message::CANCEL,

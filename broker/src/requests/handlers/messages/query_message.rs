@@ -2,14 +2,19 @@
 
 use std::sync::Arc;
 
+use auth::{Need, ResourceKind};
 use config::{Live, MessageStoreConfig};
 use remoting::header::{self, QueryMessageResponse};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 use store::index::KeyKind;
+use store::record::RecordView;
 
+use crate::access::authorization::{Principal, traced_topic};
+use crate::access::users::Users;
 use crate::base::message::refusal::Refusal;
+use crate::base::names;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -19,7 +24,13 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::SERVE_IN_SYNC,
     commit: Commit::NoWait,
     access: &[Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Get])],
-    create: |parts| Arc::new(QueryMessage { config: parts.store_config.clone(), store: parts.store.clone() }),
+    create: |parts| {
+        Arc::new(QueryMessage {
+            config: parts.store_config.clone(),
+            store: parts.store.clone(),
+            users: parts.users.clone(),
+        })
+    },
 };
 
 /// Set for queries by unique key, which return at most `defaultQueryMaxNum` messages.
@@ -31,6 +42,13 @@ const TAG_INDEX: &str = "T";
 struct QueryMessage {
     config: Arc<Live<MessageStoreConfig>>,
     store: Arc<Store>,
+    users: Arc<Users>,
+}
+
+/// Whether a reader of the trace topic may also read the topic that a trace message is about.
+fn may_read_trace(principal: &Principal, record: &[u8]) -> bool {
+    let need = |topic| Need { kind: ResourceKind::Topic, name: Some(topic), actions: &[Action::Sub, Action::Get] };
+    RecordView::parse(record).is_ok_and(|view| principal.authorize(traced_topic(&view).map(need)).is_ok())
 }
 
 impl Handler for QueryMessage {
@@ -46,10 +64,14 @@ impl Handler for QueryMessage {
         self.store.catch_up();
         let kind =
             if request.index_type.as_deref() == Some(TAG_INDEX) && !unique { KeyKind::Tag } else { KeyKind::Key };
-        let found = match self.store.search_key(&request.topic, &request.key, kind, max, time) {
+        let mut found = match self.store.search_key(&request.topic, &request.key, kind, max, time) {
             Ok(found) => found,
             Err(error) => return Refusal::from(error).into(),
         };
+        if request.topic == names::TRACE_TOPIC {
+            let principal = self.users.principal(cx.conn(), cx.request());
+            found.records.retain(|record| may_read_trace(&principal, record));
+        }
         let header = QueryMessageResponse {
             index_last_update_timestamp: found.last_update_timestamp,
             index_last_update_phy_offset: found.last_update_phys_offset,

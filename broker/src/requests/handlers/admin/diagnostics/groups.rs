@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::{BrokerConfig, Live};
-use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE};
+use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE, is_broadcast};
 use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
 use remoting::body::heartbeat::MessageModel;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -97,7 +97,13 @@ impl GroupReports {
             Some(parent) => Vec::from_iter(self.topics.get(parent)),
             None => self.lag.subscribed_topics_of(&name),
         };
-        Listed { topics, members: self.consumers.subscribers(&name), name, config }
+        let mut members = self.consumers.subscribers(&name);
+        if is_broadcast(&config) {
+            // Each gRPC client has its own member group, so their subscriptions need not agree.
+            let own_groups = members.iter_mut().filter(|(member, _)| member.client.conn.protocol() == Protocol::Grpc);
+            own_groups.for_each(|(_, subscriptions)| *subscriptions = None);
+        }
+        Listed { topics, members, name, config }
     }
 
     pub(super) fn report(&self, groups: Vec<Listed>) -> Vec<GroupReport> {
