@@ -124,6 +124,23 @@ pub async fn ack(client: &Client, group: &str, message: &proto::Message) -> Code
     code(&client.unary::<proto::AckMessageResponse>("AckMessage", &request).await.unwrap().status)
 }
 
+/// Changes the invisible time of a received message, which gets the new receipt handle.
+pub async fn change_invisible_time(client: &Client, group: &str, message: &mut proto::Message, time: Duration) -> Code {
+    let properties = message.system_properties.as_mut().unwrap();
+    let request = proto::ChangeInvisibleDurationRequest {
+        group: resource(group),
+        topic: message.topic.clone(),
+        receipt_handle: properties.receipt_handle().to_owned(),
+        invisible_duration: time.try_into().ok(),
+        message_id: properties.message_id.clone(),
+        ..Default::default()
+    };
+    let response: proto::ChangeInvisibleDurationResponse =
+        client.unary("ChangeInvisibleDuration", &request).await.unwrap();
+    properties.receipt_handle = Some(response.receipt_handle);
+    code(&response.status)
+}
+
 /// Moves a received message to the group's dead-letter queue.
 pub async fn forward_to_dead_letter_queue(client: &Client, group: &str, message: &proto::Message) -> Code {
     let properties = message.system_properties.clone().unwrap();

@@ -1,5 +1,6 @@
 //! A name server and its brokers behind one gRPC front end, and the topics and groups of a scenario.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use compat_tests::harness::sdk::{Client, Kind, Sdk};
@@ -8,7 +9,7 @@ use compat_tests::harness::{
     Broker, BrokerOptions, Connection, Frame, Proxy, ProxyOptions, ServerKind, Servers, until,
 };
 use remoting::{Command, RequestCode};
-use serde_json::json;
+use serde_json::{Value, json};
 use test_cluster::requests;
 use test_support::LoadBalancer;
 
@@ -121,13 +122,18 @@ impl Cluster {
     /// Creates a topic of a message type, and a group that starts at its first message. The group has two delivery
     /// attempts, a second apart; it is ordered for FIFO and exclusive for LITE.
     pub fn topic(&self, sdk: Sdk, message_type: &str) -> Topic {
+        self.topic_with_group_attributes(sdk, message_type, json!({}))
+    }
+
+    /// As [`Cluster::topic`]. The attributes do not apply to a lite group.
+    pub fn topic_with_group_attributes(&self, sdk: Sdk, message_type: &str, attributes: Value) -> Topic {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let topic = Topic { name: format!("T-{number}"), group: format!("G-{number}") };
         self.create_topic(&topic.name, message_type);
         let attributes = match message_type {
             "LITE" => json!({"+lite.bind.topic": topic.name, "+lite.sub.model": "Exclusive"}),
-            _ => json!({}),
+            _ => attributes,
         };
         // The Python SDK implements only customized retry policies, the Node.js SDK only exponential ones.
         let policy = json!({
@@ -177,6 +183,17 @@ impl Cluster {
         until("the committed offsets", || committed() == self.ends(&topic.name));
     }
 
+    /// Waits until each master knows so many clients of a group. The Python SDK sends its settings in the background.
+    pub fn wait_for_members(&self, topic: &Topic, count: usize) {
+        let request = Frame::request(RequestCode::GET_CONSUMER_CONNECTION_LIST.0).field("consumerGroup", &topic.group);
+        let clients = |broker: &String| {
+            let body: Value = serde_json::from_slice(&call(broker, request.clone()).body).unwrap_or_default();
+            let connections = body["connectionSet"].as_array().into_iter().flatten();
+            connections.map(|it| it["clientId"].to_string()).collect::<BTreeSet<_>>().len()
+        };
+        until("the group's members", || self.masters().iter().all(|broker| clients(broker) == count));
+    }
+
     /// Starts a client of a topic and its group, as [`USER`] if the cluster is protected.
     #[track_caller]
     pub fn client(&self, sdk: Sdk, kind: Kind, topic: &Topic, fields: &[(&str, &str)]) -> Client {
@@ -198,8 +215,9 @@ impl Cluster {
         [self.servers.broker()].into_iter().chain(self.second_master.iter().map(Broker::address)).collect()
     }
 
+    /// Sends a request of an administrator to each master.
     #[track_caller]
-    fn change(&self, request: Command) {
+    pub fn change(&self, request: Command) {
         self.masters().iter().for_each(|broker| change(broker, request.clone()));
     }
 

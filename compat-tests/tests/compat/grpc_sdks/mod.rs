@@ -1,6 +1,7 @@
 //! The official gRPC SDKs against each front end. With `--full` every SDK runs against the broker's own port, and some against each
 //! other front end; `COMPAT_SDKS=all` runs the whole matrix.
 
+mod broadcast;
 mod cluster;
 mod outages;
 mod scenarios;

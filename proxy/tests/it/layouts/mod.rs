@@ -20,6 +20,7 @@ macro_rules! in_every_layout {
     };
 }
 
+mod broadcast;
 mod decisions;
 mod faults;
 mod identity;
@@ -31,3 +32,4 @@ mod outages;
 mod receives;
 mod retirement;
 mod site;
+mod traces;
