@@ -51,11 +51,14 @@ pub enum Kind {
         #[structopt(long)]
         group: String,
     },
-    /// Send at a fixed rate to a push consumer, and measure the time from send to arrival
+    /// Send at a fixed rate to push consumers, and measure the time from send to arrival
     EndToEnd {
         /// Messages per second
         #[structopt(long, default_value = "200")]
         rate: f64,
+        /// Push consumers; each gets every message if the group broadcasts
+        #[structopt(long, default_value = "1")]
+        conns: usize,
         /// Consumer group
         #[structopt(long)]
         group: String,
@@ -98,7 +101,7 @@ pub(crate) async fn run(options: &Options, kind: &Kind, counters: &Rc<Counters>)
                 tasks.push(spawn_local(consume(Rc::new(consumer), end, counters.clone(), |_| {})));
             }
         }
-        Kind::EndToEnd { rate, group } => tasks = end_to_end(options, *rate, group, counters).await?,
+        Kind::EndToEnd { rate, conns, group } => tasks = end_to_end(options, *rate, *conns, group, counters).await?,
         Kind::Idle { conns } => {
             for number in 0..*conns {
                 let consumer = Session::open(options, number, Some(&idle_group(number))).await?;
@@ -131,11 +134,15 @@ async fn is_ready(future: impl Future) -> bool {
 async fn end_to_end(
     options: &Options,
     rate: f64,
+    conns: usize,
     group: &str,
     counters: &Rc<Counters>,
 ) -> io::Result<Vec<JoinHandle<io::Result<()>>>> {
     let producer = Rc::new(Session::open(options, 0, None).await?);
-    let consumer = Rc::new(Session::open(options, 1, Some(group)).await?);
+    let mut consumers = Vec::new();
+    for number in 1..=conns {
+        consumers.push(Rc::new(Session::open(options, number, Some(group)).await?));
+    }
     let (zero, latencies) = (Instant::now(), counters.clone());
     let arrived = move |message: &proto::Message| {
         let sent = message.body.first_chunk().map_or(0, |stamp| u128::from_be_bytes(*stamp));
@@ -143,7 +150,8 @@ async fn end_to_end(
     };
     let first = zero + Duration::from_millis(500);
     let end = first + Duration::from_secs_f64(options.secs) + IDLE_TIMEOUT;
-    let mut tasks = vec![spawn_local(consume(consumer, end, counters.clone(), arrived))];
+    let start = |consumer| spawn_local(consume(consumer, end, counters.clone(), arrived.clone()));
+    let mut tasks = Vec::from_iter(consumers.into_iter().map(start));
     for number in 0..(rate * options.secs) as u32 {
         tokio::time::sleep_until((first + Duration::from_secs_f64(f64::from(number) / rate)).into()).await;
         let (producer, counters) = (producer.clone(), counters.clone());

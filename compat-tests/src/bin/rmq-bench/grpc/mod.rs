@@ -6,6 +6,7 @@ pub mod server;
 use std::time::Duration;
 
 use compat_tests::harness::servers::ServerKind;
+use test_cluster::requests;
 
 use crate::figures::Usage;
 use crate::suite::{get, load_at};
@@ -86,6 +87,21 @@ impl Round<'_> {
         rows.push(("gRPC push end to end p50 us", get(&figures, "p50_us")));
         rows.push(("gRPC push end to end p99 us", get(&figures, "p99_us")));
         rows.push(("gRPC memory after load MiB", Usage::of(server.pid()).anonymous / 1024.0));
+        if self.kind == ServerKind::FerroMq {
+            let cpu_us = |topic: &str, attribute: &str| {
+                server.create(topic, ["cost"]);
+                server.change(requests::create_topic(topic, server::QUEUES).field("attributes", attribute));
+                let loads = [measure(topic, &["send"])?, measure(topic, &["receive", "--group", "cost"])?];
+                Ok::<f64, Error>(loads.iter().map(|figures| get(figures, "server_cpu_us_a_message")).sum())
+            };
+            rows.push(("gRPC untraced message cpu us", cpu_us("BenchUntraced", "+trace.enabled=false")?));
+            rows.push(("gRPC traced message cpu us", cpu_us("BenchTraced", "+trace.enabled=true")?));
+            server.create("BenchBroadcast", ["all"]);
+            server.change(requests::create_group("all", r#","attributes":{"+consume.mode":"BROADCAST"}"#));
+            let figures =
+                measure("BenchBroadcast", &["end-to-end", "--group", "all", "--rate", "10", "--conns", "200"])?;
+            rows.push(("gRPC broadcast to 200 end to end p99 us", get(&figures, "p99_us")));
+        }
         server.stop();
         Ok(rows)
     }

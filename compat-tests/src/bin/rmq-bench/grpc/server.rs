@@ -12,7 +12,7 @@ use super::Error;
 use crate::servers::{BROKER_JVM, NAMESRV_JVM, Store, scratch};
 
 /// The number of queues of a topic.
-const QUEUES: i32 = 4;
+pub(super) const QUEUES: i32 = 4;
 
 /// Dropping this kills both processes and removes the store.
 pub(crate) struct Server {
@@ -71,6 +71,11 @@ impl Server {
 
     pub(crate) fn pid(&self) -> u32 {
         self.broker.process().pid()
+    }
+
+    /// Sends a request of an administrator.
+    pub(crate) fn change(&self, request: remoting::Command) {
+        Connection::open(&self.broker.addr().to_string()).ok(request);
     }
 
     /// Creates a topic, and groups that consume it from its beginning.
