@@ -8,11 +8,12 @@ use super::{follow, follow_text, install_sdk};
 use crate::page;
 
 /// Each page with the directory in which its commands run.
-const CLIENT_PAGES: [(&str, &str); 4] = [
+const CLIENT_PAGES: [(&str, &str); 5] = [
     ("develop/README.md", ""),
     ("develop/spring-boot.md", "spring-boot"),
     ("develop/rocketmq-client.md", "java-remoting"),
     ("develop/grpc-sdks.md", "java"),
+    ("develop/grpc-recipes.md", "java"),
 ];
 const RECIPES: (&str, &str) = ("develop/recipes.md", "spring-recipes");
 const TESTING: (&str, &str) = ("develop/testing.md", "spring-boot");
