@@ -34,6 +34,8 @@ impl MemberExpiry {
         let is_in_use = |group: &str| groups.contains(group) && consumers.client_ids(group).is_some();
         for group in self.member_groups().into_iter().filter(|group| !is_in_use(group)) {
             let since = known.get(&group).filter(|_| is_same_role).copied().unwrap_or(now);
+            // Another broker may receive for a client that is not registered here.
+            let since = groups.member_used_at(&group).map_or(since, |used_at| since.max(used_at));
             self.absent_since.insert(group, since);
         }
         let timeout = Duration::from_millis(config.load().subscription_expired_timeout.try_into().unwrap_or(0));

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::relay::Relay;
 use super::sessions::{Link, Membership, Profile, Session};
 use super::{Service, lite, millis, validate};
-use crate::backend::{Access, Broker};
+use crate::backend::{Access, Broker, TopicRoute};
 use crate::proto::{ClientType, Code, Resource, Status};
 use crate::remote::pop::confirming;
 use crate::{Caller, Error, proto};
@@ -132,10 +132,15 @@ impl Service {
         if let Some(local) = self.backend.local() {
             self.link(caller, session, &local)?;
         }
-        // A broker starts a member group at its first heartbeat, and deletes it some time after the last one.
-        if self.direct_broker().is_none() || profile.groups.iter().any(|membership| membership.member.is_some()) {
+        let is_member = profile.groups.iter().any(|membership| membership.member.is_some());
+        let all_routes = self.direct_broker().is_none();
+        if all_routes || is_member {
+            // A member group starts at its first heartbeat. A client calls the brokers of a route itself, unless the route
+            // has only one.
+            let is_linked = |route: &TopicRoute| all_routes || route.brokers.len() == 1;
             // A broker that is not found now is linked by a later heartbeat or on first use.
-            let _ = tokio::time::timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile)).await;
+            let _ =
+                tokio::time::timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile, is_linked)).await;
         }
         let links = session.live_links(millis(self.config.channel_expired_timeout));
         let results = join_all(links.iter().map(|link| register(caller, session, &profile, link))).await;
@@ -148,10 +153,16 @@ impl Service {
         results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }
 
-    async fn link_by_routes(&self, caller: &Caller, session: &Arc<Session>, profile: &Profile) {
+    async fn link_by_routes(
+        &self,
+        caller: &Caller,
+        session: &Arc<Session>,
+        profile: &Profile,
+        is_linked: impl Fn(&TopicRoute) -> bool,
+    ) {
         let mut seen = BTreeSet::new();
         for topic in profile.all_topics() {
-            let Ok(route) = self.backend.route(topic).await else { continue };
+            let Some(route) = self.backend.route(topic).await.ok().filter(|route| is_linked(route)) else { continue };
             for name in route.brokers.iter().map(|broker| &broker.name) {
                 if seen.insert(name.clone())
                     && let Ok(broker) = self.backend.broker(name, topic).await

@@ -47,8 +47,8 @@ pub struct Groups {
     light: bool,
     /// The number of groups from which on clients create no more.
     most_created: usize,
-    /// When this process first saw each member group, in ms since the epoch.
-    members: Mutex<HashMap<String, i64>>,
+    /// The member groups that this process has seen.
+    members: Mutex<HashMap<String, members::MemberGroup>>,
     deletions: OnceLock<Arc<Deletions>>,
     /// For the names of retry and dead-letter topics.
     case_rule: CaseRule,
@@ -209,13 +209,13 @@ impl Groups {
     /// When a group was created, in ms since the epoch.
     pub(crate) fn created_at(&self, name: &str) -> Option<i64> {
         let created_at = self.table.read().get(name).and_then(|group| group.created_at);
-        created_at.or_else(|| self.members.lock().get(name).copied())
+        created_at.or_else(|| Some(self.members.lock().get(name)?.created_at))
     }
 
     /// Notes that a group has existed on another broker since `time`.
     pub(crate) fn backdate(&self, name: &str, time: i64) {
-        if let Some(created_at) = self.members.lock().get_mut(name) {
-            *created_at = time.min(*created_at);
+        if let Some(member) = self.members.lock().get_mut(name) {
+            member.created_at = time.min(member.created_at);
         }
         let mut table = self.table.write();
         if table.get(name).is_some_and(|group| group.created_at.is_some_and(|own| time < own)) {

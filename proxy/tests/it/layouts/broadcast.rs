@@ -195,7 +195,7 @@ async fn tools_show_one_group_with_the_lag_of_its_slowest_client(layout: Layout)
     assert_eq!(report["findings"], json!([]));
 
     mqadmin.ok("resetOffsetByTime -g G -t T -s 0 -f true").await;
-    assert!(fast.receive(6).await.iter().any(|message| body(message) == "old"));
+    assert!(fast.receive(5).await.iter().any(|message| body(message) == "old"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -235,6 +235,35 @@ async fn the_state_of_absent_clients_disappears(builder: Builder) {
 
     site.mqadmin().ok(&format!("deleteSubGroup -c {CLUSTER_NAME} -g G")).await;
     wait_for_members(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_calls_only_another_broker_keeps_its_state() {
+    let site = start(Layout::Direct, two_masters().key("subscriptionExpiredTimeout", 5000), "NORMAL").await;
+    let (staying, leaving) = (Member::join(&site, "staying").await, Member::join(&site, "leaving").await);
+    site.client(1).send("T", 0, "", "first").await;
+    staying.consume(&["first"]).await;
+    leaving.consume(&["first"]).await;
+    leaving.leave().await;
+    eventually(async || {
+        assert!(staying.poll(Duration::from_millis(500)).await.is_empty());
+        member_groups(&site, 1).await.len() < 2
+    })
+    .await;
+    assert_eq!(member_groups(&site, 1).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_starts_at_its_first_call_in_a_topic_of_another_broker() {
+    let site = start(Layout::Direct, two_masters(), "NORMAL").await;
+    site.delete_topic("T").await;
+    site.create_topic(topic("T", "NORMAL"), [1]).await;
+    site.client(1).send("T", 0, "", "old").await;
+    let client = site.connect(0, "probe").await.with_credentials(APPLICATION.0, APPLICATION.1);
+    site.wait_for_route(&client, "T", 1).await;
+    let member = Member::join(&site, "a").await;
+    site.client(1).send("T", 0, "", "new").await;
+    member.consume(&["new"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@
 //! settings. So no list shows it, and no file or replica has to follow its clients.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use config::member_groups::{MAX_PARENT_LENGTH, parent_of};
 use remoting::attributes::{BROADCAST, CONSUME_MODE, is_broadcast};
@@ -14,6 +15,13 @@ use super::Groups;
 use crate::base::limits;
 use crate::metadata::tables::attributes::AttributeError;
 
+/// What this process knows of a member group.
+pub(super) struct MemberGroup {
+    /// In ms since the epoch.
+    pub(super) created_at: i64,
+    used_at: Instant,
+}
+
 impl Groups {
     /// Whether a group exists and has `consume.mode=BROADCAST`.
     pub(crate) fn is_broadcast(&self, name: &str) -> bool {
@@ -23,6 +31,11 @@ impl Groups {
     /// Returns the member groups that this process has seen and not forgotten.
     pub(crate) fn member_groups(&self) -> Vec<String> {
         self.members.lock().keys().cloned().collect()
+    }
+
+    /// Returns the time of the latest heartbeat, pop or notification of a member group.
+    pub(crate) fn member_used_at(&self, name: &str) -> Option<Instant> {
+        Some(self.members.lock().get(name)?.used_at)
     }
 
     /// Forgets the start of member groups. A client that returns starts again.
@@ -44,10 +57,11 @@ impl Groups {
         Some(Arc::new(settings))
     }
 
-    /// Notes when a member group begins. Members count against the limit of groups.
+    /// Notes when a member group begins, and that it is in use. Members count against the limit of groups.
     pub(super) fn find_or_add_member(&self, name: &str) -> Option<Arc<SubscriptionGroupConfig>> {
         let settings = self.get(name)?;
-        if self.members.lock().contains_key(name) {
+        if let Some(known) = self.members.lock().get_mut(name) {
+            known.used_at = Instant::now();
             return Some(settings);
         }
         let ordinary = self.table.read().len();
@@ -61,7 +75,7 @@ impl Groups {
             );
             return None;
         }
-        members.entry(name.to_owned()).or_insert_with(now_millis);
+        members.entry(name.to_owned()).or_insert(MemberGroup { created_at: now_millis(), used_at: Instant::now() });
         Some(settings)
     }
 }
