@@ -103,6 +103,9 @@ const ROWS: &[(&str, bool)] = &[
     ("gRPC push end to end p99 us", false),
     ("gRPC memory after load MiB", false),
     ("gRPC idle push consumer KiB", false),
+    ("gRPC untraced message cpu us", false),
+    ("gRPC traced message cpu us", false),
+    ("gRPC broadcast to 200 end to end p99 us", false),
 ];
 
 /// Runs the rounds and prints the table.
