@@ -70,8 +70,9 @@ impl<'a> Case<'a> {
         let lags = |topic, queue: &QueueState| {
             queue.lag > 0 && wait_time(topic, queue).is_some_and(|time| time >= thresholds.max_lag)
         };
-        // Broadcasting members have their own offsets, of which a broker sees only the latest pull.
-        let queues = group.queues().filter(|&(topic, queue)| group.mode != Mode::Broadcast && lags(topic, queue));
+        // Remoting clients that broadcast have their own offsets, of which a broker sees only the latest pull.
+        let has_offsets = |topic: &GroupTopic| group.mode != Mode::Broadcast || topic.pops;
+        let queues = group.queues().filter(|&(topic, queue)| has_offsets(topic) && lags(topic, queue));
         let mut lagging: Vec<_> = queues.collect();
         lagging.sort_by_key(|(topic, queue)| Reverse(wait_time(topic, queue)));
         let members = group.members.as_deref().unwrap_or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use config::member_groups::public_name;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::header::ConsumerSendMsgBack;
 use remoting::{Command, RequestCode, ResponseCode};
@@ -41,7 +42,7 @@ impl<'a> Destinations<'a> {
             }
             configs => {
                 let not_found = || Error::NotFound(format!("group {group} on broker {}", dead_letters.broker));
-                configs?.remove(group).ok_or_else(not_found)?
+                configs?.remove(public_name(group)).ok_or_else(not_found)?
             }
         };
         Ok(Destinations { admin, group, dead_letters, config, is_read: HashMap::new(), transfers_retries: None })

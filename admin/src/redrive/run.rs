@@ -3,6 +3,7 @@
 use std::ops::{ControlFlow, Range};
 use std::time::Duration;
 
+use config::member_groups::parent_of;
 use remoting::{RequestCode, ResponseCode};
 
 use super::destination::{Destination, Destinations};
@@ -39,7 +40,12 @@ impl<'a, R: FnMut(&Redriven, &RedriveProgress) -> ControlFlow<()>> Run<'a, R> {
     pub(super) async fn start(admin: &'a Admin, redrive: &'a Redrive, report: R) -> Result<Self, Error> {
         let letters = admin.dead_letters(&redrive.group).await?;
         if letters.queues.is_empty() {
-            let none = || Error::NotFound(format!("dead letter topic {}", letters.topic));
+            let groups = admin.dead_letter_groups().await.unwrap_or_default();
+            let hint = match groups.iter().any(|group| parent_of(group) == Some(&redrive.group)) {
+                true => " (each client of this broadcast group has its own, which `redrive --list` shows)",
+                false => "",
+            };
+            let none = || Error::NotFound(format!("dead letter topic {}{hint}", letters.topic));
             return Err(letters.failures.first().cloned().unwrap_or_else(none));
         }
         let mut selected = Vec::new();

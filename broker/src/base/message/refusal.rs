@@ -89,7 +89,12 @@ impl From<Refusal> for Outcome {
 
 /// The remark of SUBSCRIPTION_GROUP_NOT_EXIST.
 pub fn no_group(group: &str) -> String {
-    format!("subscription group [{group}] does not exist, {FAQ}")
+    match config::member_groups::parent_of(group) {
+        Some(parent) => {
+            format!("this broker has no group {parent} with consume.mode=BROADCAST, or no room for another client")
+        }
+        None => format!("subscription group [{group}] does not exist, {FAQ}"),
+    }
 }
 
 /// The last line of many remarks of Java.

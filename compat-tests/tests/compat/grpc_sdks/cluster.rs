@@ -1,6 +1,5 @@
 //! A name server and its brokers behind one gRPC front end, and the topics and groups of a scenario.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use compat_tests::harness::sdk::{Client, Kind, Sdk};
@@ -188,8 +187,7 @@ impl Cluster {
         let request = Frame::request(RequestCode::GET_CONSUMER_CONNECTION_LIST.0).field("consumerGroup", &topic.group);
         let clients = |broker: &String| {
             let body: Value = serde_json::from_slice(&call(broker, request.clone()).body).unwrap_or_default();
-            let connections = body["connectionSet"].as_array().into_iter().flatten();
-            connections.map(|it| it["clientId"].to_string()).collect::<BTreeSet<_>>().len()
+            body["connectionSet"].as_array().map_or(0, Vec::len)
         };
         until("the group's members", || self.masters().iter().all(|broker| clients(broker) == count));
     }

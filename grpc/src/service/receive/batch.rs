@@ -22,7 +22,7 @@ use crate::backend::{Broker, Delivery, Filter, Lease, Redelivery, TopicKind};
 use crate::proto::receive_message_response::Content;
 use crate::proto::{Code, ReceiveMessageResponse, Status};
 use crate::service::groups::Group;
-use crate::service::handle_notes::HandleNotes;
+use crate::service::handle_notes::{ConsumerKind, HandleNotes};
 use crate::service::message::{self, Receipt, SdkLimits, StoredMessage, Streamed};
 use crate::service::sessions::{self, Session};
 use crate::service::trace::Subject;
@@ -256,7 +256,9 @@ impl Recipient {
             Disposal::DeadLetter => {
                 let message_id = view.and_then(|view| view.uniq_key()).unwrap_or_default();
                 let forwarded = dead_letter::forward(caller, broker, lease, message_id).await;
-                if let (Ok(()), Some(attempt), Some(view)) = (&forwarded, notes.attempt, view) {
+                // A push consumer has reported the failure of its last attempt itself.
+                let attempt = notes.attempt.filter(|attempt| attempt.consumer == ConsumerKind::Simple);
+                if let (Ok(()), Some(attempt), Some(view)) = (&forwarded, attempt, view) {
                     service.trace_result(caller, self.subject(&view), attempt, Outcome::Failure);
                 }
                 forwarded

@@ -138,6 +138,31 @@ async fn each_client_gets_every_new_message_and_its_own_retries(layout: Layout) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_reaches_only_the_client_that_has_failed() {
+    let site = start(Layout::Direct, Cluster::builder(), "NORMAL").await;
+    let (failing, other, mqadmin) = (Member::join(&site, "a").await, Member::join(&site, "b").await, site.mqadmin());
+    site.client(0).send("T", 0, "", "poison").await;
+    failing.fail_twice().await;
+    other.consume(&["poison"]).await;
+    let find = async || {
+        Some(
+            mqadmin
+                .ok("redrive --list")
+                .await
+                .stdout
+                .split_whitespace()
+                .find(|it| it.starts_with(MEMBER_OF_G))?
+                .to_owned(),
+        )
+    };
+    let member_group = site.wait("the dead letters", find).await;
+    assert!(mqadmin.run("redrive -g G").await.stderr.contains("redrive --list"));
+    mqadmin.ok(&format!("redrive -g {member_group}")).await;
+    failing.consume(&["poison"]).await;
+    assert!(other.poll(Duration::ZERO).await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_holds_an_ordered_message_blocks_only_itself() {
     let site = start(Layout::Direct, Cluster::builder(), "FIFO").await;
     let (stuck, working) = (Member::join(&site, "stuck").await, Member::join(&site, "working").await);
@@ -187,6 +212,9 @@ async fn tools_show_one_group_with_the_lag_of_its_slowest_client(layout: Layout)
     let consumers =
         site.client(0).ok(requests::request(RequestCode::QUERY_TOPIC_CONSUME_BY_WHO, &[("topic", "T")])).await;
     assert_eq!(responses::json(&consumers)["groupList"], json!(["G"]));
+
+    assert!(mqadmin.ok("consumerConnection -g G").await.stdout.contains("BROADCASTING"));
+    mqadmin.exits(3, "doctor --quick --max-lag 0s -g G").await;
 
     slow.leave().await;
     eventually(async || lag(&site).await == 0).await;

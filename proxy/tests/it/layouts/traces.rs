@@ -96,6 +96,25 @@ async fn each_attempt_has_its_result(layout: Layout) {
     assert!(!site.client(1).bodies(TRACE_TOPIC, 0).await.concat().contains("top secret"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_without_attempts_left_has_one_failure() {
+    let (site, client) = start(Layout::Direct, two_masters(), "NORMAL").await;
+    site.client(1).ok(requests::create_group("G", r#","retryMaxTimes":0"#)).await;
+    for (dead_letters, (id, auto_renew)) in (1..).zip([("simple", false), ("push", true)]) {
+        send(&client, message("T", id)).await;
+        let request = proto::ReceiveMessageRequest { auto_renew, ..receive_request("bk2", "G", "T") };
+        let mut failed = receive(&client, &request).await.1.remove(0);
+        assert_eq!(change_invisible_time(&client, "G", &mut failed, Duration::ZERO).await, Code::Ok);
+        assert_eq!(receive(&client, &request).await.0, Code::MessageNotFound);
+        site.client(1).wait_for_offset("%DLQ%G", 0, dead_letters).await;
+    }
+    send(&client, message("T", "marker")).await;
+    expect_events(&site, "marker", &["sent grpc true"]).await;
+    for id in ["simple", "push"] {
+        expect_events(&site, id, &["consumed G false", "received G 0", "sent grpc true"]).await;
+    }
+}
+
 in_every_layout!(transactions_and_recalls_are_traced);
 async fn transactions_and_recalls_are_traced(layout: Layout) {
     let (site, client) = start(layout, two_masters().key("enableMixedMessageType", true), "MIXED").await;

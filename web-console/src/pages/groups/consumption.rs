@@ -56,7 +56,7 @@ fn editor(request: &Request, config: &SubscriptionGroupConfig) -> Markup {
     let fields = html! {
         (form::hidden("name", config.name()))
         div.fields {
-            (form::field("Queues", "Sharing gives up the order", form::select("mode", value(CONSUME_MODE), MODES)))
+            (form::field("Queues", "Shared queues give up the order", form::select("mode", value(CONSUME_MODE), MODES)))
             (form::field("Messages in flight", "For each member and shared queue", number("inflight", CONSUME_INFLIGHT)))
             (form::field("Messages per second", "On each broker; empty for no limit", number("rate", CONSUME_RATE)))
         }
@@ -71,9 +71,11 @@ pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
     let changes_mode =
         plan.changes.iter().any(|it| it.attribute_changes().keys().any(|key| key.ends_with(CONSUME_MODE)));
     let starts_broadcast = changes_mode && request.get("mode") == Some(BROADCAST);
+    let ends_mode = changes_mode && !starts_broadcast;
     let effect = html! {
         (missing_brokers(request).await)
         @if starts_broadcast { (ui::notice(Tone::Warning, "gRPC clients will not get the messages that the group has not consumed yet.")) }
+        @if ends_mode { (ui::notice(Tone::Warning, "If the group broadcasts now, reset its offsets first. Its gRPC clients will continue there.")) }
         @if changes_mode { (ui::notice(Tone::Warning, "Messages that the members hold now may be delivered twice.")) }
         (differences(request, &plan))
     };

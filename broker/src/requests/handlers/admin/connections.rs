@@ -4,11 +4,14 @@
 use std::sync::Arc;
 
 use remoting::body::connections::{Connection, ConsumerConnection, ProducerConnection, ProducerInfo, ProducerTable};
+use remoting::body::heartbeat::MessageModel;
 use remoting::header::{GetAllProducerInfo, GetConsumerConnectionList, GetProducerConnectionList};
+use remoting::server::Protocol;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::access::clients::{Consumers, Member, Producers};
+use crate::metadata::tables::groups::Groups;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::answers::json;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
@@ -19,7 +22,9 @@ pub(super) const CONSUMERS: Route = Route {
     replica: OnReplica::QueryMaster,
     commit: Commit::NoWait,
     access: &[Access::Group(Names::Field("consumerGroup"), &[Action::Get])],
-    create: |parts| Arc::new(ConsumerConnections { consumers: parts.clients.consumers.clone() }),
+    create: |parts| {
+        Arc::new(ConsumerConnections { consumers: parts.clients.consumers.clone(), groups: parts.groups.clone() })
+    },
 };
 
 pub(super) const PRODUCERS: Route = Route {
@@ -43,6 +48,7 @@ pub(super) const ALL_PRODUCERS: Route = Route {
 /// Answers with the members and subscriptions of a consumer group.
 struct ConsumerConnections {
     consumers: Arc<Consumers>,
+    groups: Arc<Groups>,
 }
 
 /// Answers with the members of a producer group.
@@ -63,12 +69,15 @@ impl Handler for ConsumerConnections {
             let remark = format!("the consumer group[{}] not online", request.consumer_group);
             return Reply::error(ResponseCode::CONSUMER_NOT_ONLINE, remark).into();
         };
+        let has_only_member_groups = self.groups.is_broadcast(&request.consumer_group)
+            && group.members.iter().all(|member| member.client.conn.protocol() == Protocol::Grpc);
+        let message_model = if has_only_member_groups { Some(MessageModel::Broadcasting) } else { group.message_model };
         let subscriptions = group.subscriptions.into_iter().map(|(topic, data)| (topic, (*data).clone()));
         json(&ConsumerConnection {
             connection_set: group.members.iter().map(connection).collect(),
             consume_from_where: group.from_where.map(|value| value.name().to_owned()),
             consume_type: group.consume_type.map(|value| value.name().to_owned()),
-            message_model: group.message_model.map(|value| value.name().to_owned()),
+            message_model: message_model.map(|value| value.name().to_owned()),
             subscription_table: subscriptions.collect(),
         })
         .into()

@@ -1,6 +1,7 @@
 //! The reports of consumer groups.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -121,8 +122,11 @@ impl GroupReports {
             Some(_) => self.lag.lite_report(name, topic.clone()),
             None => Some(self.lag.report(name, topic, &self.stats, deadline)),
         };
-        let dead_letters = self.topics.get(&format!("{}{name}", names::DLQ_PREFIX));
-        let dead_letters = dead_letters.map(|topic| topic_report(&self.store, &topic, false)).unwrap_or_default();
+        let has_member_groups = is_broadcast(&group.config);
+        let mut owners = if has_member_groups { self.consumers.consuming_groups(name) } else { BTreeSet::new() };
+        owners.insert(name.to_owned());
+        let dead_letters = owners.iter().filter_map(|owner| self.topics.get(&names::dlq_topic(owner)));
+        let dead_letters = Vec::from_iter(dead_letters.map(|topic| topic_report(&self.store, &topic, false)));
         let own_limits = [
             (self.cold.is_on() && self.cold.is_used_up(name)).then_some("cgColdReadThreshold"),
             self.rate_limiters.is_throttled(&group.config).then_some(CONSUME_RATE),
@@ -130,9 +134,9 @@ impl GroupReports {
         let throttle = |key: &str| Throttle { key: key.to_owned(), receives: true, ..Throttle::default() };
         let own_limits = own_limits.into_iter().flatten().map(throttle).chain(self.stalled_members(name));
         GroupReport {
-            broadcasting,
-            dead_letters: dead_letters.messages,
-            dead_letters_end: dead_letters.end,
+            broadcasting: broadcasting || has_member_groups,
+            dead_letters: dead_letters.iter().map(|topic| topic.messages).sum(),
+            dead_letters_end: dead_letters.iter().map(|topic| topic.end).sum(),
             disabled_by: self.blocks(&group, broadcasting),
             throttles: throttles.iter().filter(|it| group.is_throttled_by(it)).cloned().chain(own_limits).collect(),
             topics: group.topics.iter().filter_map(progress).collect(),
