@@ -203,7 +203,7 @@ impl Fields<'_> {
 fn push_text(out: &mut String, text: &str) {
     let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
     match text.bytes().min() {
-        Some(1 | 2 | 0) => out.extend(text.split([FIELD_SEPARATOR, EVENT_END])),
+        Some(..=2) => out.extend(text.split([FIELD_SEPARATOR, EVENT_END])),
         _ => out.push_str(text),
     }
 }

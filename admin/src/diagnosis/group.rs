@@ -451,12 +451,14 @@ impl<'a> Case<'a> {
         let growth = self.group.dead_letter_rate.filter(|growth| *growth >= NEGLIGIBLE_RATE);
         let (severity, trend) =
             if growth.is_some() { (Severity::Warning, ", and more arrive") } else { (Severity::Info, "") };
+        let topic = crate::topics::dead_letter_topic(&self.group.name);
+        let place = match self.group.mode {
+            Mode::Broadcast => format!("each client has its own topic {topic}|HASH, which is deleted after it leaves"),
+            _ => format!("{topic} retains them until they expire, also after a redrive"),
+        };
         Some(
             self.finding(Cause::DeadLetters, severity, format!("It has {}{trend}.", counted(count, "dead letter")))
-                .evidence([format!(
-                    "{} retains them until they expire, also after a redrive",
-                    crate::topics::dead_letter_topic(&self.group.name)
-                )])
+                .evidence([place])
                 .evidence(growth.map(|growth| format!("about {} arrive per hour", number((growth * 3600.0) as u64))))
                 .advice("These messages failed in every retry. Fix the cause, then redrive those that are pending.")
                 .commands([self.command("redrive").flag("--dry-run"), self.command("redrive")]),

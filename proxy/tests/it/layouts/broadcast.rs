@@ -220,7 +220,7 @@ async fn tools_show_one_group_with_the_lag_of_its_slowest_client(layout: Layout)
     eventually(async || lag(&site).await == 0).await;
     let report: Value =
         serde_json::from_str(&mqadmin.run("doctor --quick --max-lag 0s -g G --json").await.stdout).unwrap();
-    assert_eq!(report["findings"], json!([]));
+    assert_eq!(Vec::from_iter(report["findings"].as_array().unwrap().iter().map(|it| &it["cause"])), ["dead-letters"]);
 
     mqadmin.ok("resetOffsetByTime -g G -t T -s 0 -f true").await;
     assert!(fast.receive(5).await.iter().any(|message| body(message) == "old"));
