@@ -62,7 +62,8 @@ async fn invalid_messages_are_rejected_and_nothing_is_stored() {
         (vec![message("T", "x"), message("U", "x")], 40016, "topic in message is not same"),
         (vec![message("", "x")], 40002, "The specified topic is blank"),
         (vec![message("TBW102", "x")], 40002, "cannot access system topic"),
-        (vec![message("None", "x")], 40402, "CODE: 17  DESC: No topic route info in name server for the topic: None"),
+        (vec![message("None", "x")], 40402, "CODE: 17  DESC: No topic route info in name server for the topic: None\nCreate the topic with `mqadmin updateTopic \
+             -n NAME_SERVER -c CLUSTER -t None -a +message.type=NORMAL`, or with the type FIFO, DELAY or TRANSACTION."),
         (vec![message("ReadOnly", "x")], 40300, "no writable queue"),
         (vec![message("T", "valid"), message("T", "")], 41302, "message body cannot be empty"),
         (vec![message("T", &"x".repeat((4 << 20) + 1))], 41301, "message body cannot exceed the max 4194304"),
