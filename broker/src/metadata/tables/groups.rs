@@ -183,7 +183,7 @@ impl Groups {
             if let Some(group) = table.get(name).and_then(|group| group.settings.clone()) {
                 return Some(group);
             }
-            if table.len() >= self.most_created || limits::check_new_group(table.len()).is_err() {
+            if !self.has_room_beside(table.len()) {
                 tracing::warn!(
                     group = name,
                     groups = table.len(),
@@ -204,6 +204,11 @@ impl Groups {
         // again.
         tracing::info!(group = name, "a consumer group was created");
         Some(created)
+    }
+
+    /// Whether a client may create another group while the broker has so many.
+    fn has_room_beside(&self, groups: usize) -> bool {
+        groups < self.most_created && limits::check_new_group(groups).is_ok()
     }
 
     /// When a group was created, in ms since the epoch.

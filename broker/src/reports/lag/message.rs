@@ -1,6 +1,5 @@
 //! Where a group is relative to one stored record.
 
-use remoting::body::heartbeat::MessageModel;
 use remoting::body::location::GroupState;
 use store::ReadFilter;
 use store::record::RecordView;
@@ -13,9 +12,7 @@ impl ConsumerLag {
     pub(crate) fn state_of(&self, group: &str, record: &RecordView<'_>) -> GroupState {
         let (topic, offset) = (record.topic(), record.queue_offset());
         let Some(queue) = self.store.queue(topic, record.queue_id()) else { return GroupState::Unknown };
-        let members = self.consumers.find(group, topic);
-        let model = members.as_ref().and_then(|members| members.message_model);
-        if model == Some(MessageModel::Broadcasting) || self.groups.is_broadcast(group) {
+        if self.broadcasts(group, topic) {
             return GroupState::Unknown;
         }
         let pulled = self.offsets.pulls(group, topic).and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());
@@ -23,7 +20,7 @@ impl ConsumerLag {
             Some((_, _, offsets)) if offsets.contains(&offset) => GroupState::InFlight,
             Some((_, next, _)) if offset < next => GroupState::Consumed,
             _ if offset < queue.reported_min_offset() => GroupState::Expired,
-            _ if members.is_some() && pulled > Some(offset) => GroupState::InFlight,
+            _ if self.consumers.find(group, topic).is_some() && pulled > Some(offset) => GroupState::InFlight,
             _ => GroupState::Waiting,
         }
     }

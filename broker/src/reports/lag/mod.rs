@@ -111,6 +111,12 @@ impl ConsumerLag {
             || self.with_recent_request(group, topic, |_| ()).is_some()
     }
 
+    /// Whether each member of a group has its own offsets, because of its message model or of `consume.mode=BROADCAST`.
+    fn broadcasts(&self, group: &str, topic: &str) -> bool {
+        let model = self.consumers.find(group, topic).and_then(|members| members.message_model);
+        model == Some(MessageModel::Broadcasting) || self.groups.is_broadcast(group)
+    }
+
     fn is_retry_topic_of(&self, group: &str, topic: &str) -> bool {
         let Some(name) = topic.strip_prefix(names::RETRY_PREFIX) else { return false };
         self.topics.retry_owner(topic).map_or(name == group, |owner| *owner.group == *group)

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use remoting::body::heartbeat::MessageModel;
 use store::queue::Bound;
 use store::{Queue, ReadError};
 
@@ -27,8 +26,7 @@ impl ConsumerLag {
     pub(crate) fn unread(&self, group: &str, topic: &Topic, since: i64) -> Vec<Unread> {
         let name = topic.topic_name.as_str();
         let has_begun = self.offsets.positions(group, name).is_some_and(|positions| !positions.is_empty());
-        let is_broadcast = self.groups.is_broadcast(group)
-            || self.consumers.find(group, name).and_then(|it| it.message_model) == Some(MessageModel::Broadcasting);
+        let is_broadcast = self.broadcasts(group, name);
         let of_queue = |queue: &Arc<Queue>, since| {
             let (progress, end) = (self.progress(group, queue), queue.max_offset());
             let has_offset = self.offsets.query(group, name, queue.id()).is_some();

@@ -67,7 +67,7 @@ impl Groups {
         let ordinary = self.table.read().len();
         let mut members = self.members.lock();
         let groups = ordinary + members.len();
-        if groups >= self.most_created || limits::check_new_group(groups).is_err() {
+        if !self.has_room_beside(groups) {
             tracing::warn!(
                 group = name,
                 groups,
