@@ -9,7 +9,7 @@ use test_cluster::responses::{number, records};
 use test_cluster::{Cluster, TestClient};
 use test_support::eventually;
 
-const RATE: usize = 20;
+const MESSAGES_PER_SECOND: usize = 20;
 const QUEUES: i32 = 4;
 const BACKLOG_PER_QUEUE: usize = 100;
 const LONG_POLL_MILLIS: i32 = 60_000;
@@ -22,7 +22,7 @@ async fn start() -> Cluster {
     for queue in 0..QUEUES {
         cluster.client(0).ok(requests::batch("T", queue, "", &[("", "m"); BACKLOG_PER_QUEUE])).await;
     }
-    set_rate(&cluster.client(0), RATE).await;
+    set_rate(&cluster.client(0), MESSAGES_PER_SECOND).await;
     cluster
 }
 
@@ -53,7 +53,7 @@ async fn pulls_and_pops_share_the_rate_without_errors_and_no_queue_starves() {
         received
     };
     let received = join_all((0..QUEUES).map(consume)).await;
-    let allowed = RATE as f64 * (1.0 + started.elapsed().as_secs_f64());
+    let allowed = MESSAGES_PER_SECOND as f64 * (1.0 + started.elapsed().as_secs_f64());
     assert!(received.iter().sum::<usize>() as f64 <= allowed, "{received:?} exceed {allowed}");
     assert!(received.iter().all(|messages| *messages >= 4), "{received:?}");
 }

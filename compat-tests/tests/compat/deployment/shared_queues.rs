@@ -83,15 +83,15 @@ fn a_stuck_member_delays_only_the_messages_that_it_holds() {
 /// The cases.
 impl Application {
     async fn rolling_restart(&mut self) -> usize {
-        const LISTENER: Duration = Duration::from_millis(800);
-        self.start_case("Restart", LISTENER).await;
+        const LISTENER_DURATION: Duration = Duration::from_millis(800);
+        self.start_case("Restart", LISTENER_DURATION).await;
         for process in 0..CLIENTS.len() {
             let restart = format!("Restart-new-{process}");
             self.processes[process].command(&["stop", &format!("Restart-{process}")]);
             while !self.milestones.contains(&["STOPPED".to_owned(), format!("Restart-{process}")]) {
                 self.send_for("Restart", Duration::from_secs(1), 1).await;
             }
-            self.start_worker(process, &restart, "Restart", LISTENER);
+            self.start_worker(process, &restart, "Restart", LISTENER_DURATION);
             self.send_until_active("Restart", &[restart]).await;
         }
         self.wait("all messages", |it| it.waiting("Restart") == 0).await;
@@ -102,8 +102,8 @@ impl Application {
     }
 
     async fn more_members_than_queues(&mut self) -> f64 {
-        const LISTENER: Duration = Duration::from_millis(400);
-        const MEASUREMENT: Duration = Duration::from_secs(10);
+        const LISTENER_DURATION: Duration = Duration::from_millis(400);
+        const MEASUREMENT_DURATION: Duration = Duration::from_secs(10);
         self.create("Slow", FIRST_BROKERS.len()).await;
         for number in 0..4000 {
             self.send("Slow", number % FIRST_BROKERS.len()).await;
@@ -112,14 +112,14 @@ impl Application {
         for workers in [0..2, 2..8] {
             for worker in workers {
                 let id = format!("Slow-{worker}");
-                self.start_worker(worker % CLIENTS.len(), &id, "Slow", LISTENER);
+                self.start_worker(worker % CLIENTS.len(), &id, "Slow", LISTENER_DURATION);
                 self.wait("a start", |it| it.milestones.contains(&["STARTED".to_owned(), id.clone()])).await;
             }
             // The rebalances end meanwhile.
             sleep(SHORT_PAUSE).await;
             self.read_journal();
             let before = self.waiting("Slow");
-            sleep(MEASUREMENT).await;
+            sleep(MEASUREMENT_DURATION).await;
             self.read_journal();
             counts.push((before - self.waiting("Slow")) as f64);
         }

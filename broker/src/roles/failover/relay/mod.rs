@@ -10,7 +10,7 @@
 //! | `queue` | the requests of a session that wait or are in flight |
 //! | `long_polls` | the end of forwarded long polls at shutdown |
 //!
-//! Whoever holds a client's connection, a replica or a proxy, keeps a `remoting::Introduction` and sends it to each new
+//! The replica or proxy that holds a client's connection keeps a `remoting::Introduction` and sends it to each new
 //! master.
 
 mod long_polls;
