@@ -50,6 +50,22 @@ tests:
               summary: A background job of i has panicked
               description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes
 
+  - name: CertificateExpiresSoon
+    interval: 1m
+    input_series:
+      # The test's clock begins at 0, and this is 30 days and 10 minutes later.
+      - series: ferromq_certificate_expiry_time_seconds{instance="i", file="ca.crt"}
+        values: 2592600x30
+    alert_rule_test:
+      - {alertname: CertificateExpiresSoon, eval_time: 10m, exp_alerts: []}
+      - alertname: CertificateExpiresSoon
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {instance: i, file: ca.crt, severity: warning}
+            exp_annotations:
+              summary: ca.crt of i expires within 30 days
+              description: New connections fail after the expiry. See docs/security.md#certificates-and-rotation.
+
   - name: OpenFilesNearLimit
     interval: 1m
     input_series:

@@ -24,6 +24,13 @@ groups:
           summary: "A background job of {{ $labels.instance }} has panicked"
           description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes
 
+      - alert: CertificateExpiresSoon
+        expr: ferromq_certificate_expiry_time_seconds - time() < 2592000
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 30 days"
+          description: New connections fail after the expiry. See docs/security.md#certificates-and-rotation.
+
       - alert: OpenFilesNearLimit
         expr: process_open_fds{job="rocketmq"} / process_max_fds > 0.8
         for: 5m

@@ -16,7 +16,7 @@ pub struct AuthConfig {
     "authenticationProvider" authentication_provider: Option<String> = None, static,
         "Java class name of the authentication provider; only RocketMQ's own is accepted.";
     "authenticationMetadataProvider" authentication_metadata_provider: Option<String> = None, static,
-        "Java class name of the user store; only RocketMQ's own is accepted.";
+        "Java class name of the user store; only RocketMQ's own is accepted, and authenticationEnabled implies it.";
     "authenticationStrategy" authentication_strategy: Option<String> = None, static,
         "Java class name of the authentication strategy.";
     "authenticationWhitelist" authentication_whitelist: Option<String> = None, static,
@@ -30,7 +30,7 @@ pub struct AuthConfig {
     "authorizationProvider" authorization_provider: Option<String> = None, static,
         "Java class name of the authorization provider; only RocketMQ's own is accepted.";
     "authorizationMetadataProvider" authorization_metadata_provider: Option<String> = None, static,
-        "Java class name of the ACL store; only RocketMQ's own is accepted.";
+        "Java class name of the ACL store; only RocketMQ's own is accepted, and authorizationEnabled implies it.";
     "authorizationStrategy" authorization_strategy: Option<String> = None, static,
         "Java class name of the authorization strategy.";
     "authorizationWhitelist" authorization_whitelist: Option<String> = None, static,

@@ -447,7 +447,7 @@ pub struct MessageStoreConfig {
     "enableLogConsumeQueueRepeatedlyBuildWhenRecover" enable_log_consume_queue_repeatedly_build_when_recover: bool = false, inert,
         "Log consume queue entries that recovery meets again.", fixed;
     "appendTopicForTimerDeleteKey" append_topic_for_timer_delete_key: bool = false, dynamic,
-        "Include the topic in the key by which a recall finds a scheduled message.";
+        "Write the topic into the key by which a recall finds a scheduled message. Both forms are read.";
 }}
 
 /// The HA port: anything below 0 counts as 0, which stands for the port next to `listenPort`.

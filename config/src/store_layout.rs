@@ -69,6 +69,7 @@ files! {
     FROM_ROCKETMQ_4       "config/from-rocketmq-4"          Marker,
     LOG_BEHIND            "commitlog-behind"                Marker,
     LOG_REMOVED           "commitlog-removed"               Marker,
+    LOG_SUPERSEDED        "commitlog-superseded"            Marker,
     QUEUES_INCOMPLETE     "queues-incomplete"               Marker,
     RESTORED              "restored"                        Marker,
     ROLLBACK_POINT        "config/rollbackPoint"            Marker,

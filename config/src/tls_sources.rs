@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::TlsConfig;
 use crate::load::{self, LoadError, Warning};
-use crate::registry::Config;
+use crate::registry::{BadValue, Config};
 use crate::value::TlsMode;
+use crate::{PeerConfig, TlsConfig};
 
 /// The file that Java reads if no other is named.
 const DEFAULT_FILE: &str = "/etc/rocketmq/tls.properties";
@@ -23,6 +23,10 @@ impl TlsConfig {
     /// A malformed value, or a named file that cannot be read.
     pub fn complete(&mut self, properties: &BTreeMap<String, String>) -> Result<Vec<Warning>, LoadError> {
         properties.iter().try_for_each(|(name, value)| load::check_property(name, value, Self::keys()))?;
+        if let Some((key, value)) = properties.get_key_value(PeerConfig::DIRECTORY_KEY) {
+            let expected = "this key in the configuration file of a server, not as a -D option";
+            return Err(LoadError::Property(BadValue { key: key.clone(), value: value.clone(), expected }));
+        }
         let mode = properties.get("tls.server.mode").or_else(|| properties.get(MODE_OF_THE_GUIDE));
         let use_of_tls = [("tls.server.mode", mode), ("tls.enable", properties.get("tls.enable"))];
         let others = properties.iter().map(|(key, value)| (key.as_str(), Some(value)));

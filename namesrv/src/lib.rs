@@ -148,6 +148,7 @@ impl Inputs {
 /// Reports whether a name server, and its controller if it has one, would start. Nothing is changed.
 pub async fn check(setup: &NamesrvSetup, report: &mut Report) {
     let Some(Inputs { address, .. }) = report.step(Inputs::read(setup)) else { return };
+    program::tls::rollback_note(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
     for port in std::iter::once(address.port()).chain(setup.listener_ports().iter().map(|(_, port)| port)) {
         let address = SocketAddr::new(address.ip(), port);
         report.port(address, |source| StartError::Listen { address, source });

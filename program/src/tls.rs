@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use config::properties::Properties;
-use config::{ClientAuth, PeerConfig, TlsConfig, TlsMode};
+use config::{ClientAuth, Config, PeerConfig, TlsConfig, TlsMode};
 use remoting::tls::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings, Tls, TlsError};
 
 /// Reads the files of a configuration. `is_client` tells whether connections to other servers use TLS.
@@ -27,6 +28,27 @@ pub fn open_for_server(config: &TlsConfig, is_client: bool, file: &Properties) -
     }
     gaps(config, is_client).iter().for_each(|gap| tracing::warn!("{gap}"));
     Ok(Arc::new(tls))
+}
+
+/// Returns the value of [`CERTIFICATE_EXPIRY_ENTRY`](remoting::body::diagnostics::CERTIFICATE_EXPIRY_ENTRY).
+#[doc(hidden)]
+pub fn next_certificate_expiry() -> Option<String> {
+    let (path, time) = remoting::tls::certificate_expiries().into_iter().min_by_key(|(_, time)| *time)?;
+    Some(format!("{} {}", time.duration_since(UNIX_EPOCH).ok()?.as_secs(), path.file_name()?.display()))
+}
+
+/// Returns what a Java server needs in place of the `tls.directory` in `file`.
+#[doc(hidden)]
+pub fn rollback_note(config: &TlsConfig, file: &Properties) -> Option<String> {
+    let keys = PeerConfig::from_properties(file).implied_tls_keys();
+    let options: Vec<_> = keys.iter().filter_map(|(key, _)| Some(format!("-D{key}={}", config.get(key)?))).collect();
+    (!options.is_empty()).then(|| {
+        format!(
+            "for a rollback, Java needs a private key in PKCS#8 format, and these options in JAVA_OPT_EXT in place of \
+             tls.directory: {}",
+            options.join(" ")
+        )
+    })
 }
 
 /// Checks that a server verifies certificates in both directions, and has its own.
@@ -163,8 +185,6 @@ fn path(value: &Option<String>) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
-    use config::Config;
-
     use super::*;
 
     fn config(pairs: &[(&str, &str)]) -> TlsConfig {

@@ -8,6 +8,7 @@ const SECURITY: &[&str] = &[
     "aclEnable",
     "useTLS",
     "peerCertificateRequired",
+    "tls.directory",
     "bindAddress",
     "brokerPermission",
     "configBlackList",

@@ -102,6 +102,7 @@ impl BrokerSetup {
                 &mut PlainAclConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
+            setup.tls.apply_directory(&setup.properties);
             setup.file = Some(path.to_owned());
         }
         warnings.extend(setup.complete_tls()?);

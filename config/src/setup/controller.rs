@@ -49,6 +49,7 @@ impl ControllerSetup {
                 &mut PeerConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
+            setup.tls.apply_directory(&setup.properties);
             if setup.properties.get("configStorePath").is_none() {
                 setup.controller.config_store_path = path.to_string_lossy().into_owned();
             }

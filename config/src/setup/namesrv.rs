@@ -74,6 +74,7 @@ impl NamesrvSetup {
                 &mut ListenerPortConfig::default(),
             ];
             (setup.properties, warnings) = load::read(path, &mut targets)?;
+            setup.tls.apply_directory(&setup.properties);
             setup.namesrv.config_store_path = path.to_string_lossy().into_owned();
             setup.file = Some(path.to_owned());
         }

@@ -22,6 +22,7 @@ pub const PROCESS: &[Metric<()>] = &[
     gauge("process_start_time_seconds", &[], "Start time, since the Unix epoch", start_time),
     gauge("ferromq_build_info", &["version"], "Always 1; the label is the version of FerroMQ", build_info),
     counter("ferromq_job_panics_total", &["name"], "Panics of each background job", job_panics),
+    gauge("ferromq_certificate_expiry_time_seconds", &["file"], "Expiry of each TLS certificate and CA in use, since the Unix epoch", certificate_expiries),
 ];
 
 fn cpu_time((): &(), series: &mut Series<'_>) {
@@ -57,6 +58,12 @@ fn build_info((): &(), series: &mut Series<'_>) {
 
 fn job_panics((): &(), series: &mut Series<'_>) {
     workers::panic_counts().into_iter().for_each(|(name, panics)| series.add(&[name], panics));
+}
+
+fn certificate_expiries((): &(), series: &mut Series<'_>) {
+    for (file, time) in remoting::tls::certificate_expiries() {
+        series.add(&[&file.to_string_lossy()], time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    }
 }
 
 #[cfg(test)]

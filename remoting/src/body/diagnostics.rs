@@ -84,7 +84,7 @@ pub const SLOW_REPLICAS_ENTRY: &str = "slowReplicas";
 /// A name server's response with its uptime has this field, with a line for each name and id that two brokers claim.
 pub const CONFLICTS_ENTRY: &str = "brokerConflicts";
 /// The entry that says how a server checks other servers: `certificate`, `allowlist` or `none`. A name server and a
-/// controller respond with only this field to a request that has it.
+/// controller respond with only this field and the expiry of their certificate to a request that has it.
 pub const PEER_CHECK_ENTRY: &str = "peerCheck";
 /// The entry with the age of the oldest message that is not in tiered storage.
 pub const TIER_LAG_ENTRY: &str = "tierUploadLagSeconds";
@@ -100,6 +100,9 @@ pub const ACCESS_CONTROL_ENTRY: &str = "accessControl";
 pub const TLS_ENFORCED_ENTRY: &str = "tlsEnforced";
 /// The entry that is `true` if the broker has no certificate but the one that it makes itself.
 pub const TLS_SELF_SIGNED_ENTRY: &str = "tlsSelfSigned";
+/// The entry with the certificate file that expires first: the seconds since the epoch, a space, and the file's name.
+#[doc(hidden)]
+pub const CERTIFICATE_EXPIRY_ENTRY: &str = "certificateExpiry";
 /// The entry with the broker's limit of file descriptors.
 pub const MAX_OPEN_FILES_ENTRY: &str = "maxOpenFiles";
 /// The entry with the total size of the file systems that hold the commit log.

@@ -22,6 +22,14 @@ pub const SHADOW_STATUS_ENTRY: &str = "shadowStatus";
 /// its start lacks the entry.
 pub const SHADOW_LAG_ENTRY: &str = "shadowLagMillis";
 
+/// With this field in GET_BROKER_RUNTIME_INFO, a shadow compares all its tables and queues with its source.
+#[doc(hidden)]
+pub const SHADOW_FULL_CHECK_FIELD: &str = "shadowFullCheck";
+
+/// This entry is `true` while a shadow has not finished that comparison.
+#[doc(hidden)]
+pub const SHADOW_CHECKING_ENTRY: &str = "shadowChecking";
+
 /// The field `step` of PROMOTE_SHADOW (900015). Every step can be repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -3,6 +3,8 @@
 //! `openssl x509 -req` without extensions makes such certificates. The library for chains refuses them, because they
 //! cannot tell what they may be used for. Java accepts one if a trusted certificate has signed it.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use pkcs8::der::asn1::{BitStringRef, GeneralizedTime, SequenceRef, UtcTime};
 use pkcs8::der::{self, Reader, SliceReader, Tag};
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
@@ -35,6 +37,21 @@ struct Fields<'a> {
 /// Returns the SubjectPublicKeyInfo of a certificate; `None` if the certificate is malformed.
 pub(super) fn public_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<&'a [u8]> {
     Some(parse(certificate).ok()?.key.info)
+}
+
+/// The names and dates of a certificate.
+pub(super) struct Summary<'a> {
+    pub(super) issuer: &'a [u8],
+    pub(super) subject: &'a [u8],
+    pub(super) not_before: SystemTime,
+    pub(super) not_after: SystemTime,
+}
+
+/// Returns `None` if the certificate is malformed.
+pub(super) fn summary<'a>(certificate: &'a CertificateDer<'_>) -> Option<Summary<'a>> {
+    let Fields { issuer, subject, not_before, not_after, .. } = parse(certificate).ok()?;
+    let [not_before, not_after] = [not_before, not_after].map(|seconds| UNIX_EPOCH + Duration::from_secs(seconds));
+    Some(Summary { issuer, subject, not_before, not_after })
 }
 
 /// Whether the certificate has version 1.

@@ -8,10 +8,10 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 use super::error::TlsError;
-use super::pem;
 use super::self_made::SelfMade;
 use super::settings::{ClientCertificate, ClientSettings, Mode, ServerSettings, Settings};
 use super::verifier::Verifier;
+use super::{pem, self_check};
 
 /// The name of HTTP/2 in a handshake.
 pub(super) const ALPN_HTTP2: &[u8] = b"h2";
@@ -55,6 +55,7 @@ impl Base {
             config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
             Arc::new(config)
         });
+        self_check::run(settings, &self.provider);
         Ok(Configs { server: server.map(Arc::new), http2_server, client: client.map(Arc::new) })
     }
 

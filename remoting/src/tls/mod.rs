@@ -10,6 +10,7 @@ mod pbe;
 mod pem;
 mod pem_sections;
 mod reload;
+mod self_check;
 mod self_made;
 mod session;
 mod settings;
@@ -27,6 +28,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 pub use error::TlsError;
+#[doc(hidden)]
+pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
 pub(crate) use session::{Progress, Session};
 pub use settings::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings};
 

@@ -216,6 +216,7 @@ impl Load {
             ("ServerDown", (4, exactly(1))),
             ("ServerRestarting", (4, exactly(0))),
             ("JobPanicked", (4, exactly(0))),
+            ("CertificateExpiresSoon", (0, exactly(0))),
             ("OpenFilesNearLimit", (4, f64::MIN_POSITIVE..=0.5)),
             ("BrokerRejectsWrites", (2, exactly(1))),
             ("CorruptData", (2, exactly(0))),
