@@ -10,6 +10,7 @@ mod edit;
 mod live;
 mod merge;
 mod permissions;
+mod version_4;
 mod yaml;
 
 use std::collections::HashSet;
@@ -25,6 +26,7 @@ pub use self::document::{PlainAccount, PlainAclDocument, PlainAclVersion};
 pub use self::edit::PlainAclEdit;
 pub use self::live::AllowlistScope;
 pub(crate) use self::live::LiveAcl;
+pub use self::version_4::monitoring_needs;
 use crate::codes::UserType;
 use crate::policy::{Policies, Policy};
 use crate::user::User;

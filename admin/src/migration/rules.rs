@@ -151,6 +151,7 @@ impl Source<'_> {
             Ok((_, warnings)) => found.notes.extend(warnings.iter().map(|warning| format!("ACL 1.0: {warning}."))),
             Err(error) => found.blockers.push(format!("ACL 1.0: {error}.")),
         }
+        found.notes.extend(document.rejected_requests().iter().map(|sentence| format!("ACL 1.0: {sentence}.")));
         let of_accounts = document.accounts.iter().filter_map(|account| {
             let pattern = account.white_remote_address.as_ref().filter(|pattern| !pattern.trim().is_empty())?;
             Some(format!("{pattern} ({})", account.access_key))

@@ -131,6 +131,14 @@ impl PlainAclDocument {
         Ok(([json!(users), json!(acls)], warnings.into_iter().map(|warning| warning.cause).collect()))
     }
 
+    /// As [`PlainAcl::rejected_requests`]. The list is empty if a FerroMQ broker would not start with these accounts.
+    #[doc(hidden)]
+    pub fn rejected_requests(&self) -> Vec<String> {
+        let mut acl = PlainAcl::default();
+        let read = accounts::read(self.to_yaml().as_bytes(), &mut acl, &mut HashSet::new());
+        read.map(|_| acl.rejected_requests()).unwrap_or_default()
+    }
+
     pub(super) fn parse(bytes: &[u8]) -> Result<PlainAclDocument, LineError> {
         let root = yaml::parse(bytes, &[])?;
         let Some(file) = mapping(&root) else { return Ok(PlainAclDocument::default()) };

@@ -68,6 +68,7 @@ impl Directory {
         if applied.by_name.is_empty() || self.was_opened_empty {
             self.import_accounts(&acl, &mut applied)?;
         }
+        self.upgrade_accounts(&mut applied)?;
         let state = Mutex::new(State { applied, last_read: Ok(contents.clone()), is_handled: true });
         let live = self.plain_acl.get_or_init(|| LiveAcl {
             files,

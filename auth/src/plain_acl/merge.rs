@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::applied::{Applied, AppliedAccounts};
-use super::permissions::have_same_rules;
+use super::permissions::{have_same_rules, with_retry_rules_as_group_rules};
 use super::{FileAccount, PlainAcl};
+use crate::codes::UserType;
 use crate::directory::Directory;
 use crate::files::{Change, FilesError};
 use crate::policy::Policy;
@@ -28,6 +29,27 @@ impl Directory {
                 Ok::<_, FilesError>((Vec::from_iter(has_plain_rules.then(|| account.policies_change())), ()))
             })?;
             records.push((name.clone(), Applied { account: Some(account), is_local_edit: false }));
+        }
+        applied.save(records)
+    }
+
+    /// Updates the accounts that an earlier release has applied, so that a new implied rule does not count as an edit.
+    /// Permissions that `mqadmin` has changed stay.
+    pub(super) fn upgrade_accounts(&self, applied: &mut AppliedAccounts) -> Result<(), FilesError> {
+        let mut records = Vec::new();
+        for (name, record) in &applied.by_name {
+            let Some(old) = record.account.as_ref().filter(|old| old.user.user_type != UserType::Super) else {
+                continue;
+            };
+            let new = FileAccount { policies: with_retry_rules_as_group_rules(old.policies.clone()), ..old.clone() };
+            if new == *old {
+                continue;
+            }
+            self.change(|current| {
+                let is_unchanged = have_same_rules(policies_of(current, name), &old.policies);
+                Ok::<_, FilesError>((Vec::from_iter(is_unchanged.then(|| new.policies_change())), ()))
+            })?;
+            records.push((name.clone(), Applied { account: Some(new), ..record.clone() }));
         }
         applied.save(records)
     }
@@ -108,4 +130,28 @@ impl Snapshot {
         ];
         Some(parts.into_iter().filter_map(|(part, differs)| differs.then_some(part)).collect())
     }
+}
+
+#[test]
+fn an_upgrade_converts_a_rule_for_a_retry_topic_and_keeps_what_mqadmin_has_set() {
+    use crate::{Action, Decision, Entry, Environment, Password, PolicyType, Resource, ResourceKind};
+    let policies = |kind, name| {
+        let (actions, resource) = (vec![Action::Sub], Resource::literal(kind, name));
+        let entry = Entry { actions, decision: Decision::Allow, environment: Environment::default(), resource };
+        vec![Policy { entries: vec![entry], policy_type: PolicyType::Custom }]
+    };
+    let (released, by_mqadmin) = (policies(ResourceKind::Topic, "%RETRY%g"), policies(ResourceKind::Topic, "t"));
+    let dir = tempfile::tempdir().unwrap();
+    let (directory, mut applied) = (Directory::open(dir.path()).unwrap(), AppliedAccounts::open(dir.path()).unwrap());
+    for (name, stored) in [("unchanged", &released), ("changed", &by_mqadmin)] {
+        let user = User::new(name.to_owned(), Password::new("secret"), UserType::Normal);
+        directory.add(user.clone(), stored.clone()).unwrap();
+        let account = Some(FileAccount { user, policies: released.clone() });
+        applied.save(vec![(name.to_owned(), Applied { account, is_local_edit: false })]).unwrap();
+    }
+    directory.upgrade_accounts(&mut applied).unwrap();
+    let converted = policies(ResourceKind::Group, "g");
+    assert_eq!(policies_of(&directory.current(), "unchanged"), converted);
+    assert_eq!(policies_of(&directory.current(), "changed"), by_mqadmin);
+    assert_eq!(applied.account("changed").unwrap().policies, converted);
 }

@@ -20,6 +20,15 @@ pub(crate) const PAGE_AFTER: &str = "replicaPageAfter";
 /// Java's remark for a request about users at a broker that stores none.
 pub(crate) const NO_DIRECTORY: &str = "An system error occurred, please try again later.";
 
+const USER_PROVIDER: (&str, &str) = (
+    "authenticationMetadataProvider",
+    "org.apache.rocketmq.auth.authentication.provider.LocalAuthenticationMetadataProvider",
+);
+const POLICY_PROVIDER: (&str, &str) = (
+    "authorizationMetadataProvider",
+    "org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider",
+);
+
 /// Why a broker that should check its clients does not start.
 #[derive(Debug, Error)]
 pub enum UsersError {
@@ -154,7 +163,7 @@ impl Configured {
             (_, true) => Some("migrateAuthFromV1Enabled"),
             _ => None,
         };
-        if old_lists.is_some() {
+        if old_lists.is_some() || config.authentication_enabled {
             set_usual_providers(&mut config);
         }
         let settings = Settings::read(&config)?;
@@ -204,15 +213,28 @@ fn allowlist_scope(setup: &BrokerSetup) -> AllowlistScope {
     }
 }
 
-/// Sets the providers of users and policies, for which version 4 has no keys.
+/// Sets the only providers of users and policies that FerroMQ has, unless the configuration names them.
 fn set_usual_providers(config: &mut AuthConfig) {
-    let package = "org.apache.rocketmq.auth";
-    config
-        .authentication_metadata_provider
-        .get_or_insert_with(|| format!("{package}.authentication.provider.LocalAuthenticationMetadataProvider"));
-    config
-        .authorization_metadata_provider
-        .get_or_insert_with(|| format!("{package}.authorization.provider.LocalAuthorizationMetadataProvider"));
+    config.authentication_metadata_provider.get_or_insert_with(|| USER_PROVIDER.1.to_owned());
+    config.authorization_metadata_provider.get_or_insert_with(|| POLICY_PROVIDER.1.to_owned());
+}
+
+/// Returns what `--check` tells about a rollback of the users, and about the accounts of ACL 1.0.
+pub(crate) fn check_notes(setup: &BrokerSetup) -> Vec<String> {
+    let auth = &setup.auth;
+    if !auth.authentication_enabled {
+        let home = setup.broker.rocketmq_home.as_ref().filter(|_| setup.broker.acl_enable);
+        let read = home.and_then(|home| PlainAclFiles::in_home(Path::new(home)).read().ok());
+        return read.map(|(acl, _)| acl.rejected_requests()).unwrap_or_default();
+    }
+    let providers = [
+        (USER_PROVIDER, auth.authentication_metadata_provider.is_none()),
+        (POLICY_PROVIDER, auth.authorization_enabled && auth.authorization_metadata_provider.is_none()),
+    ];
+    let missing = providers.into_iter().filter(|(_, is_missing)| *is_missing);
+    missing
+        .map(|((key, class), _)| format!("for a rollback, Java needs this line in the file: {key}={class}"))
+        .collect()
 }
 
 /// Adds the accounts of version 4 whose names are new. Returns a warning for each that differs from its stored user.

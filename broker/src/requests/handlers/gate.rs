@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use auth::{Account, FieldValue, Need, SIGNATURE, Signed, Snapshot};
+use auth::{Account, Directory, FieldValue, Need, SIGNATURE, Signed, Snapshot};
 use config::Addresses;
 use program::off_worker;
 use remoting::body::heartbeat::HeartbeatData;
@@ -163,6 +163,9 @@ impl Gate {
             }
         }
         prefer_get(principal, request, &mut resources);
+        if self.users.directory.as_ref().is_some_and(Directory::follows_plain_acl) {
+            relax_for_plain_acl(principal, code, &mut resources);
+        }
         Ok(resources)
     }
 
@@ -206,6 +209,16 @@ impl Users {
         }
         let user = self.sender(request).unwrap_or_default();
         self.authenticate_request(&user, conn.peer().ip(), request, |current| verify(current, &user, request))
+    }
+}
+
+/// Allows requests that RocketMQ 4 accepts from every account of ACL 1.0, and that no rule of those files can express.
+fn relax_for_plain_acl(principal: &Principal, code: RequestCode, resources: &mut Resources<'_>) {
+    if matches!(code, RequestCode::SEND_REPLY_MESSAGE | RequestCode::SEND_REPLY_MESSAGE_V2) {
+        // The reply topic is the first resource. Light queues still need their permission.
+        resources.drain(..resources.len().min(1));
+    } else if auth::monitoring_needs(code.0).is_some_and(|needs| principal.authorize(needs).is_ok()) {
+        resources.clear();
     }
 }
 
