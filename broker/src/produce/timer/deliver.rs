@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 
-use config::MessageStoreConfig;
 use store::index::KeyKind;
 use store::record::RecordView;
 use store::timer::{RECORD_LEN, Slot, TimerRecord};
@@ -265,9 +264,7 @@ impl TimerJob<'_> {
             return Ok(());
         }
         let (topic, counted) = (real_topic(&view), i64::from(position.is_some()));
-        if !overrides.recalled.is_empty()
-            && is_recalled(&self.timer.parts.store_config.load(), &overrides.recalled, &view)
-        {
+        if !overrides.recalled.is_empty() && is_recalled(&overrides.recalled, &view) {
             self.timer.count_waiting(topic, &view, -counted);
             return Ok(());
         }
@@ -398,17 +395,17 @@ fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
         found.records.iter().filter_map(|record| RecordView::parse(record).ok()).filter(|it| due(it) == due(view));
     let recalled =
         copies.filter_map(|it| Some(recall_key(real_topic(&it), it.properties().get_bytes(property::DELETE_KEY)?)));
-    is_recalled(&timer.parts.store_config.load(), &recalled.collect(), view)
+    is_recalled(&recalled.collect(), view)
 }
 
 /// `recalled` has the [`recall_key`] of each recall in the message's slot.
-pub(super) fn is_recalled(config: &MessageStoreConfig, recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
-    let Some(key) = view.uniq_key() else { return false };
+///
+/// A recall names the message by its id, or by its topic and its id. The broker that has written it may have had another
+/// `appendTopicForTimerDeleteKey`, and RocketMQ 5.3.3 always writes the topic.
+pub(super) fn is_recalled(recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
+    let Some(id) = view.uniq_key().filter(|_| !recalled.is_empty()) else { return false };
     let topic = real_topic(view);
-    if config.append_topic_for_timer_delete_key {
-        return recalled.contains(&recall_key(topic, format!("{topic}+{key}").as_bytes()));
-    }
-    recalled.contains(&recall_key(topic, key.as_bytes()))
+    [id, &format!("{topic}+{id}")].iter().any(|key| recalled.contains(&recall_key(topic, key.as_bytes())))
 }
 
 /// A recall counts for messages of its own topic only, because its sender needs no right for another.

@@ -414,17 +414,20 @@ fn a_recall_reaches_no_other_topic() {
 }
 
 #[test]
-fn recalls_may_name_the_topic() {
-    let dir = tempfile::tempdir().unwrap();
-    let bench = Bench::with(&dir.path().join("a"), start(), |config| config.append_topic_for_timer_delete_key = true);
-    let mut worker = bench.worker();
-    bench.send("a", 3500, &[]);
-    bench.send("b", 3500, &[]);
-    bench.send("recall a", 3500, &[(property::DELETE_KEY, "a")]);
-    bench.send("recall b", 3500, &[(property::DELETE_KEY, "Timed+b")]);
-    settle(&mut worker, bench.now());
-    settle(&mut worker, bench.now() + 4000);
-    assert_eq!(bench.keys(), ["a"]);
+fn a_recall_may_name_the_topic_whatever_the_setting() {
+    for with_topic in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let bench =
+            Bench::with(&dir.path().join("a"), start(), |config| config.append_topic_for_timer_delete_key = with_topic);
+        let mut worker = bench.worker();
+        ["a", "b", "c"].into_iter().for_each(|key| bench.send(key, 3500, &[]));
+        for key in ["a", "Timed+b", "Other+c"] {
+            bench.send("recall", 3500, &[(property::DELETE_KEY, key)]);
+        }
+        settle(&mut worker, bench.now());
+        settle(&mut worker, bench.now() + 4000);
+        assert_eq!(bench.keys(), ["c"]);
+    }
 }
 
 #[test]

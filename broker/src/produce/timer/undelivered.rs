@@ -103,8 +103,7 @@ impl WaitingOverrides {
 
     /// Whether a message is recalled, or has a newer copy.
     pub(crate) fn cancel(&self, view: &RecordView<'_>) -> bool {
-        self.copies.replaces(view)
-            || self.recalled.get(&self.tick(view)).is_some_and(|keys| is_recalled(&self.config, keys, view))
+        self.copies.replaces(view) || self.recalled.get(&self.tick(view)).is_some_and(|keys| is_recalled(keys, view))
     }
 
     /// Returns the number of distinct recalls for a topic.
