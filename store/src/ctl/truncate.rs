@@ -3,10 +3,13 @@
 use std::io::Write;
 
 use config::MessageStoreConfig;
+use config::store_layout::LOG_SUPERSEDED;
 
 use super::dump::describe_record;
 use super::log::LogFile;
 use super::{CtlError, StoreDir};
+use crate::lock::StoreLock;
+use crate::marker::Marker;
 
 /// Whether the store is changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -16,6 +19,8 @@ pub(super) enum Mode {
 }
 
 /// Lists the messages from `offset` on, and moves them to `commitlog-cut`.
+///
+/// The promoted standby has later messages, so a marker keeps the controllers from preferring this log.
 pub(super) fn truncate(store: &StoreDir, offset: u64, mode: Mode, out: &mut dyn Write) -> Result<(), CtlError> {
     let invalid = |what: String| CtlError::Bad { path: store.root.clone(), what };
     let files = store.log_files()?;
@@ -35,6 +40,11 @@ pub(super) fn truncate(store: &StoreDir, offset: u64, mode: Mode, out: &mut dyn 
             }
             Ok(())
         })?;
+    }
+    if mode == Mode::Apply {
+        let _lock = StoreLock::take(&store.root)?;
+        let marker = Marker::new(&store.root, LOG_SUPERSEDED);
+        marker.create().map_err(|error| invalid(format!("cannot create {}: {error}", marker.path().display())))?;
     }
     if messages == 0 {
         return Ok(writeln!(out, "The commit log has no message from offset {offset} on.")?);

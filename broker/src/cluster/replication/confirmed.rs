@@ -8,12 +8,14 @@
 //! ```text
 //!  0  8  the confirm offset
 //!  8  8  the end of the log
-//! 16  4  "FULL" if the log is complete
+//! 16  4  "FULL" if the log is complete, "PART" if not, "SOLO" if a master without controllers has continued it
 //! ```
 //!
+//! Clients have seen all of a log that was written without controllers, so that whole log counts as confirmed.
+//!
 //! Crash: the file is mapped, and is updated before a replica reports a position and before a master acknowledges
-//! replicated messages. So only a power loss makes it older than that, by up to 2 s. A missing file means offset 0, and
-//! a corrupt one an incomplete log as well.
+//! replicated messages. So only a power loss makes it older than that, by up to 2 s. A missing file of a log with epochs
+//! means offset 0, and a corrupt one an incomplete log as well.
 
 use std::io;
 use std::ops::Range;
@@ -21,10 +23,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use config::replace::{beside, replace};
+use config::store_layout::LOG_SUPERSEDED;
 use config::{FlushDiskType, MessageStoreConfig};
 use parking_lot::Mutex;
 use store::StoreError;
 use store::abort::AbortFile;
+use store::epochs::EpochFile;
+use store::marker::Marker;
 use store::segment::Cells;
 use thiserror::Error;
 
@@ -36,6 +41,7 @@ const STATUS_AT: usize = 16;
 const FILE_LEN: usize = 20;
 const STATUS_COMPLETE: u32 = u32::from_be_bytes(*b"FULL");
 const STATUS_INCOMPLETE: u32 = u32::from_be_bytes(*b"PART");
+const STATUS_WITHOUT_CONTROLLERS: u32 = u32::from_be_bytes(*b"SOLO");
 
 /// What a broker knows about its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +106,7 @@ impl Confirmed {
     fn load(file: &Cells) -> Option<Confirmed> {
         let status = file.load_u32(STATUS_AT);
         let (offset, end) = (file.load_u64(OFFSET_AT), file.load_u64(END_AT));
-        matches!(status, STATUS_COMPLETE | STATUS_INCOMPLETE).then_some(Confirmed {
+        matches!(status, STATUS_COMPLETE | STATUS_INCOMPLETE | STATUS_WITHOUT_CONTROLLERS).then_some(Confirmed {
             offset,
             end,
             is_complete: status == STATUS_COMPLETE,
@@ -119,7 +125,35 @@ pub(crate) fn note_power_loss(config: &MessageStoreConfig) -> Result<(), StoreEr
     if !lost_pages || !config.all_ack_in_sync_state_set || config.flush_disk_type == FlushDiskType::Sync {
         return Ok(());
     }
+    if has_run_without_controllers(config)? {
+        return Ok(());
+    }
     ConfirmedFile::open_with(config, |before| Confirmed { is_complete: false, ..before }).map(drop)
+}
+
+/// To be called before a master without controllers accepts a message.
+///
+/// # Errors
+/// The disk.
+pub(crate) fn note_master_without_controllers(config: &MessageStoreConfig) -> Result<(), StoreError> {
+    let path = path_of(config);
+    let mark = || {
+        // The log of a Java broker in controller mode has epochs, but not this file.
+        if path.exists() || EpochFile::of(config).read().is_ok_and(|epochs| epochs.last().is_some()) {
+            let file = map(&path)?;
+            file.store_u32(STATUS_AT, STATUS_WITHOUT_CONTROLLERS);
+            file.flush(0..FILE_LEN)?;
+        }
+        Marker::new(&config.root_dir(), LOG_SUPERSEDED).remove()
+    };
+    mark().map_err(|source| StoreError::Io { path: path.clone(), source })
+}
+
+fn has_run_without_controllers(config: &MessageStoreConfig) -> Result<bool, StoreError> {
+    Ok(match Cells::open(&path_of(config), FILE_LEN) {
+        Ok(file) => file.load_u32(STATUS_AT) == STATUS_WITHOUT_CONTROLLERS,
+        Err(error) => error.kind() == io::ErrorKind::NotFound && EpochFile::of(config).read()?.last().is_none(),
+    })
 }
 
 fn path_of(config: &MessageStoreConfig) -> PathBuf {
@@ -153,8 +187,12 @@ impl ConfirmedFile {
     /// # Errors
     /// The disk.
     pub(super) fn open(config: &MessageStoreConfig, log: Range<u64>) -> Result<ConfirmedFile, StoreError> {
-        ConfirmedFile::open_with(config, |before| {
-            let confirmed = before.recovered(log.clone());
+        let superseded = Marker::new(&config.root_dir(), LOG_SUPERSEDED);
+        let whole_log = Confirmed { offset: log.end, end: log.end, is_complete: true };
+        let whole_log = (has_run_without_controllers(config)? && !log.is_empty()).then_some(whole_log);
+        let file = ConfirmedFile::open_with(config, |before| {
+            let mut confirmed = whole_log.unwrap_or(before).recovered(log.clone());
+            confirmed.is_complete &= !superseded.exists();
             if !confirmed.is_complete {
                 tracing::warn!(
                     end = log.end,
@@ -164,7 +202,9 @@ impl ConfirmedFile {
                 );
             }
             confirmed
-        })
+        })?;
+        superseded.remove().map_err(|source| StoreError::Io { path: superseded.path().to_owned(), source })?;
+        Ok(file)
     }
 
     fn open_with(
@@ -243,6 +283,22 @@ mod tests {
     }
 
     #[test]
+    fn a_log_that_was_written_without_controllers_is_confirmed_and_preferred() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |log| ConfirmedFile::open(&config(dir.path()), log).unwrap().get();
+        let whole = |end| Confirmed { offset: end, end, is_complete: true };
+        assert_eq!(open(0..100), whole(100));
+        assert_eq!(open(0..200), whole(100));
+        let superseded = Marker::new(dir.path(), LOG_SUPERSEDED);
+        superseded.create().unwrap();
+        assert!(!open(0..200).is_complete && !superseded.exists());
+        superseded.create().unwrap();
+        note_master_without_controllers(&config(dir.path())).unwrap();
+        assert_eq!(open(0..300), whole(300));
+        assert_eq!(open(0..400), whole(300));
+    }
+
+    #[test]
     fn a_power_loss_makes_the_log_incomplete_unless_acknowledged_messages_were_fsynced() {
         for (flush_disk_type, is_same_boot, is_complete) in [
             (FlushDiskType::Async, true, true),
@@ -251,6 +307,7 @@ mod tests {
         ] {
             let dir = tempfile::tempdir().unwrap();
             let config = MessageStoreConfig { flush_disk_type, ..config(dir.path()) };
+            ConfirmedFile::open(&config, 0..0).unwrap();
             match is_same_boot {
                 true => AbortFile::new(dir.path()).create(0).unwrap(),
                 false => std::fs::write(dir.path().join("abort"), "").unwrap(),

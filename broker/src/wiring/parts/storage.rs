@@ -9,6 +9,7 @@ use tier::Tier;
 
 use super::open_store;
 use super::tables::Tables;
+use crate::cluster::replication::confirmed::note_master_without_controllers;
 use crate::cluster::replication::{ControllerMode, Ha, HaParts};
 use crate::cluster::shadow::Shadow;
 use crate::roles::arrivals::Arrivals;
@@ -42,6 +43,9 @@ impl Storage {
             true => Some(Arc::new(ControllerMode::open(store_config.clone(), store.clone())?)),
             false => None,
         };
+        if controller_mode.is_none() && !identity.role.is_slave() {
+            note_master_without_controllers(&store_config.load())?;
+        }
         if controller_mode.is_none() || offsets.saved_log_offset().is_none() {
             RollbackPoint::discard(&store_config.load().root_dir())?;
         }
