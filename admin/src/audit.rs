@@ -6,9 +6,10 @@ mod sharing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use config::setup::addresses;
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
-use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
+use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY};
 use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
@@ -20,6 +21,10 @@ use crate::drain::DrainStatus;
 use crate::metadata::Metadata;
 use crate::snapshot::{Gap, Missing, Scope, Snapshot};
 use crate::{Admin, Broker, Error};
+
+/// In this runtime entry, a broker with a certificate names its controllers.
+#[doc(hidden)]
+pub const TLS_CONTROLLERS_ENTRY: &str = "tlsControllers";
 
 /// See the [module documentation](self). What the user may not see is left out.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +44,10 @@ pub struct Audit {
     pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
     /// The background jobs that have panicked, separated by commas, by the address of their name server.
     pub(crate) name_server_panics: BTreeMap<String, String>,
+    /// The certificate that expires first, by the address of its name server.
+    pub(crate) name_server_certificates: BTreeMap<String, String>,
+    /// The same for the controllers.
+    pub(crate) controller_certificates: BTreeMap<String, String>,
     /// A sentence about each pair of brokers that claim one name and id.
     pub(crate) conflicts: BTreeSet<String>,
     /// The lagging groups whose members could share their queues.
@@ -51,6 +60,7 @@ impl Audit {
         self.disagreements.retain(|it| it.record.topic().is_none_or(|other| other == topic));
         self.backlogs.iter_mut().for_each(|(_, backlog)| backlog.blocked.retain(|it| it.topic == topic));
         self.routes.unwritable.retain(|other, _| other == topic);
+        self.routes.closed_masters.values_mut().for_each(|topics| topics.retain(|other| other == topic));
         self.routes.read_only.retain(|other| other == topic);
         self.routes.excess_write_queues.retain(|(other, _), _| other == topic);
         self.routes.rejected_keys.retain(|other, _| other == topic);
@@ -100,7 +110,28 @@ impl Admin {
                 audit.name_server_panics.insert(server.address.clone(), jobs.to_owned());
             }
         }
+        let of_brokers = snapshot.brokers.iter().filter_map(|broker| broker.runtime_entry(CONFLICTS_ENTRY));
+        for (name_server, sentence) in of_brokers.flat_map(str::lines).filter_map(|line| line.split_once(' ')) {
+            // A name server's own response is newer than what a broker remembers of it.
+            if snapshot.name_servers.iter().all(|asked| asked.address != name_server) {
+                audit.conflicts.insert(sentence.to_owned());
+            }
+        }
+        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
+        audit.name_server_certificates = self.certificates(name_servers.map(|it| it.address.as_str()).collect()).await;
+        // A broker names its controllers only if it has a certificate, so other clusters never wait for one here.
+        let controllers = snapshot.brokers.iter().map(|broker| broker.runtime_entry(TLS_CONTROLLERS_ENTRY));
+        audit.controller_certificates = self.certificates(controllers.flat_map(addresses).collect()).await;
         audit
+    }
+
+    async fn certificates(&self, servers: BTreeSet<&str>) -> BTreeMap<String, String> {
+        let ask = |address: String| async move {
+            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(PEER_CHECK_ENTRY, true);
+            let expiry = self.call(&address, request).await.ok()?.get(CERTIFICATE_EXPIRY_ENTRY)?.to_owned();
+            Some((address, expiry))
+        };
+        join_all(servers.into_iter().map(str::to_owned).map(ask)).await.into_iter().flatten().collect()
     }
 
     async fn audit_records(

@@ -1,6 +1,7 @@
 //! Explains what is wrong in a [`Snapshot`]: why groups lag, and what threatens the cluster. No requests are sent.
 
 mod audit;
+mod certificates;
 mod cluster;
 mod corruption;
 mod group;
@@ -329,6 +330,8 @@ causes! {
     Shadow = "shadow", "Shadow";
     /// Pull consumers read messages, but have not committed an offset for a long time.
     NotCommitting = "not-committing", "Not committing";
+    /// A server's certificate or CA has expired, or expires within 30 days.
+    CertificateExpiry = "certificate-expiry", "Certificate expiry";
 }
 
 impl Serialize for Cause {

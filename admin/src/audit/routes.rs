@@ -21,6 +21,8 @@ use crate::{Admin, Broker, Error, Replicas};
 pub(crate) struct Routes {
     /// The topics for which a name server has no writable queue, with the brokers that would accept messages.
     pub(crate) unwritable: BTreeMap<String, BTreeSet<String>>,
+    /// The masters that accept messages, each with the topics whose producers use only other brokers.
+    pub(crate) closed_masters: BTreeMap<String, BTreeSet<String>>,
     /// The ordered topics with the brokers whose keys are rejected.
     pub(crate) rejected_keys: BTreeMap<String, BTreeSet<String>>,
     /// The topics that are read-only on all their brokers.
@@ -67,15 +69,19 @@ impl Admin {
                 .extend((!brokers.is_empty()).then(|| (topic.name.clone(), brokers, ordered.contains(&topic.name))));
         }
         let check = |(topic, brokers, is_ordered): (String, BTreeSet<String>, bool)| async move {
-            let is_unwritable = self.lacks_writable_route(name_servers, &topic).await;
+            let (is_unwritable, closed) = self.read_only_routes(name_servers, &topic).await;
+            let closed = if is_unwritable { BTreeSet::new() } else { &closed & &brokers };
             let route =
                 if is_ordered && !is_unwritable { self.ordered_route(&topic).await.ok().flatten() } else { None };
             let rejecting: BTreeSet<_> =
                 route.iter().flat_map(|it| it.unavailable_brokers()).map(str::to_owned).collect();
-            (topic, is_unwritable.then_some(brokers), rejecting)
+            (topic, is_unwritable.then_some(brokers), closed, rejecting)
         };
         let mut results = stream::iter(writable).map(check).buffer_unordered(MAX_CONCURRENT_REQUESTS);
-        while let Some((topic, unwritable, rejecting)) = results.next().await {
+        while let Some((topic, unwritable, closed, rejecting)) = results.next().await {
+            closed
+                .into_iter()
+                .for_each(|name| _ = routes.closed_masters.entry(name).or_default().insert(topic.clone()));
             routes.unwritable.extend(unwritable.map(|brokers| (topic.clone(), brokers)));
             routes.rejected_keys.extend((!rejecting.is_empty()).then_some((topic, rejecting)));
         }
@@ -103,16 +109,21 @@ impl Admin {
         Some((group, error.to_string()))
     }
 
-    async fn lacks_writable_route(&self, name_servers: &[String], topic: &str) -> bool {
+    /// Returns whether a name server has no writable queue for the topic, and the brokers that one lists as read-only.
+    async fn read_only_routes(&self, name_servers: &[String], topic: &str) -> (bool, BTreeSet<String>) {
+        let (mut is_unwritable, mut read_only) = (false, BTreeSet::new());
         for address in name_servers {
             let request = Command::request(RequestCode::GET_ROUTEINFO_BY_TOPIC).field("topic", topic);
             match self.call_json::<TopicRouteData>(address, request).await {
-                Ok(route) if route.queue_datas.iter().all(|queues| queues.perm & PERM_WRITE == 0) => return true,
-                Err(error) if error.code() == Some(ResponseCode::TOPIC_NOT_EXIST) => return true,
-                _ => {}
+                Ok(route) => {
+                    is_unwritable |= route.queue_datas.iter().all(|queues| queues.perm & PERM_WRITE == 0);
+                    let closed = route.queue_datas.into_iter().filter(|queues| queues.perm & PERM_WRITE == 0);
+                    read_only.extend(closed.map(|queues| queues.broker_name));
+                }
+                Err(error) => is_unwritable |= error.code() == Some(ResponseCode::TOPIC_NOT_EXIST),
             }
         }
-        false
+        (is_unwritable, read_only)
     }
 
     async fn unlisted_brokers(&self, name_servers: &[String]) -> BTreeMap<String, BTreeSet<Broker>> {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use remoting::attributes::{CONSUME_MODE, SHARED};
 use remoting::body::backlog::{Backlog, Blocked, Obstacle, Undelivered};
 
-use super::cluster::panicked_jobs;
+use super::certificates::expiry;
+use super::cluster::{self, panicked_jobs};
 use super::listeners::unreachable_group;
 use super::units::{counted, duration};
 use super::{Cause, Finding, Severity, Subject, Thresholds};
@@ -22,6 +23,7 @@ const WARNING_PERIOD: Duration = Duration::from_secs(3600);
 pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = Vec::from_iter(unwritable_topics(audit, snapshot));
     findings.extend(audit.routes.rejected_keys.iter().map(|(topic, brokers)| rejected_keys(topic, brokers)));
+    findings.extend(closed_masters(audit, snapshot));
     findings.extend(read_only_topics(&audit.routes.read_only));
     findings.extend(excess_write_queues(audit));
     // The topic may be on a broker that does not respond.
@@ -41,12 +43,21 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(audit.drains.iter().map(draining));
     findings.extend(audit.conflicts.iter().map(|conflict| {
         Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(
-            "Clients switch between the two stores. Stop one of the brokers, and give it another brokerName. \
-             The other one returns to the routes within 30 s.",
+            "Both brokers accept messages into different stores. Stop one of them, and give it another brokerName. \
+             The other one returns to the routes within 30 s. After the promotion of a standby, stop the old region; \
+             see docs/disaster-recovery.md.",
         )
     }));
     for (address, jobs) in &audit.name_server_panics {
         findings.push(panicked_jobs(Subject::NameServer { address: address.clone() }, jobs));
+    }
+    for (address, entry) in &audit.name_server_certificates {
+        let subject = Subject::NameServer { address: address.clone() };
+        findings.extend(expiry(subject, "Its certificate", entry, snapshot.timestamp));
+    }
+    for (address, entry) in &audit.controller_certificates {
+        let certificate = format!("On the controller {address}, the certificate");
+        findings.extend(expiry(Subject::Cluster, &certificate, entry, snapshot.timestamp));
     }
     findings
 }
@@ -83,12 +94,6 @@ fn unwritable_topics(audit: &Audit, snapshot: &Snapshot) -> Option<Finding> {
     let (count, brokers) = (counted(topics.len() as u64, "topic"), list(&names));
     let summary = format!("Producers find no writable queue for {count} of {brokers}.");
     let masters = snapshot.brokers.iter().filter(|it| it.is_master() && names.contains(&it.name));
-    let is_draining =
-        |name: &str| audit.backlogs.iter().any(|(it, backlog)| it.name == name && backlog.draining_since.is_some());
-    // `addWritePerm` would also open the read-only topics. After this change a broker registers its own permissions.
-    let register = |address| {
-        CommandLine::new("updateBrokerConfig").option("-k", "brokerPermission").option("-v", 6).option("-b", address)
-    };
     Some(
         Finding::new(Cause::NoWritableRoute, Severity::Critical, Subject::Cluster, summary)
             .evidence(
@@ -100,8 +105,35 @@ fn unwritable_topics(audit: &Audit, snapshot: &Snapshot) -> Option<Finding> {
                 "wipeWritePerm or a drain has taken the brokers out of the routes. Put one back, or create the topics \
                  on another broker.",
             )
-            .commands(masters.filter(|it| !is_draining(&it.name)).map(|it| register(&it.address))),
+            .commands(masters.filter(|it| !is_draining(audit, &it.name)).map(|it| reopen(&it.address))),
     )
+}
+
+fn is_draining(audit: &Audit, name: &str) -> bool {
+    audit.backlogs.iter().any(|(broker, backlog)| broker.name == name && backlog.draining_since.is_some())
+}
+
+/// `addWritePerm` would also open the read-only topics. After this change a broker registers its own permissions.
+fn reopen(address: &str) -> CommandLine {
+    CommandLine::new("updateBrokerConfig").option("-k", "brokerPermission").option("-v", 6).option("-b", address)
+}
+
+fn closed_masters<'a>(audit: &'a Audit, snapshot: &'a Snapshot) -> impl Iterator<Item = Finding> + 'a {
+    // A user who cannot read the backlog cannot tell a drain from a mistake.
+    let is_known = |name: &str| audit.gaps.is_empty() && snapshot.gaps.is_empty() && !is_draining(audit, name);
+    snapshot.brokers.iter().filter(move |it| it.is_master() && is_known(&it.name)).filter_map(|master| {
+        let topics = audit.routes.closed_masters.get(&master.name).filter(|topics| !topics.is_empty())?;
+        let count = counted(topics.len() as u64, "topic");
+        let summary = format!("It accepts messages, but the routes of {count} list it as read-only.");
+        Some(
+            cluster::about(master, Cause::NoWritableRoute, Severity::Warning, summary)
+                .evidence(topics.iter().map(|topic| format!("producers of {topic} use only other brokers")))
+                .advice(
+                    "wipeWritePerm or an interrupted promote has removed it. Finish that procedure, or put it back.",
+                )
+                .commands([reopen(&master.address)]),
+        )
+    })
 }
 
 fn read_only_topics(topics: &BTreeSet<String>) -> Option<Finding> {

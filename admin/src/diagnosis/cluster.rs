@@ -32,6 +32,7 @@ pub(super) fn findings(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Find
                     .or_else(|| too_few_in_sync(broker)),
                 broker_panics(broker),
                 invalid_acl_file(broker),
+                super::certificates::of_broker(broker, snapshot.timestamp),
                 disk(broker, thresholds),
                 corrupt_data(broker),
                 corrupt_objects(broker),

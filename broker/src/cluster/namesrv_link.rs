@@ -28,6 +28,7 @@ use std::time::Duration;
 use config::setup::AddressServer;
 use config::{BrokerConfig, Live};
 use parking_lot::Mutex;
+use remoting::body::diagnostics::CONFLICTS_ENTRY;
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
 use remoting::body::topic::DataVersion;
@@ -94,6 +95,8 @@ pub struct NamesrvLink {
     /// Whether a name server has registered the broker since the start.
     was_registered: AtomicBool,
     registered: OnceLock<Box<Registered>>,
+    /// What each name server has last reported about another broker with this broker's name and id.
+    conflicts: Mutex<BTreeMap<String, String>>,
 }
 
 impl NamesrvLink {
@@ -126,6 +129,7 @@ impl NamesrvLink {
             fenced_id: Mutex::default(),
             was_registered: AtomicBool::new(false),
             registered: OnceLock::new(),
+            conflicts: Mutex::default(),
         }
     }
 
@@ -164,6 +168,14 @@ impl NamesrvLink {
         } else {
             None
         }
+    }
+
+    /// Returns a line for each conflict of this broker's name: the reachable name server that has it, and a sentence.
+    pub(crate) fn conflicts(&self) -> Option<String> {
+        let (reachable, conflicts) = (self.servers.reachable(), self.conflicts.lock());
+        let current = conflicts.iter().filter(|(addr, _)| reachable.contains(addr));
+        let lines: Vec<_> = current.flat_map(|(addr, all)| all.lines().map(move |it| format!("{addr} {it}"))).collect();
+        (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
     /// Whether the broker has unregistered, because it is stopping.
@@ -381,7 +393,8 @@ impl NamesrvLink {
                     self.servers.has_responded(&addr);
                     let known: Option<DataVersion> = fastjson::from_slice(&answer.body).unwrap_or(None);
                     let changed = answer.get("changed") != Some("false") || known.is_some_and(|known| known != version);
-                    if changed || self.servers.is_behind(&addr) {
+                    // Only the response to a registration shows that a conflict has ended.
+                    if changed || self.servers.is_behind(&addr) || self.conflicts.lock().contains_key(&addr) {
                         outdated.push(addr);
                     }
                 }
@@ -435,6 +448,10 @@ impl NamesrvLink {
         let mut accepted = Vec::new();
         let addresses = self.after_master(addresses).await;
         for (addr, answer) in self.servers.send(&addresses, command, timeout).await {
+            match answer.as_ref().ok().and_then(|response| response.get(CONFLICTS_ENTRY)) {
+                Some(conflicts) => _ = self.conflicts.lock().insert(addr.clone(), conflicts.to_owned()),
+                None => _ = self.conflicts.lock().remove(&addr),
+            }
             match answer {
                 Ok(answer) if answer.code == ResponseCode::SUCCESS.0 => {
                     self.was_registered.store(true, Ordering::SeqCst);

@@ -75,6 +75,12 @@ pub trait Backend: Send + Sync + 'static {
     /// The broker in this process, if there is one.
     fn local(&self) -> Option<Arc<dyn Broker>>;
 
+    /// Whether this is an address of that broker for clients in another network.
+    #[doc(hidden)]
+    fn is_listener_address(&self, _host: &str, _port: i32) -> bool {
+        false
+    }
+
     /// Whether that broker is a slave. It forwards requests to its master, which routes name instead.
     fn is_slave(&self) -> bool {
         false

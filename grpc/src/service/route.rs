@@ -115,7 +115,8 @@ impl Service {
             let is_only_this = matches!(&route.brokers[..], [only] if only.name == *local.name());
             !is_only_this || dialled.addresses.len() != 1 || self.backend.is_slave()
         });
-        if !is_direct {
+        // A client in another network cannot reach the brokers' own addresses.
+        if !is_direct || dialled.addresses.iter().any(|it| self.backend.is_listener_address(&it.host, it.port)) {
             return vec![None; route.brokers.len()];
         }
         join_all(route.brokers.iter().map(|broker| self.master_endpoints(caller, topic, broker))).await

@@ -38,7 +38,7 @@ impl Handler for GetBrokerClusterInfo {
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         if cx.request().fields.get(UPTIME_MILLIS).is_some() {
             let status = Reply::ok().field(UPTIME_MILLIS, self.started.elapsed().as_millis());
-            let status = status.field(CONFLICTS_ENTRY, self.routes.conflicts().join("\n"));
+            let status = status.field(CONFLICTS_ENTRY, self.routes.conflicts(None).join("\n"));
             let status = if self.accepts_shadows { status.field(ACCEPTS_SHADOWS, true) } else { status };
             return status.field(PANICKED_JOBS_ENTRY, workers::panicked_jobs().join(",")).into();
         }

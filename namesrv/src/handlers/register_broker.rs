@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use config::value::Value;
 use config::{HostPort, ListenerAddresses, Live, NamesrvConfig};
+use remoting::body::diagnostics::CONFLICTS_ENTRY;
 use remoting::body::register::{self, RegisterBrokerBody};
 use remoting::header::{
     self, ADVERTISED_LISTENERS, REPLICA_GROUP_ADDRESS, REPLICA_GROUP_LISTENERS, RegisterBrokerResponse,
@@ -101,7 +102,7 @@ impl Handler for RegisterBroker {
         if let (Some(peek), Some(claim)) = (&peek, &claim)
             && let Some(registered) = routes.refresh_claimed(&registration, &peek.version, claim)
         {
-            return self.registrar.accept(registered).into();
+            return self.registrar.accept(registration.name, registered).into();
         }
         let (fingerprint, crc) = Fingerprint::of(body, volatile);
         // 0 means that the broker computed no checksum.
@@ -117,7 +118,7 @@ impl Handler for RegisterBroker {
         if let (Some(peek), None) = (&peek, &claim)
             && let Some(registered) = routes.refresh(&registration, &peek.version, fingerprint)
         {
-            return self.registrar.accept(registered).into();
+            return self.registrar.accept(registration.name, registered).into();
         }
         let format = Format { compressed: request.compressed, version, fingerprint };
         let small = if request.compressed { SMALL_COMPRESSED } else { SMALL };
@@ -173,19 +174,22 @@ impl Registrar {
         let delete_missing = config.delete_topic_with_broker_registration;
         let notify = config.notify_min_broker_id_changed;
         match self.routes.register_with(registration, extra, body, format.fingerprint, delete_missing, notify) {
-            Ok(registered) => self.accept(registered),
+            Ok(registered) => self.accept(registration.name, registered),
             Err(refused) => Reply::error(ResponseCode::SYSTEM_ERROR, refused.to_string()),
         }
     }
 
-    fn accept(&self, registered: Registered) -> Reply {
+    fn accept(&self, name: &str, registered: Registered) -> Reply {
         let header = RegisterBrokerResponse {
             ha_server_addr: registered.ha_addr.map(Into::into),
             master_addr: registered.master_addr.map(Into::into),
         };
         let order = self.config.load().return_order_topic_config_to_broker;
         let body = order.then(|| self.kv.list(ORDER_TOPIC_CONFIG)).flatten();
-        Reply::ok().header(&header).body(body.unwrap_or_default())
+        let reply = Reply::ok().header(&header).body(body.unwrap_or_default());
+        // The broker reports a conflict to the clients of its other name servers, which may not see it.
+        let conflicts = self.routes.conflicts(Some(name));
+        if conflicts.is_empty() { reply } else { reply.field(CONFLICTS_ENTRY, conflicts.join("\n")) }
     }
 }
 

@@ -205,6 +205,7 @@ impl Routes {
                     "registration of an older state version is ignored"
                 );
                 self.live.remove(&instance);
+                self.note_ignored(registration, holder);
                 self.publish(brokers);
                 return Ok(Registered::default());
             }

@@ -223,6 +223,25 @@ fn an_instance_that_changes_its_role_is_listed_once() {
     assert_eq!(world.addrs("T", PLAIN), [(0, "a:1".into())]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_ignored_registration_is_a_conflict_if_it_keeps_coming() {
+    let world = world();
+    let register = |id, addr, state_version| {
+        let mut body = body(&[("T", 6), ("U", 6)], 1);
+        body.topic_config_serialize_wrapper.data_version.state_version = state_version;
+        world.register(&registration("b", id, addr), body).unwrap();
+        world.routes.conflicts(Some("b"))
+    };
+    for (addr, state_version) in [("a:1", 2), ("b:1", 1), ("b:1", 1)] {
+        assert!(register(0, addr, state_version).is_empty());
+    }
+    tokio::time::advance(std::time::Duration::from_secs(11)).await;
+    assert!(world.routes.conflicts(None).is_empty());
+    assert_eq!(register(0, "b:1", 1), ["a:1 and b:1 both register as b with the id 0."]);
+    assert!(world.routes.conflicts(Some("other")).is_empty());
+    assert!(register(2, "b:1", 1).is_empty());
+}
+
 #[test]
 fn an_older_state_version_does_not_take_an_id_over() {
     let world = world();

@@ -77,6 +77,16 @@ impl NamesrvLink {
         keys.into_iter().filter_map(|(key, value)| Some((key, value?)))
     }
 
+    /// Returns whether a client in another network reaches this broker at this address.
+    pub(crate) fn is_listener_address(&self, host: &str, port: i32) -> bool {
+        let Some(listeners) = self.advertised.listeners.get().map(|live| live.load()) else { return false };
+        let addresses = listeners.advertised_listeners.iter().chain(listeners.replica_group_listeners.iter());
+        addresses.filter_map(|(_, address)| address.rsplit_once(':')).any(|(own_host, own_port)| {
+            let (own_host, host) = (own_host.trim_matches(['[', ']']), host.trim_matches(['[', ']']));
+            own_port.parse() == Ok(port) && own_host.eq_ignore_ascii_case(host)
+        })
+    }
+
     /// Returns whether the clients in any network reach the replica group through a load balancer.
     pub(crate) fn has_group_address(&self) -> bool {
         self.extra_addresses().any(|(key, _)| matches!(key, REPLICA_GROUP_ADDRESS | REPLICA_GROUP_LISTENERS))

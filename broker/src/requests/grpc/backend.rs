@@ -18,6 +18,7 @@ use super::local::LocalBroker;
 use super::replica_group::{Master, ReplicaGroup};
 use super::routes::Routes;
 use crate::base::limits;
+use crate::cluster::namesrv_link::NamesrvLink;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::TopicTable;
 use crate::wiring::parts::Parts;
@@ -30,6 +31,7 @@ pub(super) struct BrokerBackend {
     routes: Arc<Routes>,
     topics: Arc<TopicTable>,
     groups: Arc<Groups>,
+    link: Arc<NamesrvLink>,
 }
 
 impl BrokerBackend {
@@ -52,6 +54,7 @@ impl BrokerBackend {
             others,
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
+            link: parts.link.clone(),
         }
     }
 
@@ -129,6 +132,10 @@ impl Backend for BrokerBackend {
 
     fn local(&self) -> Option<Arc<dyn Broker>> {
         Some(self.own.clone())
+    }
+
+    fn is_listener_address(&self, host: &str, port: i32) -> bool {
+        self.link.is_listener_address(host, port)
     }
 
     fn is_slave(&self) -> bool {

@@ -122,6 +122,21 @@ async fn two_brokers(namesrv: &namesrv::Running, adjust: impl FnOnce(&mut Broker
     (pair, client)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_dials_a_listener_gets_that_address_for_every_broker() {
+    let dir = tempfile::tempdir().unwrap();
+    let namesrv = name_server(dir.path()).await;
+    let (pair, client) = two_brokers(&namesrv, |_| ()).await;
+    pair[0].connect().await.update_config("advertisedListeners", format!("external://{}", mapped())).await;
+    let routed = async |dialled| brokers(&query_route(&client, dialled, "M").await.message_queues);
+    assert_eq!(routed(mapped()).await, ["bk1", "bk2"].map(|name| format!("{name} {}", mapped())));
+    assert_eq!(routed(pair[0].running().addr()).await[1], format!("bk2 {}", pair[1].running().addr()));
+    for broker in pair {
+        broker.stop().await;
+    }
+    namesrv.stop().await;
+}
+
 async fn count(broker: &TestBroker) -> i64 {
     let (peer, mut count) = (broker.connect().await, 0);
     for queue_id in 0..4 {

@@ -67,7 +67,14 @@ impl KeyReports {
 }
 
 fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
-    let file = live.content();
+    let mut file = live.content();
+    let peers = PeerConfig::from_properties(&file);
+    let implied = (PeerConfig::CERTIFICATE_KEY, peers.peer_certificate_required.to_string());
+    for (key, value) in peers.implied_tls_keys().into_iter().chain([implied]) {
+        if file.get(key).is_none() {
+            file.set(key, &value);
+        }
+    }
     let all = [
         settings::<BrokerConfig>(live, &file),
         settings::<MessageStoreConfig>(live, &file),
