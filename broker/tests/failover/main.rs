@@ -7,6 +7,7 @@ mod common;
 mod acknowledgements;
 mod backup;
 mod candidates;
+mod certificates;
 mod client_requests;
 mod clocks;
 mod completeness;

@@ -4,7 +4,7 @@ use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, delete_topic, message, pull, send_back};
 use test_cluster::responses::json;
-use test_cluster::{Builder, Cluster, Fault, sdk};
+use test_cluster::{Builder, Cluster, Fault, Program, Server, sdk};
 
 /// A shadow waits for `slaveTimeout` before it connects again.
 async fn shorten_ack_timeout(source: &Cluster, broker: usize) {
@@ -143,4 +143,59 @@ async fn it_copies_nothing_with_other_delay_levels_or_without_the_protection_of_
         assert!(shadow.mqadmin().wait_for_finding("shadow").await.contains("warning"));
         await_status(&shadow, key).await;
     }
+}
+
+/// Starts another name server, and makes the stopped brokers of `source` register with it and with `more`.
+pub(crate) async fn add_name_server(source: &mut Cluster, more: &str) -> Server {
+    let mut second = Server::on_loopback(Program::NameServer, source.name_server().home().with_file_name("second"));
+    second.start().await;
+    let all = format!("{};{}{more}", source.name_server_addr(), second.addr());
+    source.all().for_each(|broker| source.broker(broker).set_key("namesrvAddr", &all));
+    second
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_follows_an_election_while_its_only_configured_name_server_is_down() {
+    let mut source = Cluster::replica_group().without_starting_brokers().await;
+    let _second = add_name_server(&mut source, "").await;
+    source.start_brokers().await;
+    source.create_topic(create_topic("T", 1), [0]).await;
+    source.master_client().await.send("T", 0, "", "first").await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    shadow.broker(0).kill();
+    let old = source.master().await;
+    source.name_server().kill();
+    source.broker(old).kill();
+    shadow.broker(0).start().await;
+    let is_sent = async || {
+        let response = source.client(source.others(old)[0]).call(message("T", 0, "", "second")).await;
+        (response.code == 0).then_some(())
+    };
+    source.wait("a new master", is_sent).await;
+    shadow.wait("the copy", async || (shadow.client(0).max_offset("T", 0).await > 1).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_connects_to_the_routed_host_if_the_replication_address_is_unreachable() {
+    let source = Cluster::builder().key("brokerIP2", "container.invalid").start().await;
+    source.create_topic(create_topic("T", 1), [0]).await;
+    source.client(0).send("T", 0, "", "first").await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    assert_eq!(shadow.client(0).bodies("T", 0).await, ["first"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_does_not_send_unchanged_offsets_again() {
+    let source = Cluster::builder().start().await;
+    let (client, request) = (source.client(0), Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET));
+    client.create_topic("T", 1).await;
+    client.create_group("G").await;
+    let repeated = request.clone().field("knownChecksum", crc32fast::hash(&client.ok(request).await.body));
+    assert!(client.ok(repeated.clone()).await.body.is_empty());
+    client.commit_offset("G", "T", 0, 0).await;
+    assert_eq!(json(&client.ok(repeated).await)["offsetTable"].as_object().unwrap().len(), 1);
 }

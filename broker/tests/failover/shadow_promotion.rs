@@ -1,12 +1,12 @@
 //! `mqadmin promote`, which sends PROMOTE_SHADOW: the planned switch, and the promotion of a standby after a disaster.
 
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, delete_topic, message, pull, separated};
-use test_cluster::{Cluster, mutual_tls_keys};
+use test_cluster::{Cluster, TestClient, mutual_tls_keys};
 
-use crate::shadow::{await_status, compare, prepare_shadow};
+use crate::shadow::{add_name_server, await_status, compare, prepare_shadow};
 
 fn planned(source: &Cluster, shadow: &Cluster) -> String {
     format!("promote -b bk1 --shadow {} --store {} --grace 0s", shadow.addr(0), source.store(0).display())
@@ -56,6 +56,7 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
     assert_eq!(permission(&source).await, Some(6));
     mqadmin.exits(3, &format!("{promote} --wait 0s")).await;
     assert_eq!(permission(&source).await, Some(4));
+    assert!(mqadmin.wait_for_finding("no-writable-route").await.contains("list it as read-only"));
 
     shadow.broker(0).kill();
     source.roll_log(0).await;
@@ -244,4 +245,86 @@ async fn expired_queues_keep_their_offsets_and_deleted_topics_stay_deleted() {
         new.send("T", 0, properties, "new").await;
     }
     new.wait_for_offset("T", 0, 6).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_old_messages_of_recreated_topics_do_not_come_back() {
+    let mut source = Cluster::builder().start().await;
+    let old = source.client(0);
+    // The periodic comparison would need minutes to reach the last two topics.
+    for topic in (0..40).map(|number| format!("A{number}")).chain(["T", "U"].map(str::to_owned)) {
+        old.create_topic(&topic, 4).await;
+        for queue in 0..4 {
+            old.send(&topic, queue, "", "old").await;
+        }
+    }
+    old.create_group("G").await;
+    old.commit_offset("G", "U", 3, 1).await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    shadow.broker(0).freeze();
+    for topic in ["T", "U"] {
+        old.ok(delete_topic(topic)).await;
+        old.create_topic(topic, 4).await;
+    }
+    old.send("T", 0, "", "new").await;
+    shadow.broker(0).resume();
+    compare(&source, &shadow).await;
+    shadow.broker(0).kill();
+    source.broker(0).kill();
+    shadow.broker(0).start().await;
+    shadow.mqadmin().ok(&forced(&shadow)).await;
+
+    let new = shadow.client(0);
+    assert_eq!(new.bodies("T", 0).await, ["new"]);
+    for (topic, queue, end) in [("T", 1, 0), ("T", 3, 0), ("U", 0, 0), ("U", 3, 0), ("A39", 3, 1)] {
+        assert_eq!(new.max_offset(topic, queue).await, end, "{topic} {queue}");
+    }
+    assert_ne!(new.offset("G", "U", 3).await, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_new_master_has_all_name_servers_and_the_old_file_gets_the_keys_of_a_slave() {
+    let (mut source, closed) = (Cluster::builder().without_starting_brokers().await, test_support::free_port());
+    let second = add_name_server(&mut source, &format!(";127.0.0.1:{closed}")).await;
+    source.broker(0).set_key("metricsExporterType", "PROM");
+    source.start_brokers().await;
+    source.create_topic(create_topic("T", 1), [0]).await;
+    source.client(0).send("T", 0, "", "first").await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder().key("metricsExporterType", "DISABLE")).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    source.client(0).update_config("brokerPermission", 4).await;
+
+    let (file, promote) = (source.broker(0).config_file(), planned(&source, &shadow));
+    let other_file = shadow.broker(0).config_file();
+    assert_rejected(&source, &format!("{promote} --conf {}", other_file.display()), "belongs to the store").await;
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o640)).unwrap();
+    let (original, promote) = (std::fs::read(&file).unwrap(), format!("{promote} --conf {}", file.display()));
+    let warnings = source.mqadmin().ok(&format!("{promote} --dry-run")).await.stderr;
+    for part in
+        [&*format!("{closed}, which the shadow cannot reach"), "metricsExporterType=DISABLE", "brokerPermission=4"]
+    {
+        assert!(warnings.contains(part), "{part} in {warnings}");
+    }
+    assert_eq!(std::fs::read(&file).unwrap(), original);
+    for _ in 0..2 {
+        source.mqadmin().exits(3, &format!("{promote} --wait 0s")).await;
+    }
+    let copy = file.with_extension("conf.before-promotion");
+    assert_eq!(
+        (std::fs::read(&copy).unwrap(), copy.metadata().unwrap().permissions().mode() & 0o777),
+        (original, 0o640)
+    );
+    source.broker(0).stop().await;
+    source.broker(0).respawn();
+    source.wait("the promotion", async || (source.mqadmin().run(&promote).await.code == 0).then_some(())).await;
+    let is_routed = async || {
+        let route = TestClient::new(second.addr()).route("T").await?;
+        let addresses = &route.broker_datas.first()?.broker_addrs;
+        (addresses.values().eq(&[shadow.addr(0), source.addr(0)].map(|it| it.to_string()))).then_some(())
+    };
+    source.wait("the route at the second name server", is_routed).await;
+    assert_eq!(permission(&source).await, Some(4));
 }

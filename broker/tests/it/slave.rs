@@ -288,6 +288,22 @@ async fn a_promoted_slave_repeats_the_deliveries_that_its_log_lacks() {
     group.names.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn one_copy_removes_the_offsets_of_a_deleted_group() {
+    let group = Group::start(|_| ()).await;
+    let (master, _) = group.peers().await;
+    master.create_topic("T", 1).await;
+    master.create_group("G").await;
+    master.commit_offset("G", "T", 0, 0).await;
+    let copied_offset = || group.slave.parts().offsets.query("G", "T", 0);
+    test_support::eventually(async || group.slave.parts().slave.sync.copy_all().await && copied_offset().is_some())
+        .await;
+    master.ok(test_cluster::requests::delete_group("G")).await;
+    group.copy().await;
+    assert_eq!(copied_offset(), None);
+    group.stop().await;
+}
+
 fn delete(topic: &str) -> Command {
     Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", topic)
 }

@@ -198,7 +198,10 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
         },
         None => None,
     };
-    let connected = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(master)).await;
+    let connected = match &source {
+        Some(source) => Ok(source.connect(CONNECT_LIMIT).await),
+        None => tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(master)).await,
+    };
     let stream = match connected {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return error.into(),

@@ -1,13 +1,14 @@
 //! Decides which settings a promoted shadow takes from its source, and which differences forbid a promotion.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use config::setup::addresses;
-use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, QuotaConfig};
+use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig};
 use remoting::body::shadow::PromotionPlan;
+use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
-use super::SourceSettings;
+use super::settings::is_loopback;
+use super::{SourceSettings, differences};
 use crate::metadata::store_origin::StoreOrigin;
 
 /// A new master takes every key that can change at runtime, except those of one host or of a role.
@@ -35,7 +36,7 @@ const STATIC_KEYS: [&str; 8] = [
     "enabledAppendPropCRC",
 ];
 /// If the source sets one of these keys, the operator must choose a value for the shadow's host.
-const OPERATOR_KEYS: [&str; 11] = [
+const OPERATOR_KEYS: [&str; 12] = [
     "adminAddresses",
     "haAddresses",
     "aclAllowlistEnabled",
@@ -45,6 +46,7 @@ const OPERATOR_KEYS: [&str; 11] = [
     "enableResourceNamespace",
     "peerCertificateRequired",
     "tls.config.file",
+    "tls.directory",
     "tls.server.mode",
     "tls.server.need.client.auth",
 ];
@@ -83,6 +85,8 @@ pub(super) fn plan(own: &BrokerSetup, source: &SourceSettings, kind: PromotionKi
             PromotionKind::Forced => plan.warnings.push(loss),
         }
     }
+    plan.warnings
+        .extend(differences::describe(own, &plan.keys, source, |key| LOST_FEATURES.iter().any(|it| it.0 == key)));
     plan.source_address.clone_from(&source.address);
     plan.source_log_path = source.value("storePathCommitLog").map(str::to_owned);
     plan.source_has_json_metadata = source.value("configManagerVersion") != Some("v2")
@@ -97,10 +101,7 @@ fn inherit<C: Config>(own: &BrokerSetup, source: &SourceSettings, plan: &mut Pro
         let (Some(name), Some(value)) = (key.setter.filter(|_| is_inherited), source.value(key.name)) else { continue };
         let is_valid =
             || config::unsupported::check_change(name, value).is_ok() && defaults.clone().set(name, value).is_ok();
-        match own.properties.get(name).map(str::trim) {
-            Some(kept) if kept != value => {
-                plan.warnings.push(format!("The new master keeps {name}={kept}, but the source has {value}."));
-            }
+        match own.properties.get(name) {
             Some(_) => {}
             None if defaults.get(key.name).as_deref() == Some(value) => {}
             None if is_valid() => _ = plan.keys.insert(name.to_owned(), value.to_owned()),
@@ -122,26 +123,43 @@ fn set_role(own: &BrokerSetup, source: &SourceSettings, kind: PromotionKind, pla
         let value = own.properties.get(key).map_or("false", str::trim);
         plan.keys.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
-    let mut name_servers = Vec::new();
+    let mut name_servers = source_name_servers(own, source);
     if kind == PromotionKind::Forced {
         plan.warnings.push("The new master waits for no replica until you add one.".to_owned());
         replicas = 1;
-        name_servers.extend(addresses(own.broker.namesrv_addr.as_deref()));
+        name_servers.splice(..0, addresses(own.broker.namesrv_addr.as_deref()).map(str::to_owned));
     }
-    name_servers.extend(addresses(own.properties.get("shadowOf")));
-    plan.required_slaves = replicas - 1;
+    let permission = source.value("brokerPermission").and_then(|it| it.parse().ok()).unwrap_or(PERM_READ | PERM_WRITE);
+    if permission & PERM_WRITE == 0 {
+        plan.warnings
+            .push(format!("The new master is read-only, because the source has brokerPermission={permission}."));
+    } else {
+        plan.required_slaves = replicas - 1;
+    }
     // `mqadmin promote` adds the write permission when the slaves follow.
-    let (role, permission) = if replicas > 1 { ("SYNC_MASTER", "4") } else { ("ASYNC_MASTER", "6") };
+    let permission = if plan.required_slaves > 0 { permission & !PERM_WRITE } else { permission };
+    let role = if replicas > 1 { "SYNC_MASTER" } else { "ASYNC_MASTER" };
     let keys = [
         ("shadowOf", ""),
         ("namesrvAddr", &name_servers.join(";")),
         ("brokerId", "0"),
         ("brokerRole", role),
-        ("brokerPermission", permission),
+        ("brokerPermission", &permission.to_string()),
         ("inSyncReplicas", &replicas.to_string()),
         ("minInSyncReplicas", &number("minInSyncReplicas").min(replicas).to_string()),
     ];
     plan.keys.extend(keys.map(|(key, value)| (key.to_owned(), value.to_owned())));
+}
+
+/// Returns the name servers in `shadowOf`, and the others that the source registers with, except the shadow's own.
+pub(super) fn source_name_servers(own: &BrokerSetup, source: &SourceSettings) -> Vec<String> {
+    let mut all: Vec<_> = addresses(own.properties.get("shadowOf")).map(str::to_owned).collect();
+    for address in source.name_servers() {
+        if !all.contains(&address) && addresses(own.broker.namesrv_addr.as_deref()).all(|own| own != address) {
+            all.push(address);
+        }
+    }
+    all
 }
 
 /// Saves what flags have set, so that `mqbroker -c` starts the same broker.
@@ -169,14 +187,19 @@ fn check_access(own: &BrokerSetup, source: &SourceSettings, blockers: &mut Vec<S
             blockers.push(format!("The source checks its users. Restart the shadow with {key}=true and those users."));
         }
     }
-    for key in OPERATOR_KEYS.into_iter().filter(|key| source.is_set(key) && own.properties.get(key).is_none()) {
+    let has = |key| own.properties.get(key).is_some();
+    let has_directory = PeerConfig::from_properties(&own.properties).tls_directory.is_some();
+    let is_chosen = |key| match key {
+        PeerConfig::DIRECTORY_KEY => has(key) || has("tls.server.mode") && has(PeerConfig::CERTIFICATE_KEY),
+        _ => has(key) || has_directory && (key.starts_with("tls.") || key == PeerConfig::CERTIFICATE_KEY),
+    };
+    for key in OPERATOR_KEYS.into_iter().filter(|key| source.is_set(key) && !is_chosen(key)) {
         let value = source.value(key).unwrap_or_default();
         blockers.push(format!("The source has {key}={value}. Restart the shadow with a value for that key."));
     }
-    let is_loopback =
-        |host: &str| host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let is_source_local = source.address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
-    if !is_source_local && (is_loopback(&own.broker.broker_ip1) || is_loopback(&own.netty_server.bind_address)) {
+    if !is_loopback(source.host())
+        && (is_loopback(&own.broker.broker_ip1) || is_loopback(&own.netty_server.bind_address))
+    {
         blockers.push("Clients cannot reach the shadow on its loopback address. Restart it with --bind.".to_owned());
     }
 }
@@ -213,11 +236,25 @@ mod tests {
     }
 
     #[test]
+    fn every_setting_that_is_not_inherited_is_named() {
+        let source = "metricsExporterType=PROM maxIndexNum=7 brokerPermission=4 brokerRole=SYNC_MASTER brokerIP2=192.0.2.1 \
+                      storePathRootDir=/old sendThreadPoolQueueCapacity=3 deleteWhen=05 namesrvAddr=new:1;old:1;other:1";
+        let plan = plan_for("", source, PromotionKind::Planned);
+        let named = ["brokerPermission=4", "maxIndexNum=", "metricsExporterType=DISABLE"];
+        assert!(plan.warnings.len() == named.len(), "{:?}", plan.warnings);
+        assert!(plan.warnings.iter().zip(named).all(|(warning, key)| warning.contains(key)), "{:?}", plan.warnings);
+        assert_eq!((&*plan.keys["brokerPermission"], plan.required_slaves), ("4", 0));
+        assert_eq!(plan.keys["namesrvAddr"], "old:1;other:1");
+    }
+
+    #[test]
     fn force_gives_up_features_but_no_protection() {
         let blockers = |own, source| {
             [PromotionKind::Planned, PromotionKind::Forced].map(|kind| plan_for(own, source, kind).blockers.len())
         };
         assert_eq!(blockers("", "enableControllerMode=true timerRocksDBEnable=false"), [1, 0]);
+        assert_eq!(blockers("", "tls.directory=/source"), [1, 1]);
+        assert_eq!(blockers("tls.directory=/own", "tls.server.mode=enforcing peerCertificateRequired=true"), [0, 0]);
         assert_eq!(blockers("bindAddress=127.0.0.1", ""), [1, 1]);
         for line in ["aclEnable=true", "authorizationEnabled=true", "tls.server.mode=enforcing", "adminAddresses=::1"] {
             assert_eq!((blockers("", line), blockers(line, line)), ([1, 1], [0, 0]), "{line}");

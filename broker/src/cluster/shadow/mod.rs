@@ -5,10 +5,12 @@
 //!   that have `acceptShadows`.
 //! - It copies the whole log, with a rate limit.
 //! - It acknowledges nothing; see [`Shadow::await_pending_sends`].
-//! - It polls the consumer offsets every second, and keeps those of groups that the source lacks.
+//! - It polls the consumer offsets of an active source every second, and keeps those of groups that the source lacks.
 //! - It forwards no request to its source.
 
+mod differences;
 mod master_keys;
+mod preparation;
 mod progress;
 mod promotion;
 mod settings;
@@ -20,11 +22,11 @@ use std::time::Duration;
 
 use config::{BrokerSetup, Config, ShadowConfig};
 use parking_lot::Mutex;
-use remoting::SerializeType;
 use remoting::body::shadow::{PromotionPlan, SourceState};
 use tokio::sync::watch;
 
 pub(crate) use self::master_keys::PromotionKind;
+pub use self::preparation::{inherited_shadow_keys, source_log_sizes};
 use self::progress::Progress;
 pub(crate) use self::promotion::{save_promotion, saved_promotion};
 use self::settings::SourceSettings;
@@ -34,26 +36,6 @@ use crate::base::identity::Identity;
 
 /// With other values of these keys, a shadow would misread the log.
 const MATCHING_KEYS: [&str; 3] = ["brokerClusterName", "mappedFileSizeCommitLog", "messageDelayLevel"];
-/// A new shadow also takes these keys from its source, so that it keeps and serves the same messages to the same users.
-const INHERITED_KEYS: [&str; 17] = [
-    "fileReservedTime",
-    "maxMessageSize",
-    "enableLmq",
-    "enableMultiDispatch",
-    "enablePropertyFilter",
-    "enableRetryTopicV2",
-    "reviveQueueNum",
-    "timerWheelEnable",
-    "timerPrecisionMs",
-    "timerMaxDelaySec",
-    "timerRollWindowSlot",
-    "authenticationEnabled",
-    "authenticationProvider",
-    "authenticationMetadataProvider",
-    "authorizationEnabled",
-    "authorizationProvider",
-    "authorizationMetadataProvider",
-];
 /// A busy master notices the timeout of a send somewhat late.
 const ACK_TIMEOUT_MARGIN: Duration = Duration::from_secs(1);
 
@@ -63,6 +45,14 @@ pub(crate) enum Access {
     /// The shadow checks its users, or listens only on a loopback address.
     Restricted,
     Open,
+}
+
+/// What the source's name servers say about the master.
+pub(crate) enum Route {
+    Unchanged,
+    NewSource(Box<Source>),
+    /// The shadow must not be connected, because the source would make its sends wait for it.
+    Pause,
 }
 
 /// See the module documentation.
@@ -85,28 +75,43 @@ pub(crate) struct Shadow {
 
 impl Shadow {
     pub(crate) fn new(config: &ShadowConfig, setup: &BrokerSetup, identity: &Identity, access: Access) -> Shadow {
+        let (client, saved) = (SourceClient::new(config, identity), SourceSettings::load(&setup.store.root_dir()));
+        saved.iter().for_each(|source| client.set_name_servers(master_keys::source_name_servers(setup, source)));
         Shadow {
-            client: SourceClient::new(config, identity),
+            client,
             setup: setup.clone(),
             access,
             megabytes_per_second: u32::try_from(config.shadow_copy_megabytes_per_second).ok().and_then(NonZeroU32::new),
             address: Mutex::default(),
             latest: Mutex::default(),
-            saved: Mutex::new(SourceSettings::load(&setup.store.root_dir())),
+            saved: Mutex::new(saved),
             progress: Progress::new(),
             promotion: watch::Sender::new(None),
         }
     }
 
-    /// Asks the source's name servers for the master. Returns that master if it is another one than before.
-    pub(crate) async fn find_new_source(&self) -> io::Result<Option<Source>> {
-        let address = self.client.master_address().await?;
-        if self.address.lock().as_ref() == Some(&address) {
-            return Ok(None);
+    /// Asks the source's name servers for the master.
+    pub(crate) async fn find_source(&self) -> io::Result<Route> {
+        let group = self.client.find_group().await?;
+        let must_pause = || {
+            let latest = self.latest.lock();
+            !group.has_slave
+                && latest.as_ref().is_some_and(|it| it.address == group.master && it.counts_any_connection())
+        };
+        let is_known = self.address.lock().as_ref() == Some(&group.master);
+        let source = if is_known || must_pause() { None } else { Some(self.inspect(&group.master).await?) };
+        if must_pause() {
+            *self.address.lock() = None;
+            return Ok(Route::Pause);
         }
-        let source = self.inspect(&address).await?;
-        *self.address.lock() = Some(address);
-        Ok(Some(source))
+        let Some(source) = source else { return Ok(Route::Unchanged) };
+        *self.address.lock() = Some(group.master);
+        Ok(Route::NewSource(Box::new(source)))
+    }
+
+    /// Returns whether the shadow must notice quickly that the source has lost its slaves.
+    pub(crate) fn can_delay_sends(&self) -> bool {
+        self.latest.lock().as_ref().is_some_and(SourceSettings::counts_any_connection)
     }
 
     /// Waits until the shadow may connect to `replication_address` with a log that ends at `own_end`.
@@ -154,7 +159,9 @@ impl Shadow {
 
     /// Reads the source's settings again. Returns its state, and the start of its log if it responds.
     pub(crate) async fn probe_source(&self) -> (SourceState, Option<u64>) {
-        let address = self.address.lock().clone().or_else(|| Some(self.saved.lock().as_ref()?.address.clone()));
+        let of = |settings: &Mutex<Option<SourceSettings>>| Some(settings.lock().as_ref()?.address.clone());
+        let current = self.address.lock().clone();
+        let address = current.or_else(|| of(&self.latest)).or_else(|| of(&self.saved));
         let Some(address) = address else { return (SourceState::Unreachable, None) };
         match self.inspect(&address).await {
             Ok(source) if source.is_slave() => (SourceState::Slave, Some(source.log.start)),
@@ -197,28 +204,9 @@ impl Shadow {
             ));
         }
         if !source.is_slave() {
+            self.client.set_name_servers(master_keys::source_name_servers(&self.setup, &source.settings));
             *self.latest.lock() = Some(source.settings.clone());
         }
         Ok(source)
     }
-}
-
-/// Returns the keys and values that a new shadow takes from the source that `setup` names.
-///
-/// # Errors
-/// The source is not found, rejects the request, or cannot have a shadow.
-pub async fn inherited_shadow_keys(setup: &BrokerSetup) -> io::Result<Vec<(&'static str, String)>> {
-    let config = setup.shadow().ok_or_else(|| io::Error::other("shadowOf is not set"))?;
-    let tls = program::tls::open_for_server(&setup.tls, setup.netty_client.use_tls, &setup.properties);
-    let identity = Identity {
-        signer: auth::Settings::read(&setup.auth).map_err(io::Error::other)?.signer,
-        brokers: setup.protection.ha_addresses.clone(),
-        tls: Some(tls.map_err(io::Error::other)?),
-        ..Identity::new(&setup.broker, 0, 0, SerializeType::Json)
-    };
-    let client = SourceClient::new(&config, &identity);
-    let source = client.describe(&client.master_address().await?).await?;
-    // RocketMQ 4 has no timer.
-    let value = |key| source.settings.value(key).or((key == "timerWheelEnable").then_some("false"));
-    Ok(MATCHING_KEYS.into_iter().chain(INHERITED_KEYS).filter_map(|key| Some((key, value(key)?.to_owned()))).collect())
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use admin::diagnosis::units::bytes;
 use parking_lot::Mutex;
 
-/// A shadow with less lag counts as caught up. An idle Java master confirms its last messages only every 5 s.
+/// A shadow with less lag counts as caught up. An idle Java master is asked only every 5 s.
 const MAX_CURRENT_LAG: Duration = Duration::from_secs(10);
 
 pub(crate) struct Progress {
@@ -25,7 +25,12 @@ struct State {
     complete_at: Option<Instant>,
     /// Whether expired and deleted queues have been compared with the source since startup.
     has_checked_queues: bool,
+    /// Whether a client has asked for a full check that has not begun.
+    is_check_requested: bool,
+    /// Whether a requested check has begun, and has not finished.
+    is_checking: bool,
     error: Option<String>,
+    is_paused: bool,
 }
 
 impl Progress {
@@ -53,19 +58,50 @@ impl Progress {
         state.complete_at = state.pending;
     }
 
-    /// Returns whether only the check of expired and deleted queues is missing.
-    pub(crate) fn awaits_queue_check(&self) -> bool {
-        let state = self.state.lock();
-        state.complete_at.is_some() && !state.has_checked_queues
+    /// Notes that the source has not changed since the last applied poll.
+    pub(crate) fn note_unchanged(&self) {
+        let mut state = self.state.lock();
+        if state.complete_at == state.pending {
+            (state.pending, state.complete_at) = (state.polled_at, state.polled_at);
+        }
     }
 
-    pub(crate) fn note_queue_check(&self) {
-        self.state.lock().has_checked_queues = true;
+    /// Returns whether the consumer offsets of any poll are applied.
+    pub(crate) fn has_offsets(&self) -> bool {
+        self.state.lock().complete_at.is_some()
+    }
+
+    pub(crate) fn request_full_check(&self) {
+        self.state.lock().is_check_requested = true;
+    }
+
+    /// Returns whether a full check must begin now.
+    pub(crate) fn take_check_request(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_checking |= state.is_check_requested;
+        std::mem::take(&mut state.is_check_requested)
+    }
+
+    pub(crate) fn finish_check(&self) {
+        let mut state = self.state.lock();
+        (state.has_checked_queues, state.is_checking) = (true, false);
+    }
+
+    /// Returns whether a requested check has not finished.
+    pub(crate) fn is_checking(&self) -> bool {
+        let state = self.state.lock();
+        state.is_check_requested || state.is_checking
     }
 
     /// Sets or clears the reason why nothing is copied.
     pub(crate) fn set_error(&self, error: Option<String>) {
-        self.state.lock().error = error;
+        let mut state = self.state.lock();
+        (state.error, state.is_paused) = (error, false);
+    }
+
+    /// Notes that the shadow has closed its replication connection, because the source has no slave.
+    pub(crate) fn pause(&self) {
+        self.state.lock().is_paused = true;
     }
 
     /// Returns `None` until the shadow has caught up once.
@@ -83,6 +119,11 @@ impl Progress {
     pub(crate) fn describe(&self, log: Range<u64>) -> String {
         let (lag, state) = (self.lag(), self.state.lock());
         match &state.error {
+            _ if state.is_paused => {
+                "The shadow pauses until a slave of its source is registered, because RocketMQ 4 would \
+                                     make each send wait for the shadow."
+                    .to_owned()
+            }
             _ if lag.is_some_and(|lag| lag < MAX_CURRENT_LAG) => "The shadow has caught up with its source.".to_owned(),
             Some(error) => format!("The shadow does not copy: {error}."),
             None if log.is_empty() || state.source_end <= log.end => "The shadow waits for its source.".to_owned(),

@@ -9,7 +9,7 @@ use std::path::Path;
 use config::replace::replace;
 use config::store_layout;
 use config::{BrokerSetup, Config, LiveFile};
-use remoting::body::shadow::PromotionPlan;
+use remoting::body::shadow::{PromotionPlan, SourceState};
 use store::Store;
 use store::abort::AbortFile;
 
@@ -23,11 +23,15 @@ impl Shadow {
     pub(crate) async fn plan(&self, kind: PromotionKind, settings: &LiveFile, store: &Store) -> PromotionPlan {
         let own = self.setup.clone().with_changes(settings);
         let (state, source_start) = self.probe_source().await;
+        // Only the check of a running source reports them, because a timeout would lengthen the outage of a switch.
+        let is_check = state == SourceState::Master;
+        let unreachable = if is_check { self.client.unreachable_name_servers().await } else { Vec::new() };
         let saved = program::off_worker(|| self.save_source());
         let mut plan =
             self.saved.lock().as_ref().map(|source| master_keys::plan(&own, source, kind)).unwrap_or_default();
         (plan.log, plan.records_end) = (store.log_range(), store.sink().tail());
         (plan.source_state, plan.last_store_time) = (state, store.log().newest_timestamp());
+        plan.warnings.extend(unreachable);
         if plan.source_address.is_empty() {
             let progress = self.progress.describe(store.log_range());
             plan.blockers.push(format!("The first copy has not finished, so the log is partial. {progress}"));

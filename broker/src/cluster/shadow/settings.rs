@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 
+use config::setup::{addresses, is_address};
 use remoting::body::shadow::SOURCE_SETTINGS_FILE;
 use serde::{Deserialize, Serialize};
 
@@ -52,9 +54,43 @@ impl SourceSettings {
         self.value(key).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
     }
 
+    /// Returns the source's name servers. A loopback address stands for the source's own host.
+    pub(super) fn name_servers(&self) -> Vec<String> {
+        addresses(self.value("namesrvAddr")).filter(|it| is_address(it)).map(|it| self.seen_from_outside(it)).collect()
+    }
+
+    /// Replaces the loopback host of an address in the source's settings, unless the source is on this host.
+    pub(super) fn seen_from_outside(&self, address: &str) -> String {
+        match address.rsplit_once(':') {
+            Some((host, port)) if is_loopback(host) && !is_loopback(self.host()) => format!("{}:{port}", self.host()),
+            _ => address.to_owned(),
+        }
+    }
+
+    /// Returns the host of the source's address for clients.
+    pub(super) fn host(&self) -> &str {
+        self.address.rsplit_once(':').map_or("", |(host, _)| host)
+    }
+
+    /// Returns whether sends wait as soon as any replication connection is open, even that of a shadow.
+    pub(super) fn counts_any_connection(&self) -> bool {
+        self.origin() == StoreOrigin::RocketMq4 && self.value("brokerRole") == Some("SYNC_MASTER")
+    }
+
     pub(super) fn origin(&self) -> StoreOrigin {
         if self.version.starts_with("V4_") { StoreOrigin::RocketMq4 } else { StoreOrigin::Current }
     }
+}
+
+pub(super) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+#[test]
+fn a_loopback_name_server_is_on_the_host_of_the_source() {
+    let name_servers = |address| SourceSettings::parse(address, "", "namesrvAddr=localhost:1;b:2;c").name_servers();
+    assert_eq!(name_servers("192.0.2.1:10911"), ["192.0.2.1:1", "b:2"]);
+    assert_eq!(name_servers("127.0.0.1:10911"), ["localhost:1", "b:2"]);
 }
 
 #[test]

@@ -10,19 +10,35 @@
 //! - the slave's queue has got no message since then.
 //!
 //! Compared are topics that are missing in the master's table or have a recreated queue. [`BATCH`] others
-//! follow each time that all tables are copied, because a topic may be deleted and created again between two
-//! copies. The master's queues decide, not its table of topics, which may have been lost.
+//! follow each minute, and all topics if the master's table has a new version, because a topic may be deleted and
+//! created again between two copies. The master's queues decide, not its table of topics, which may have been lost.
 
 use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt, stream};
+use remoting::body::topic::DataVersion;
 use store::lmq::is_lmq;
+use store::queue::Queue;
 
+use super::expired_queues::CONCURRENT_REQUESTS;
 use super::master_client::SyncError;
 use super::metadata::MetadataSync;
 use crate::metadata::tables::deletions::{Deletion, Targets};
 
 /// How many of all topics are compared each time.
 const BATCH: usize = 16;
+/// After this time no further comparison begins, so that the other tables are not delayed.
+const MAX_ROUND_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Decided,
+    /// The topic must be compared again.
+    Undecided,
+}
 
 /// Topics that the master may have deleted.
 #[derive(Debug, Default)]
@@ -33,6 +49,8 @@ pub(super) struct TopicsToCompare {
     offsets: BTreeSet<String>,
     /// The last topic of the round through all topics.
     turn: String,
+    /// The version of the topics when all of them were last added.
+    version: Option<DataVersion>,
 }
 
 impl TopicsToCompare {
@@ -40,6 +58,10 @@ impl TopicsToCompare {
     pub(super) fn add(&mut self, topics: &[String]) {
         self.queues.extend(topics.iter().cloned());
         self.offsets.extend(topics.iter().cloned());
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty() && self.offsets.is_empty()
     }
 
     pub(super) fn has_offsets(&self) -> bool {
@@ -70,8 +92,19 @@ impl MetadataSync {
         }
     }
 
-    /// Adds the next topics of the round through all topics.
+    /// Adds all topics. A store may have millions of light queues, so those are left to [`MetadataSync::compare_next`].
+    pub(super) fn compare_all(&self) {
+        let (topics, version) = (self.parts.store.topics_except_lite(), self.parts.topics.data_version());
+        let mut to_compare = self.to_compare.lock();
+        to_compare.queues.extend(topics.iter().filter(|topic| !is_lmq(topic)).map(ToString::to_string));
+        to_compare.version = Some(version);
+    }
+
+    /// Adds the next topics of the round through all topics, or all topics if their table has changed.
     pub fn compare_next(&self) {
+        if self.to_compare.lock().version != Some(self.parts.topics.data_version()) {
+            self.compare_all();
+        }
         // Lite topics expire here as on the master, or follow their parent.
         let all: BTreeSet<_> = self.parts.store.topics_except_lite().iter().map(|topic| topic.to_string()).collect();
         let mut to_compare = self.to_compare.lock();
@@ -88,65 +121,90 @@ impl MetadataSync {
     /// See [`SyncError`].
     pub async fn compare_queues(&self) -> Result<(), SyncError> {
         self.add_recreated();
-        let topics = self.to_compare.lock().queues.clone();
-        for topic in &topics {
-            let Some(master) = self.master().filter(|_| self.parts.ha.is_compared()) else { break };
-            match self.compare(&master, topic).await {
-                // The master refuses the question: it is not repeated for this topic.
-                Ok(true) | Err(SyncError::Refused { .. }) => _ = self.to_compare.lock().queues.remove(topic),
-                Ok(false) => {}
+        let mut topics = self.to_compare.lock().queues.clone();
+        for topic in topics.extract_if(.., |topic| self.parts.store.queues_of(topic).is_empty()) {
+            self.to_compare.lock().queues.remove(&topic);
+        }
+        let Some(master) = self.master() else { return Ok(()) };
+        let (master, start) = (&master, Instant::now());
+        let may_begin = |_: &String| ready(self.parts.ha.is_compared() && start.elapsed() < MAX_ROUND_TIME);
+        let comparisons = stream::iter(topics).take_while(may_begin);
+        let comparisons = comparisons.map(|topic| async move { (self.compare(master, &topic).await, topic) });
+        let mut results = comparisons.buffer_unordered(CONCURRENT_REQUESTS);
+        while let Some((result, topic)) = results.next().await {
+            match result {
+                // A question that the master rejects is not repeated.
+                Ok(Outcome::Decided) | Err(SyncError::Refused { .. }) => {
+                    _ = self.to_compare.lock().queues.remove(&topic)
+                }
+                Ok(Outcome::Undecided) => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(())
     }
 
-    /// Compares the queues of a topic; false: one of them cannot be decided yet.
-    async fn compare(&self, master: &str, topic: &str) -> Result<bool, SyncError> {
+    async fn compare(&self, master: &str, topic: &str) -> Result<Outcome, SyncError> {
         let store = &self.parts.store;
-        let before = store.dispatched();
-        let mut told = true;
-        let mut deleted_end = None;
-        for queue in store.queues_of(topic) {
-            let id = queue.id();
-            // Compacted queues are read from the compacted log, whatever the master's queue holds.
-            let kept = queue.is_compacted() && self.parts.topics.contains(topic);
-            if kept || queue.max_offset() == 0 || self.client.max_offset(master, topic, id).await? != 0 {
-                continue;
-            }
-            if self.client.dispatched(master).await? < before {
-                told = false;
-                continue;
-            }
-            if self.client.max_offset(master, topic, id).await? != 0 {
-                continue;
-            }
-            if deleted_end.is_none() && self.parts.topics.contains(topic) {
-                // The master may have deleted the topic since the last copy, and only the queue tells where it ended.
-                self.copy_topics().await?;
-            }
-            let (max, end) = (queue.max_offset(), u64::try_from(queue.max_phys()).ok());
-            if program::off_worker(|| store.forget_queue(&queue, before))? {
-                deleted_end = deleted_end.max(end);
-                tracing::info!(topic, queue = id, max, "deleted a queue that the master has deleted");
-            } else {
-                told = false;
-            }
+        let (before, mut queues) = (store.dispatched(), store.queues_of(topic));
+        // Compacted queues are read from the compacted log, whatever the master's queue holds.
+        queues.retain(|queue| queue.max_offset() > 0 && !(queue.is_compacted() && self.parts.topics.contains(topic)));
+        let missing = self.missing_on(master, queues).await?;
+        if missing.is_empty() {
+            return Ok(Outcome::Decided);
         }
-        if deleted_end.is_some() {
-            self.add_lite_topics(topic);
+        let (master_end, undispatched) = self.client.log(master).await?;
+        if master_end.saturating_sub(undispatched) < before {
+            return Ok(Outcome::Undecided);
         }
-        if let Some(log_offset) = deleted_end
-            && !self.parts.topics.contains(topic)
-            && store.queues_of(topic).iter().all(|queue| queue.max_offset() == 0)
-        {
-            // Keeps recovery from restoring the queues. The deletion is only known to follow their last message.
-            let targets = Targets { topics: [topic.to_owned()].into(), ..Targets::default() };
-            program::off_worker(|| {
+        let missing = self.missing_on(master, missing).await?;
+        // The master has deleted the whole topic after the last message of these queues.
+        let Some(log_offset) = missing.iter().filter_map(|queue| u64::try_from(queue.max_phys()).ok()).max() else {
+            return Ok(Outcome::Decided);
+        };
+        let keeps_older_messages = || {
+            let mut others =
+                store.queues_of(topic).into_iter().filter(|it| missing.iter().all(|gone| gone.id() != it.id()));
+            others.any(|it| it.entry(it.min_offset()).is_some_and(|first| first.unit.phys < log_offset.cast_signed()))
+        };
+        if keeps_older_messages() {
+            // The first message of a recreated queue replaces the old one.
+            self.await_dispatch(master_end).await?;
+        }
+        if log_offset > before || !self.parts.ha.is_compared() {
+            return Ok(Outcome::Undecided);
+        }
+        program::off_worker(|| {
+            // The record keeps every recovery from restoring the queues. It must not cover a message that the master has.
+            if !keeps_older_messages() {
+                let targets = Targets { topics: [topic.to_owned()].into(), ..Targets::default() };
                 store.deletions().record(&targets, Deletion { log_offset, time: 0 }, store.log());
-                store.deletions().save()
-            })?;
+            }
+            // A full disk may reject the record until the queues are deleted.
+            let saved = store.deletions().save();
+            let mut outcome = Outcome::Decided;
+            for queue in &missing {
+                if store.forget_queue(queue, before)? {
+                    tracing::info!(topic, queue = queue.id(), "deleted a queue that the master has deleted");
+                } else {
+                    outcome = Outcome::Undecided;
+                }
+            }
+            self.add_lite_topics(topic);
+            self.to_compare.lock().offsets.insert(topic.to_owned());
+            saved.or_else(|_| store.deletions().save())?;
+            Ok(outcome)
+        })
+    }
+
+    /// Returns those of `queues` that never had a message on the master.
+    async fn missing_on(&self, master: &str, queues: Vec<Arc<Queue>>) -> Result<Vec<Arc<Queue>>, SyncError> {
+        let mut missing = Vec::new();
+        for queue in queues {
+            if self.client.max_offset(master, queue.topic(), queue.id()).await? == 0 {
+                missing.push(queue);
+            }
         }
-        Ok(told)
+        Ok(missing)
     }
 }

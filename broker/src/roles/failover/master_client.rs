@@ -3,9 +3,12 @@
 //! Topics and groups come in pages of [`PAGE`] entries. If a table changes between two pages it is read from
 //! the beginning. The caller gets a whole table or an error.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use remoting::body::diagnostics::ACCESS_CONTROL_ENTRY;
 use remoting::body::fastjson::{self, JsonError};
 use remoting::body::kv::KvTable;
 use remoting::body::request_mode::MessageRequestModes;
@@ -19,7 +22,7 @@ use store::timer::Marks;
 use thiserror::Error;
 
 use crate::access::users::{PAGE_AFTER, PAGED};
-use crate::base::identity::{Identity, VIP_DISTANCE};
+use crate::base::identity::Identity;
 use crate::metadata::tables::offsets::{LiteOffsetList, OffsetTables};
 use crate::metadata::tables::timer_counts::TimerMetricsBody;
 use crate::produce::schedule::DelayOffsets;
@@ -30,6 +33,10 @@ use crate::produce::timer::DELIVERS_POSTPONED;
 pub(crate) const STATE_LOG_FIELD: &str = "stateLog";
 /// The field of a request 43 and of its response by which brokers agree on pages for the offsets of lite topics.
 pub(crate) const LITE_PAGED_FIELD: &str = "litePaged";
+
+/// The field of a request 43 with the CRC-32 of the last response. A FerroMQ broker whose response would be the same
+/// returns the field, and no body.
+pub(crate) const KNOWN_CHECKSUM_FIELD: &str = "knownChecksum";
 
 /// Entries of a page.
 const PAGE: i32 = 2000;
@@ -83,8 +90,6 @@ pub struct HaInfo {
 trait Paged: DeserializeOwned + Default {
     /// The field of an answer that holds the number of entries.
     const TOTAL: &'static str;
-    /// Whether the request goes to the second port, as in Java.
-    const SECOND_PORT: bool;
 
     /// The request for the page that begins at an entry, with at most `max` entries. An empty version stands for any.
     fn request(from: i32, max: i32, version: &str) -> Command;
@@ -99,7 +104,6 @@ trait Paged: DeserializeOwned + Default {
 
 impl Paged for TopicConfigAndMapping {
     const TOTAL: &'static str = "totalTopicNum";
-    const SECOND_PORT: bool = true;
 
     fn request(from: i32, max: i32, version: &str) -> Command {
         let header =
@@ -124,7 +128,6 @@ impl Paged for TopicConfigAndMapping {
 
 impl Paged for SubscriptionGroupTable {
     const TOTAL: &'static str = "totalGroupNum";
-    const SECOND_PORT: bool = false;
 
     fn request(from: i32, max: i32, version: &str) -> Command {
         let header =
@@ -150,12 +153,24 @@ impl Paged for SubscriptionGroupTable {
 /// Sends requests to other brokers.
 pub struct MasterClient {
     client: Client,
+    /// Whether the last table came in pages. Otherwise the question for its version returns all of it.
+    has_pages: AtomicBool,
+    /// The body of the last consumer offsets.
+    last_offsets: Mutex<Bytes>,
+}
+
+/// The counters of a broker that show whether its clients are active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Activity {
+    pub(super) log_end: u64,
+    delivered_messages: Option<u64>,
+    pub(super) is_ferromq: bool,
 }
 
 impl MasterClient {
     /// Creates a client that encodes headers as this broker does.
     pub fn new(who: &Identity) -> MasterClient {
-        MasterClient { client: who.client_for_brokers() }
+        MasterClient { client: who.client_for_brokers(), has_pages: false.into(), last_offsets: Mutex::default() }
     }
 
     /// Closes all connections; the next request opens new ones.
@@ -188,8 +203,18 @@ impl MasterClient {
         Ok([topics, self.version::<SubscriptionGroupTable>(addr).await?])
     }
 
+    /// Returns whether [`MasterClient::versions`] costs less than the whole tables.
+    pub(super) fn has_pages(&self) -> bool {
+        self.has_pages.load(Ordering::Relaxed)
+    }
+
+    /// Returns the CRC-32 of the consumer offsets that were received last.
+    pub(super) fn offsets_checksum(&self) -> u32 {
+        crc32fast::hash(&self.last_offsets.lock())
+    }
+
     async fn version<T: Paged>(&self, addr: &str) -> Result<DataVersion, SyncError> {
-        let answer = self.ask(addr, T::SECOND_PORT, T::request(0, 1, ""), TIMEOUT).await?;
+        let answer = self.call(addr, T::request(0, 1, ""), TIMEOUT).await?;
         Ok(fastjson::from_slice::<T>(&answer.body)?.version())
     }
 
@@ -200,9 +225,10 @@ impl MasterClient {
         let mut got = 0;
         loop {
             let text = known.as_ref().map(version_text).unwrap_or_default();
-            let answer = self.ask(addr, T::SECOND_PORT, T::request(got, PAGE, &text), PAGE_TIMEOUT).await?;
+            let answer = self.call(addr, T::request(got, PAGE, &text), PAGE_TIMEOUT).await?;
             let page: T = fastjson::from_slice(&answer.body)?;
             let total = answer.get(T::TOTAL).and_then(|total| total.parse::<i32>().ok());
+            self.has_pages.store(total.is_some(), Ordering::Relaxed);
             if known.is_some_and(|known| known != page.version()) {
                 (whole, known, got) = (T::default(), None, 0);
             } else {
@@ -231,20 +257,24 @@ impl MasterClient {
     pub async fn offsets(&self, addr: &str) -> Result<OffsetTables, SyncError> {
         // With many groups the answer is as long as many pages.
         let request = Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
-        let answer = self.ask(addr, false, request, PAGE_TIMEOUT).await?;
+        let answer = self.call(addr, request, PAGE_TIMEOUT).await?;
         fastjson::from_slice::<Option<_>>(&answer.body)?.ok_or(SyncError::Partial)
     }
 
     /// As [`MasterClient::offsets`], with any number of offsets of lite topics. A FerroMQ broker sends those apart.
     pub(crate) async fn offsets_with_lite(&self, addr: &str) -> Result<(OffsetTables, LiteOffsetList), SyncError> {
         let request = || Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
-        let response = self.ask(addr, false, request().field(LITE_PAGED_FIELD, true), PAGE_TIMEOUT).await?;
-        let tables = fastjson::from_slice::<Option<_>>(&response.body)?.ok_or(SyncError::Partial)?;
+        let known = self.last_offsets.lock().clone();
+        let first = request().field(LITE_PAGED_FIELD, true).field(KNOWN_CHECKSUM_FIELD, crc32fast::hash(&known));
+        let response = self.call(addr, first, PAGE_TIMEOUT).await?;
+        let body = if response.get(KNOWN_CHECKSUM_FIELD).is_some() { known } else { response.body.clone() };
+        let tables = fastjson::from_slice::<Option<_>>(&body)?.ok_or(SyncError::Partial)?;
+        *self.last_offsets.lock() = body;
         let (mut lite, deadline) = (LiteOffsetList::default(), Instant::now() + TABLE_TIMEOUT);
         while response.get(LITE_PAGED_FIELD).is_some() {
             let (group, topic) = lite.last().unwrap_or_default();
             let next = request().field("liteAfterGroup", group).field("liteAfterTopic", topic);
-            let body = self.ask(addr, false, next, PAGE_TIMEOUT).await?.body;
+            let body = self.call(addr, next, PAGE_TIMEOUT).await?.body;
             let page: LiteOffsetList = serde_json::from_slice(&body).map_err(|_| SyncError::Partial)?;
             if page.last().is_none() {
                 break;
@@ -260,7 +290,7 @@ impl MasterClient {
     /// # Errors
     /// See [`SyncError`].
     pub async fn delay_offsets(&self, addr: &str) -> Result<DelayOffsets, SyncError> {
-        self.table(addr, RequestCode::GET_ALL_DELAY_OFFSET, false).await
+        self.table(addr, RequestCode::GET_ALL_DELAY_OFFSET).await
     }
 
     /// Request modes of the groups (402).
@@ -268,7 +298,7 @@ impl MasterClient {
     /// # Errors
     /// See [`SyncError`].
     pub async fn request_modes(&self, addr: &str) -> Result<MessageRequestModes, SyncError> {
-        self.table(addr, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE, false).await
+        self.table(addr, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE).await
     }
 
     /// Numbers of waiting timed messages (61).
@@ -276,7 +306,7 @@ impl MasterClient {
     /// # Errors
     /// See [`SyncError`].
     pub async fn timer_counts(&self, addr: &str) -> Result<TimerMetricsBody, SyncError> {
-        self.table(addr, RequestCode::GET_TIMER_METRICS, true).await
+        self.table(addr, RequestCode::GET_TIMER_METRICS).await
     }
 
     /// The checkpoint of the timer (60).
@@ -285,7 +315,7 @@ impl MasterClient {
     /// See [`SyncError`].
     pub async fn timer_marks(&self, addr: &str) -> Result<Marks, SyncError> {
         let request = Command::request(RequestCode::GET_TIMER_CHECK_POINT).field(DELIVERS_POSTPONED, true);
-        let answer = self.ask(addr, true, request, TIMEOUT).await?;
+        let answer = self.call(addr, request, TIMEOUT).await?;
         Marks::decode(&answer.body).ok_or(SyncError::Partial)
     }
 
@@ -374,9 +404,19 @@ impl MasterClient {
         Ok(self.log(addr).await?.0)
     }
 
+    pub(super) async fn activity(&self, addr: &str) -> Result<Activity, SyncError> {
+        let KvTable { table } = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO).await?;
+        let number = |name| table.get(name)?.parse().ok();
+        Ok(Activity {
+            log_end: number("commitLogMaxOffset").ok_or(SyncError::Partial)?,
+            delivered_messages: number("msgGetTotalTodayNow"),
+            is_ferromq: table.contains_key(ACCESS_CONTROL_ENTRY),
+        })
+    }
+
     /// Returns the start of a broker's commit log (28).
     pub(crate) async fn log_start(&self, addr: &str) -> Result<u64, SyncError> {
-        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;
+        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO).await?;
         figures.table.get("commitLogMinOffset").and_then(|value| value.parse().ok()).ok_or(SyncError::Partial)
     }
 
@@ -389,26 +429,17 @@ impl MasterClient {
     }
 
     /// The end of a broker's log, and the bytes before it that are not dispatched.
-    async fn log(&self, addr: &str) -> Result<(u64, u64), SyncError> {
-        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO, false).await?;
+    pub(super) async fn log(&self, addr: &str) -> Result<(u64, u64), SyncError> {
+        let figures: KvTable = self.table(addr, RequestCode::GET_BROKER_RUNTIME_INFO).await?;
         let figure =
             |name| figures.table.get(name).and_then(|value| value.parse::<u64>().ok()).ok_or(SyncError::Partial);
         Ok((figure("commitLogMaxOffset")?, figure("dispatchBehindBytes")?))
     }
 
-    async fn table<T: DeserializeOwned>(&self, addr: &str, code: RequestCode, second: bool) -> Result<T, SyncError> {
-        let answer = self.ask(addr, second, Command::request(code), TIMEOUT).await?;
+    async fn table<T: DeserializeOwned>(&self, addr: &str, code: RequestCode) -> Result<T, SyncError> {
+        let answer = self.call(addr, Command::request(code), TIMEOUT).await?;
         // Java answers with an empty body or `null` when it has no table.
         fastjson::from_slice::<Option<T>>(&answer.body)?.ok_or(SyncError::Partial)
-    }
-
-    /// Sends a request to the main port, or to the second one if it is open.
-    async fn ask(&self, addr: &str, second: bool, request: Command, timeout: Duration) -> Result<Command, SyncError> {
-        let Some(second) = vip_addr(addr).filter(|_| second) else { return self.call(addr, request, timeout).await };
-        match self.call(&second, request.clone(), timeout).await {
-            Err(SyncError::Call(ClientError::Connect { .. })) => self.call(addr, request, timeout).await,
-            answered => answered,
-        }
     }
 
     pub(super) async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, SyncError> {
@@ -422,25 +453,4 @@ impl MasterClient {
 
 fn version_text(version: &DataVersion) -> String {
     String::from_utf8(fastjson::to_vec(version).unwrap_or_default()).unwrap_or_default()
-}
-
-/// The address of a broker's second port.
-fn vip_addr(addr: &str) -> Option<String> {
-    let (host, port) = addr.rsplit_once(':')?;
-    let port = port.parse::<u16>().ok()?.checked_sub(VIP_DISTANCE).filter(|port| *port > 0)?;
-    Some(format!("{host}:{port}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_second_port_is_two_below() {
-        assert_eq!(vip_addr("10.0.0.1:10911").as_deref(), Some("10.0.0.1:10909"));
-        assert_eq!(vip_addr("[::1]:3").as_deref(), Some("[::1]:1"));
-        for none in ["10.0.0.1:2", "10.0.0.1", "10.0.0.1:x", ""] {
-            assert_eq!(vip_addr(none), None);
-        }
-    }
 }

@@ -7,7 +7,7 @@
 //! not hold up the others.
 //!
 //! With a controller a slave may become the master at any time. So it copies the offsets every [`CANDIDATE_PERIOD`],
-//! and topics and groups as soon as they have changed. A shadow does the same.
+//! and topics and groups as soon as they have changed. A shadow has [its own schedule](super::shadow_poll).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::deleted_queues::TopicsToCompare;
 use super::master_client::{MasterClient, SyncError};
 use super::polled_progress::PolledOffsets;
+use super::shadow_poll::ShadowSchedule;
 use crate::access::users::Users;
 use crate::base::identity::Identity;
 use crate::cluster::replication::Ha;
@@ -45,7 +46,7 @@ const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// After this time the log of a new master is copied even without its topics.
 const FIRST_TOPICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often all tables are copied.
-const ALL_PERIOD: Duration = Duration::from_secs(60);
+pub(super) const ALL_PERIOD: Duration = Duration::from_secs(60);
 /// How often a slave copies tables if a controller may elect it. Tables that take long are copied less often.
 const CANDIDATE_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause after a copy, as a multiple of its duration.
@@ -188,6 +189,7 @@ impl MetadataSync {
         let period = if is_candidate { CANDIDATE_PERIOD } else { TIMER_POLL_INTERVAL };
         let mut pause = period;
         let mut all_at: Option<Instant> = None;
+        let mut schedule = ShadowSchedule::default();
         let mut master = self.master.subscribe();
         // The master may be known already.
         master.mark_changed();
@@ -206,22 +208,17 @@ impl MetadataSync {
                 if self.master().as_ref() != Some(&from) || !self.polls() {
                     return Ok(());
                 }
-                if let Some(shadow) = shadow {
-                    shadow.progress.begin_poll();
-                }
                 if changed {
                     self.deliveries.discard_waiting();
                     self.waiting_offsets.clear();
                     *self.versions.lock() = None;
+                    schedule = ShadowSchedule::default();
                 }
-                // A source that has lost its store must not take the shadow's topics and offsets with it.
-                if shadow.is_some() && self.parts.store.wrote().get() > 0 && !self.is_log_of(&from).await? {
-                    all_at = None;
-                    known();
-                    return Ok(());
+                if let Some(shadow) = shadow {
+                    return self.poll_source(shadow, &from, &mut schedule, &known).await;
                 }
-                if changed && let Ok(topics) = tokio::time::timeout(FIRST_TOPICS_TIMEOUT, self.copy_topics()).await {
-                    self.report(topics);
+                if changed {
+                    self.copy_first_topics().await;
                 }
                 // The master may report its address for replication later than its address for clients.
                 if changed || self.parts.ha.master().is_none() {
@@ -229,8 +226,8 @@ impl MetadataSync {
                 }
                 let recreated = self.add_recreated();
                 if changed || all_at.is_none_or(|at| Instant::now() >= at) {
-                    self.compare_next();
                     all_at = self.copy_all().await.then(|| Instant::now() + ALL_PERIOD);
+                    self.compare_next();
                 } else if self.parts.unknown_topic.swap(false, Ordering::Relaxed) || recreated {
                     self.copy_topics_and_groups().await;
                 } else if is_candidate {
@@ -240,7 +237,6 @@ impl MetadataSync {
                 self.report(self.apply_progress());
                 let compared = self.compare_queues().await;
                 self.report(compared);
-                self.complete_first_copy(&from).await?;
                 self.copy_timer_marks().await
             };
             tokio::select! {
@@ -260,26 +256,33 @@ impl MetadataSync {
         }
     }
 
-    /// Returns whether the own log is known to be a part of the master's.
-    async fn is_log_of(&self, master: &str) -> Result<bool, SyncError> {
-        let own_end = self.parts.store.wrote().get();
-        Ok(self.parts.ha.is_compared() && self.client.log_end(master).await? >= own_end)
+    /// Copies the topics before the log of a new master, unless that takes long.
+    pub(super) async fn copy_first_topics(&self) {
+        if let Ok(topics) = tokio::time::timeout(FIRST_TOPICS_TIMEOUT, self.copy_topics()).await {
+            self.report(topics);
+        }
     }
 
     /// Copies the offsets, and topics and groups if they have changed.
     async fn copy_what_candidates_need(&self) -> Result<(), SyncError> {
         let Some(master) = self.master() else { return Ok(()) };
-        let versions = Some(self.client.versions(&master).await?);
-        if *self.versions.lock() != versions {
-            self.copy_topics().await?;
-            self.copy_groups(&master).await?;
-            *self.versions.lock() = versions;
-        }
+        self.copy_changed_tables(&master).await?;
         self.copy_offsets(&master).await
     }
 
+    /// Copies topics and groups if their versions have changed.
+    pub(super) async fn copy_changed_tables(&self, master: &str) -> Result<(), SyncError> {
+        let versions = Some(self.client.versions(master).await?);
+        if *self.versions.lock() != versions {
+            self.copy_topics().await?;
+            self.copy_groups(master).await?;
+            *self.versions.lock() = versions;
+        }
+        Ok(())
+    }
+
     /// Copies topics and groups, and the consumer offsets of recreated topics.
-    async fn copy_topics_and_groups(&self) {
+    pub(super) async fn copy_topics_and_groups(&self) {
         let Some(master) = self.master() else { return };
         let (topics, groups) = (self.copy_topics().await, self.copy_groups(&master).await);
         self.report(topics);
@@ -296,9 +299,10 @@ impl MetadataSync {
         let mut whole = true;
         for result in [
             self.copy_topics().await,
+            // The offsets of a deleted group are removed only if the group is gone.
+            self.copy_groups(&master).await,
             self.copy_offsets(&master).await,
             self.copy_delay_offsets(&master).await,
-            self.copy_groups(&master).await,
             self.copy_request_modes(&master).await,
             self.copy_timer_counts(&master).await,
             self.copy_users(&master).await,
@@ -390,11 +394,11 @@ impl MetadataSync {
         Ok(())
     }
 
-    async fn copy_request_modes(&self, master: &str) -> Result<(), SyncError> {
+    pub(super) async fn copy_request_modes(&self, master: &str) -> Result<(), SyncError> {
         Ok(self.parts.request_modes.take_over(self.client.request_modes(master).await?)?)
     }
 
-    async fn copy_timer_counts(&self, master: &str) -> Result<(), SyncError> {
+    pub(super) async fn copy_timer_counts(&self, master: &str) -> Result<(), SyncError> {
         let Some(timer) = self.parts.timer.as_ref().filter(|timer| !timer.delivers()) else { return Ok(()) };
         let of_master = self.client.timer_counts(master).await?;
         program::off_worker(|| timer.counts().take_over(&of_master));
@@ -402,7 +406,7 @@ impl MetadataSync {
     }
 
     /// Logs a failure, the first one in a row as a warning.
-    fn report(&self, result: Result<(), SyncError>) {
+    pub(super) fn report(&self, result: Result<(), SyncError>) {
         match result {
             Ok(()) => {}
             // An older master does not have this table.

@@ -12,7 +12,7 @@ use remoting::{Reply, RequestCode, header};
 use crate::metadata::tables::offsets::Offsets;
 use crate::requests::handlers::access::{Access, Action};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
-use crate::roles::failover::LITE_PAGED_FIELD;
+use crate::roles::failover::{KNOWN_CHECKSUM_FIELD, LITE_PAGED_FIELD};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::GET_ALL_CONSUMER_OFFSET,
@@ -33,6 +33,7 @@ header! {
     /// Java's request has no fields.
     pub struct OffsetsRequest<'a> {
         "litePaged" lite_paged: Option<bool>,
+        "knownChecksum" known_checksum: Option<i64>,
         "liteAfterGroup" lite_after_group: Option<Cow<'a, str>>,
         "liteAfterTopic" lite_after_topic: Option<Cow<'a, str>>,
     }
@@ -53,10 +54,15 @@ impl Handler for ConsumerOffsets {
             // Lists of strings and numbers can always be encoded.
             return Reply::ok().body(serde_json::to_vec(&page).unwrap_or_default()).into();
         }
-        if request.lite_paged == Some(true) && self.offsets.has_lite_offsets() {
-            return Reply::ok().field(LITE_PAGED_FIELD, true).body(self.offsets.encode_without_lite()).into();
+        let (reply, body) = if request.lite_paged == Some(true) && self.offsets.has_lite_offsets() {
+            (Reply::ok().field(LITE_PAGED_FIELD, true), self.offsets.encode_without_lite())
+        } else {
+            let max_lite_bytes = MAX_LITE_BYTES.min(config::memory::heap_limit() / LITE_MEMORY_DIVISOR);
+            (Reply::ok(), self.offsets.encode_within(max_lite_bytes as usize))
+        };
+        match request.known_checksum.filter(|known| *known == i64::from(crc32fast::hash(body.as_ref()))) {
+            Some(checksum) => reply.field(KNOWN_CHECKSUM_FIELD, checksum).into(),
+            None => reply.body(body).into(),
         }
-        let max_lite_bytes = MAX_LITE_BYTES.min(config::memory::heap_limit() / LITE_MEMORY_DIVISOR);
-        Reply::ok().body(self.offsets.encode_within(max_lite_bytes as usize)).into()
     }
 }

@@ -8,14 +8,15 @@ use std::sync::Arc;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
-    ACCESS_CONTROL_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY,
-    CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY,
-    PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY,
-    TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    ACCESS_CONTROL_ENTRY, CERTIFICATE_EXPIRY_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONFLICTS_ENTRY,
+    CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY,
+    MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY, SLOW_REPLICAS_ENTRY,
+    TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY,
+    TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
-use remoting::body::shadow::{SHADOW_LAG_ENTRY, SHADOW_STATUS_ENTRY};
+use remoting::body::shadow::{SHADOW_CHECKING_ENTRY, SHADOW_FULL_CHECK_FIELD, SHADOW_LAG_ENTRY, SHADOW_STATUS_ENTRY};
 use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::tls::Tls;
@@ -94,7 +95,7 @@ struct RuntimeInfo {
 impl Handler for RuntimeInfo {
     type Request<'a> = Empty;
 
-    fn handle(&self, _: &mut Cx<'_>, _: Empty) -> Outcome {
+    fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         let mut table = Table::default();
         self.traffic(&mut table);
         self.files(&mut table);
@@ -109,7 +110,14 @@ impl Handler for RuntimeInfo {
             // A port mapping may lead `doctor` to another broker than the one that it has asked for.
             table.add("brokerName", &self.config.load().broker_name);
         }
+        self.link.conflicts().inspect(|conflicts| table.add(CONFLICTS_ENTRY, conflicts));
         if let Some(shadow) = self.ha.shadow() {
+            if cx.request().fields.get(SHADOW_FULL_CHECK_FIELD).is_some() {
+                shadow.progress.request_full_check();
+            }
+            if shadow.progress.is_checking() {
+                table.add(SHADOW_CHECKING_ENTRY, true);
+            }
             table.add(SHADOW_STATUS_ENTRY, shadow.progress.describe(self.store.log_range()));
             shadow.progress.lag().inspect(|lag| table.add(SHADOW_LAG_ENTRY, lag.as_millis()));
         }
@@ -233,6 +241,12 @@ impl RuntimeInfo {
         table.add(PEER_CHECK_ENTRY, self.peer_check);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
+        if let Some(expiry) = program::tls::next_certificate_expiry() {
+            table.add(CERTIFICATE_EXPIRY_ENTRY, expiry);
+            if self.controllers.is_some() {
+                table.add(admin::audit::TLS_CONTROLLERS_ENTRY, &self.config.load().controller_addr);
+            }
+        }
         table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
         let directories = self.store_config.load().commit_log_dirs();
         let disks: BTreeMap<_, _> = directories

@@ -1,7 +1,6 @@
-//! Completes the first copy of a shadow with what the source's commit log does not show.
+//! Gives a shadow the queues whose messages have all expired on its source.
 //!
-//! The log lacks a queue whose messages have all expired. After a promotion, such a queue would restart at offset 0, before
-//! the offsets of its consumers. The log also has the messages of deleted topics, which a promotion would bring back.
+//! The commit log lacks such a queue. After a promotion, it would restart at offset 0, before the offsets of its consumers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,29 +10,12 @@ use store::lmq::{is_lmq, split_lite};
 
 use super::{MetadataSync, SyncError};
 
-const CONCURRENT_REQUESTS: usize = 16;
+pub(super) const CONCURRENT_REQUESTS: usize = 16;
 const DISPATCH_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl MetadataSync {
-    /// Does its work once after startup, when the shadow's log has reached that of the source.
-    pub(super) async fn complete_first_copy(&self, source: &str) -> Result<(), SyncError> {
-        let Some(shadow) = self.parts.ha.shadow().filter(|it| it.progress.awaits_queue_check()) else { return Ok(()) };
-        self.await_dispatch(source).await?;
-        let topics = self.parts.store.topics_except_lite();
-        let unknown = topics.iter().filter(|topic| !is_lmq(topic) && !self.parts.topics.contains(topic));
-        let unknown: Vec<_> = unknown.map(ToString::to_string).collect();
-        self.to_compare.lock().add(&unknown);
-        self.compare_queues().await?;
-        if self.parts.store.log_range().start > 0 {
-            self.copy_queue_ends(source).await?;
-        }
-        shadow.progress.note_queue_check();
-        program::off_worker(|| shadow.save_source_or_warn());
-        Ok(())
-    }
-
-    async fn copy_queue_ends(&self, source: &str) -> Result<(), SyncError> {
+    pub(super) async fn copy_queue_ends(&self, source: &str) -> Result<(), SyncError> {
         let requests = stream::iter(self.empty_queues()).map(|(topic, id)| async move {
             match self.client.max_offset(source, &topic, id).await {
                 // A source rejects the question about a system topic that it does not use.
@@ -43,7 +25,7 @@ impl MetadataSync {
         });
         let ends: Vec<_> = requests.buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
         // A queue that is still empty after this wait has no message in the source's log before its end.
-        self.await_dispatch(source).await?;
+        self.await_dispatch(self.client.log_end(source).await?).await?;
         let mut used = ends.iter().filter(|(.., end)| *end > 0);
         Ok(program::off_worker(|| {
             used.try_for_each(|(topic, id, end)| self.parts.store.begin_queue_at(topic, *id, *end))
@@ -67,9 +49,8 @@ impl MetadataSync {
         queues
     }
 
-    /// Waits until the consume queues have all that the source has now.
-    async fn await_dispatch(&self, source: &str) -> Result<(), SyncError> {
-        let end = self.client.log_end(source).await?;
+    /// Waits until the consume queues have the log up to `end`.
+    pub(super) async fn await_dispatch(&self, end: u64) -> Result<(), SyncError> {
         let dispatched = async {
             while self.parts.store.dispatched() < end {
                 tokio::time::sleep(POLL_INTERVAL).await;

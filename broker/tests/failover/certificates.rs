@@ -1,0 +1,64 @@
+//! `tls.directory`, and the warnings about a certificate that expires.
+
+use std::path::Path;
+use std::process::Command;
+
+use test_cluster::requests::create_topic;
+use test_cluster::{Cluster, Fault};
+use test_support::binary;
+
+const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+
+fn shell(dir: &Path, script: &str) {
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn issue(dir: &Path, days: u32, usage: &str) {
+    let request = format!("openssl req {NEW_KEY} -subj /CN=mq -keyout tls.key");
+    let signing = format!("openssl x509 -req -CA ca.crt -CAkey ca.key -days {days} -extfile usage -out tls.crt");
+    shell(dir, &format!("echo extendedKeyUsage={usage} > usage; {request} | {signing}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_key_secures_the_servers_and_each_one_reports_its_expiry() {
+    let dir = tempfile::tempdir().unwrap();
+    shell(dir.path(), &format!("openssl req -x509 {NEW_KEY} -days 400 -subj /CN=ca -keyout ca.key -out ca.crt"));
+    issue(dir.path(), 10, "serverAuth,clientAuth");
+    // The clients of this test have no TLS.
+    let keys = format!("tls.directory={}\ntls.server.mode=permissive", dir.path().display());
+    let builder = Cluster::replica_group().keys(&keys).key("metricsExporterType", "PROM");
+    let mut cluster = builder.without_starting_brokers().await;
+    cluster.name_server().set_keys(&keys);
+    cluster.name_server().restart().await;
+    cluster.controller(0).set_keys(&keys);
+    cluster.controller(0).restart().await;
+    cluster.start_brokers().await;
+    cluster.create_topic(create_topic("T", 1), [0]).await;
+
+    let mqadmin = cluster.mqadmin();
+    let count = async |cause| mqadmin.run("doctor --production --quick --json").await.stdout.matches(cause).count();
+    cluster.wait("five warnings", async || (count("\"certificate-expiry\"").await == 5).then_some(())).await;
+    assert_eq!(count("open-port").await, 0);
+    assert!(cluster.log(0).contains("tls.crt expires at"));
+    let url = format!("http://127.0.0.1:{}/metrics", cluster.metrics_port(0));
+    let metrics = String::from_utf8(Command::new("curl").args(["-s", &url]).output().unwrap().stdout).unwrap();
+    let series = metrics.lines().filter(|line| line.starts_with("ferromq_certificate_expiry_time_seconds"));
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+    let days = series.map(|line| ((line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() - now) / 86_400.0).round());
+    assert_eq!(days.collect::<Vec<_>>(), [400.0, 10.0]);
+
+    issue(dir.path(), 100, "serverAuth,clientAuth");
+    cluster.wait("the reload", async || (count("certificate-expiry").await == 0).then_some(())).await;
+    let master = cluster.fail_over(Fault::Kill).await.new;
+    cluster.client(master).send("T", 0, "", "with the new certificate").await;
+
+    issue(dir.path(), 100, "serverAuth");
+    cluster.wait("the warning", async || cluster.log(master).contains("lacks clientAuth").then_some(())).await;
+    let file = cluster.broker(master).config_file();
+    let check = Command::new(binary("mqbroker")).args(["--check", "-c"]).arg(file).output().unwrap();
+    let report = String::from_utf8(check.stdout).unwrap();
+    for part in ["tls.crt: its extendedKeyUsage lacks clientAuth", "-Dtls.server.mode=permissive", "check passed"] {
+        assert!(report.contains(part), "{part} in {report}");
+    }
+}
