@@ -2,6 +2,7 @@
 //! contains every other program; see [`programs`].
 
 mod banner;
+mod child;
 mod cluster;
 mod external;
 mod options;
@@ -24,7 +25,7 @@ use topics::StartupTopic;
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     if let Some((program, arguments)) = programs::select(&arguments) {
-        cluster::exit_with_supervisor();
+        child::exit_with_supervisor();
         return (program.main)(arguments);
     }
     let arguments = broker::args::expand_proxy_flag(arguments);

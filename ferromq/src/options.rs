@@ -120,7 +120,10 @@ impl Options {
             broker.store.store_path_root_dir = STORE.to_owned();
         }
         let mut console = ConsoleConfig::from_properties(&broker.properties)?;
-        for pair in &self.set {
+        // The other keys override what the directory implies.
+        let (directory, others) =
+            self.set.iter().partition::<Vec<_>, _>(|it| it.starts_with(PeerConfig::DIRECTORY_KEY));
+        for pair in directory.into_iter().chain(others) {
             set(&mut broker, &mut console, pair)?;
         }
         if self.set.iter().any(|pair| pair.starts_with("tls.")) {
@@ -130,8 +133,8 @@ impl Options {
         if namesrv.file.is_none() {
             namesrv.tls = broker.tls.clone();
             namesrv.netty_client.use_tls = broker.netty_client.use_tls;
-            if let Some(value) = broker.properties.get(PeerConfig::CERTIFICATE_KEY) {
-                namesrv.properties.set(PeerConfig::CERTIFICATE_KEY, value);
+            for key in [PeerConfig::DIRECTORY_KEY, PeerConfig::CERTIFICATE_KEY] {
+                broker.properties.get(key).inspect(|value| namesrv.properties.set(key, value));
             }
         }
         if let Some(store) = &self.store {
@@ -252,6 +255,13 @@ pub(crate) fn reachable(listening: SocketAddr) -> String {
 pub(crate) fn set(broker: &mut BrokerSetup, console: &mut ConsoleConfig, pair: &str) -> Result<(), OptionsError> {
     let (key, value) = pair.split_once('=').ok_or_else(|| OptionsError::Set(pair.to_owned()))?;
     let key = key.trim();
+    if PeerConfig::default().set(key, value)? {
+        broker.properties.set(key, value);
+        if key == PeerConfig::DIRECTORY_KEY {
+            broker.tls.apply_directory(&broker.properties);
+        }
+        return Ok(());
+    }
     let known = [
         broker.broker.set(key, value),
         broker.netty_server.set(key, value),

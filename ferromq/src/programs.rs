@@ -62,7 +62,7 @@ const SUBPROGRAMS: &[Subprogram] = &[
     Subprogram {
         subcommand: "shadow",
         executable: None,
-        about: "Copies a running master for a trial, without affecting its cluster",
+        about: "Copies running masters for a trial, or to replace them",
         main: crate::shadow::main,
     },
 ];

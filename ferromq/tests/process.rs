@@ -6,6 +6,8 @@ mod check;
 mod cluster;
 #[path = "process/platforms.rs"]
 mod platforms;
+#[path = "process/shadow.rs"]
+mod shadow;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -466,21 +468,4 @@ fn missing_topics_are_created_and_the_proxy_ports_open_on_request() {
         assert!(topic(name_server, 105, "B").contains(running.says("broker")));
         assert_eq!(running.stop("TERM"), Some(0));
     }
-}
-
-#[test]
-fn a_shadow_that_is_rejected_saves_nothing_and_uses_no_other_store() {
-    let (dir, closed) = (tempfile::tempdir().unwrap(), free_port());
-    let error = |flags: &str| {
-        let ended = ferromq(dir.path())
-            .args(format!("shadow -n 127.0.0.1:{closed} -b a {flags}").split_whitespace())
-            .output()
-            .unwrap();
-        assert_eq!(ended.status.code(), Some(1));
-        String::from_utf8(ended.stderr).unwrap()
-    };
-    assert!(error("--set shadowCopyMegabytesPerSecond=1MB").contains("1MB"));
-    assert!(error("").contains("cannot connect"));
-    std::fs::create_dir(dir.path().join("shadow-a/commitlog")).unwrap();
-    assert!(error("").contains("neither empty nor"));
 }

@@ -28,8 +28,8 @@ use web_console::Console;
 
 use self::console::Action;
 use self::layout::{BROKER_NAME, CLUSTER_NAME, CONTROLLER, FIRST_BROKER, NAME_SERVER};
-pub(crate) use self::server::exit_with_supervisor;
-use self::server::{Server, Signal};
+use self::server::Server;
+use crate::child::{Signal, stop_all};
 use crate::web::ConsoleFlags;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -94,7 +94,7 @@ fn run(options: Options, output: &Lines) -> Result<(), Box<dyn Error>> {
         };
         // Dropping a server kills it.
         tokio::select! {
-            _ = timeout(SHUTDOWN_TIMEOUT, cluster.stop()) => {}
+            _ = timeout(SHUTDOWN_TIMEOUT, stop_all(cluster.servers.iter_mut().map(|server| &mut server.process).collect())) => {}
             () = signals.next() => {}
         }
         result
@@ -134,7 +134,7 @@ impl Cluster<'_> {
                 () = sleep(WATCH_INTERVAL) => {}
             }
             for server in &mut self.servers {
-                if let Some(status) = server.reap() {
+                if let Some(status) = server.process.reap() {
                     self.output.print(format!("{0} has exited ({status}); `start {0}` starts it again\n", server.name));
                 }
             }
@@ -178,25 +178,13 @@ impl Cluster<'_> {
     async fn wait(&mut self, deadline: Instant, condition: impl AsyncFn(&Cluster<'_>) -> bool) -> Result<(), String> {
         while Instant::now() < deadline && !condition(self).await {
             for server in &mut self.servers {
-                if let Some(status) = server.reap() {
+                if let Some(status) = server.process.reap() {
                     return Err(format!("{} did not start ({status}). {}", server.name, server.log_tail()));
                 }
             }
             sleep(POLL_INTERVAL).await;
         }
         Ok(())
-    }
-
-    /// Repeats SIGTERM until all servers have exited: a second one ends a broker's wait for clients.
-    async fn stop(&mut self) {
-        while self.servers.iter().any(|server| server.pid().is_some()) {
-            for server in &mut self.servers {
-                server.signal(Signal::SIGCONT);
-                server.signal(Signal::SIGTERM);
-            }
-            sleep(POLL_INTERVAL).await;
-            self.servers.iter_mut().for_each(|server| _ = server.reap());
-        }
     }
 
     /// Carries out a line of the console, and returns the text to print.
@@ -212,13 +200,13 @@ impl Cluster<'_> {
         };
         match action {
             Action::Start => return server.start(),
-            _ if server.pid().is_none() => return Err(format!("{} is not running", server.name)),
+            _ if server.process.pid().is_none() => return Err(format!("{} is not running", server.name)),
             Action::Signal(Signal::SIGTERM) => {
-                server.signal(Signal::SIGTERM);
+                server.process.signal(Signal::SIGTERM);
                 let note = "a recent master forwards requests for up to 35 s, or until a second `stop`";
                 return Ok(format!("{} is stopping; {note}\n", server.name));
             }
-            Action::Signal(signal) => server.signal(signal),
+            Action::Signal(signal) => server.process.signal(signal),
             Action::Elect => {
                 let id = group.and_then(|group| server.id_in(&group));
                 self.elect(id.ok_or_else(|| format!("no running controller knows {name} as a broker"))?).await?;
@@ -228,8 +216,8 @@ impl Cluster<'_> {
     }
 
     fn start_stopped(&mut self) -> String {
-        self.servers.iter_mut().for_each(|server| _ = server.reap());
-        let stopped = self.servers.iter_mut().filter(|server| server.pid().is_none());
+        self.servers.iter_mut().for_each(|server| _ = server.process.reap());
+        let stopped = self.servers.iter_mut().filter(|server| server.process.pid().is_none());
         stopped.map(|server| server.start().unwrap_or_else(|error| error + "\n")).collect()
     }
 
@@ -265,7 +253,7 @@ impl Cluster<'_> {
 
     fn status(&self, group: Option<&Group>) -> String {
         let line = |server: &Server| {
-            let pid = server.pid().map_or("not running".to_owned(), |pid| format!("pid {pid}"));
+            let pid = server.process.pid().map_or("not running".to_owned(), |pid| format!("pid {pid}"));
             let role = group.and_then(|group| Some((group, server.id_in(group)?))).map(|(group, id)| {
                 match (group.master == Some(id), group.sync_state_set.contains(&id)) {
                     (true, _) => format!("id {id}, master"),

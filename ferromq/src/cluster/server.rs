@@ -1,16 +1,12 @@
-//! One server of the local cluster, as a child process.
+//! One server of the local cluster, with its directory and its log.
 
 use std::fs::File;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
 
 use controller::groups::Group;
-pub(super) use nix::sys::signal::Signal;
-use nix::unistd::Pid;
 
-/// Set in the environment of a server to the pid of `ferromq cluster`.
-const SUPERVISOR_VARIABLE: &str = "FERROMQ_CLUSTER_PID";
+use crate::child::Child;
+
 /// Variables that would make a server differ from its configuration file.
 const REMOVED_VARIABLES: [&str; 4] = ["NAMESRV_ADDR", "FERROMQ_LOG_FILE", "JAVA_OPT", "JAVA_OPT_EXT"];
 const LOG_FILE: &str = "server.log";
@@ -23,12 +19,12 @@ pub(super) struct Server {
     subcommand: &'static str,
     /// Its working directory.
     dir: PathBuf,
-    process: Option<Child>,
+    pub(super) process: Child,
 }
 
 impl Server {
     pub(super) fn new(name: String, addr: String, subcommand: &'static str, dir: PathBuf) -> Server {
-        Server { name, addr, subcommand, dir, process: None }
+        Server { name, addr, subcommand, dir, process: Child::default() }
     }
 
     pub(super) fn config_file(&self) -> PathBuf {
@@ -37,44 +33,21 @@ impl Server {
 
     /// Starts the process, and returns a line that says so.
     pub(super) fn start(&mut self) -> Result<String, String> {
-        self.reap();
-        if self.process.is_some() {
+        self.process.reap();
+        if self.process.pid().is_some() {
             return Err(format!("{} is still running", self.name));
         }
-        let process = self.spawn().map_err(|error| format!("cannot start {}: {error}", self.name))?;
-        Ok(format!("{} is starting with pid {}\n", self.name, self.process.insert(process).id()))
+        let pid = self.spawn().map_err(|error| format!("cannot start {}: {error}", self.name))?;
+        Ok(format!("{} is starting with pid {pid}\n", self.name))
     }
 
-    fn spawn(&self) -> std::io::Result<Child> {
+    fn spawn(&mut self) -> std::io::Result<u32> {
         let log = File::options().create(true).append(true).open(self.dir.join(LOG_FILE))?;
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg0("ferromq").args([self.subcommand, "-c"]).arg(self.config_file()).current_dir(&self.dir);
-        for variable in REMOVED_VARIABLES {
-            command.env_remove(variable);
-        }
-        command.env(SUPERVISOR_VARIABLE, std::process::id().to_string());
-        // In its own process group, it gets no signals from the terminal.
-        command.process_group(0).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
-    }
-
-    pub(super) fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
-    }
-
-    /// The pid is not reused before [`Server::reap`], so the signal reaches no other process.
-    pub(super) fn signal(&self, signal: Signal) {
-        if let Some(pid) = self.pid()
-            && let Err(error) = nix::sys::signal::kill(Pid::from_raw(pid.cast_signed()), signal)
-        {
-            tracing::warn!(%error, "cannot send {signal} to {}", self.name);
-        }
-    }
-
-    /// Returns the exit status if the process has exited since the last call.
-    pub(super) fn reap(&mut self) -> Option<ExitStatus> {
-        let status = self.process.as_mut()?.try_wait().ok()??;
-        self.process = None;
-        Some(status)
+        let (output, file) = (log.try_clone()?, self.config_file());
+        self.process.spawn(|command| {
+            REMOVED_VARIABLES.into_iter().for_each(|variable| _ = command.env_remove(variable));
+            command.args([self.subcommand, "-c"]).arg(file).current_dir(&self.dir).stdout(output).stderr(log)
+        })
     }
 
     /// Returns the newest id that the controller has for this address.
@@ -87,23 +60,5 @@ impl Server {
         let log = std::fs::read_to_string(&path).unwrap_or_default();
         let lines: Vec<_> = log.lines().collect();
         format!("{} ends with:\n{}", path.display(), lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n"))
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            _ = process.kill().and_then(|()| process.wait());
-        }
-    }
-}
-
-/// In a server of `ferromq cluster`: ends this process when that one is killed.
-pub(crate) fn exit_with_supervisor() {
-    if let Ok(supervisor) = std::env::var(SUPERVISOR_VARIABLE) {
-        platform::exit_with_parent();
-        if supervisor != std::os::unix::process::parent_id().to_string() {
-            std::process::exit(1);
-        }
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod config;
 mod container;
 mod drain;
 mod headings;
+mod old_master_file;
 mod promote;
 mod queues;
 mod status;

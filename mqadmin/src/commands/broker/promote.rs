@@ -9,6 +9,7 @@ use admin::text::one_line;
 use admin::time;
 use store::lock::StoreLock;
 
+use super::old_master_file::OldMasterFile;
 use crate::{Command, Context, Failure, Opt, Out, output};
 
 pub(super) const PROMOTE: Command =
@@ -17,6 +18,7 @@ pub(super) const PROMOTE: Command =
             Opt::value("b", "brokerName", "the name of the replica group").required(),
             Opt::added("shadow", "the shadow's broker, as HOST:PORT").required(),
             Opt::added("store", "the store directory of the current master, on this host"),
+            Opt::added("conf", "with --store: that master's broker.conf, which then gets the two keys of a slave"),
             Opt::added_flag("force", "for a lost master: gives up the messages that the shadow lacks"),
             Opt::added_flag("dry-run", "only checks, and prints what would change"),
             Opt::added("wait", "how long it waits for the master to stop, and for slaves to follow; default: 30m"),
@@ -38,7 +40,13 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     let wait = context.duration("wait")?.unwrap_or(DEFAULT_WAIT);
     let grace = context.duration("grace")?.unwrap_or(DEFAULT_GRACE);
     let store = context.get("store").map(Path::new);
-    let promotion = context.admin()?.promotion(context.required("b")?, context.required("shadow")?);
+    let name = context.required("b")?;
+    let file = match (context.get("conf"), store) {
+        (Some(path), Some(store)) => Some(OldMasterFile::open(Path::new(path), name, store)?),
+        (Some(_), None) => return Err(Failure::new("--conf needs --store")),
+        (None, _) => None,
+    };
+    let promotion = context.admin()?.promotion(name, context.required("shadow")?);
     let promotion = if context.has("force") { promotion.forced() } else { promotion };
     let mut plan = promotion.plan().await?;
     if !plan.promoted {
@@ -56,7 +64,7 @@ async fn promote(context: &Context) -> Result<(), Failure> {
             let mut log_end = plan.log.end;
             if let Some(store) = store {
                 move_producers(context, &promotion, &plan, grace).await?;
-                plan = await_stop(&promotion, store, plan, wait).await?;
+                plan = await_stop(&promotion, store, file.as_ref(), plan, wait).await?;
                 log_end = promotion.transfer(store, &plan).await?;
                 output::report(format!(
                     "The shadow has the whole log; {} came from the store.",
@@ -146,6 +154,7 @@ async fn move_producers(
 async fn await_stop(
     promotion: &Promotion<'_>,
     store: &Path,
+    file: Option<&OldMasterFile<'_>>,
     mut plan: PromotionPlan,
     wait: Duration,
 ) -> Result<PromotionPlan, Failure> {
@@ -155,10 +164,19 @@ async fn await_stop(
     let members = promotion.members().await?;
     // Consumers that lag read from the id 1, which belongs to an existing slave even while that is down.
     let id = members.iter().map(|member| member.id).fold(1, i64::max).saturating_add(1);
-    output::report(format!(
-        "Set brokerRole=SLAVE and brokerId={id} in the configuration file of the master at {}. Then stop or restart it.",
-        plan.source_address
-    ));
+    let address = &plan.source_address;
+    file.iter().try_for_each(|file| file.make_slave(id))?;
+    output::report(match file {
+        Some(file) => format!(
+            "{} now has the keys of a slave; to cancel, restore it from {}. Restart the master at {address} now.",
+            file.path().display(),
+            file.copy_path().display()
+        ),
+        None => format!(
+            "Set brokerRole=SLAVE and brokerId={id} in the configuration file of the master at {address}. Then stop or \
+             restart it."
+        ),
+    });
     let start = Instant::now();
     // A master that does not respond may still write, so only its lock proves that it has exited.
     while plan.source_state == SourceState::Master
@@ -170,6 +188,8 @@ async fn await_stop(
         tokio::time::sleep(POLL_INTERVAL).await;
         plan = promotion.plan().await?;
     }
+    // A Java broker rewrites its file with each `updateBrokerConfig`.
+    file.iter().try_for_each(|file| file.make_slave(id))?;
     Ok(plan)
 }
 
@@ -206,6 +226,7 @@ fn print(context: &Context, out: &mut Out, plan: &PromotionPlan) {
         let offset = plan.log.end;
         outln!(out, "Before an old broker of {name} starts again, run there: store-ctl truncate STORE --at {offset}");
     } else if plan.promoted && plan.source_state != SourceState::Slave {
-        outln!(out, "Start the old master with brokerRole=SLAVE, so that you can switch back.");
+        let role = if context.has("conf") { "" } else { " with brokerRole=SLAVE" };
+        outln!(out, "Start the old master{role}, so that you can switch back.");
     }
 }

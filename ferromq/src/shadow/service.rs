@@ -1,0 +1,71 @@
+//! `--save-config`: writes a file with which `mqbroker` runs a shadow, and later the promoted master.
+
+use std::error::Error;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::net::IpAddr;
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
+use std::path::Path;
+
+use config::BrokerSetup;
+use config::replace::{beside, replace};
+use program::Lines;
+use store::lock::StoreLock;
+
+use super::Flags;
+use super::file::{ShadowFile, credentials};
+
+/// The file has the password of an admin account.
+const OWNER_ONLY: u32 = 0o600;
+
+pub(super) fn save(
+    flags: &Flags,
+    mut file: ShadowFile<'_>,
+    target: &Path,
+    output: &Lines,
+) -> Result<(), Box<dyn Error>> {
+    let (root, target) = (std::path::absolute(&file.store)?, std::path::absolute(target)?);
+    if StoreLock::is_held(&root) {
+        return Err(format!("{} is in use; stop its shadow first", root.display()).into());
+    }
+    let is_own = target.canonicalize().is_ok_and(|path| Some(path) == file.path().canonicalize().ok());
+    if !is_own
+        && BrokerSetup::read(Some(&target))
+            .is_ok_and(|(other, _)| other.store.has_commit_log() && other.store.root_dir() != root)
+    {
+        return Err(format!("{} belongs to a broker with messages; choose another file", target.display()).into());
+    }
+    let bind = flags.bind.as_deref().unwrap_or_default();
+    let host = Some(bind).filter(|bind| !bind.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()));
+    let chosen = |key: &str| flags.set.iter().any(|pair| pair.split('=').next().map(str::trim) == Some(key));
+    for (key, value) in [
+        ("storePathRootDir", Some(root.to_string_lossy().into_owned())),
+        ("bindAddress", Some(bind.to_owned())),
+        ("brokerIP1", host.map(str::to_owned)),
+        ("brokerIP2", host.map(str::to_owned)),
+        ("listenPort", flags.listen_port.map(|port| port.to_string())),
+        ("innerClientAuthenticationCredentials", credentials()),
+    ] {
+        value.filter(|_| !chosen(key)).inspect(|value| file.keys.set(key, value));
+    }
+    file.complete()?;
+    let write = || -> io::Result<()> {
+        if !is_own && target.exists() {
+            let copy = beside(&target, ".before-shadow");
+            fs::rename(&target, &copy)?;
+            output.print(format!("The previous file is now {}.\n", copy.display()));
+        }
+        File::options().create(true).append(true).mode(OWNER_ONLY).open(&target)?;
+        fs::set_permissions(&target, Permissions::from_mode(OWNER_ONLY))?;
+        replace(&target, &file.keys.to_bytes())?;
+        // A promotion changes only one file, and a second one would start the master as a shadow again.
+        if target.canonicalize().ok() != file.path().canonicalize().ok() {
+            _ = fs::remove_file(file.path());
+            symlink(&target, file.path())?;
+        }
+        Ok(())
+    };
+    write().map_err(|error| format!("{}: {error}", target.display()))?;
+    output.print(format!("`mqbroker -c {}` now starts the shadow.\n", target.display()));
+    Ok(())
+}

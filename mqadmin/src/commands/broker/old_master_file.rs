@@ -1,0 +1,82 @@
+//! The configuration file of the master that `promote --conf` replaces.
+
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use config::properties::Properties;
+use config::replace::{beside, replace};
+
+use crate::Failure;
+
+const COPY_SUFFIX: &str = ".before-promotion";
+
+pub(super) struct OldMasterFile<'a>(&'a Path);
+
+impl<'a> OldMasterFile<'a> {
+    /// Checks that the file belongs to the master `name` with this store, and that this user can replace it.
+    pub(super) fn open(path: &'a Path, name: &str, store: &Path) -> Result<OldMasterFile<'a>, Failure> {
+        let file = OldMasterFile(path);
+        let keys = file.read().map_err(|error| file.failure(error))?;
+        let value = |key| keys.get(key).map(str::trim);
+        if let Some(other) = value("brokerName").filter(|other| *other != name) {
+            return Err(file.failure(format!("it belongs to {other}, not to {name}")));
+        }
+        // A relative path depends on the working directory of the broker.
+        let root = value("storePathRootDir").map(Path::new).filter(|root| root.is_absolute());
+        if let Some(other) = root.filter(|root| root.canonicalize().ok() != store.canonicalize().ok()) {
+            return Err(file.failure(format!("it belongs to the store {}", other.display())));
+        }
+        let probe = beside(path, ".probe");
+        let written = file.write_like_original(&probe, b"");
+        _ = fs::remove_file(&probe);
+        written.map_err(|error| file.failure(format!("this user cannot replace it: {error}")))?;
+        Ok(file)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.0
+    }
+
+    pub(super) fn copy_path(&self) -> PathBuf {
+        beside(self.0, COPY_SUFFIX)
+    }
+
+    /// Saves a copy, and sets the keys of a slave. It changes nothing if the file has them already.
+    pub(super) fn make_slave(&self, id: i64) -> Result<(), Failure> {
+        let change = || {
+            let mut keys = self.read()?;
+            let own_id = keys.get("brokerId").and_then(|id| id.trim().parse::<i64>().ok());
+            if keys.get("brokerRole") == Some("SLAVE") && own_id.is_some_and(|id| id > 0) {
+                return Ok(());
+            }
+            self.write_like_original(&self.copy_path(), &keys.to_bytes())?;
+            keys.set("brokerRole", "SLAVE");
+            keys.set("brokerId", &id.to_string());
+            self.write_like_original(self.0, &keys.to_bytes())
+        };
+        change().map_err(|error: io::Error| self.failure(error))
+    }
+
+    fn read(&self) -> io::Result<Properties> {
+        let bytes = fs::read(self.0)?;
+        if bytes.contains(&0) {
+            return Err(io::Error::other("it is not in UTF-8; omit --conf, and set the two keys yourself"));
+        }
+        Properties::parse(&bytes).map_err(io::Error::other)
+    }
+
+    /// The file has passwords, and the broker may run as another user. So `path` gets its permissions and its owner.
+    fn write_like_original(&self, path: &Path, content: &[u8]) -> io::Result<()> {
+        let original = fs::metadata(self.0)?;
+        if !path.exists() {
+            fs::File::create(path)?.set_permissions(original.permissions())?;
+        }
+        replace(path, content)?;
+        chown(path, Some(original.uid()), Some(original.gid()))
+    }
+
+    fn failure(&self, reason: impl std::fmt::Display) -> Failure {
+        Failure::new(format!("cannot use {}: {reason}", self.0.display()))
+    }
+}
