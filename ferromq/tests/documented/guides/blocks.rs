@@ -12,6 +12,8 @@ pub(super) struct Block {
     pub(super) is_run: bool,
     /// Whether it is repeated until it has the exit code and the output.
     pub(super) is_repeated: bool,
+    /// Whether its command waits for the next block, after which the rest of its output follows.
+    pub(super) keeps_running: bool,
     /// A command that the reader does not see.
     pub(super) preparation: Option<String>,
 }
@@ -50,6 +52,7 @@ impl Block {
             exit_code: 0,
             is_run: true,
             is_repeated: false,
+            keeps_running: false,
             preparation: None,
         };
         for instruction in instructions {
@@ -59,6 +62,8 @@ impl Block {
                 block.preparation = Some(command.to_owned());
             } else if instruction.starts_with("not run, because ") {
                 block.is_run = false;
+            } else if *instruction == "keeps running" {
+                block.keeps_running = true;
             } else {
                 assert_eq!(*instruction, "repeat", "before line {line}");
                 block.is_repeated = true;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs::{self, File};
+use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -19,6 +20,8 @@ const DIRECTORIES: [&str; 3] = ["/etc/ferromq", "/var/lib/ferromq", "/var/backup
 const PROGRAMS: [&str; 6] = ["ferromq", "mqadmin", "mqbroker", "mqcontroller", "mqnamesrv", "store-ctl"];
 /// Some scripts wait without a limit.
 const SCRIPT_SHELL: [&str; 3] = ["timeout", "180", "bash"];
+/// The name of a script that keeps running.
+const RUNNING: &str = "running";
 const PRINTED_LOG_LINES: usize = 15;
 
 /// Small files, and settings with which a busy machine or a nearly full disk changes no response.
@@ -59,13 +62,15 @@ pub(super) struct Network {
     /// By machine and the port on the page.
     ports: BTreeMap<(usize, u16), FreePort>,
     directory: TempDir,
+    /// The order in which a block for several machines runs on the first three.
+    pub(super) order: [usize; 3],
 }
 
 impl Network {
     pub(super) fn new() -> Network {
         let ports = (1..=MACHINE_COUNT).flat_map(|machine| PORTS.map(|port| ((machine, port), free_broker_port())));
-        let network =
-            Network { processes: BTreeMap::new(), ports: ports.collect(), directory: TempDir::new().unwrap() };
+        let directory = TempDir::new().unwrap();
+        let network = Network { processes: BTreeMap::new(), ports: ports.collect(), directory, order: [1, 2, 3] };
         fs::create_dir(network.bin()).unwrap();
         for program in PROGRAMS {
             symlink(env!("CARGO_BIN_EXE_ferromq"), network.bin().join(program)).unwrap();
@@ -97,14 +102,64 @@ impl Network {
         (Some(0), printed)
     }
 
+    /// Runs a script that must succeed, and returns its output.
+    pub(super) fn run_ok(&mut self, machine: usize, script: &str) -> String {
+        let (code, printed) = self.run(machine, script);
+        assert_eq!(code, Some(0), "{script}\n{printed}");
+        printed
+    }
+
+    /// As [`Network::run`], but returns the code 0 as soon as the output `is_ready`. The script then keeps running.
+    pub(super) fn run_until(
+        &mut self,
+        machine: usize,
+        script: &str,
+        is_ready: impl Fn(&str) -> bool,
+    ) -> (Option<i32>, String) {
+        _ = fs::remove_file(self.path(machine, &format!("/{RUNNING}.log")));
+        self.spawn(machine, RUNNING, script);
+        let (key, mut has_exited) = ((machine, RUNNING.to_owned()), false);
+        wait_for("the output", || {
+            has_exited = self.processes.get_mut(&key).unwrap().0.try_wait().unwrap().is_some();
+            has_exited || is_ready(&self.as_on_page(machine, &self.log(machine, RUNNING)))
+        });
+        if has_exited {
+            self.finish_running().unwrap()
+        } else {
+            (Some(0), self.as_on_page(machine, &self.log(machine, RUNNING)))
+        }
+    }
+
+    /// Waits for the script that keeps running, if there is one. Returns its exit code and its output.
+    pub(super) fn finish_running(&mut self) -> Option<(Option<i32>, String)> {
+        let ((machine, _), mut process) = self.processes.extract_if(.., |(_, name), _| name == RUNNING).next()?;
+        Some((process.end().code(), self.as_on_page(machine, &self.log(machine, RUNNING))))
+    }
+
+    pub(super) fn in_order(&self, machines: RangeInclusive<usize>) -> Vec<usize> {
+        self.order.into_iter().chain(4..=MACHINE_COUNT).filter(|machine| machines.contains(machine)).collect()
+    }
+
+    /// Kills all servers of these machines.
+    pub(super) fn lose(&mut self, machines: RangeInclusive<usize>) {
+        self.processes
+            .iter()
+            .filter(|((machine, _), _)| machines.contains(machine))
+            .for_each(|(_, it)| it.signal("STOP"));
+        self.processes.retain(|(machine, _), _| !machines.contains(machine));
+    }
+
     /// Starts the command in the last line of a script. Waits until `ferromq` or a Spring application is ready.
     pub(super) fn start_in_terminal(&mut self, script: &str) {
         let mut command = format!("exec {}", script.lines().last().unwrap());
         let is_server = command.starts_with("exec ferromq");
         if is_server {
-            // A shadow runs beside the servers of the first machine.
-            let machine = if command.starts_with("exec ferromq shadow") { 2 } else { 1 };
-            let [namesrv, broker, replication] = [9876, 10911, 10912].map(|port| &self.ports[&(machine, port)]);
+            let port = |machine, port| self.ports[&(machine, port)].number();
+            // Shadows run beside the servers of the first machine, and choose their own ports.
+            let [namesrv, broker, replication] = match command.starts_with("exec ferromq shadow") {
+                true => [port(2, 9876), 0, 0],
+                false => [9876, 10911, 10912].map(|on_page| port(1, on_page)),
+            };
             if !command.contains(" --bind 127.0.0.1") {
                 command += " --bind 127.0.0.1";
             }
@@ -119,19 +174,24 @@ impl Network {
 
     /// Ends the commands that run in terminals.
     pub(super) fn close_terminals(&mut self) {
-        self.processes.retain(|(_, name), _| !name.starts_with("terminal-"));
+        for (_, mut process) in self.processes.extract_if(.., |(_, name), _| name.starts_with("terminal-")) {
+            process.signal("TERM");
+            process.end();
+        }
     }
 
     fn systemctl(&mut self, machine: usize, line: &str) {
         let action = line.split(' ').nth(1).unwrap();
         assert!(matches!(action, "start" | "stop" | "restart") || line.contains("able --now "), "{line}");
         for server in line.split(' ').filter_map(|word| word.strip_prefix("ferromq-")) {
-            if !matches!(action, "start" | "enable") {
-                let mut process = self.processes.remove(&(machine, server.to_owned())).expect(line);
+            let key = (machine, server.to_owned());
+            if !matches!(action, "start" | "enable")
+                && let Some(mut process) = self.processes.remove(&key)
+            {
                 process.signal("TERM");
                 assert!(process.end().success(), "{line}:\n{}", self.log(machine, server));
             }
-            if !matches!(action, "stop" | "disable") {
+            if !matches!(action, "stop" | "disable") && !self.processes.contains_key(&key) {
                 self.configure(machine, server);
                 // As the unit does, this uses the package's home directory, and of the shell's variables only a CA.
                 let command = format!("mq{server} -c /etc/ferromq/{server}.conf");

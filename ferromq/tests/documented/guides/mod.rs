@@ -2,6 +2,7 @@
 
 mod blocks;
 mod develop;
+mod disaster;
 mod machine;
 mod output;
 
@@ -34,7 +35,7 @@ const TUTORIAL: &str = "tutorial.md";
 const TIER_GUIDE: &str = "tiered-storage.md";
 /// It begins with a single broker.
 const SHADOW_GUIDE: &str = "shadow.md";
-/// It begins with a single broker.
+/// It begins with the deployed cluster.
 const STANDBY_GUIDE: &str = "disaster-recovery.md";
 
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,7 +49,9 @@ fn follow_text(network: &mut Network, page: &str, text: &str) {
         let start = Instant::now();
         match &block.place {
             Place::Terminal => network.start_in_terminal(&block.script),
-            Place::Machines(machines) => machines.clone().for_each(|machine| run(network, machine, page, block)),
+            Place::Machines(machines) => {
+                network.in_order(machines.clone()).into_iter().for_each(|machine| run(network, machine, page, block));
+            }
         }
         println!("{page}:{}: {:.1?}", block.line, start.elapsed());
     }
@@ -60,7 +63,12 @@ fn run(network: &mut Network, machine: usize, page: &str, block: &Block) {
     }
     let start = Instant::now();
     loop {
-        let (code, printed) = network.run(machine, &block.script);
+        let (code, printed) = if block.keeps_running {
+            network.run_until(machine, &block.script, |printed| output::missing_line(&block.output, printed).is_none())
+        } else {
+            let (code, printed) = network.run(machine, &block.script);
+            network.finish_running().map_or((code, printed.clone()), |(last, rest)| (code.max(last), printed + &rest))
+        };
         let missing = output::missing_line(&block.output, &printed);
         if code == Some(block.exit_code) && missing.is_none() {
             return;
@@ -152,16 +160,24 @@ until mqadmin sendMessage -t orders -p first; do sleep 0.2; done";
     network
 }
 
-#[test]
-fn the_guide_to_a_shadow_works() {
-    let text = page::read(SHADOW_GUIDE).replace("127.0.0.1:29876", "10.0.0.2:9876").replace(":29911", ":10911");
-    follow_text(&mut network_with_a_source(), SHADOW_GUIDE, &text);
+/// Returns the part of a page from a heading to the next one.
+fn section(text: &str, heading: &str) -> String {
+    text.split("\n## ").find(|section| section.starts_with(heading)).expect(heading).to_owned()
 }
 
 #[test]
-#[ignore = "slow"]
-fn the_guide_to_disaster_recovery_works() {
-    follow(&mut network_with_a_source(), STANDBY_GUIDE);
+fn the_guide_to_a_shadow_works() {
+    let (mut network, text) = (network_with_a_source(), page::read(SHADOW_GUIDE));
+    follow_text(&mut network, SHADOW_GUIDE, &section(&text, "Try").replace("127.0.0.1:29876", "10.0.0.2:9876"));
+    network.close_terminals();
+    let keep_copy = "scp -r 10.0.0.1:/var/lib/ferromq/../../../shadows/shadow-broker-a /var/lib/ferromq/store";
+    network.run_ok(2, keep_copy);
+    follow_text(&mut network, SHADOW_GUIDE, &section(&text, "Switch a master"));
+    assert!(network.run_ok(1, "cat /etc/ferromq/broker.conf").contains("brokerRole=SLAVE"));
+    assert!(!network.run_ok(1, "cat /etc/ferromq/broker.conf.before-promotion").contains("SLAVE"));
+    network.run_ok(2, "systemctl restart ferromq-broker");
+    let read = "until mqadmin sendMessage -t orders -p second; do sleep 0.2; done; mqadmin tail -t orders --raw";
+    assert!(network.run_ok(1, read).ends_with("first\nsecond\n"));
 }
 
 #[test]
