@@ -5,7 +5,7 @@ use compat_tests::harness::{go, maven};
 use test_support::revisions::{self, TESTED_RELEASES};
 
 /// The slow tests start these versions of Java's servers, and their clients.
-const JAVA_VERSIONS: [&str; 5] = ["4.4.0", "4.7.1", "4.9.7", "5.1.4", maven::REFERENCE_VERSION];
+const JAVA_VERSIONS: [&str; 6] = ["4.4.0", "4.7.1", "4.9.7", "5.1.4", "5.3.3", maven::REFERENCE_VERSION];
 
 fn main() {
     maven::reference();

@@ -1,15 +1,17 @@
 //! The procedures of `docs/migration.md`, there and back, with old Java servers under a load of their own clients.
 
 mod dledger;
+mod plain_acl;
 mod shadow;
 mod tools;
+mod whole_cluster;
 
 use std::process::Command;
 
 use compat_tests::harness::java_servers;
 use compat_tests::harness::load::MigrationLoad;
 use test_cluster::Implementation::{self, FerroMq, Java};
-use test_cluster::requests::{create_topic, message};
+use test_cluster::requests::{create_topic, message, recall, separated};
 use test_cluster::{Builder, Cluster, Server};
 use test_support::{binary, block_on};
 
@@ -25,12 +27,19 @@ const ACL_FILE: &str = "\
 globalWhiteRemoteAddresses:
 - 127.0.0.1
 ";
+const ACL_1_FLAGS: &str = "--set aclEnable=true --set haAddresses=127.0.0.1";
 
 fn builder(version: &'static str) -> Builder {
     // With `haAddresses`, FerroMQ applies the allowlist only to the slave, and checks the clients on the same address.
     let keys =
         "registerNameServerPeriod=10000\ntransactionCheckInterval=10000\nhaAddresses=127.0.0.1\nslaveTimeout=2000";
     Cluster::builder().implementation(Java(version)).plain_acl(ACL_FILE).keys(keys).key("timerPrecisionMs", 1000)
+}
+
+fn builder_with_acl_2(version: &'static str) -> Builder {
+    let keys = "transactionCheckInterval=5000\ntimerPrecisionMs=1000\nregisterNameServerPeriod=10000";
+    let builder = Cluster::builder().implementation(Java(version)).keys(keys);
+    builder.user(APP, &[("Topic:*", "Pub,Sub"), ("Group:*", "Sub")])
 }
 
 async fn start_load(cluster: &Cluster, version: &'static str) -> MigrationLoad {
@@ -146,4 +155,30 @@ fn a_pair_of_4_9_7_is_migrated_and_rolled_back() {
 #[ignore = "slow"]
 fn a_pair_of_5_1_4_is_migrated_and_rolled_back() {
     block_on(migrate_and_roll_back("5.1.4"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_broker_of_5_3_3_is_migrated_and_rolled_back_and_its_recalls_hold() {
+    let _permits = java_servers(1);
+    block_on(async {
+        let mut cluster = builder_with_acl_2("5.3.3").key("recallMessageEnable", true).start().await;
+        let load = start_load(&cluster, "5.3.3").await;
+        cluster.create_topic(create_topic("recalls", 1), [0]).await;
+        let due = store::clock::now_millis() + 40_000;
+        let schedule = async |id: &str, due: i64| {
+            let properties = separated(&format!("UNIQ_KEY={id};TIMER_DELIVER_MS={due};"));
+            cluster.client(MASTER).send("recalls", 0, &properties, id).await
+        };
+        let handle = schedule("recalled", due).await.get("recallHandle").unwrap().to_owned();
+        schedule("kept", due + 2000).await;
+        cluster.client(MASTER).ok(recall("recalls", &handle)).await;
+        cluster.broker(MASTER).restart_as(FerroMq).await;
+        load.await_progress();
+        cluster.client(MASTER).wait_for_offset("recalls", 0, 1).await;
+        assert_eq!(cluster.client(MASTER).bodies("recalls", 0).await, ["kept"]);
+        cluster.broker(MASTER).restart_as(Java("5.3.3")).await;
+        load.await_progress();
+        load.verify();
+    });
 }

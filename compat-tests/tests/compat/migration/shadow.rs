@@ -10,7 +10,7 @@ use test_cluster::responses::json;
 use test_cluster::{ADMIN, Builder, Cluster, Fault, TestClient};
 use test_support::{FreePort, LIMIT, LoggedProcess, binary, block_on, eventually, free_broker_port, free_port};
 
-use super::{APP, MASTER, SLAVE, builder, start_load};
+use super::{ACL_1_FLAGS, MASTER, SLAVE, builder, builder_with_acl_2, start_load};
 
 struct Shadow {
     namesrv_port: FreePort,
@@ -46,12 +46,6 @@ impl Shadow {
         let line = format!("compare --all --with 127.0.0.1:{}", self.namesrv_port);
         println!("{}", source.mqadmin().ok(&line).await.stdout);
     }
-}
-
-fn builder_with_acl_2() -> Builder {
-    let keys = "transactionCheckInterval=5000\ntimerPrecisionMs=1000\nregisterNameServerPeriod=10000";
-    let builder = Cluster::builder().implementation(Java("5.5.0")).keys(keys);
-    builder.user(APP, &[("Topic:*", "Pub,Sub"), ("Group:*", "Sub")])
 }
 
 /// Follows `docs/shadow.md` from the trial to the switch, and back.
@@ -113,8 +107,6 @@ async fn switch_and_go_back(version: &'static str, builder: Builder, flags: &str
     load.verify_with_repeats_in(&["scheduled"]);
 }
 
-const ACL_1_FLAGS: &str = "--set aclEnable=true --set haAddresses=127.0.0.1";
-
 #[test]
 #[ignore = "slow"]
 fn it_replaces_4_7_1_and_hands_back() {
@@ -135,8 +127,14 @@ fn it_replaces_5_1_4_and_hands_back() {
 
 #[test]
 #[ignore = "slow"]
+fn it_replaces_5_3_3_and_hands_back() {
+    block_on(switch_and_go_back("5.3.3", builder_with_acl_2("5.3.3"), ""));
+}
+
+#[test]
+#[ignore = "slow"]
 fn it_replaces_5_5_0_and_hands_back() {
-    block_on(switch_and_go_back("5.5.0", builder_with_acl_2(), ""));
+    block_on(switch_and_go_back("5.5.0", builder_with_acl_2("5.5.0"), ""));
 }
 
 async fn shadow_a_pair(version: &'static str, builder: Builder) {
@@ -165,9 +163,59 @@ async fn shadow_a_pair(version: &'static str, builder: Builder) {
     let _process = shadow.start(&source, "second");
     assert_eq!(master.response(waiting).await.code, ResponseCode::FLUSH_SLAVE_TIMEOUT.0);
     source.broker(SLAVE).kill();
+    if version.starts_with("4.") {
+        let status = format!("doctor --quick -n 127.0.0.1:{}", shadow.namesrv_port);
+        let is_paused =
+            async || source.mqadmin().run(&status).await.stdout.contains("pauses until a slave").then_some(());
+        source.wait("the pause", is_paused).await;
+        assert_eq!(master.call(large).await.code, ResponseCode::SLAVE_NOT_AVAILABLE.0);
+        source.broker(SLAVE).start().await;
+        shadow.compare(&source).await;
+        return;
+    }
     master.write(large.clone()).await;
     shadow.compare(&source).await;
     assert_eq!(master.call(large).await.code, ResponseCode::FLUSH_SLAVE_TIMEOUT.0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_idle_java_source_sends_its_tables_only_for_a_comparison_or_after_a_message() {
+    let _permits = java_servers(1);
+    block_on(async {
+        let source = builder("4.9.7").start().await;
+        source.create_topic(create_topic("T", 1), [0]).await;
+        source.client(MASTER).send("T", 0, "", "first").await;
+        let shadow = Shadow::new();
+        let _process = shadow.start(&source, "log");
+        let client = TestClient::new(([127, 0, 0, 1], shadow.port.number()).into());
+        let await_lag = async |range: std::ops::Range<u64>| {
+            let lag = async || {
+                let runtime = json(&client.ok(request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await);
+                runtime["table"]["shadowLagMillis"].as_str()?.parse().ok().filter(|lag| range.contains(lag))
+            };
+            source.wait("the lag", lag).await
+        };
+        let has_topic =
+            async |name| client.call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", name)])).await.code == 0;
+        shadow.compare(&source).await;
+        for (name, wakes_by_message) in [("compared", false), ("used", true)] {
+            // The lag of an idle source grows to the interval of its probes.
+            await_lag(4500..u64::MAX).await;
+            source.create_topic(create_topic(name, 1), [0]).await;
+            for _ in 0..3 {
+                await_lag(0..3000).await;
+                await_lag(3000..u64::MAX).await;
+            }
+            assert!(!has_topic(name).await);
+            if wakes_by_message {
+                source.client(MASTER).send("T", 0, "", "second").await;
+            } else {
+                shadow.compare(&source).await;
+            }
+            eventually(async || has_topic(name).await).await;
+        }
+    });
 }
 
 #[test]
@@ -179,7 +227,7 @@ fn it_copies_4_9_7_with_acl_1_and_never_acknowledges() {
 #[test]
 #[ignore = "slow"]
 fn it_copies_5_5_0_with_acl_2_and_never_acknowledges() {
-    block_on(shadow_a_pair("5.5.0", builder_with_acl_2()));
+    block_on(shadow_a_pair("5.5.0", builder_with_acl_2("5.5.0")));
 }
 
 #[test]
