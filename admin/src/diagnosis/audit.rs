@@ -44,8 +44,8 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(audit.conflicts.iter().map(|conflict| {
         Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(
             "Both brokers accept messages into different stores. Stop one of them, and give it another brokerName. \
-             The other one returns to the routes within 30 s. After the promotion of a standby, stop the old region; \
-             see docs/disaster-recovery.md.",
+             The other one returns to the routes within 30 s. After `promote`, stop the old master or region \
+             instead; see docs/shadow.md or docs/disaster-recovery.md.",
         )
     }));
     for (address, jobs) in &audit.name_server_panics {

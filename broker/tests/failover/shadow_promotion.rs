@@ -1,6 +1,7 @@
 //! `mqadmin promote`, which sends PROMOTE_SHADOW: the planned switch, and the promotion of a standby after a disaster.
 
 use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::Path;
 
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, delete_topic, message, pull, separated};
@@ -327,4 +328,40 @@ async fn the_new_master_has_all_name_servers_and_the_old_file_gets_the_keys_of_a
     };
     source.wait("the route at the second name server", is_routed).await;
     assert_eq!(permission(&source).await, Some(4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_configuration_file_is_reported_and_the_right_one_is_repaired() {
+    let mut source = Cluster::builder().start().await;
+    source.create_topic(create_topic("T", 1), [0]).await;
+    source.client(0).send("T", 0, "", "first").await;
+    let mut shadow = prepare_shadow(&source, Cluster::builder()).await;
+    shadow.broker(0).start().await;
+    compare(&source, &shadow).await;
+    let (file, promote) = (source.broker(0).config_file(), planned(&source, &shadow));
+    let with = |file: &Path| format!("{promote} --conf {}", file.display());
+    let other_file = source.name_server().config_file();
+    assert_rejected(&source, &with(&other_file), "neither brokerName").await;
+
+    let copy = file.with_extension("copy");
+    std::fs::copy(&file, &copy).unwrap();
+    let (mqadmin, with_copy) = (source.mqadmin(), with(&copy));
+    let has_slave_keys = |file: &Path| std::fs::read_to_string(file).unwrap().contains("brokerRole=SLAVE");
+    let (rejected, ()) = tokio::join!(mqadmin.exits(1, &with_copy), async {
+        test_support::eventually(async || has_slave_keys(&copy)).await;
+        // A frozen shadow cannot see the stopped master, as with a very quick restart.
+        shadow.broker(0).freeze();
+        source.broker(0).restart().await;
+        shadow.broker(0).resume();
+    });
+    assert!(rejected.stderr.contains("has restarted as the master"), "{rejected:?}");
+
+    source.broker(0).stop().await;
+    mqadmin.ok(&with_copy).await;
+    source.broker(0).respawn();
+    let is_reported = async || mqadmin.run(&with(&copy)).await.stderr.contains("as a master too").then_some(());
+    source.wait("the second master", is_reported).await;
+    source.broker(0).stop().await;
+    mqadmin.ok(&with(&file)).await;
+    assert!(has_slave_keys(&file));
 }

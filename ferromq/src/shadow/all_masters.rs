@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use config::MessageStoreConfig;
 use config::properties::Properties;
+use config::replace::replace;
 use controller::admin::Admin;
 use program::{Lines, Signals};
 use remoting::client::{Client, ClientOptions};
@@ -18,6 +19,8 @@ use crate::child::{Child, stop_all};
 use crate::options::{Setups, reachable};
 
 const DEFAULT_DIRECTORY: &str = "./shadows";
+/// This file keeps the keys of `--set`, for the name server and for the shadows that a later start adds.
+const COMMON_FILE: &str = "common.conf";
 /// A broker also uses the ports 2 below and 1 above its own.
 const PORT_DISTANCE: usize = 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -34,7 +37,9 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if dir.join(CONFIG_FILE).exists() {
         return Err(format!("{} is the store of one shadow; add -b, or choose another --store", dir.display()).into());
     }
-    let setups = ShadowFile::new(flags, dir.clone(), Properties::default())?.validate()?;
+    let common = ShadowFile::new(flags, dir.clone(), read_common_keys(&dir)?)?;
+    let setups = common.validate()?;
+    replace(&dir.join(COMMON_FILE), &common.keys.to_bytes())?;
     program::runtime()?.block_on(async {
         let mut shadows = plan(flags, &dir, &setups).await?;
         let mut signals = Signals::listen()?;
@@ -49,6 +54,15 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         }
         result
     })
+}
+
+fn read_common_keys(dir: &Path) -> Result<Properties, String> {
+    let file = dir.join(COMMON_FILE);
+    match std::fs::read(&file) {
+        Ok(bytes) => Properties::parse(&bytes).map_err(|error| format!("{}: {error}", file.display())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Properties::default()),
+        Err(error) => Err(format!("{}: {error}", file.display())),
+    }
 }
 
 /// Returns a shadow for each master of the cluster, and for each copy that `dir` already has.
@@ -117,7 +131,11 @@ async fn supervise(
     setups.link(namesrv.addr());
     let console = setups.console.as_ref().map(|plan| plan.settings(&setups.broker).map(|it| (plan, it))).transpose()?;
     let (address, host) = (reachable(namesrv.addr()), &setups.namesrv.netty_server.bind_address);
+    let common = Vec::from_iter(read_common_keys(dir)?.entries().map(|it| format!("{}={}", it.key, it.value)));
     for Shadow { name, port, process } in shadows.iter_mut() {
+        let store = dir.join(directory_name(name));
+        // The operator may have edited the file of an existing shadow.
+        let keys = if store.join(CONFIG_FILE).exists() { &flags.set } else { &common };
         process.spawn(|command| {
             command.args([
                 "shadow",
@@ -126,8 +144,8 @@ async fn supervise(
                 &format!("--broker={name}"),
             ]);
             command.args([format!("--namesrv-port={}", namesrv.addr().port()), format!("--listen-port={port}")]);
-            command.arg(format!("--bind={host}")).args(flags.set.iter().map(|pair| format!("--set={pair}")));
-            command.arg("--store").arg(dir.join(directory_name(name)))
+            command.arg(format!("--bind={host}")).args(keys.iter().map(|pair| format!("--set={pair}")));
+            command.arg("--store").arg(&store)
         })?;
     }
     let tls = Some(program::tls::open(&setups.broker.tls, setups.broker.netty_client.use_tls)?);

@@ -134,6 +134,7 @@ pub(super) fn credentials() -> Option<String> {
 pub(super) fn explain(error: io::Error) -> String {
     match error.kind() {
         ErrorKind::PermissionDenied => format!("{error}\nCheck -n, {ACCESS_KEY} and {SECRET_KEY}."),
+        ErrorKind::NotConnected => format!("{error}\nCheck -n. If the cluster needs TLS, add --set tls.directory=DIR."),
         _ => error.to_string(),
     }
 }

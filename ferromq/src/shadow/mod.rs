@@ -80,6 +80,9 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if let Some(target) = &flags.save_config {
         return service::save(&flags, file, target, output);
     }
+    if let Ok(target) = file.path().read_link() {
+        return Err(format!("this store belongs to a service; start it with `mqbroker -c {}`", target.display()).into());
+    }
     let setups = file.save()?;
     if flags.supervised {
         program::runtime()?.block_on(serve_broker(setups))

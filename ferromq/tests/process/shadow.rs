@@ -49,8 +49,9 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
     let dir = dir.path();
     let first = start_master(dir, "a", "");
     let source = first.says("name server").to_owned();
-    let second = start_master(dir, "b", &format!("namesrvAddr={source}"));
     let flags = format!("-n {source} --listen-port 0");
+    assert_eq!(start_shadow(dir, &format!("{flags} --set shadowCopyMegabytesPerSecond=7")).stop("INT"), Some(0));
+    let second = start_master(dir, "b", &format!("namesrvAddr={source}"));
     let assert_whole_topic = |shadows: &Ferromq| {
         let read = format!("admin tail -n {} -t T --raw", shadows.says("name server"));
         wait_for("both messages", || output(dir, &read).is_some_and(|text| text == "from-a\nfrom-b\n"));
@@ -62,6 +63,8 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
         "{compared}"
     );
     assert_whole_topic(&shadows);
+    let added = fs::read_to_string(dir.join("shadows/shadow-b/shadow.conf")).unwrap();
+    assert!(added.contains("shadowCopyMegabytesPerSecond=7"), "{added}");
     let save = format!("shadow -n {source} -b a --store shadows/shadow-a --bind 127.0.0.1 --save-config service.conf");
     assert_eq!(output(dir, &save), None, "the store is in use");
     assert_eq!(shadows.stop("INT"), Some(0));
@@ -75,6 +78,8 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
         output(dir, &save).unwrap();
     }
     assert_eq!(dir.join("service.conf").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let trial = command(dir, &format!("shadow -n {source} -b a --store shadows/shadow-a")).output().unwrap();
+    assert!(String::from_utf8(trial.stderr).unwrap().contains("belongs to a service"));
     assert!(!start_shadow(dir, &flags).banner.contains("(a)"), "the service owns that shadow now");
 }
 

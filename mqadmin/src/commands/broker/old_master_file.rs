@@ -22,6 +22,11 @@ impl<'a> OldMasterFile<'a> {
         if let Some(other) = value("brokerName").filter(|other| *other != name) {
             return Err(file.failure(format!("it belongs to {other}, not to {name}")));
         }
+        if value("brokerName").or(value("storePathRootDir")).is_none() {
+            return Err(
+                file.failure("it has neither brokerName nor storePathRootDir, so it may belong to another server")
+            );
+        }
         // A relative path depends on the working directory of the broker.
         let root = value("storePathRootDir").map(Path::new).filter(|root| root.is_absolute());
         if let Some(other) = root.filter(|root| root.canonicalize().ok() != store.canonicalize().ok()) {

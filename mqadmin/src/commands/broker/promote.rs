@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use admin::configuration::Server;
 use admin::diagnosis::units::{bytes, counted};
 use admin::promotion::{Promotion, PromotionPlan, SourceState};
 use admin::text::one_line;
@@ -64,7 +65,7 @@ async fn promote(context: &Context) -> Result<(), Failure> {
             let mut log_end = plan.log.end;
             if let Some(store) = store {
                 move_producers(context, &promotion, &plan, grace).await?;
-                plan = await_stop(&promotion, store, file.as_ref(), plan, wait).await?;
+                plan = await_stop(context, &promotion, store, file.as_ref(), plan, wait).await?;
                 log_end = promotion.transfer(store, &plan).await?;
                 output::report(format!(
                     "The shadow has the whole log; {} came from the store.",
@@ -72,6 +73,12 @@ async fn promote(context: &Context) -> Result<(), Failure> {
                 ));
             }
             plan = promotion.commit(log_end, wait).await?;
+        } else if let Some(file) = &file {
+            // The earlier command may have changed another file, or none.
+            file.make_slave(free_id(&promotion).await?)?;
+        }
+        if store.is_some() {
+            reject_second_master(context, &plan).await?;
         }
         await_slaves(&promotion, &plan, wait).await?;
     }
@@ -119,12 +126,15 @@ async fn check_forced(context: &Context, plan: &PromotionPlan) -> Result<(), Fai
     if is_source_down(context, plan).await? {
         return Ok(());
     }
-    let reason = format!("the source at {address} still runs, so --force is rejected; --store loses nothing");
     if !context.has("dry-run") {
-        return Err(Failure::new(reason));
+        return Err(Failure::new(format!(
+            "the source at {address} still runs, so --force is rejected; --store loses nothing"
+        )));
     }
     // A drill checks a standby beside its running source.
-    context.warn(reason);
+    context.warn(format_args!(
+        "the source at {address} still runs; without --dry-run, --force needs a source that is down"
+    ));
     Ok(())
 }
 
@@ -152,6 +162,7 @@ async fn move_producers(
 
 /// Returns the plan at the time when the old master appends nothing more.
 async fn await_stop(
+    context: &Context,
     promotion: &Promotion<'_>,
     store: &Path,
     file: Option<&OldMasterFile<'_>>,
@@ -161,10 +172,10 @@ async fn await_stop(
     if plan.source_state == SourceState::Slave {
         return Ok(plan);
     }
-    let members = promotion.members().await?;
-    // Consumers that lag read from the id 1, which belongs to an existing slave even while that is down.
-    let id = members.iter().map(|member| member.id).fold(1, i64::max).saturating_add(1);
-    let address = &plan.source_address;
+    let (id, address) = (free_id(promotion).await?, plan.source_address.clone());
+    let admin = context.admin()?;
+    let boot_time = async || admin.runtime_stats(&address).await.ok()?.boot_timestamp;
+    let first_boot_time = boot_time().await;
     file.iter().try_for_each(|file| file.make_slave(id))?;
     output::report(match file {
         Some(file) => format!(
@@ -186,11 +197,43 @@ async fn await_stop(
             return Err(Failure::Unhealthy(format!("a broker still runs on {}; repeat the command", store.display())));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+        let has_restarted = first_boot_time.zip(boot_time().await).is_some_and(|(first, current)| first != current);
         plan = promotion.plan().await?;
+        if has_restarted && is_master(context, &address).await {
+            return Err(Failure::new(format!(
+                "{address} has restarted as the master, so its own configuration file lacks the keys of a slave. Nothing is \
+                 lost; repeat the command with that file as --conf"
+            )));
+        }
     }
     // A Java broker rewrites its file with each `updateBrokerConfig`.
     file.iter().try_for_each(|file| file.make_slave(id))?;
     Ok(plan)
+}
+
+/// Returns a `brokerId` for the old master. Consumers that lag read from the id 1, which belongs to an existing slave even
+/// while that is down.
+async fn free_id(promotion: &Promotion<'_>) -> Result<i64, Failure> {
+    Ok(promotion.members().await?.iter().map(|member| member.id).fold(1, i64::max).saturating_add(1))
+}
+
+/// Returns whether a broker responds at `address`, and is configured as a master.
+async fn is_master(context: &Context, address: &str) -> bool {
+    let Ok(admin) = context.admin() else { return false };
+    admin.configuration(Server::Broker, address).await.is_ok_and(|keys| {
+        keys.get("brokerRole").is_some_and(|role| role != "SLAVE") && keys.get("shadowOf").is_none_or(String::is_empty)
+    })
+}
+
+async fn reject_second_master(context: &Context, plan: &PromotionPlan) -> Result<(), Failure> {
+    let address = &plan.source_address;
+    if !is_master(context, address).await {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "the shadow is promoted, but {address} runs as a master too. Stop that broker now. Before it starts as a slave, save \
+         the messages that it has accepted since the promotion; see docs/shadow.md"
+    )))
 }
 
 async fn await_slaves(promotion: &Promotion<'_>, plan: &PromotionPlan, wait: Duration) -> Result<(), Failure> {
@@ -226,7 +269,6 @@ fn print(context: &Context, out: &mut Out, plan: &PromotionPlan) {
         let offset = plan.log.end;
         outln!(out, "Before an old broker of {name} starts again, run there: store-ctl truncate STORE --at {offset}");
     } else if plan.promoted && plan.source_state != SourceState::Slave {
-        let role = if context.has("conf") { "" } else { " with brokerRole=SLAVE" };
-        outln!(out, "Start the old master{role}, so that you can switch back.");
+        outln!(out, "Start the old master only with brokerRole=SLAVE. As a slave it lets you switch back.");
     }
 }
