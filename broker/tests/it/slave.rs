@@ -513,11 +513,12 @@ async fn requests_that_a_slave_refuses_or_serves() {
     assert!(!group.slave.parts().topics.contains("SlaveMade") && group.slave.parts().topics.contains("T1"));
 
     // Consumers commit at the broker from which they read.
-    slave.create_group("G").await;
+    master.create_group("G").await;
+    group.copy().await;
     assert_eq!(slave.call(commit("G", "T1", 9)).await.code, 0);
     assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9);
     group.copy().await;
-    assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9, "the master does not know the group");
+    assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9, "the master has no offset of the group");
     group.stop().await;
 }
 

@@ -195,22 +195,26 @@ async fn accounts_keep_the_requests_that_no_rule_of_rocketmq_4_can_allow() {
   secretKey: app-secret
   defaultTopicPerm: SUB
   defaultGroupPerm: SUB
+- accessKey: restricted
+  secretKey: app-secret
+  defaultTopicPerm: SUB
+  defaultGroupPerm: SUB
   topicPerms: ['%RETRY%billing=DENY']
   groupPerms: [billing=SUB]
 ";
     let cluster = Cluster::builder().plain_acl(ACCOUNTS).start().await;
     let reply = Command { code: RequestCode::SEND_REPLY_MESSAGE.0, ..message("C1_REPLY_TOPIC", 0, "", "reply") };
     for (request, expected) in [
-        (pull("billing", "orders", 0, 0, "*"), [true, false]),
-        (pull("other", "orders", 0, 0, "*"), [false, true]),
-        (reply, [true, true]),
-        (message("C1_REPLY_TOPIC", 0, "", "no reply"), [false, false]),
-        (Command::request(RequestCode::GET_BROKER_RUNTIME_INFO), [false, true]),
-        (Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG), [false, true]),
-        (Command::request(RequestCode::GET_BROKER_CONFIG), [false, false]),
-        (Command::request(RequestCode::AUTH_LIST_USER), [false, false]),
+        (pull("billing", "orders", 0, 0, "*"), [true, true, false]),
+        (pull("other", "orders", 0, 0, "*"), [false, true, true]),
+        (reply, [true; 3]),
+        (message("C1_REPLY_TOPIC", 0, "", "no reply"), [false; 3]),
+        (Command::request(RequestCode::GET_BROKER_RUNTIME_INFO), [false, true, false]),
+        (Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG), [false, true, false]),
+        (Command::request(RequestCode::GET_BROKER_CONFIG), [false; 3]),
+        (Command::request(RequestCode::AUTH_LIST_USER), [false; 3]),
     ] {
-        for (name, expected) in [APP.0, "monitoring"].into_iter().zip(expected) {
+        for (name, expected) in [APP.0, "monitoring", "restricted"].into_iter().zip(expected) {
             assert_eq!(
                 allows(cluster.client(0), (name, APP.1), request.clone()).await,
                 expected,
