@@ -95,3 +95,14 @@ async fn each_network_has_its_own_group_address_or_follows_the_master() {
     assert_eq!(masters(&outside).await, [balancer].into());
     assert_eq!(masters(&cluster.name_server_client()).await, [internal].into());
 }
+
+/// The health check of a name server's container meets such a broker.
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_list_only_warns_of_an_unreachable_loopback_address() {
+    let cluster = Cluster::builder().masters(2).start().await;
+    let (mqadmin, closed) = (cluster.mqadmin(), test_support::free_port());
+    cluster.client(1).update_config("listenPort", closed).await;
+    let listed = mqadmin.ok("clusterList").await;
+    assert!(listed.stdout.contains("bk2") && listed.stderr.contains("warning: cannot reach"), "{listed:?}");
+    mqadmin.exits(1, "brokerStatus -c C1").await;
+}

@@ -54,7 +54,8 @@ fn register_unreachable(namesrv: &Namesrv, name: &str, id: i64) -> Connection {
         .field("clusterName", "DefaultCluster")
         .field("brokerName", name)
         .field("brokerId", id)
-        .field("brokerAddr", closed_address())
+        // This host is the local one too, but it is not a loopback address.
+        .field("brokerAddr", closed_address().replace("127.0.0.1", "0.0.0.0"))
         .field("haServerAddr", "")
         .body(json!({ "topicConfigSerializeWrapper": topics }).to_string());
     let mut connection = Connection::open(&namesrv.address());

@@ -1,11 +1,12 @@
 //! The list of brokers with their load.
 
 use std::fmt::Display;
+use std::net::IpAddr;
 
 use admin::brokers::{DayTotals, RequestQueue, RuntimeStats, TimerStats};
 use admin::{Broker, PerBroker, Replicas, Target, time};
 
-use super::watch::{INTERVAL, emit_round, repeat};
+use super::watch::{INTERVAL, repeat};
 use super::{UNKNOWN, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
@@ -28,9 +29,22 @@ async fn list(context: &Context) -> Result<(), Failure> {
     let clusters = brokers.chunk_by(|left, right| left.cluster == right.cluster);
     let brokers = java::hash_order(clusters, |brokers| java::hash(&brokers[0].cluster)).concat();
     let outcomes = admin.each(brokers, |broker| async move { admin.runtime_stats(&broker.address).await }).await;
-    emit_round(context, &outcomes, |out| {
+    context.emit_item(&outcomes, |out| {
         if context.has("m") { print_totals(out, &outcomes) } else { print_load(out, &outcomes) }
-    })
+    })?;
+    // The health check of a name server's container lists the brokers, and cannot reach their loopback addresses.
+    if !outcomes.failures().all(|(broker, error)| error.is_unreachable() && is_loopback(&broker.address)) {
+        return Failure::unless_complete(&outcomes);
+    }
+    for (broker, error) in outcomes.failures() {
+        context.warn(format_args!("{error}. {} is down, or its loopback address belongs to another host", broker.name));
+    }
+    Ok(())
+}
+
+fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 fn print_totals(out: &mut Out, outcomes: &PerBroker<RuntimeStats>) {
