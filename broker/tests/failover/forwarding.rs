@@ -179,3 +179,26 @@ async fn requests_that_were_forwarded_to_a_frozen_master_end_at_the_election() {
         assert_eq!(client.response(opaque).await.code, ResponseCode::POLLING_TIMEOUT.0);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_counts_a_consumer_once_if_it_also_uses_a_replica() {
+    let cluster = Cluster::replica_group().start().await;
+    let (master, mqadmin) = (cluster.master().await, cluster.mqadmin());
+    let [direct, forwarded, duplicate] = [master, cluster.others(master)[0], master].map(|it| cluster.client(it));
+    direct.create_topic("T", 1).await;
+    direct.create_group("G").await;
+    direct.heartbeat("same", "G", &["T"]).await;
+    forwarded.heartbeat("same", "G", &["T"]).await;
+    let has_two_connections = async || {
+        forwarded.call(request(RequestCode::GET_CONSUMER_LIST_BY_GROUP, &[("consumerGroup", "G")])).await;
+        let listed = direct.call(request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G")])).await;
+        (String::from_utf8_lossy(&listed.body).matches("\"same\"").count() == 2).then_some(())
+    };
+    cluster.wait("the forwarded heartbeat", has_two_connections).await;
+    let report = async || mqadmin.run("doctor --quick -g G").await.stdout;
+    let text = report().await;
+    assert!(!text.contains("share the client id"), "{text}");
+    duplicate.heartbeat("same", "G", &["T"]).await;
+    let text = report().await;
+    assert!(text.contains("2 members share the client id same"), "{text}");
+}

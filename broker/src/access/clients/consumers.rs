@@ -1,6 +1,7 @@
 //! Connected consumer groups: members, subscriptions, and notices of changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::member_groups::MemberId;
@@ -78,6 +79,8 @@ struct MemberDetails {
     /// The time of the member's first heartbeat, in ms since the epoch.
     joined_at: i64,
     start: RequestedStart,
+    /// The host of the replica that forwards the member's heartbeats.
+    replica: Option<IpAddr>,
 }
 
 /// The subscriptions in a heartbeat.
@@ -184,7 +187,7 @@ impl Consumers {
             group.from_where = data.consume_from_where;
             group.wants_notices = notify;
             let start = RequestedStart::of(data);
-            group.details.entry(id).or_insert(MemberDetails { joined_at: now, start }).start = start;
+            group.details.entry(id).or_insert(MemberDetails { joined_at: now, start, replica: None }).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
@@ -349,11 +352,29 @@ impl Consumers {
         })
     }
 
-    /// The members of a group, each with the subscriptions of its own latest heartbeat.
+    /// Returns the members of a group, each with the subscriptions of its own latest heartbeat.
+    /// The further connections of a client through replicas are left out.
     pub(crate) fn subscribers(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>)> {
         let table = self.table.read();
         let Some(group) = table.groups.get(group) else { return Vec::new() };
-        group.members.iter().map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn))).collect()
+        // A client can reach the master both directly and through replicas, but it has only one connection on each path.
+        let mut by_client = BTreeMap::<&str, BTreeMap<_, Vec<_>>>::new();
+        for (conn, member) in &group.members {
+            let replica = group.details.get(conn).and_then(|details| details.replica);
+            by_client.entry(&member.client.id).or_default().entry(replica).or_default().push(*conn);
+        }
+        let busiest_paths = by_client.into_values().filter_map(|paths| paths.into_values().rev().max_by_key(Vec::len));
+        let listed: BTreeSet<u64> = busiest_paths.flatten().collect();
+        let members = group.members.iter().filter(|(conn, _)| listed.contains(conn));
+        members.map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn))).collect()
+    }
+
+    /// Records that the member's connection comes from a replica, which forwards the requests of a client.
+    pub(crate) fn mark_forwarded(&self, group: &str, conn: &ConnHandle) {
+        let mut table = self.table.write();
+        if let Some(details) = table.groups.get_mut(group).and_then(|group| group.details.get_mut(&conn.id())) {
+            details.replica = Some(conn.peer().ip());
+        }
     }
 
     /// The client ids of the members; `None` if no member is connected.

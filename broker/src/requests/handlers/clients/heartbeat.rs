@@ -27,6 +27,7 @@ use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
 use crate::requests::handlers::answers::bad_body;
 use crate::requests::handlers::retry_topic;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
+use crate::roles::failover::is_passed_on;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::HEART_BEAT,
@@ -164,6 +165,9 @@ impl Handler for Heartbeat {
             match self.consumer(&client, data, fingerprint, without_sub) {
                 Ok(resend) => changed |= resend,
                 Err(error) => exceeded = Some(error),
+            }
+            if is_passed_on(cx.request()) {
+                self.clients.consumers.mark_forwarded(&data.group_name, cx.conn());
             }
             // A revocation since the gate's check has not seen this member.
             let topics = data.subscription_data_set.iter().map(|data| &*data.topic);
