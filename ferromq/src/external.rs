@@ -4,7 +4,9 @@ use std::num::NonZeroU16;
 
 use config::properties::Properties;
 use config::value::Value;
-use config::{BadValue, BrokerSetup, HostPort, ListenerConfig, ListenerPortConfig, NamesrvSetup};
+use config::{
+    BadValue, BrokerSetup, Config, ConsoleConfig, HostPort, ListenerConfig, ListenerPortConfig, NamesrvSetup,
+};
 use structopt::StructOpt;
 
 const LISTENER: &str = "external";
@@ -20,14 +22,26 @@ pub(crate) struct ExternalFlags {
     /// Port of the name server for the clients of --external [default: 19876]
     #[structopt(long, value_name = "PORT", requires = "external")]
     external_namesrv_port: Option<NonZeroU16>,
+
+    /// For a container that publishes its ports on the host's 127.0.0.1: as --external 127.0.0.1, and the web console
+    /// listens on every address, even without authentication
+    #[structopt(long)]
+    published: bool,
 }
 
 impl ExternalFlags {
+    /// Lets a published port reach the console. Keys in the broker's file keep their values.
+    pub(crate) fn open_console(&self, console: &mut ConsoleConfig, file: &Properties) -> Result<(), BadValue> {
+        let keys = [("consoleBindAddress", "0.0.0.0"), ("consoleAllowUnauthenticated", "true")];
+        let mut missing = keys.into_iter().filter(|(key, _)| self.published && file.get(key).is_none());
+        missing.try_for_each(|(key, value)| console.set(key, value).map(drop))
+    }
+
     /// Sets the listener `external` in both servers, and keeps the other listeners of their files.
     pub(crate) fn apply(&self, broker: &mut BrokerSetup, namesrv: &mut NamesrvSetup) -> Result<(), BadValue> {
-        let Some(given) = &self.external else { return Ok(()) };
+        let Some(given) = self.external.as_deref().or(self.published.then_some("127.0.0.1")) else { return Ok(()) };
         let with_port = format!("{given}:{}", broker.netty_server.listen_port);
-        let address = if HostPort::parse(given).is_none() { &with_port } else { given };
+        let address = if HostPort::parse(given).is_none() { with_port.as_str() } else { given };
         replace_entry(&mut broker.properties, "advertisedListeners", &format!("//{address}"));
         ListenerConfig::from_properties(&broker.properties)?;
 

@@ -102,6 +102,9 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
         cluster: &identity.cluster,
         store: &absolute(&store),
     };
+    // Scripts and Testcontainers wait for these lines, so both come when everything is ready.
+    program::announce(output, &namesrv::cli::boot_line(&namesrv, &setups.namesrv.netty_server.bind_address));
+    program::announce(output, &broker::cli::boot_line(broker.parts()));
     if banner.proxy.is_some() {
         output.print(broker::cli::proxy_startup_line());
     }

@@ -120,6 +120,7 @@ impl Options {
             broker.store.store_path_root_dir = STORE.to_owned();
         }
         let mut console = ConsoleConfig::from_properties(&broker.properties)?;
+        self.external.open_console(&mut console, &broker.properties)?;
         // The other keys override what the directory implies.
         let (directory, others) =
             self.set.iter().partition::<Vec<_>, _>(|it| it.starts_with(PeerConfig::DIRECTORY_KEY));
@@ -261,6 +262,10 @@ pub(crate) fn set(broker: &mut BrokerSetup, console: &mut ConsoleConfig, pair: &
             broker.tls.apply_directory(&broker.properties);
         }
         return Ok(());
+    }
+    if key == "brokerName" {
+        // The store's own name applies only if the properties have none.
+        broker.properties.set(key, value);
     }
     let known = [
         broker.broker.set(key, value),

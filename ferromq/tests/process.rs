@@ -469,3 +469,25 @@ fn missing_topics_are_created_and_the_proxy_ports_open_on_request() {
         assert_eq!(running.stop("TERM"), Some(0));
     }
 }
+
+#[test]
+fn it_prints_the_startup_lines_of_both_servers() {
+    let dir = tempfile::tempdir().unwrap();
+    let banner = Ferromq::start(dir.path()).banner.clone();
+    assert!(banner.starts_with("The Name Server boot success") && banner.contains("] boot success"), "{banner}");
+}
+
+#[test]
+fn a_store_keeps_its_broker_name_unless_another_one_is_configured() {
+    let dir = tempfile::tempdir().unwrap();
+    let host_name = config::environment::broker_name();
+    for (configured, expected) in
+        [(Some("old-host"), "old-host"), (None, "old-host"), (Some(&host_name), &host_name), (None, &host_name)]
+    {
+        let mut command = ferromq(dir.path());
+        command.args(configured.map(|name| format!("--set=brokerName={name}")));
+        let running = Ferromq::run(command);
+        assert!(running.banner.contains(&format!("The broker[{expected}, ")), "{}", running.banner);
+        assert_eq!(running.stop("TERM"), Some(0));
+    }
+}

@@ -67,15 +67,19 @@ fn read(flags: &Flags) -> Result<NamesrvSetup, LoadError> {
     Ok(setup)
 }
 
+/// Returns the line that scripts wait for. `bind` is the configured address.
+#[doc(hidden)]
+pub fn boot_line(running: &crate::Running, bind: &str) -> String {
+    let (port, serialize) = (running.addr().port(), running.serialize().name());
+    format!("The Name Server boot success. serializeType={serialize}, address {bind}:{port}\n")
+}
+
 async fn serve(setup: NamesrvSetup, output: &Lines) -> Result<(), Box<dyn Error>> {
     let mut signals = Signals::listen()?;
     let bind = setup.netty_server.bind_address.clone();
     let running = crate::start(setup).await?;
-    let (port, serialize) = (running.addr().port(), running.serialize().name());
-    program::announce(
-        output,
-        &format!("The Name Server boot success. serializeType={serialize}, address {bind}:{port}\n"),
-    );
+    let serialize = running.serialize().name();
+    program::announce(output, &boot_line(&running, &bind));
     if running.controller().is_some() {
         program::announce(output, &format!("The ControllerManager boot success. serializeType={serialize}\n"));
     }

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::setup::check_directory;
-use config::{BrokerSetup, Live, ProxySetup};
+use config::{BrokerSetup, Live, ProxySetup, environment};
 use program::check::Report;
 use program::listen;
 use remoting::SerializeType;
@@ -21,6 +21,7 @@ use crate::access::users;
 use crate::base::identity::{Identity, VIP_DISTANCE};
 use crate::base::message::delay_levels::DelayLevels;
 use crate::consume::pop::order::OrderedQueues;
+use crate::consume::pop::recorded_broker_name;
 use crate::metadata::store_origin::StoreOrigin;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
@@ -51,10 +52,27 @@ pub(crate) fn settings(setup: &mut BrokerSetup) -> Result<Settings, StartError> 
         tracing::warn!("{warning}");
     }
     let addr = listen::address(&setup.netty_server)?;
+    keep_broker_name(setup);
     setup.complete()?;
     DelayLevels::parse(&setup.store.message_delay_level)?;
     let ha_port = u16::try_from(setup.store.ha_listen_port).unwrap_or_default();
     Ok(Settings { addr, ha_port, serialize: SerializeType::from_env()? })
+}
+
+/// Replaces the default `brokerName` by the name that the store has. The default is the host name, which changes with each
+/// new container, and broadcasting consumers keep their offsets under the broker name.
+pub(crate) fn keep_broker_name(setup: &mut BrokerSetup) {
+    let host_name = environment::broker_name();
+    if setup.properties.get("brokerName").is_none()
+        && setup.broker.broker_name == host_name
+        && let Some(name) = recorded_broker_name(&setup.store.root_dir()).filter(|name| *name != host_name)
+    {
+        tracing::warn!(
+            "brokerName is not set, so the broker keeps {name}, the name in its store. If that store is a copy for another \
+             replica group, set brokerName"
+        );
+        setup.broker.broker_name = name;
+    }
 }
 
 /// Validates the configuration and the files that it names, for `-p`.

@@ -91,7 +91,9 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
 fn read(Flags { args, proxy_file, .. }: &Flags) -> Result<(BrokerSetup, Option<ProxySetup>), LoadError> {
     let (proxy, of_proxy) = args.enable_proxy.then(|| ProxySetup::read(proxy_file.as_deref())).transpose()?.unzip();
     let file = args.config_file.first().cloned().or_else(|| broker_file_of(proxy.as_ref()?));
-    let (setup, of_file) = BrokerSetup::read(file.as_deref())?;
+    let (mut setup, of_file) = BrokerSetup::read(file.as_deref())?;
+    // `-p` prints the name too.
+    check::keep_broker_name(&mut setup);
     let of_files = of_proxy.iter().flatten().chain(&of_file).map(ToString::to_string).chain(setup.warnings());
     let of_files = of_files.chain(warnings::unsafe_failover(&setup));
     for warning in of_files.chain(args.warnings()).chain(warnings::before_start(&setup.store)) {
@@ -146,7 +148,8 @@ pub fn proxy_startup_line() -> String {
 }
 
 /// The line that scripts wait for.
-fn boot_line(parts: &crate::wiring::parts::Parts) -> String {
+#[doc(hidden)]
+pub fn boot_line(parts: &crate::wiring::parts::Parts) -> String {
     let who = &parts.identity;
     let serialize = who.serialize.name();
     let mut line = format!("The broker[{}, {}] boot success. serializeType={serialize}", who.name, who.addr);

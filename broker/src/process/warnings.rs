@@ -1,7 +1,9 @@
 //! What an operator should know before a broker starts: about the machine, JVM options, and differences from Java.
 
+use std::path::Path;
+
 use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, MetricsExporterType, environment};
-use store::disk;
+use store::disk::{self, Partition};
 
 /// Returns one text for each finding.
 pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
@@ -16,7 +18,25 @@ pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
              are deleted, regardless of the retention time"
         ));
     }
+    found.extend(small_file_system(store, disk::partition));
     found
+}
+
+/// Returns a warning if no file system of the commit log holds two files. Retention never deletes the newest file.
+fn small_file_system(store: &MessageStoreConfig, measure: impl Fn(&Path) -> Option<Partition>) -> Option<String> {
+    // The directories of a new store do not exist yet.
+    let size_of = |dir: &Path| std::path::absolute(dir).ok()?.ancestors().find_map(&measure).map(|it| it.bytes);
+    let bytes = store.commit_log_dirs().iter().filter_map(|dir| size_of(dir)).max()?;
+    let file_bytes = u64::try_from(store.mapped_file_size_commit_log).ok()?;
+    (bytes / 2 < file_bytes).then(|| {
+        format!(
+            "the file system of the commit log has {} MiB, which is less than two files of {} MiB. When it is full, the broker \
+             cannot delete messages, and all sends fail. Use a larger volume, or a new store with a lower \
+             mappedFileSizeCommitLog",
+            bytes >> 20,
+            file_bytes >> 20
+        )
+    })
 }
 
 /// Returns a warning if a failover can lose acknowledged messages.
@@ -55,6 +75,17 @@ mod tests {
             (setup.broker.enable_controller_mode, setup.store.all_ack_in_sync_state_set) = (controller_mode, all_ack);
             assert_eq!(unsafe_failover(&setup).is_some(), warns);
         }
+    }
+
+    #[test]
+    fn a_file_system_must_hold_two_commit_log_files() {
+        let store = MessageStoreConfig { store_path_root_dir: "/volume/new".into(), ..MessageStoreConfig::default() };
+        let warning = |bytes| {
+            small_file_system(&store, |dir| (dir == Path::new("/volume")).then_some(Partition { used: 0.0, bytes }))
+        };
+        assert!(warning(200 << 20).unwrap().contains("200 MiB, which is less than two files of 1024 MiB"));
+        assert!(warning((2 << 30) - 1).is_some());
+        assert_eq!(warning(2 << 30), None);
     }
 
     #[test]

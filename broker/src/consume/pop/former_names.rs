@@ -1,10 +1,11 @@
 //! The names under which the store has run before: `config/storeNames.json`. Checkpoints name their broker and go to a
-//! topic named after its cluster, and `brokerName` defaults to the host name, which a new container changes.
+//! topic named after its cluster, and `brokerName` defaults to the host name, which a new container would change.
 //!
 //! Java and older releases do not write the file. Their names are found in the latest checkpoints, and in the system
 //! topics that every broker saves for its two names.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::OnceLock;
 
 use config::store_layout;
@@ -51,6 +52,12 @@ struct StoreNames {
     former_broker_names: BTreeMap<String, i64>,
     /// Includes the current one.
     revive_topics: BTreeSet<String>,
+}
+
+/// Returns the broker name of the latest startup on the store at `root`.
+pub(crate) fn recorded_broker_name(root: &Path) -> Option<String> {
+    let file = SavedTable::new(root.join("config").join(store_layout::STORE_NAMES.name()));
+    Some(file.load::<StoreNames>().ok()??.broker_name).filter(|name| !name.is_empty())
 }
 
 impl FormerNames {

@@ -58,6 +58,7 @@ pub use ack::{AckError, Redelivery};
 pub use clock::InvisibleTime;
 #[allow(deprecated)]
 pub use deprecated::{Dice, SharedQueue, SharedTopic, SharedTopics, Turn, Visits, Wanted};
+pub(crate) use former_names::recorded_broker_name;
 pub use handle::{Handle, HandleError, ORDERED, ReceiptHandle};
 pub(crate) use kv_store::KV_STORE_MAX_BYTES;
 pub use kv_store::KvStoreError;
