@@ -3,7 +3,8 @@
 #   docker compose -f packaging/compose.yaml up --wait
 #
 # Clients on the host use the name server 127.0.0.1:9876, or the gRPC endpoint 127.0.0.1:8081.
-# FERROMQ_ADVERTISE replaces 127.0.0.1 in the broker's address for these clients.
+# FERROMQ_ADVERTISE replaces 127.0.0.1 in the broker's address for these clients. The web console is at
+# http://127.0.0.1:8180/.
 #
 # Clients in other containers join the network ferromq_default. They use the name server namesrv:19876, or the gRPC
 # endpoint broker:8081.
@@ -52,10 +53,14 @@ services:
         brokerIP1=${FERROMQ_ADVERTISE:-127.0.0.1}
         advertisedListeners=containers://broker:10911
         metricsExporterType=PROM
+        consolePort=8180
+        consoleBindAddress=0.0.0.0
+        consoleAllowUnauthenticated=true
     ports:
       - 127.0.0.1:10911:10911
       - 127.0.0.1:10909:10909
       - 127.0.0.1:8081:8081
+      - 127.0.0.1:8180:8180
     volumes: ["store:/home/rocketmq/store"]
     depends_on:
       namesrv: {condition: service_healthy}

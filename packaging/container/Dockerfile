@@ -5,11 +5,17 @@
 # `cargo xtask dist` uses this file too: it runs rootfs.sh itself, and passes the result in place of the stage `build`.
 
 FROM rust:1.95.0-bookworm AS build
-RUN apt-get update && apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd tini tzdata
+RUN apt-get update && apt-get install --yes --no-install-recommends busybox ca-certificates netcat-openbsd procps tini tzdata
 WORKDIR /source
 COPY . .
-RUN cargo xtask dist --no-pgo --only tarball
-RUN sh packaging/container/rootfs.sh target/staging/ferromq-*/ /rootfs
+ARG TARGETARCH
+# The caches keep the compiled dependencies. Cargo compares modification times, so our own crates are marked as changed.
+RUN --mount=type=cache,id=ferromq-registry,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,id=ferromq-target-$TARGETARCH,target=/source/target,sharing=locked \
+    find . -path ./target -prune -o -name '*.rs' -exec touch {} + && \
+    rm -rf target/staging && \
+    cargo xtask dist --no-pgo --only tarball && \
+    sh packaging/container/rootfs.sh target/staging/ferromq-*/ /rootfs
 
 FROM scratch AS image
 COPY --from=build /rootfs/system/ /

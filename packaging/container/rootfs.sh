@@ -11,7 +11,8 @@ home=$2/home/rocketmq
 installation=rocketmq-5.5.0
 # Compose files name the directory of Apache's image, which has its version. Each of these is a link to ours.
 versions='4.5.0 4.5.1 4.5.2 4.6.0 4.6.1 4.7.0 4.7.1 4.8.0 4.9.0 4.9.1 4.9.2 4.9.3 4.9.4 4.9.5 4.9.6 4.9.7 4.9.8
-    5.0.0 5.1.0 5.1.1 5.1.2 5.1.3 5.1.4 5.2.0 5.3.0 5.3.1 5.3.2 5.3.3 5.3.4 5.4.0'
+    5.0.0 5.1.0 5.1.1 5.1.2 5.1.3 5.1.4 5.2.0 5.3.0 5.3.1 5.3.2 5.3.3 5.3.4 5.4.0
+    5.4.1 5.5.1 5.5.2 5.5.3 5.6.0 5.6.1 5.7.0'
 packages=
 
 # Notes the package of a file. dpkg knows it by its path from before or after the merge of /usr.
@@ -22,26 +23,51 @@ credit() {
     packages="$packages ${owner%%: *}"
 }
 
+# No file keeps a setuid bit.
 add_file() {
+    [ ! -e "$system$1" ] || return 0
     credit "$1"
-    install -D -m "$(stat -L -c %a "$1")" "$1" "$system$1"
+    install -D -m "$(stat -L -c %a "$1" | tail -c 4)" "$1" "$system$1"
 }
 
 add_libraries_of() {
-    for library in $(ldd "$1" | sed -n 's|^[^/]*\(/[^ ]*\) (0x.*|\1|p'); do
+    for library in $(ldd "$@" | sed -n 's|^\t[^/]*\(/[^ ]*\) (0x.*|\1|p' | sort -u); do
         add_file "$library"
     done
 }
 
+# Scripts for Apache's image expect the base system of Ubuntu, with the options of its programs.
+add_base_system() {
+    programs=$(dpkg-query --listfiles coreutils procps | grep -E '^(/usr)?/bin/[^/]+$')
+    for name in flock getopt ionice logger mountpoint prlimit renice runuser setpriv setsid su taskset; do
+        programs="$programs $(PATH=/usr/bin:/usr/sbin:/bin:/sbin command -v $name || true)"
+    done
+    modules=$(dpkg-query --listfiles coreutils libpam-modules | grep -E '/(libstdbuf|pam_deny|pam_permit|pam_rootok)\.so$')
+    # One of the programs is named `[`.
+    set -f
+    # shellcheck disable=SC2086
+    set -- $programs $modules
+    set +f
+    for file; do
+        add_file "$file"
+    done
+    add_libraries_of "$@"
+    # Only root can change its user, because no account has a password.
+    mkdir -p "$system/etc/pam.d"
+    printf '%s\n' 'auth sufficient pam_rootok.so' 'auth required pam_deny.so' 'account required pam_permit.so' \
+        'session required pam_permit.so' >"$system/etc/pam.d/other"
+}
+
 add_tools() {
-    mkdir -p "$system/usr/bin" "$system/usr/lib" "$system/usr/lib64"
-    for directory in bin lib lib64; do
+    mkdir -p "$system/usr/bin" "$system/usr/lib" "$system/usr/lib64" "$system/usr/sbin"
+    for directory in bin lib lib64 sbin; do
         ln -s "usr/$directory" "$system/$directory"
     done
     for program in /bin/bash /bin/busybox /bin/nc.openbsd /usr/bin/getent /usr/bin/tini; do
         add_file "$program"
         add_libraries_of "$program"
     done
+    add_base_system
     # Recipes for Apache's image give bash syntax to `sh`.
     ln -s bash "$system/usr/bin/sh"
     # Health checks use `nc -z`, which the nc of Debian's BusyBox lacks.

@@ -27,6 +27,7 @@ fn clients_on_the_host_keep_their_messages_through_down_and_up() {
         let containers = project.up();
         let mut traffic = Traffic::new("127.0.0.1:9876", "127.0.0.1:8081", "DefaultCluster");
         traffic.send();
+        containers[1].sh("wget -q -O /dev/null --header 'Host: 127.0.0.1:8180' http://broker:8180/");
         containers[1].sh("sh mqadmin updateKvConfig -s space -k key -v kept");
         for mut container in containers.into_iter().rev() {
             assert_eq!(container.stop(), 0);

@@ -12,10 +12,10 @@ use crate::cargo::{output, root, run};
 use crate::packages::{Tools, not_on_path};
 
 const TOOLS: Tools = Tools {
-    need: "The image needs buildah, and Debian's busybox, netcat, tini, time zones and CA certificates",
+    need: "The image needs buildah, and Debian's busybox, netcat, procps, tini, time zones and CA certificates",
     advice: "On other systems, build packaging/container/Dockerfile, and leave out the image with --only.",
     missing,
-    apt: &[&["buildah", "busybox", "ca-certificates", "netcat-openbsd", "tini", "tzdata"]],
+    apt: &[&["buildah", "busybox", "ca-certificates", "netcat-openbsd", "procps", "tini", "tzdata"]],
     dnf: &[],
     apk: &[],
     brew: &[],
@@ -23,7 +23,7 @@ const TOOLS: Tools = Tools {
 
 fn missing() -> Vec<&'static str> {
     let data = ["/usr/share/zoneinfo/Etc/UTC", "/usr/share/ca-certificates/mozilla"];
-    let mut missing = not_on_path(&["buildah", "busybox", "dpkg-query", "nc.openbsd", "tini"]);
+    let mut missing = not_on_path(&["buildah", "busybox", "dpkg-query", "nc.openbsd", "pgrep", "tini"]);
     missing.extend(data.into_iter().filter(|path| !Path::new(path).exists()));
     missing
 }

@@ -37,7 +37,18 @@ fn the_archive_has_both_formats() {
 #[ignore = "cargo xtask packages"]
 fn the_image_has_certificates_and_the_licences_of_its_parts() {
     with_image(|image, _| {
-        let packages = ["bash", "busybox", "ca-certificates", "libc6", "netcat-openbsd", "tini", "tzdata"];
+        let packages = [
+            "bash",
+            "busybox",
+            "ca-certificates",
+            "coreutils",
+            "libc6",
+            "netcat-openbsd",
+            "procps",
+            "tini",
+            "tzdata",
+            "util-linux",
+        ];
         let files =
             packages.map(|package| format!("/usr/share/doc/{package}/copyright /var/lib/dpkg/status.d/{package}"));
         let others = "../LICENSE /usr/share/doc/ferromq/ /usr/share/common-licenses/GPL-2";

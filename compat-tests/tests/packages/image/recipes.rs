@@ -185,6 +185,7 @@ fn a_mounted_file_and_jvm_options_configure_the_broker() {
             .env("TZ", "Asia/Shanghai");
         for spec in [
             start.clone().mount_read_only(&file, "/home/rocketmq/rocketmq-4.9.4/conf/broker.conf"),
+            start.clone().mount_read_only(&file, "/home/rocketmq/rocketmq-5.5.1/conf/broker.conf"),
             start.mount(&scratch.join("conf"), "/home/rocketmq/rocketmq-5.3.2/conf"),
         ] {
             let mut broker = spec.start_until("The broker[mounted, ");
@@ -205,5 +206,32 @@ fn a_broker_that_starts_before_the_name_server_registers() {
         // An engine's DNS knows a container only while it runs.
         broker.add_host(ADDRESS, "namesrv");
         await_sh(&namesrv, "sh mqadmin topicRoute -t TBW102", &format!("{ADDRESS}:10911"));
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn scripts_find_the_tools_of_a_base_system() {
+    with_image(|image, _| {
+        let script = "nohup sh mqnamesrv >/tmp/log 2>&1 &\nsh mqbroker";
+        let mut both = image.container(&["sh", "-c", script]).env("NAMESRV_ADDR", NAMESRV).start_until(STARTED);
+        await_sh(&both, "sh mqadmin clusterList", &format!("{ADDRESS}:10911"));
+        both.sh("pgrep mqnamesrv && ps -ef && stdbuf -oL timeout 9 flock /tmp/lock date -d tomorrow && su --version");
+        assert_eq!(both.sh("find /usr -perm /6000 -type f"), "");
+        both.stop();
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn one_option_serves_the_host_and_other_containers() {
+    with_image(|image, _| {
+        let mut server = container(image, "--published").start_until("] boot success");
+        for (namesrv, broker) in [(NAMESRV, ADDRESS), ("localhost:19876", "127.0.0.1")] {
+            await_sh(&server, &format!("mqadmin clusterList -n {namesrv}"), &format!("{broker}:10911"));
+        }
+        // A published port arrives at the container's own address, with the browser's host name.
+        server.sh(&format!("wget -q -O /dev/null --header 'Host: 127.0.0.1:8180' http://{ADDRESS}:8180/"));
+        assert_eq!(server.stop(), 0);
     });
 }
