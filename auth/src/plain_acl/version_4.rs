@@ -80,13 +80,15 @@ impl PlainAcl {
         for (user, rules) in self.accounts.iter().filter(|(user, _)| user.user_type != UserType::Super) {
             let (name, any_address) = (user.username.as_str(), std::net::Ipv4Addr::UNSPECIFIED.into());
             normal.push(name);
-            if Rights::new(&with_implied(rules)).check(name, any_address, all_resources(&[Action::Get])).is_err() {
+            let (rights, needs) = (Rights::new(&with_implied(rules)), all_resources(&[Action::Get]));
+            let has_denial = needs.iter().any(|need| rights.check_no_denial(name, any_address, *need).is_err());
+            if has_denial || rights.check(name, any_address, needs).is_err() {
                 not_monitoring.push(name);
             }
         }
         let sentences = [
             (&normal, ADMINISTRATION, "admin: true"),
-            (&not_monitoring, MONITORING, "SUB as defaultTopicPerm and defaultGroupPerm"),
+            (&not_monitoring, MONITORING, "SUB on all topics and groups"),
             (&normal, NAMING_RESOURCES, "the permission for their topic or group"),
         ];
         let sentences = sentences.into_iter().filter(|(accounts, ..)| !accounts.is_empty());
