@@ -10,11 +10,11 @@ WORKDIR /source
 COPY . .
 ARG TARGETARCH
 # The caches keep the compiled dependencies. Cargo compares modification times, so our own crates are marked as changed.
-RUN --mount=type=cache,id=ferromq-registry,target=/usr/local/cargo/registry,sharing=locked \
+RUN --mount=type=cache,id=ferromq-cargo,target=/cargo,sharing=locked \
     --mount=type=cache,id=ferromq-target-$TARGETARCH,target=/source/target,sharing=locked \
     find . -path ./target -prune -o -name '*.rs' -exec touch {} + && \
     rm -rf target/staging && \
-    cargo xtask dist --no-pgo --only tarball && \
+    CARGO_HOME=/cargo cargo xtask dist --no-pgo --only tarball && \
     sh packaging/container/rootfs.sh target/staging/ferromq-*/ /rootfs
 
 FROM scratch AS image

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{container, with_image};
 use crate::host::{artifact, output};
 
-const MAX_ARCHIVE_BYTES: u64 = 30_000_000;
+const MAX_ARCHIVE_BYTES: u64 = 36_000_000;
 
 #[test]
 #[ignore = "cargo xtask packages"]

@@ -98,8 +98,8 @@ fn the_tools_are_where_recipes_call_them() {
         let mut namesrv = start_namesrv(image);
         let mut broker = container(image, "sh mqbroker -c ../conf/broker.conf").start_until("The broker[broker-a, ");
         assert_eq!(
-            broker.sh("id; pwd"),
-            format!("uid=3000(rocketmq) gid=3000(rocketmq)\n{}", broker.sh("echo $ROCKETMQ_HOME/bin"))
+            broker.sh("id -u; id -g; id -un; pwd"),
+            format!("3000\n3000\nrocketmq\n{}", broker.sh("echo $ROCKETMQ_HOME/bin"))
         );
         for mqadmin in ["sh mqadmin", "./mqadmin", "cd / && mqadmin", "/home/rocketmq/rocketmq-4.9.7/bin/mqadmin"] {
             await_sh(&broker, &format!("{mqadmin} clusterList"), &format!("{ADDRESS}:10911"));
