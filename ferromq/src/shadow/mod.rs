@@ -1,7 +1,7 @@
 //! `ferromq shadow`: shadows of running masters, with their own name server and console.
 //!
-//! [`file`] has the configuration of one shadow. [`all_masters`] runs a shadow of each master as a child process, and
-//! [`service`] hands one shadow over to `mqbroker`.
+//! [`mod@file`] has the configuration of one shadow. [`all_masters`] runs a shadow of each master as a child process,
+//! and [`service`] hands one shadow over to `mqbroker`.
 
 mod all_masters;
 mod file;
