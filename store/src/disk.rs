@@ -32,10 +32,20 @@ pub fn partition(path: &Path) -> Option<Partition> {
     let stat = rustix::fs::statvfs(path).ok()?;
     let used = u128::from(stat.f_blocks.saturating_sub(stat.f_bfree));
     let all = used + u128::from(stat.f_bavail);
+    let used = if is_shared_test_disk(path) { used.min(all / 2) } else { used };
     (all > 0).then(|| Partition {
         used: (used * 100).div_ceil(all) as f64 / 100.0,
         bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
     })
+}
+
+/// Whether a test uses the file system of the machine's temporary directory. That disk counts as at most half full, so
+/// that other programs' files cannot make a store delete or reject messages. A disk that a test mounts is measured.
+fn is_shared_test_disk(path: &Path) -> bool {
+    let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
+    cfg!(feature = "failpoints")
+        && std::env::var_os("FERROMQ_SHARED_TEST_DISK").is_some_and(|value| value == "1")
+        && device(path) == device(&std::env::temp_dir())
 }
 
 /// Writes to the disk of a directory, into a file without a name. Does nothing if the system has no such files.
