@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -29,14 +29,37 @@ pub struct LiveFile {
 /// A configuration file and what it contains. Servers in one process may have the same one.
 struct File {
     path: Option<PathBuf>,
+    /// Whether the server was started without a file, so that the same command would not read this one.
+    is_fallback: bool,
     content: Mutex<Properties>,
+}
+
+impl File {
+    /// Writes the file. The error says why a restart would not find the content.
+    fn save(&self, content: &Properties) -> Result<(), String> {
+        const NO_FILE: &str = "the server was started without a configuration file";
+        let path = self.path.as_ref().ok_or(NO_FILE)?;
+        let file = path.display();
+        if let Err(error) = replace(path, &content.to_bytes()) {
+            tracing::error!(%file, %error, "cannot write the configuration: a restart loses what was changed");
+            return Err(format!("cannot write {file}: {error}"));
+        }
+        if self.is_fallback { Err(format!("{NO_FILE}. To keep the change, start it with {file}")) } else { Ok(()) }
+    }
 }
 
 impl LiveFile {
     /// Creates it without structs. `content` is what was read from `file`; without a file, changes last until
     /// the next start.
     pub fn new(file: Option<PathBuf>, content: Properties) -> Self {
-        LiveFile::of(Arc::new(File { path: file, content: Mutex::new(content) }))
+        LiveFile::of(Arc::new(File { path: file, is_fallback: false, content: Mutex::new(content) }))
+    }
+
+    /// Creates it for a server that writes changes to its `configStorePath`, even if it has no `startup_file`.
+    #[doc(hidden)]
+    pub fn at_store_path(store_path: &str, startup_file: Option<&Path>, content: Properties) -> Self {
+        let (path, is_fallback) = (Some(store_path.into()), startup_file.is_none());
+        LiveFile::of(Arc::new(File { path, is_fallback, content: Mutex::new(content) }))
     }
 
     fn of(file: Arc<File>) -> Self {
@@ -59,6 +82,15 @@ impl LiveFile {
     /// Changes the keys that a struct has, then writes the file. A malformed value refuses the whole update. A
     /// failed write is logged, as in Java, because the values are in use. Returns the changed keys.
     pub fn update<K: AsRef<str>, V: AsRef<str>>(&self, pairs: &[(K, V)]) -> Result<Vec<&'static Key>, BadValue> {
+        self.update_with_warning(pairs).map(|(keys, _)| keys)
+    }
+
+    /// As [`LiveFile::update`], and also returns a warning if the change is not saved.
+    #[doc(hidden)]
+    pub fn update_with_warning<K: AsRef<str>, V: AsRef<str>>(
+        &self,
+        pairs: &[(K, V)],
+    ) -> Result<(Vec<&'static Key>, Option<String>), BadValue> {
         // The lock serializes updates, so that the file ends up with the values of the last one.
         let mut content = self.file.content.lock();
         let pairs: Vec<(&str, &str)> = pairs.iter().map(|(key, value)| (key.as_ref(), value.as_ref())).collect();
@@ -77,14 +109,8 @@ impl LiveFile {
                 content.set(key, value::trim(value));
             }
         }
-        if let Some(path) = &self.file.path
-            && !taken.is_empty()
-            && let Err(error) = replace(path, &content.to_bytes())
-        {
-            let file = path.display();
-            tracing::error!(%file, %error, "cannot write the configuration: a restart loses what was changed");
-        }
-        Ok(taken)
+        let failure = if taken.is_empty() { None } else { self.file.save(&content).err() };
+        Ok((taken, failure.map(|reason| format!("the change is not saved for the next startup: {reason}"))))
     }
 
     /// Returns the values of all structs and the other entries of the file as `key=value` lines sorted by key, the body
@@ -146,8 +172,6 @@ impl<C: Config> AnyLive for Live<C> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
     use crate::{BrokerConfig, ControllerConfig, MessageStoreConfig, NamesrvConfig, NettyServerConfig};
 
@@ -240,6 +264,22 @@ mod tests {
         assert_eq!((broker.load().broker_permission, store.load().max_message_size), (6, 4_194_304));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "maxMessageSize=1\n");
         assert_eq!(all.version(), 0);
+    }
+
+    #[test]
+    fn a_change_without_a_file_has_a_warning() {
+        let fallback = tempfile::NamedTempFile::new().unwrap();
+        let path = fallback.path().to_str().unwrap();
+        for (file, end) in [
+            (LiveFile::new(None, Properties::default()), "without a configuration file"),
+            (LiveFile::at_store_path(path, None, Properties::default()), path),
+        ] {
+            let all = file.with::<MessageStoreConfig>(Arc::default());
+            let warning = |key| all.update_with_warning(&[(key, "5")]).unwrap().1;
+            assert!(warning("maxMessageSize").is_some_and(|text| text.contains("not saved") && text.ends_with(end)));
+            assert_eq!(warning("unknown"), None);
+        }
+        assert_eq!(std::fs::read_to_string(path).unwrap(), "maxMessageSize=5\n");
     }
 
     #[test]

@@ -170,7 +170,7 @@ fn raft_options(peers: &Peers, client: Client) -> raft::Options {
 /// Reports whether a controller would start. Nothing is changed, and no other controller is contacted.
 pub async fn check_startup(setup: &ControllerSetup, report: &mut Report) {
     let Some(Inputs { peers, address, .. }) = report.step(Inputs::read(setup)) else { return };
-    program::tls::rollback_note(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
+    program::tls::directory_notes(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
     report.metrics::<Source>(&metrics::settings(&setup.controller));
     report.step(Node::check(&raft_options(&peers, Client::with(ClientOptions::default())), Groups::default()).await);
     report.port(address, |source| StartError::Listen { address, source });

@@ -148,7 +148,7 @@ impl Inputs {
 /// Reports whether a name server, and its controller if it has one, would start. Nothing is changed.
 pub async fn check(setup: &NamesrvSetup, report: &mut Report) {
     let Some(Inputs { address, .. }) = report.step(Inputs::read(setup)) else { return };
-    program::tls::rollback_note(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
+    program::tls::directory_notes(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
     for port in std::iter::once(address.port()).chain(setup.listener_ports().iter().map(|(_, port)| port)) {
         let address = SocketAddr::new(address.ip(), port);
         report.port(address, |source| StartError::Listen { address, source });
@@ -189,7 +189,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let file = setup.namesrv.config_store_path.clone();
     let live = Arc::new(Live::new(setup.namesrv));
     let netty = setup.netty_server.clone();
-    let settings = LiveFile::new(Some(file.into()), setup.properties)
+    let settings = LiveFile::at_store_path(&file, setup.file.as_deref(), setup.properties)
         .with(Arc::new(Live::new(setup.netty_server)))
         .with(Arc::clone(&live));
     let settings = Arc::new(settings);

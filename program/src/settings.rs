@@ -3,6 +3,7 @@
 use config::properties::{Entry, Properties};
 use config::remote_update::{self, Refusal};
 use config::{BadValue, LiveFile, history};
+use remoting::header::WARNING;
 use remoting::server::Cx;
 use remoting::{Reply, ResponseCode};
 
@@ -20,17 +21,39 @@ pub fn change(
     black_list: &str,
     check: impl FnOnce(&[(String, String)]) -> Result<(), Reply>,
 ) -> Result<Vec<&'static str>, Reply> {
+    change_with_warning(cx, settings, black_list, check).map(|(keys, _)| keys)
+}
+
+/// As [`change`], and also returns a warning if the change is not saved.
+///
+/// # Errors
+/// See [`change`].
+#[doc(hidden)]
+pub fn change_with_warning(
+    cx: &Cx<'_>,
+    settings: &LiveFile,
+    black_list: &str,
+    check: impl FnOnce(&[(String, String)]) -> Result<(), Reply>,
+) -> Result<(Vec<&'static str>, Option<String>), Reply> {
     let pairs =
         remote_update::read_against(cx.body(), black_list, &settings.dump()).map_err(|refusal| refused(&refusal))?;
     if pairs.is_empty() {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), None));
     }
     check(&pairs)?;
     let bad = |value: BadValue| Reply::error(ResponseCode::SYSTEM_ERROR, value.to_string());
-    let keys: Vec<_> = settings.update(&pairs).map_err(bad)?.iter().map(|key| key.name).collect();
+    let (keys, unsaved) = settings.update_with_warning(&pairs).map_err(bad)?;
+    let keys: Vec<_> = keys.iter().map(|key| key.name).collect();
     tracing::info!(target: "audit", client = %cx.conn().client(), ?keys, "the configuration was changed");
     range_warning(cx.body()).inspect(|warning| tracing::warn!("{warning}"));
-    Ok(keys)
+    Ok((keys, unsaved))
+}
+
+/// Returns the response to a successful change. `mqadmin` prints its warnings.
+#[doc(hidden)]
+pub fn success(warnings: impl IntoIterator<Item = String>) -> Reply {
+    let warnings = Vec::from_iter(warnings);
+    if warnings.is_empty() { Reply::ok() } else { Reply::ok().field(WARNING, warnings.join("; ")) }
 }
 
 /// Names the values in the body of a request that the server does not use as they are written.

@@ -37,9 +37,30 @@ pub fn next_certificate_expiry() -> Option<String> {
     Some(format!("{} {}", time.duration_since(UNIX_EPOCH).ok()?.as_secs(), path.file_name()?.display()))
 }
 
-/// Returns what a Java server needs in place of the `tls.directory` in `file`.
+/// Returns what `--check` says about the `tls.directory` in `file`.
 #[doc(hidden)]
-pub fn rollback_note(config: &TlsConfig, file: &Properties) -> Option<String> {
+pub fn directory_notes(config: &TlsConfig, file: &Properties) -> Vec<String> {
+    override_note(config, file).into_iter().chain(rollback_note(config, file)).collect()
+}
+
+/// Names the values that override the `tls.directory` in `file`, and that a reader of that file does not see.
+fn override_note(config: &TlsConfig, file: &Properties) -> Option<String> {
+    let overriding = |(key, implied): (&str, String)| {
+        let value = config.get(key).filter(|value| *value != implied && file.get(key).is_none())?;
+        Some(format!("{key}={value}"))
+    };
+    let pairs = Vec::from_iter(PeerConfig::from_properties(file).implied_tls_keys().into_iter().filter_map(overriding));
+    (!pairs.is_empty()).then(|| {
+        format!(
+            "tls.directory is overridden from outside the configuration file, for example by JAVA_OPT_EXT or \
+             tls.config.file: {}",
+            pairs.join(", ")
+        )
+    })
+}
+
+/// Returns what a Java server needs in place of the `tls.directory` in `file`.
+fn rollback_note(config: &TlsConfig, file: &Properties) -> Option<String> {
     let keys = PeerConfig::from_properties(file).implied_tls_keys();
     let options: Vec<_> = keys.iter().filter_map(|(key, _)| Some(format!("-D{key}={}", config.get(key)?))).collect();
     (!options.is_empty()).then(|| {
@@ -234,6 +255,18 @@ mod tests {
         assert_eq!(server.identity.unwrap().key, PathBuf::from("b"));
         let server = of(&[&files[..], &[("tls.test.mode.enable", "true")]].concat(), false).unwrap().server;
         assert!(server.identity.is_none() && server.client_certificate == ClientCertificate::None);
+    }
+
+    #[test]
+    fn an_option_that_overrides_the_directory_is_named() {
+        let file = Properties::parse(b"tls.directory=/d\ntls.server.mode=permissive").unwrap();
+        let mut config = config(&[("tls.server.mode", "permissive")]);
+        config.apply_directory(&file);
+        assert_eq!(override_note(&config, &file), None);
+        let options = [("tls.enable", "true"), ("tls.client.certPath", "/admin.crt")];
+        config.complete(&options.map(|(key, value)| (key.to_owned(), value.to_owned())).into()).unwrap();
+        let note = &directory_notes(&config, &file)[0];
+        assert!(note.contains("JAVA_OPT_EXT") && note.ends_with(": tls.client.certPath=/admin.crt"), "{note}");
     }
 
     #[test]

@@ -96,8 +96,8 @@ pub fn check(mut setup: BrokerSetup, report: &mut Report) {
         report.step(databases::users(&setup));
     }
     report.step(tls(&setup));
-    let for_rollback = program::tls::rollback_note(&setup.tls, &setup.properties);
-    for_rollback.into_iter().chain(users::check_notes(&setup)).for_each(|note| report.note(note));
+    let tls_notes = program::tls::directory_notes(&setup.tls, &setup.properties);
+    tls_notes.into_iter().chain(users::check_notes(&setup)).for_each(|note| report.note(note));
     // With a rejected setting, such as DLedger, errors about the store would only be its consequences.
     let Some(settings) = settings else { return };
     let identity = Identity::new(&setup.broker, settings.addr.port(), settings.ha_port, settings.serialize);

@@ -61,7 +61,7 @@ impl ControllerSetup {
 
     /// Returns the file that changes are written to, for a controller that has a process of its own.
     pub fn settings(&self) -> LiveFile {
-        LiveFile::new(Some(self.controller.config_store_path.clone().into()), self.properties.clone())
+        LiveFile::at_store_path(&self.controller.config_store_path, self.file.as_deref(), self.properties.clone())
     }
 
     /// Returns what `-p` prints: Java's lists, then the other keys that the file sets.

@@ -36,8 +36,8 @@ impl Handler for Update {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        match settings::change(cx, &self.settings, &self.config.load().config_black_list, |_| Ok(())) {
-            Ok(_) => Reply::ok().into(),
+        match settings::change_with_warning(cx, &self.settings, &self.config.load().config_black_list, |_| Ok(())) {
+            Ok((_, unsaved)) => settings::success(unsaved).into(),
             Err(refusal) => refusal.into(),
         }
     }

@@ -164,3 +164,23 @@ async fn deleting_a_group_keeps_its_pending_dead_letters() {
         assert_eq!(cluster.client(1).max_offset(&format!("%DLQ%{group}"), 0).await, 0);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_server_warns_of_a_setting_that_it_cannot_save() {
+    let mut cluster = Cluster::replica_group().start().await;
+    let (mqadmin, broker, controller) = (cluster.mqadmin(), cluster.addr(0), cluster.controller(0).addr());
+    for (command, file) in [
+        (format!("updateBrokerConfig -b {broker} -k fileReservedTime -v 720"), cluster.broker(0).config_file()),
+        ("updateNamesrvConfig -k clusterTest -v false".to_owned(), cluster.name_server().config_file()),
+        (
+            format!("updateControllerConfig -a {controller} -k electMasterMaxRetryCount -v 4"),
+            cluster.controller(0).home().join("stored.properties"),
+        ),
+    ] {
+        assert!(!mqadmin.ok(&command).await.stderr.contains("not saved"), "{command}");
+        // Not even root can replace a directory with a file.
+        std::fs::remove_file(&file).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        assert_has(&mqadmin.ok(&command).await.stderr, &["not saved", file.to_str().unwrap()]);
+    }
+}

@@ -9,7 +9,7 @@ use config::{BrokerConfig, Live, LiveFile};
 use program::settings;
 use remoting::body::fastjson;
 use remoting::body::topic::DataVersion;
-use remoting::header::{ADVERTISED_LISTENERS, Empty, WARNING};
+use remoting::header::{ADVERTISED_LISTENERS, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
@@ -111,16 +111,17 @@ impl Handler for UpdateSettings {
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         let check =
             |pairs: &[(String, String)]| pairs.iter().try_for_each(|(key, value)| self.check(key, value.trim()));
-        let warnings = [settings::range_warning(cx.body()), self.port_warning(cx.body())];
-        let warning = warnings.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"));
-        let reply = warning.into_iter().fold(Reply::ok(), |reply, warning| reply.field(WARNING, warning));
-        match settings::change(cx, &self.settings, &self.config.load().config_black_list, check) {
-            Ok(keys) if keys.contains(&"brokerIP1") || keys.contains(&"listenPort") => {
-                self.link.update_address(&self.settings);
-            }
-            Ok(keys) if keys.contains(&"brokerPermission") || keys.contains(&ADVERTISED_LISTENERS) => {}
-            Ok(_) => return reply.into(),
+        let black_list = self.config.load().config_black_list.clone();
+        let (keys, unsaved) = match settings::change_with_warning(cx, &self.settings, &black_list, check) {
+            Ok(changed) => changed,
             Err(refusal) => return refusal.into(),
+        };
+        let warnings = [settings::range_warning(cx.body()), self.port_warning(cx.body()), unsaved];
+        let reply = settings::success(warnings.into_iter().flatten());
+        if keys.contains(&"brokerIP1") || keys.contains(&"listenPort") {
+            self.link.update_address(&self.settings);
+        } else if !keys.contains(&"brokerPermission") && !keys.contains(&ADVERTISED_LISTENERS) {
+            return reply.into();
         }
         // Routes contain the address, and the permission of every topic.
         self.topics.touch();
