@@ -332,6 +332,8 @@ causes! {
     NotCommitting = "not-committing", "Not committing";
     /// A server's certificate or CA has expired, or expires within 30 days.
     CertificateExpiry = "certificate-expiry", "Certificate expiry";
+    /// A broker's store is in memory, or in the writable layer of its container.
+    EphemeralStore = "ephemeral-store", "Ephemeral store";
 }
 
 impl Serialize for Cause {
@@ -339,6 +341,9 @@ impl Serialize for Cause {
         output.serialize_str(self.name())
     }
 }
+
+/// The cluster does not know of a shadow, so each finding that an unfinished promotion can cause has this sentence.
+const REPEAT_PROMOTE: &str = "If `mqadmin promote` was interrupted, repeat that command instead.";
 
 /// The most queues, members or commands that a finding lists.
 const MAX_LIST_LINES: usize = 8;

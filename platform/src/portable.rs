@@ -88,6 +88,12 @@ pub fn sync_file_system(_: &File) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Every file system counts as persistent.
+#[doc(hidden)]
+pub fn ephemeral_file_system(_: &Path) -> Option<&'static str> {
+    None
+}
+
 /// There are none. After a crash a named file would remain among the store's files.
 ///
 /// # Errors

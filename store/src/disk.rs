@@ -39,8 +39,20 @@ pub fn partition(path: &Path) -> Option<Partition> {
     })
 }
 
+/// Returns the name of a file system on which a part of the store is lost with the container or at a reboot.
+#[doc(hidden)]
+pub fn ephemeral_file_system(config: &MessageStoreConfig) -> Option<&'static str> {
+    config.commit_log_dirs().iter().chain([&config.root_dir()]).find_map(|dir| {
+        // The directories of a new store do not exist yet.
+        let dir = std::path::absolute(dir).ok()?;
+        let existing = dir.ancestors().find(|dir| dir.exists())?;
+        platform::ephemeral_file_system(existing).filter(|_| !is_shared_test_disk(existing))
+    })
+}
+
 /// Whether a test uses the file system of the machine's temporary directory. That disk counts as at most half full, so
-/// that other programs' files cannot make a store delete or reject messages. A disk that a test mounts is measured.
+/// that other programs' files cannot make a store delete or reject messages. It also counts as persistent. A disk that a
+/// test mounts is measured.
 fn is_shared_test_disk(path: &Path) -> bool {
     let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
     cfg!(feature = "failpoints")

@@ -35,6 +35,7 @@ pub fn missed_items(
         let broker = Configured { state, keys };
         let replicas = snapshot.brokers.iter().filter(|it| it.name == state.name && it.missing_since.is_none());
         let missed = [
+            durability::file_system(&broker),
             durability::flush(&broker),
             durability::acknowledgements(&broker),
             durability::replicas(&broker, replicas.count()),

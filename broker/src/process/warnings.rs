@@ -19,6 +19,13 @@ pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
         ));
     }
     found.extend(small_file_system(store, disk::partition));
+    if let Some(name) = disk::ephemeral_file_system(store) {
+        found.push(format!(
+            "the store is on a file system of the type {name}, so it is lost with the container or at a reboot. To keep \
+             the messages, mount a volume or a disk at {} (storePathRootDir)",
+            store.root_dir().display()
+        ));
+    }
     found
 }
 

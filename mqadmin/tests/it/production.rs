@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use test_cluster::Cluster;
-use test_support::{eventually, http_get};
+use test_support::{SmallDisk, eventually, http_get};
 
 use crate::{assert_has, fill, start};
 
@@ -45,6 +45,18 @@ async fn two_default_brokers_miss_every_item() {
     assert_has(&mqadmin.exits(3, &doctor).await.stdout, &["flushDiskType=ASYNC_FLUSH", "Unhealthy: 0 critical, 17"]);
     mqadmin.ok(&format!("{doctor} --fail-on critical")).await;
     mqadmin.exits(2, &format!("{doctor} -g billing")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_in_memory_is_reported_at_startup_and_by_doctor() {
+    let Some(disk) = SmallDisk::mount(256) else { return };
+    let mut cluster = Cluster::builder().masters(2).without_starting_brokers().await;
+    cluster.broker(0).set_key("storePathRootDir", disk.path().join("new/store").display());
+    cluster.start_brokers().await;
+    let text = cluster.mqadmin().exits(3, DOCTOR).await.stdout;
+    assert_eq!(text.matches("Ephemeral store").count(), 1, "{text}");
+    assert_has(&text, &["tmpfs", "new/store"]);
+    eventually(async || cluster.log(0).contains("of the type tmpfs")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -101,6 +101,19 @@ pub fn sync_file_system(file: &File) -> io::Result<()> {
     Ok(rustix::fs::syncfs(file)?)
 }
 
+/// Returns the name of a path's file system if that is in memory, or is the writable layer of a container.
+#[doc(hidden)]
+pub fn ephemeral_file_system(path: &Path) -> Option<&'static str> {
+    // These magic numbers have 32 bits, but the type of the field depends on the target.
+    match i128::from(rustix::fs::statfs(path).ok()?.f_type) & 0xffff_ffff {
+        0x0102_1994 => Some("tmpfs"),
+        0x8584_58f6 => Some("ramfs"),
+        0x794c_7630 => Some("overlay"),
+        0x6175_6673 => Some("aufs"),
+        _ => None,
+    }
+}
+
 /// Creates a file without a name on the file system of a directory; `None` if it has no such files.
 ///
 /// # Errors

@@ -103,6 +103,9 @@ pub const TLS_SELF_SIGNED_ENTRY: &str = "tlsSelfSigned";
 /// The entry with the certificate file that expires first: the seconds since the epoch, a space, and the file's name.
 #[doc(hidden)]
 pub const CERTIFICATE_EXPIRY_ENTRY: &str = "certificateExpiry";
+/// The entry that exists if a part of the store is lost with the container or at a reboot. It names the file system.
+#[doc(hidden)]
+pub const EPHEMERAL_STORE_ENTRY: &str = "ephemeralStoreFileSystem";
 /// The entry with the broker's limit of file descriptors.
 pub const MAX_OPEN_FILES_ENTRY: &str = "maxOpenFiles";
 /// The entry with the total size of the file systems that hold the commit log.

@@ -1,5 +1,7 @@
 //! Whether acknowledged messages survive a power loss and the loss of a machine.
 
+use remoting::body::diagnostics::EPHEMERAL_STORE_ENTRY;
+
 use super::Configured;
 use crate::diagnosis::units::counted;
 use crate::diagnosis::{Cause, Finding, Severity};
@@ -23,6 +25,15 @@ fn waits_for_a_replica(broker: &Configured<'_>) -> bool {
 /// Without a controller a slave accepts no sends.
 fn may_accept_sends(broker: &Configured<'_>) -> bool {
     broker.state.is_master() || has_controller(broker)
+}
+
+pub(super) fn file_system(broker: &Configured<'_>) -> Option<Finding> {
+    let name = broker.state.runtime_entry(EPHEMERAL_STORE_ENTRY)?;
+    let summary =
+        format!("Its store is on a file system of the type {name}, and is lost with the container or at a reboot.");
+    let paths = broker.lines(&["storePathRootDir", "storePathCommitLog"]).into_iter().filter(|it| !it.ends_with('='));
+    let finding = broker.warning(Cause::EphemeralStore, summary).evidence(paths);
+    Some(finding.advice("Copy the store to a volume or a disk, and mount that at the same path."))
 }
 
 pub(super) fn flush(broker: &Configured<'_>) -> Option<Finding> {

@@ -47,6 +47,7 @@ fn each_setting_is_one_item() {
         (2, alone.as_str(), "", Some(AsyncReplication)),
         (3, "allAckInSyncStateSet=false", "", Some(AsyncReplication)),
         (3, "minInSyncReplicas=1", "", Some(AsyncReplication)),
+        (3, "", "ephemeralStoreFileSystem=overlay", Some(EphemeralStore)),
         (3, "", "accessControl=false", Some(NoAuthentication)),
         (3, "", "peerCheck=none", Some(OpenPort)),
         (3, "", "tlsEnforced=false", Some(NoTls)),

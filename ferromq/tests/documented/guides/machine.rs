@@ -196,6 +196,7 @@ impl Network {
                 // As the unit does, this uses the package's home directory, and of the shell's variables only a CA.
                 let command = format!("mq{server} -c /etc/ferromq/{server}.conf");
                 let environment = "PATH=\"$PATH\" HOME=\"$HOME\" JAVA_OPT=-Duser.home=/var/lib/ferromq \
+                                   FERROMQ_SHARED_TEST_DISK=1 TMPDIR=\"$TMPDIR\" \
                                    ${SSL_CERT_FILE:+SSL_CERT_FILE=$SSL_CERT_FILE}";
                 self.spawn(machine, server, &format!("exec env -i {environment} {command}"));
             }
@@ -234,6 +235,7 @@ impl Network {
         let (home, mut bash) = (self.path(machine, ""), Command::new(program[0]));
         let path = format!("{}:{}", self.bin().display(), std::env::var("PATH").unwrap());
         bash.env_clear().env("PATH", path).env("HOME", &home).current_dir(&home).stdin(Stdio::null());
+        bash.env("FERROMQ_SHARED_TEST_DISK", "1").env("TMPDIR", std::env::temp_dir());
         bash.args(&program[1..]).args(["--norc", "-c", &format!("{PRELUDE}{}", self.on_loopback(machine, script))]);
         bash
     }

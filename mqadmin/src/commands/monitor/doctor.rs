@@ -40,8 +40,7 @@ pub(super) const DOCTOR: Command =
             "Healthy means that producers can send, every subscription gets its messages, and the servers agree.\n\
              If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
              --production checks flush, acknowledgements, replicas, authentication, TLS, open server ports, \
-             retention against disk size, \
-             and the open file limit. It needs Get on the cluster.\n\
+             the store's file system, retention against disk size, and the open file limit. It needs Get on the cluster.\n\
              --migration only reads, and needs an admin account. A cluster with a blocker counts as unhealthy.\n\
              Exit code: 0 healthy, 3 unhealthy, 1 if not everything could be checked.",
         );

@@ -9,10 +9,10 @@ use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, CERTIFICATE_EXPIRY_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY, CONFLICTS_ENTRY,
-    CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, FENCED_ENTRY, INVALID_ACL_FILE_ENTRY,
-    MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY, SLOW_REPLICAS_ENTRY,
-    TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY,
-    TLS_SELF_SIGNED_ENTRY,
+    CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, EPHEMERAL_STORE_ENTRY, FENCED_ENTRY,
+    INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY,
+    SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
+    TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -248,6 +248,7 @@ impl RuntimeInfo {
             }
         }
         table.add(MAX_OPEN_FILES_ENTRY, getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX));
+        disk::ephemeral_file_system(&self.store_config.load()).inspect(|name| table.add(EPHEMERAL_STORE_ENTRY, name));
         let directories = self.store_config.load().commit_log_dirs();
         let disks: BTreeMap<_, _> = directories
             .iter()
