@@ -10,7 +10,7 @@ use super::certificates::expiry;
 use super::cluster::{self, panicked_jobs};
 use super::listeners::unreachable_group;
 use super::units::{counted, duration};
-use super::{Cause, Finding, Severity, Subject, Thresholds};
+use super::{Cause, Finding, REPEAT_PROMOTE, Severity, Subject, Thresholds};
 use crate::audit::{Audit, Disagreement};
 use crate::drain::DrainStatus;
 use crate::metadata::{Kind, Record};
@@ -101,10 +101,10 @@ fn unwritable_topics(audit: &Audit, snapshot: &Snapshot) -> Option<Finding> {
                     .iter()
                     .map(|(topic, brokers)| format!("{topic} is writable on {}, but not in its route", list(brokers))),
             )
-            .advice(
+            .advice(format!(
                 "wipeWritePerm or a drain has taken the brokers out of the routes. Put one back, or create the topics \
-                 on another broker.",
-            )
+                 on another broker. {REPEAT_PROMOTE}"
+            ))
             .commands(masters.filter(|it| !is_draining(audit, &it.name)).map(|it| reopen(&it.address))),
     )
 }
@@ -128,9 +128,9 @@ fn closed_masters<'a>(audit: &'a Audit, snapshot: &'a Snapshot) -> impl Iterator
         Some(
             cluster::about(master, Cause::NoWritableRoute, Severity::Warning, summary)
                 .evidence(topics.iter().map(|topic| format!("producers of {topic} use only other brokers")))
-                .advice(
-                    "wipeWritePerm or an interrupted promote has removed it. Finish that procedure, or put it back.",
-                )
+                .advice(format!(
+                    "wipeWritePerm has removed it. Finish that procedure, or put it back. {REPEAT_PROMOTE}"
+                ))
                 .commands([reopen(&master.address)]),
         )
     })

@@ -9,7 +9,7 @@ use remoting::header::DEAD_REPLICAS;
 use super::corruption::corrupt_data;
 use super::tier::{corrupt_objects, failing_downloads, stalled_upload};
 use super::units::{bytes, counted, duration, percent};
-use super::{Cause, Finding, Severity, Subject, Thresholds};
+use super::{Cause, Finding, REPEAT_PROMOTE, Severity, Subject, Thresholds};
 use crate::CommandLine;
 use crate::snapshot::{BrokerState, Missing, Snapshot};
 
@@ -112,10 +112,11 @@ fn missing_brokers(snapshot: &Snapshot, thresholds: &Thresholds) -> Option<Findi
             .evidence(
                 snapshot.brokers.iter().map(|broker| format!("{} is registered as {}", broker.address, broker.name)),
             )
-            .advice(
+            .advice(format!(
                 "Check that the brokers run, and that their namesrvAddr names these name servers. In controller mode \
-                 they register only once a master is elected: the controller's log says what it waits for.",
-            )
+                 they register only once a master is elected: the controller's log says what it waits for. \
+                 {REPEAT_PROMOTE}"
+            ))
             .commands([CommandLine::new("clusterList")]),
     )
 }
@@ -142,7 +143,10 @@ fn no_master(members: &[&BrokerState]) -> Option<Finding> {
     Some(
         about(first, Cause::NoMaster, Severity::Critical, summary)
             .evidence(registered().map(|member| format!("{} is a slave with the id {}", member.address, member.id)))
-            .advice("Start the master. In controller mode, check the controllers and that a replica is in sync.")
+            .advice(format!(
+                "Start the master. In controller mode, check the controllers and that a replica is in sync. \
+                 {REPEAT_PROMOTE}"
+            ))
             .commands([CommandLine::new("clusterList").option("-c", &first.cluster)]),
     )
 }
@@ -161,7 +165,7 @@ fn not_writable(broker: &BrokerState) -> Option<Finding> {
     (broker.writable == Some(false)).then(|| {
         about(broker, Cause::NotWritable, Severity::Warning, "It is set to reject messages.")
             .evidence(["brokerPermission lacks the write permission".to_owned()])
-            .advice("Unless the broker is being drained, allow writes again.")
+            .advice(format!("Unless the broker is being drained, allow writes again. {REPEAT_PROMOTE}"))
             .commands([command.option("-k", "brokerPermission").option("-v", 6)])
     })
 }

@@ -9,6 +9,8 @@ use test_cluster::{Cluster, TestClient, mutual_tls_keys};
 
 use crate::shadow::{add_name_server, await_status, compare, prepare_shadow};
 
+const REPEAT_ADVICE: &str = "was interrupted, repeat that command";
+
 fn planned(source: &Cluster, shadow: &Cluster) -> String {
     format!("promote -b bk1 --shadow {} --store {} --grace 0s", shadow.addr(0), source.store(0).display())
 }
@@ -57,7 +59,8 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
     assert_eq!(permission(&source).await, Some(6));
     mqadmin.exits(3, &format!("{promote} --wait 0s")).await;
     assert_eq!(permission(&source).await, Some(4));
-    assert!(mqadmin.wait_for_finding("no-writable-route").await.contains("list it as read-only"));
+    let report = mqadmin.wait_for_finding("no-writable-route").await;
+    assert!(report.contains("list it as read-only") && report.contains(REPEAT_ADVICE), "{report}");
 
     shadow.broker(0).kill();
     source.roll_log(0).await;
@@ -65,6 +68,8 @@ async fn a_planned_switch_takes_what_the_shadow_lacks_from_the_stopped_store() {
     old.commit_offset("G", "T", 0, 0).await;
     old.send("T", 0, &separated("DELAY=1;"), "delayed").await;
     source.broker(0).stop().await;
+    let doctor = async || mqadmin.run("doctor --quick --min-brokers 2 --json").await.stdout;
+    source.wait("the advice", async || doctor().await.contains(REPEAT_ADVICE).then_some(())).await;
     shadow.broker(0).start().await;
     mqadmin.ok(&promote).await;
     shadow.broker(0).kill();
@@ -99,6 +104,7 @@ async fn producers_return_to_a_synchronous_master_when_it_has_a_slave() {
     source.broker(0).kill();
     assert!(source.mqadmin().exits(3, &format!("{promote} --wait 0s")).await.stderr.contains("1 more slave"));
     source.wait("a read-only route", async || permission(&source).await.filter(|it| *it == 4)).await;
+    assert!(source.mqadmin().wait_for_finding("not-writable").await.contains(REPEAT_ADVICE));
     source.broker(1).start().await;
     assert!(source.mqadmin().ok(&format!("{promote} --json")).await.stdout.contains("SYNC_FLUSH"));
     source.wait("a writable route", async || permission(&source).await.filter(|it| *it == 6)).await;
