@@ -6,8 +6,8 @@
 
 mod common;
 
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Stdio;
 
@@ -15,6 +15,7 @@ use common::{LIMIT, TestClient, lite, message, number, pull, set};
 use remoting::{Command, RequestCode, ResponseCode, SerializeType};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_cluster::Cluster;
 use test_support::{Process, eventually};
 
 const WAIT_MILLIS: i64 = 600_000;
@@ -418,4 +419,21 @@ async fn lite_topics_are_limited_to_what_a_group_can_consume() {
     lite::consume_wildcard(&peer, "G", created + 1).await;
     println!("{}", broker.memory());
     broker.assert_healthy().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_that_is_closed_for_memory_is_logged() {
+    let mut cluster = Cluster::builder().without_starting_brokers().await;
+    // With this cap, the frames of all peers may take 64 MiB.
+    cluster.broker(0).set_ulimit(&format!("-d {}", 512 << 10));
+    cluster.start_brokers().await;
+    let mut unfinished = vec![0; 3 << 20];
+    unfinished[..8].copy_from_slice(&[4_u32 << 20, 100].map(u32::to_be_bytes).concat());
+    let mut sockets = Vec::from_iter((0..32).map(|_| TcpStream::connect(cluster.addr(0)).unwrap()));
+    // The broker closes some of the connections during the write.
+    sockets.iter_mut().for_each(|socket| _ = socket.write_all(&unfinished));
+    for reason in ["unfinished frames of all peers exceed the memory limit", "memory is short"] {
+        let is_logged = || cluster.log(0).lines().any(|line| line.contains("WARN") && line.contains(reason));
+        cluster.wait(reason, async || is_logged().then_some(())).await;
+    }
 }

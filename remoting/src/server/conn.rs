@@ -249,7 +249,7 @@ impl Task {
             since.store(self.conn.0.now(), Ordering::Relaxed);
         }
         if !self.held.set(self.rest.capacity()) {
-            self.refuse("unfinished frames of all peers exceed the memory limit");
+            self.close_for_memory();
         }
     }
 
@@ -257,7 +257,7 @@ impl Task {
     fn reserve(&mut self) -> bool {
         let room = self.room();
         if !self.held.set(self.rest.len() + room) {
-            self.refuse("unfinished frames of all peers exceed the memory limit");
+            self.close_for_memory();
             return false;
         }
         self.rest.reserve(room);
@@ -398,6 +398,14 @@ impl Task {
     fn refuse_loudly(&self, what: &str) {
         tracing::warn!(peer = %self.conn.0.peer, "refusing a connection: {what}");
         self.refuse(what);
+    }
+
+    /// The log limits the rate of each statement, so this one is separate from that of [`Task::refuse_loudly`].
+    #[cold]
+    fn close_for_memory(&self) {
+        let reason = "unfinished frames of all peers exceed the memory limit";
+        tracing::warn!(peer = %self.conn.0.peer, "closing a connection: {reason}");
+        self.refuse(reason);
     }
 
     /// Answers a request that does not reach its handler.

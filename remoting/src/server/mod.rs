@@ -203,7 +203,7 @@ impl Server {
                 self.options.budget.refused.idle.fetch_add(1, Ordering::Relaxed);
                 conn.close();
             } else if short && conn.0.stalled() > self.options.budget.stall_limit() {
-                tracing::debug!(peer = %conn.peer(), "closing a connection: memory is short and it makes no progress");
+                tracing::warn!(peer = %conn.peer(), "closing a connection: memory is short and it makes no progress");
                 self.options.budget.refused.stuck.fetch_add(1, Ordering::Relaxed);
                 conn.close();
             }
