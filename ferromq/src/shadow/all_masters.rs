@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::MessageStoreConfig;
-use config::properties::Properties;
 use config::replace::replace;
 use controller::admin::Admin;
 use program::{Lines, Signals};
 use remoting::client::{Client, ClientOptions};
 
-use super::file::{CONFIG_FILE, ShadowFile, explain};
-use super::{DEFAULT_LISTEN_PORT, Flags, directory_name};
+use super::file::{CONFIG_FILE, ShadowFile, explain, read_keys};
+use super::{DEFAULT_LISTEN_PORT, Flags, directory_name, service};
 use crate::child::{Child, stop_all};
 use crate::options::{Setups, reachable};
 
@@ -37,7 +36,7 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if dir.join(CONFIG_FILE).exists() {
         return Err(format!("{} is the store of one shadow; add -b, or choose another --store", dir.display()).into());
     }
-    let common = ShadowFile::new(flags, dir.clone(), read_common_keys(&dir)?)?;
+    let common = ShadowFile::new(flags, dir.clone(), read_keys(&dir.join(COMMON_FILE))?.unwrap_or_default())?;
     let setups = common.validate()?;
     replace(&dir.join(COMMON_FILE), &common.keys.to_bytes())?;
     program::runtime()?.block_on(async {
@@ -45,7 +44,7 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         let mut signals = Signals::listen()?;
         let namesrv = namesrv::start(setups.namesrv.clone()).await?;
         let result = tokio::select! {
-            result = supervise(flags, &dir, setups, &namesrv, &mut shadows, output) => result,
+            result = supervise(flags, &common, setups, &namesrv, &mut shadows, output) => result,
             () = signals.next() => Ok(()),
         };
         tokio::select! {
@@ -54,15 +53,6 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         }
         result
     })
-}
-
-fn read_common_keys(dir: &Path) -> Result<Properties, String> {
-    let file = dir.join(COMMON_FILE);
-    match std::fs::read(&file) {
-        Ok(bytes) => Properties::parse(&bytes).map_err(|error| format!("{}: {error}", file.display())),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Properties::default()),
-        Err(error) => Err(format!("{}: {error}", file.display())),
-    }
 }
 
 /// Returns a shadow for each master of the cluster, and for each copy that `dir` already has.
@@ -81,8 +71,7 @@ async fn plan(flags: &Flags, dir: &Path, setups: &Setups) -> Result<Vec<Shadow>,
     if let Some(name) = sizes.keys().find(|name| name.contains('/')) {
         return Err(format!("{name} cannot be the name of a directory; copy that master with -b and --store").into());
     }
-    // The link shows that a service runs this shadow.
-    sizes.retain(|name, _| !dir.join(directory_name(name)).join(CONFIG_FILE).is_symlink());
+    sizes.retain(|name, _| service::saved_file(&dir.join(directory_name(name))).is_none());
     if sizes.is_empty() {
         return Err(format!("{} knows no master that needs a shadow", flags.namesrv).into());
     }
@@ -122,7 +111,7 @@ fn check_space(needed: u64, used: u64, free: u64, store: &MessageStoreConfig) ->
 /// Starts the shadows and the console, and reports each shadow that exits. Returns only with an error.
 async fn supervise(
     flags: &Flags,
-    dir: &Path,
+    common: &ShadowFile<'_>,
     mut setups: Setups,
     namesrv: &namesrv::Running,
     shadows: &mut [Shadow],
@@ -131,7 +120,8 @@ async fn supervise(
     setups.link(namesrv.addr());
     let console = setups.console.as_ref().map(|plan| plan.settings(&setups.broker).map(|it| (plan, it))).transpose()?;
     let (address, host) = (reachable(namesrv.addr()), &setups.namesrv.netty_server.bind_address);
-    let common = Vec::from_iter(read_common_keys(dir)?.entries().map(|it| format!("{}={}", it.key, it.value)));
+    let dir = &common.store;
+    let common = Vec::from_iter(common.keys.entries().map(|it| format!("{}={}", it.key, it.value)));
     for Shadow { name, port, process } in shadows.iter_mut() {
         let store = dir.join(directory_name(name));
         // The operator may have edited the file of an existing shadow.

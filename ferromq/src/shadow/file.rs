@@ -33,13 +33,9 @@ impl<'a> ShadowFile<'a> {
             let mut entries = std::fs::read_dir(&store).into_iter().flatten().flatten();
             entries.any(|it| it.file_name() != "lost+found" && it.file_name() != CANDIDATE_FILE)
         };
-        let keys = match std::fs::read(&file) {
-            Ok(bytes) => Properties::parse(&bytes).map_err(|error| format!("{}: {error}", file.display()))?,
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(format!("{}: {error}", file.display()).into());
-            }
-            Err(_) if is_used() => return Err(format!("{shown} is neither empty nor the store of a shadow").into()),
-            Err(_) => Properties::default(),
+        let keys = match read_keys(&file)? {
+            None if is_used() => return Err(format!("{shown} is neither empty nor the store of a shadow").into()),
+            keys => keys.unwrap_or_default(),
         };
         if let Some(other) = keys.get("brokerName").filter(|other| other.trim() != name) {
             return Err(format!("{shown} is the shadow of {other}; choose another --store").into());
@@ -121,6 +117,15 @@ impl<'a> ShadowFile<'a> {
         }
         setups.broker.check_supported()?;
         Ok(setups)
+    }
+}
+
+/// Returns the keys of a file, or `None` if it does not exist.
+pub(super) fn read_keys(file: &Path) -> Result<Option<Properties>, String> {
+    match std::fs::read(file) {
+        Ok(bytes) => Properties::parse(&bytes).map(Some).map_err(|error| format!("{}: {error}", file.display())),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{}: {error}", file.display())),
     }
 }
 

@@ -9,6 +9,7 @@ mod service;
 
 use std::error::Error;
 use std::ffi::OsString;
+use std::io::ErrorKind;
 use std::net::ToSocketAddrs;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -67,7 +68,22 @@ struct Flags {
 }
 
 pub(crate) fn main(arguments: Vec<OsString>) -> ExitCode {
-    Program { log: "warn,shadow=info,audit=info", wrong_flags: 2, failed: 1 }.run_with(arguments, run)
+    Program { log: "warn,shadow=info,audit=info", wrong_flags: 2, failed: 1 }
+        .run_with(arguments, |flags, output| run(flags, output).map_err(explain_used_port))
+}
+
+/// Adds a remedy if a port is in use, as the default ports are beside another trial.
+fn explain_used_port(error: Box<dyn Error>) -> Box<dyn Error> {
+    match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(namesrv::StartError::Listen { source, .. }), _)
+        | (_, Some(broker::StartError::Listen { source, .. }))
+            if source.kind() == ErrorKind::AddrInUse =>
+        {
+            format!("{error}\nIf another shadow runs here, choose other ports with --namesrv-port and --listen-port.")
+                .into()
+        }
+        _ => error,
+    }
 }
 
 fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
@@ -80,7 +96,7 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if let Some(target) = &flags.save_config {
         return service::save(&flags, file, target, output);
     }
-    if let Ok(target) = file.path().read_link() {
+    if let Some(target) = service::saved_file(&file.store) {
         return Err(format!("this store belongs to a service; start it with `mqbroker -c {}`", target.display()).into());
     }
     let setups = file.save()?;

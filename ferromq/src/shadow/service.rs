@@ -5,7 +5,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use config::BrokerSetup;
 use config::replace::{beside, replace};
@@ -13,10 +13,25 @@ use program::Lines;
 use store::lock::StoreLock;
 
 use super::Flags;
-use super::file::{ShadowFile, credentials};
+use super::file::{CONFIG_FILE, ShadowFile, credentials};
 
 /// The file has the password of an admin account.
 const OWNER_ONLY: u32 = 0o600;
+/// This comment distinguishes the file of a service from one to which an operator has linked `shadow.conf`.
+const SERVICE_COMMENT: &str = "# Keep this line: it tells `ferromq shadow` that mqbroker runs this store.";
+
+/// Returns the file that [`save`] has written for the shadow in `store`.
+pub(super) fn saved_file(store: &Path) -> Option<PathBuf> {
+    let target = store.join(store.join(CONFIG_FILE).read_link().ok()?);
+    // Only the user of the service can read its file.
+    let is_saved =
+        fs::read(&target).map_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied, |it| has_comment(&it));
+    is_saved.then_some(target)
+}
+
+fn has_comment(content: &[u8]) -> bool {
+    String::from_utf8_lossy(content).contains(SERVICE_COMMENT)
+}
 
 pub(super) fn save(
     flags: &Flags,
@@ -49,6 +64,10 @@ pub(super) fn save(
         value.filter(|_| !chosen(key)).inspect(|value| file.keys.set(key, value));
     }
     file.complete()?;
+    let mut content = file.keys.to_bytes();
+    if !has_comment(&content) {
+        content.extend(format!("\n{SERVICE_COMMENT}\n").bytes());
+    }
     let write = || -> io::Result<()> {
         if !is_own && target.exists() {
             let copy = beside(&target, ".before-shadow");
@@ -57,7 +76,7 @@ pub(super) fn save(
         }
         File::options().create(true).append(true).mode(OWNER_ONLY).open(&target)?;
         fs::set_permissions(&target, Permissions::from_mode(OWNER_ONLY))?;
-        replace(&target, &file.keys.to_bytes())?;
+        replace(&target, &content)?;
         // A promotion changes only one file, and a second one would start the master as a shadow again.
         if target.canonicalize().ok() != file.path().canonicalize().ok() {
             _ = fs::remove_file(file.path());

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
@@ -70,6 +70,9 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
     assert_eq!(shadows.stop("INT"), Some(0));
 
     drop((first, second));
+    // An operator's own link does not make the shadow a service.
+    fs::rename(dir.join("shadows/shadow-b/shadow.conf"), dir.join("linked.conf")).unwrap();
+    symlink(dir.join("linked.conf"), dir.join("shadows/shadow-b/shadow.conf")).unwrap();
     let shadows = start_shadow(dir, &flags);
     assert_whole_topic(&shadows);
     assert_eq!(shadows.stop("TERM"), Some(0));
@@ -81,6 +84,20 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
     let trial = command(dir, &format!("shadow -n {source} -b a --store shadows/shadow-a")).output().unwrap();
     assert!(String::from_utf8(trial.stderr).unwrap().contains("belongs to a service"));
     assert!(!start_shadow(dir, &flags).banner.contains("(a)"), "the service owns that shadow now");
+}
+
+#[test]
+fn a_second_trial_names_the_options_for_other_ports() {
+    let dir = tempfile::tempdir().unwrap();
+    let master = start_master(dir.path(), "a", "");
+    let flags = format!("-n {} -b a", master.says("name server"));
+    let first = start_shadow(dir.path(), &format!("{flags} --listen-port 0"));
+    let used = first.says("name server").rsplit(':').next().unwrap();
+    for (namesrv, broker) in [(used, "0"), ("0", used)] {
+        let line = format!("shadow {flags} --store second --namesrv-port {namesrv} --listen-port {broker}");
+        let error = String::from_utf8(command(dir.path(), &line).output().unwrap().stderr).unwrap();
+        assert!(error.contains("--namesrv-port and --listen-port"), "{error}");
+    }
 }
 
 #[test]
