@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use broker::warnings::{before_start, unsafe_failover};
 use config::load::{LoadError, Warning};
-use config::setup::addresses;
+use config::setup::{addresses, is_loopback};
 use config::{BadValue, BrokerSetup, Config, ConsoleConfig, NamesrvSetup, PeerConfig, ProxySetup};
 use program::check::Report;
 use structopt::StructOpt;
@@ -134,7 +134,10 @@ impl Options {
         if namesrv.file.is_none() {
             namesrv.tls = broker.tls.clone();
             namesrv.netty_client.use_tls = broker.netty_client.use_tls;
-            for key in [PeerConfig::DIRECTORY_KEY, PeerConfig::CERTIFICATE_KEY] {
+            let implied = PeerConfig::from_properties(&broker.properties).implied_tls_keys();
+            for key in
+                implied.iter().map(|(key, _)| *key).chain([PeerConfig::DIRECTORY_KEY, PeerConfig::CERTIFICATE_KEY])
+            {
                 broker.properties.get(key).inspect(|value| namesrv.properties.set(key, value));
             }
         }
@@ -167,9 +170,7 @@ impl Options {
             // The variable NAMESRV_ADDR usually names the source.
             broker.broker.namesrv_addr = broker.properties.get("namesrvAddr").map(str::to_owned);
         }
-        let is_loopback =
-            |host: &&String| *host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-        if let Some(address) = self.bind.as_ref().filter(is_loopback) {
+        if let Some(address) = self.bind.as_ref().filter(|host| is_loopback(host)) {
             // Replication and metrics stay on this host too, unless their own keys name another address.
             if broker.properties.get("brokerIP2").is_none() && !self.set.iter().any(|it| it.starts_with("brokerIP2")) {
                 broker.broker.broker_ip2.clone_from(address);
@@ -264,7 +265,8 @@ pub(crate) fn set(broker: &mut BrokerSetup, console: &mut ConsoleConfig, pair: &
         return Ok(());
     }
     if key == "brokerName" {
-        // The store's own name applies only if the properties have none.
+        // The store's own name applies only if the properties have none. Other keys stay out of the properties, because
+        // `updateBrokerConfig` saves those in the operator's file, and a flag may hold a password.
         broker.properties.set(key, value);
     }
     let known = [
@@ -319,6 +321,7 @@ mod tests {
         assert_eq!(one.broker.store.store_path_root_dir, "/from/file");
         assert_eq!((one.broker.netty_server.listen_port, one.broker.broker.listen_port), (20911, 20911));
         assert_eq!((one.broker.broker.broker_name.as_str(), one.broker.store.max_message_size), ("b", 5));
+        assert_eq!(one.broker.properties.get("maxMessageSize"), None, "an update would save the flag in the file");
         one.link("0.0.0.0:5".parse().unwrap());
         assert_eq!(one.broker.broker.namesrv_addr.as_deref(), Some("127.0.0.1:5;other:1"));
         let two = setups(&["-c", conf, "--store", "/s", "--bind", "127.0.0.1", "--advertise", "10.0.0.9"]).unwrap();

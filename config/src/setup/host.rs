@@ -12,6 +12,12 @@ pub fn is_host(text: &str) -> bool {
     text.len() <= MAX_HOST_LEN && (ip_address(text).is_some() || !is_numeric && is_name(text))
 }
 
+/// Whether a host is `localhost` or a loopback address. An IPv6 address may have brackets.
+#[doc(hidden)]
+pub fn is_loopback(host: &str) -> bool {
+    host == "localhost" || ip_address(host).is_some_and(|ip| ip.is_loopback())
+}
+
 /// Parses an IP address. An IPv6 address may have brackets and a zone, as in `[fe80::1%eth0]`.
 pub(super) fn ip_address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
@@ -28,6 +34,12 @@ fn is_name(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_loopback_host_has_several_spellings() {
+        assert_eq!(["localhost", "127.0.0.2", "::1", "[::1]"].map(is_loopback), [true; 4]);
+        assert_eq!(["", "mq", "0.0.0.0", "192.0.2.1"].map(is_loopback), [false; 4]);
+    }
 
     #[test]
     fn a_host_is_a_name_or_an_address_without_a_port() {

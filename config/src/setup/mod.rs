@@ -21,6 +21,8 @@ pub use access::{check_directory, check_file};
 pub use broker::{AddressServer, BROKER_PORT, BrokerSetup};
 pub use controller::ControllerSetup;
 pub use host::is_host;
+#[doc(hidden)]
+pub use host::is_loopback;
 pub use namesrv::{NAMESRV_PORT, NamesrvSetup};
 
 /// A combination of values that a server refuses to start with. The texts are Java's.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use config::setup::addresses;
+use config::setup::{addresses, is_loopback};
 use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig};
 use remoting::body::shadow::PromotionPlan;
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
-use super::settings::is_loopback;
 use super::{SourceSettings, differences};
 use crate::metadata::store_origin::StoreOrigin;
 

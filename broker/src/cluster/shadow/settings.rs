@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 
-use config::setup::{addresses, is_address};
+use config::setup::{addresses, is_address, is_loopback};
 use remoting::body::shadow::SOURCE_SETTINGS_FILE;
 use serde::{Deserialize, Serialize};
 
@@ -80,10 +79,6 @@ impl SourceSettings {
     pub(super) fn origin(&self) -> StoreOrigin {
         if self.version.starts_with("V4_") { StoreOrigin::RocketMq4 } else { StoreOrigin::Current }
     }
-}
-
-pub(super) fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[test]

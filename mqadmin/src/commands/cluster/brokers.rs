@@ -1,10 +1,10 @@
 //! The list of brokers with their load.
 
 use std::fmt::Display;
-use std::net::IpAddr;
 
 use admin::brokers::{DayTotals, RequestQueue, RuntimeStats, TimerStats};
 use admin::{Broker, PerBroker, Replicas, Target, time};
+use config::setup::is_loopback;
 
 use super::watch::{INTERVAL, repeat};
 use super::{UNKNOWN, or_unknown};
@@ -33,18 +33,15 @@ async fn list(context: &Context) -> Result<(), Failure> {
         if context.has("m") { print_totals(out, &outcomes) } else { print_load(out, &outcomes) }
     })?;
     // The health check of a name server's container lists the brokers, and cannot reach their loopback addresses.
-    if !outcomes.failures().all(|(broker, error)| error.is_unreachable() && is_loopback(&broker.address)) {
+    if !outcomes.failures().all(|(broker, error)| {
+        error.is_unreachable() && broker.address.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host))
+    }) {
         return Failure::unless_complete(&outcomes);
     }
     for (broker, error) in outcomes.failures() {
         context.warn(format_args!("{error}. {} is down, or its loopback address belongs to another host", broker.name));
     }
     Ok(())
-}
-
-fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 fn print_totals(out: &mut Out, outcomes: &PerBroker<RuntimeStats>) {
