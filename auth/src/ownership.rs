@@ -42,12 +42,8 @@ pub(crate) fn authorize_topic(
     account.authorize(address, [need])?;
 
     let rights = account.rights();
-    // A wildcard must not lead around a denial.
-    let authorize_all_topics = || {
-        let all = Need { name: None, ..need };
-        account.authorize(address, [all])?;
-        [all, group(None)].into_iter().try_for_each(|all| rights.check_no_denial(account.name(), address, all))
-    };
+    let authorize_all_topics =
+        || rights.check_all_topics(account.name(), address, [Need { name: None, ..need }, group(None)]);
     let Some(name) = need.name else {
         // A list of names shows no messages.
         return if need.actions == [Action::List] { Ok(()) } else { authorize_all_topics() };

@@ -65,8 +65,19 @@ impl Rights {
         Ok(())
     }
 
+    /// Checks access to the messages of all topics. A wildcard must not lead around the denial of a topic or a group.
+    pub(crate) fn check_all_topics(
+        &self,
+        user: &str,
+        address: IpAddr,
+        [topics, groups]: [Need<'_>; 2],
+    ) -> Result<(), Refusal> {
+        self.check(user, address, [topics])?;
+        [topics, groups].into_iter().try_for_each(|all| self.check_no_denial(user, address, all))
+    }
+
     /// Rejects `need` if its actions are denied for any resource of its kind.
-    pub(crate) fn check_no_denial(&self, user: &str, address: IpAddr, need: Need<'_>) -> Result<(), Refusal> {
+    fn check_no_denial(&self, user: &str, address: IpAddr, need: Need<'_>) -> Result<(), Refusal> {
         let rules = [&self.custom, &self.default].into_iter().flat_map(|rules| rules.literal.iter().chain(&rules.wide));
         for rule in rules.filter(|rule| rule.decision == Decision::Deny && rule.kind == need.kind) {
             // A name that the rule covers. Another rule may still take precedence.

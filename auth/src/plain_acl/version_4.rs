@@ -81,8 +81,9 @@ impl PlainAcl {
             let (name, any_address) = (user.username.as_str(), std::net::Ipv4Addr::UNSPECIFIED.into());
             normal.push(name);
             let (rights, needs) = (Rights::new(&with_implied(rules)), all_resources(&[Action::Get]));
-            let has_denial = needs.iter().any(|need| rights.check_no_denial(name, any_address, *need).is_err());
-            if has_denial || rights.check(name, any_address, needs).is_err() {
+            if rights.check_all_topics(name, any_address, needs).is_err()
+                || rights.check(name, any_address, needs).is_err()
+            {
                 not_monitoring.push(name);
             }
         }
