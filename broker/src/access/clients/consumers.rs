@@ -352,21 +352,17 @@ impl Consumers {
         })
     }
 
-    /// Returns the members of a group, each with the subscriptions of its own latest heartbeat.
-    /// The further connections of a client through replicas are left out.
-    pub(crate) fn subscribers(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>)> {
+    /// Returns the members of a group, each with the subscriptions of its own latest heartbeat, and with the host of the
+    /// replica that forwards its requests.
+    pub(crate) fn subscribers(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>, Option<IpAddr>)> {
         let table = self.table.read();
         let Some(group) = table.groups.get(group) else { return Vec::new() };
-        // A client can reach the master both directly and through replicas, but it has only one connection on each path.
-        let mut by_client = BTreeMap::<&str, BTreeMap<_, Vec<_>>>::new();
-        for (conn, member) in &group.members {
-            let replica = group.details.get(conn).and_then(|details| details.replica);
-            by_client.entry(&member.client.id).or_default().entry(replica).or_default().push(*conn);
-        }
-        let busiest_paths = by_client.into_values().filter_map(|paths| paths.into_values().rev().max_by_key(Vec::len));
-        let listed: BTreeSet<u64> = busiest_paths.flatten().collect();
-        let members = group.members.iter().filter(|(conn, _)| listed.contains(conn));
-        members.map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn))).collect()
+        let replica = |conn| group.details.get(conn).and_then(|details| details.replica);
+        group
+            .members
+            .iter()
+            .map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn), replica(conn)))
+            .collect()
     }
 
     /// Records that the member's connection comes from a replica, which forwards the requests of a client.
