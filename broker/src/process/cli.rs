@@ -73,7 +73,11 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
             }
         });
     }
-    let (setup, proxy) = read(&flags)?;
+    let (mut setup, proxy) = read(&flags)?;
+    if args.print_config_item || args.print_important_config {
+        // Both lists show the name that startup would choose.
+        check::keep_broker_name(&mut setup);
+    }
     if args.print_config_item {
         output.print(setup.print(false));
         let setup = with_flags(setup, proxy.as_ref(), args);
@@ -91,9 +95,7 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
 fn read(Flags { args, proxy_file, .. }: &Flags) -> Result<(BrokerSetup, Option<ProxySetup>), LoadError> {
     let (proxy, of_proxy) = args.enable_proxy.then(|| ProxySetup::read(proxy_file.as_deref())).transpose()?.unzip();
     let file = args.config_file.first().cloned().or_else(|| broker_file_of(proxy.as_ref()?));
-    let (mut setup, of_file) = BrokerSetup::read(file.as_deref())?;
-    // `-p` prints the name too.
-    check::keep_broker_name(&mut setup);
+    let (setup, of_file) = BrokerSetup::read(file.as_deref())?;
     let of_files = of_proxy.iter().flatten().chain(&of_file).map(ToString::to_string).chain(setup.warnings());
     let of_files = of_files.chain(warnings::unsafe_failover(&setup));
     for warning in of_files.chain(args.warnings()).chain(warnings::before_start(&setup.store)) {

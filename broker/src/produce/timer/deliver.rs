@@ -264,7 +264,7 @@ impl TimerJob<'_> {
             return Ok(());
         }
         let (topic, counted) = (real_topic(&view), i64::from(position.is_some()));
-        if !overrides.recalled.is_empty() && is_recalled(&overrides.recalled, &view) {
+        if is_recalled(&overrides.recalled, &view) {
             self.timer.count_waiting(topic, &view, -counted);
             return Ok(());
         }
@@ -403,7 +403,10 @@ fn has_late_recall(timer: &Timer, view: &RecordView<'_>, now: i64) -> bool {
 /// A recall names the message by its id, or by its topic and its id. The broker that has written it may have had another
 /// `appendTopicForTimerDeleteKey`, and RocketMQ 5.3.3 always writes the topic.
 pub(super) fn is_recalled(recalled: &HashSet<Vec<u8>>, view: &RecordView<'_>) -> bool {
-    let Some(id) = view.uniq_key().filter(|_| !recalled.is_empty()) else { return false };
+    if recalled.is_empty() {
+        return false;
+    }
+    let Some(id) = view.uniq_key() else { return false };
     let topic = real_topic(view);
     [id, &format!("{topic}+{id}")].iter().any(|key| recalled.contains(&recall_key(topic, key.as_bytes())))
 }

@@ -155,8 +155,8 @@ pub struct MasterClient {
     client: Client,
     /// Whether the last table came in pages. Otherwise the question for its version returns all of it.
     has_pages: AtomicBool,
-    /// The body of the last consumer offsets.
-    last_offsets: Mutex<Bytes>,
+    /// The body of the last consumer offsets, and its CRC-32.
+    last_offsets: Mutex<(Bytes, u32)>,
 }
 
 /// The counters of a broker that show whether its clients are active.
@@ -210,7 +210,7 @@ impl MasterClient {
 
     /// Returns the CRC-32 of the consumer offsets that were received last.
     pub(super) fn offsets_checksum(&self) -> u32 {
-        crc32fast::hash(&self.last_offsets.lock())
+        self.last_offsets.lock().1
     }
 
     async fn version<T: Paged>(&self, addr: &str) -> Result<DataVersion, SyncError> {
@@ -265,11 +265,14 @@ impl MasterClient {
     pub(crate) async fn offsets_with_lite(&self, addr: &str) -> Result<(OffsetTables, LiteOffsetList), SyncError> {
         let request = || Command::request(RequestCode::GET_ALL_CONSUMER_OFFSET);
         let known = self.last_offsets.lock().clone();
-        let first = request().field(LITE_PAGED_FIELD, true).field(KNOWN_CHECKSUM_FIELD, crc32fast::hash(&known));
+        let first = request().field(LITE_PAGED_FIELD, true).field(KNOWN_CHECKSUM_FIELD, known.1);
         let response = self.call(addr, first, PAGE_TIMEOUT).await?;
-        let body = if response.get(KNOWN_CHECKSUM_FIELD).is_some() { known } else { response.body.clone() };
+        let (body, checksum) = match response.get(KNOWN_CHECKSUM_FIELD) {
+            Some(_) => known,
+            None => (response.body.clone(), crc32fast::hash(&response.body)),
+        };
         let tables = fastjson::from_slice::<Option<_>>(&body)?.ok_or(SyncError::Partial)?;
-        *self.last_offsets.lock() = body;
+        *self.last_offsets.lock() = (body, checksum);
         let (mut lite, deadline) = (LiteOffsetList::default(), Instant::now() + TABLE_TIMEOUT);
         while response.get(LITE_PAGED_FIELD).is_some() {
             let (group, topic) = lite.last().unwrap_or_default();
