@@ -46,7 +46,7 @@ pub struct Audit {
     pub(crate) name_server_panics: BTreeMap<String, String>,
     /// The certificate that expires first, by the address of its name server.
     pub(crate) name_server_certificates: BTreeMap<String, String>,
-    /// The same for the controllers.
+    /// The certificate that expires first, by the address of its controller.
     pub(crate) controller_certificates: BTreeMap<String, String>,
     /// A sentence about each pair of brokers that claim one name and id.
     pub(crate) conflicts: BTreeSet<String>,

@@ -154,7 +154,7 @@ mod tests {
     use crate::tls::{ClientSettings, ServerSettings};
 
     /// The tests check at 2030-01-01.
-    const NOW: Duration = Duration::from_secs(1_893_456_000);
+    const CHECK_TIME_SINCE_EPOCH: Duration = Duration::from_secs(1_893_456_000);
 
     fn authority(name: &str, expiry: (i32, u8, u8)) -> (String, Issuer<'static, KeyPair>) {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
@@ -180,7 +180,12 @@ mod tests {
         let server = ServerSettings { identity, trusted, client_certificate, ..ServerSettings::default() };
         #[allow(deprecated, reason = "ring has no post-quantum algorithms, but builds without CMake")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let found = examine(&Settings { server, client, ..Settings::default() }, &provider, UNIX_EPOCH + NOW).unwrap();
+        let found = examine(
+            &Settings { server, client, ..Settings::default() },
+            &provider,
+            UNIX_EPOCH + CHECK_TIME_SINCE_EPOCH,
+        )
+        .unwrap();
         assert_eq!(found.expiries.len(), 2);
         found.warnings.iter().map(|warning| warning.replace(&format!("{}/", dir.path().display()), "")).collect()
     }

@@ -114,7 +114,7 @@ impl Confirmed {
     }
 }
 
-/// Marks the log as incomplete if it may have lost acknowledged messages that were not fsynced. To be called before the
+/// Marks the log as incomplete if it may have lost acknowledged messages that were not fsynced. Startup calls it before the
 /// store is opened, which erases the traces of the last shutdown.
 ///
 /// # Errors
@@ -131,7 +131,7 @@ pub(crate) fn note_power_loss(config: &MessageStoreConfig) -> Result<(), StoreEr
     ConfirmedFile::open_with(config, |before| Confirmed { is_complete: false, ..before }).map(drop)
 }
 
-/// To be called before a master without controllers accepts a message.
+/// A master without controllers calls this before it accepts a message.
 ///
 /// # Errors
 /// The disk.

@@ -82,7 +82,7 @@ pub(super) struct RoutedGroup {
 }
 
 pub(super) struct SourceClient {
-    /// The one that has last known the master comes first.
+    /// The name server that has last known the master comes first.
     name_servers: Mutex<Vec<String>>,
     broker_name: String,
     unsigned: Client,

@@ -4,7 +4,7 @@ use super::machine::Network;
 use super::{STANDBY_GUIDE, follow, follow_text, section};
 use crate::page;
 
-const STANDBY: usize = 4;
+const STANDBY_MACHINE: usize = 4;
 const START_ALL: &str = "systemctl start ferromq-namesrv ferromq-controller ferromq-broker";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -28,27 +28,27 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     if variant == Variant::Secured {
         follow(&mut network, "secure-cluster.md");
         let variables = network.run_ok(1, "export -p | grep 'ROCKETMQ_\\|JAVA_OPT_EXT'");
-        network.run_ok(STANDBY, &format!("scp -r 10.0.0.1:/etc/ferromq/tls /etc/ferromq/\n{variables}"));
+        network.run_ok(STANDBY_MACHINE, &format!("scp -r 10.0.0.1:/etc/ferromq/tls /etc/ferromq/\n{variables}"));
     }
-    network.run_ok(STANDBY, "export NAMESRV_ADDR=10.0.0.4:9876");
+    network.run_ok(STANDBY_MACHINE, "export NAMESRV_ADDR=10.0.0.4:9876");
     follow_section(&mut network, "Start the standby");
     follow_section(&mut network, "Monitor");
-    network.run_ok(STANDBY, "systemctl stop ferromq-broker");
+    network.run_ok(STANDBY_MACHINE, "systemctl stop ferromq-broker");
     send(&mut network, 1, "orders", "diverged");
     network.lose(1..=3);
     network.run_ok(
-        STANDBY,
+        STANDBY_MACHINE,
         "systemctl start ferromq-broker\nuntil mqadmin brokerStatus -b 10.0.0.4:10911; do sleep 0.2; done",
     );
     follow_section(&mut network, "Promote");
-    network.run_ok(STANDBY, "mqadmin updateTopic -b 10.0.0.4:10911 -t late");
-    send(&mut network, STANDBY, "orders", "in-the-disaster");
-    send(&mut network, STANDBY, "late", "new-topic");
+    network.run_ok(STANDBY_MACHINE, "mqadmin updateTopic -b 10.0.0.4:10911 -t late");
+    send(&mut network, STANDBY_MACHINE, "orders", "in-the-disaster");
+    send(&mut network, STANDBY_MACHINE, "late", "new-topic");
 
     network.order = order;
     if variant == Variant::PowerReturns {
         order.into_iter().for_each(|machine| _ = network.run_ok(machine, START_ALL));
-        for machine in [1, STANDBY] {
+        for machine in [1, STANDBY_MACHINE] {
             network.run_ok(
                 machine,
                 "until (mqadmin doctor --quick --json || true) | grep duplicate-broker; do sleep 1; done",
