@@ -519,6 +519,13 @@ async fn requests_that_a_slave_refuses_or_serves() {
     assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9);
     group.copy().await;
     assert_eq!(number(&slave.call(committed("G", "T1")).await, "offset"), 9, "the master has no offset of the group");
+
+    // The offset of a group that the master lacks is served until the next copy.
+    slave.create_group("SlaveOnly").await;
+    assert_eq!(slave.call(commit("SlaveOnly", "T1", 7)).await.code, 0);
+    assert_eq!(slave.offset("SlaveOnly", "T1", 0).await, Some(7));
+    group.copy().await;
+    assert_ne!(slave.offset("SlaveOnly", "T1", 0).await, Some(7));
     group.stop().await;
 }
 
