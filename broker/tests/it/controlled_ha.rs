@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -373,7 +372,7 @@ async fn wrong_epochs_do_not_hide_a_difference() {
         let dir = new_dir();
         let archive =
             Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../compat-tests/golden/stores/{name}.tar.gz"));
-        assert!(Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive).status().unwrap().success());
+        test_support::unpack_store(&archive, dir.path());
         dir
     };
     let master = Node::start(unpack("controller_diverged_master"), 0).await;

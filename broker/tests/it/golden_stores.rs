@@ -6,7 +6,6 @@ use crate::common::{TestClient, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command as Process;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use broker::Running;
@@ -48,7 +47,7 @@ impl Recorded {
         let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/golden/stores");
         let dir = tempfile::tempdir().unwrap();
         let archive = stores.join(format!("{name}.tar.gz"));
-        assert!(Process::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive).status().unwrap().success());
+        test_support::unpack_store(&archive, dir.path());
         let manifest = serde_json::from_slice(&fs::read(stores.join(format!("{name}.json"))).unwrap()).unwrap();
         Recorded { dir, name, manifest }
     }

@@ -2,7 +2,6 @@
 //! consume queue extension.
 
 use std::path::Path;
-use std::process::Command as Process;
 
 use crate::common::{TestBroker, TestClient, json, number, pull, records, set};
 use config::BrokerSetup;
@@ -313,7 +312,7 @@ async fn the_store_of_a_java_broker_with_filter_bits() {
     let dir = tempfile::tempdir().unwrap();
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/golden/stores");
     let archive = golden.join("sql_filter_ext.tar.gz");
-    assert!(Process::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive).status().unwrap().success());
+    test_support::unpack_store(&archive, dir.path());
     let truth: Value = serde_json::from_slice(&std::fs::read(golden.join("sql_filter_ext.json")).unwrap()).unwrap();
     let setup = crate::common::setup(&dir.path().join("store"), |setup| {
         with_filters(setup);

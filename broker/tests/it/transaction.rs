@@ -2,7 +2,6 @@
 //! Java's.
 
 use std::path::Path;
-use std::process::Command as Process;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::common::{LIMIT, TestBroker, TestClient, end_transaction, message, number, pull, set};
@@ -700,8 +699,7 @@ fn unpack(dir: &Path) {
     let unpacked = dir.join("unpacked");
     std::fs::create_dir(&unpacked).unwrap();
     let archive = stores.join("transaction.tar.gz");
-    let status = Process::new("tar").arg("-C").arg(&unpacked).arg("-xzf").arg(archive).status().unwrap();
-    assert!(status.success());
+    test_support::unpack_store(&archive, &unpacked);
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path == unpacked {

@@ -109,8 +109,7 @@ struct Store {
 impl Store {
     fn unpack(archive: PathBuf) -> Store {
         let dir = tempfile::tempdir().unwrap();
-        let status = std::process::Command::new("tar").arg("xzf").arg(&archive).current_dir(&dir).status().unwrap();
-        assert!(status.success(), "{}", archive.display());
+        test_support::unpack_store(&archive, dir.path());
         let manifest = manifest_of(&archive);
         for (path, exists) in &manifest.files {
             assert_eq!(dir.path().join(path).exists(), *exists, "{path} in {}", archive.display());

@@ -84,7 +84,7 @@ fn evict(broker: &Broker) {
 fn both_brokers_serve_what_either_has_uploaded() {
     let (_permits, scratch) = (java_servers(1), Scratch::new());
     let archive = workspace().join("compat-tests/golden/stores/tiered_posix.tar.gz");
-    assert!(Command::new("tar").arg("xzf").arg(archive).current_dir(scratch.path()).status().unwrap().success());
+    test_support::unpack_store(&archive, scratch.path());
     let golden = std::fs::read_to_string(scratch.join("broker.conf")).unwrap();
     let kept = golden.lines().filter(|line| !line.contains("Port") && !line.contains("Addr") && !line.contains("Path"));
     let lines = format!(

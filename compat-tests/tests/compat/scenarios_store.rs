@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Command;
 
 use compat_tests::harness::{Broker, BrokerOptions, Namesrv, Scenarios, Scratch};
 use serde_json::Value;
@@ -21,9 +20,7 @@ pub(crate) fn unpack_store(name: &str) -> (Scratch, Value) {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/stores");
     let archive = golden.join(format!("{name}.tar.gz"));
     let scratch = Scratch::new();
-    let status =
-        Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(scratch.path()).status().expect("tar runs");
-    assert!(status.success(), "{}: {status}", archive.display());
+    test_support::unpack_store(&archive, scratch.path());
     let text = std::fs::read_to_string(golden.join(format!("{name}.json"))).expect("a manifest");
     (scratch, serde_json::from_str(&text).expect("a manifest"))
 }

@@ -37,9 +37,7 @@ impl Dir {
         let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("../compat-tests/golden/stores");
         let dir = tempfile::tempdir().unwrap();
         let archive = stores.join(format!("{name}.tar.gz"));
-        let unpacked =
-            std::process::Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive).status().unwrap();
-        assert!(unpacked.success());
+        test_support::unpack_store(&archive, dir.path());
         let manifest: serde_json::Value =
             serde_json::from_slice(&fs::read(stores.join(format!("{name}.json"))).unwrap()).unwrap();
         Dir { dir, conf: manifest["broker_conf"].as_str().unwrap().to_owned() }

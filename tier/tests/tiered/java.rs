@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::Value;
 use store::deletions::Targets;
@@ -31,9 +30,7 @@ fn expected() -> Value {
 fn migrate(edit: impl FnOnce(&Path)) -> Rig {
     store::clock::manual::set(NOW);
     let dir = tempfile::tempdir().unwrap();
-    assert!(
-        Command::new("tar").arg("xzf").arg(golden("tiered_posix.tar.gz")).current_dir(&dir).status().unwrap().success()
-    );
+    test_support::unpack_store(&golden("tiered_posix.tar.gz"), dir.path());
     std::fs::rename(dir.path().join("tier/212d6b50_DefaultCluster"), dir.path().join("212d6b50_DefaultCluster"))
         .unwrap();
     edit(&dir.path().join(QUEUES));

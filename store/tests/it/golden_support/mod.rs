@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use config::{Config, Live, MessageStoreConfig};
@@ -36,8 +35,7 @@ impl Golden {
     pub fn unpack(name: &str) -> Golden {
         let dir = tempfile::tempdir().unwrap();
         let archive = golden_dir().join(format!("{name}.tar.gz"));
-        let status = Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive).status().unwrap();
-        assert!(status.success());
+        test_support::unpack_store(&archive, dir.path());
         let manifest = manifest(name);
         let conf = match manifest["broker_conf"].as_str() {
             Some(conf) => conf.to_owned(),
