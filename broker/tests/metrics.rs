@@ -277,6 +277,7 @@ async fn a_broker_says_why_it_is_not_ready() {
     let (running, port) = start(dir.path()).await;
     assert_eq!(http_get(port, "/health").await, (200, "ok\n".to_owned()));
     assert_eq!(http_get(port, "/ready").await, (503, "no name server is known (namesrvAddr)\n".to_owned()));
+    assert_eq!(http_get(port, "/ready?for=service").await.0, 503);
     let mut names = NamesrvSetup::default();
     names.netty_server.listen_port = 0;
     names.netty_server.bind_address = "127.0.0.1".into();
@@ -284,6 +285,8 @@ async fn a_broker_says_why_it_is_not_ready() {
     let names = namesrv::start(names).await.unwrap();
     running.parts().config.update(&[("namesrvAddr", &names.addr().to_string())]).unwrap();
     eventually(async || http_get(port, "/ready").await.0 == 200).await;
-    running.stop().await;
     names.stop().await;
+    eventually(async || http_get(port, "/ready").await.1 == "no name server can be reached\n").await;
+    assert_eq!(http_get(port, "/ready?for=service").await.0, 200, "clients still have their routes");
+    running.stop().await;
 }

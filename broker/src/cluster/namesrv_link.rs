@@ -46,6 +46,8 @@ use crate::base::identity::Identity;
 use crate::metadata::tables::static_topics::StaticTopics;
 use crate::metadata::tables::topics::{Topic, TopicTable};
 
+/// The result of [`NamesrvLink::why_unregistered`] for a broker that was registered, and has lost all name servers.
+pub(crate) const NAME_SERVERS_UNREACHABLE: &str = "no name server can be reached";
 /// How often the name servers are asked for their version of the table.
 const PROBE_PERIOD: Duration = Duration::from_secs(5);
 /// The longest wait of a producer for the registration of the topic that it has created.
@@ -164,7 +166,7 @@ impl NamesrvLink {
         } else if !self.was_registered.load(Ordering::SeqCst) {
             Some("no name server has registered the broker yet")
         } else if self.servers.reachable().is_empty() {
-            Some("no name server can be reached")
+            Some(NAME_SERVERS_UNREACHABLE)
         } else {
             None
         }

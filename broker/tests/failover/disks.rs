@@ -82,6 +82,7 @@ async fn the_probes_and_doctor_name_the_disk_of_a_single_broker() {
     send_until(&cluster, 0, eventually(async || http_get(port, "/ready").await.1.contains("disk is stalled"))).await;
     assert!(cluster.mqadmin().wait_for_finding("slow-disk").await.contains("critical"));
     assert_eq!(http_get(port, "/health").await.0, 200, "a restart would not help");
+    assert_eq!(http_get(port, "/ready?for=service").await.0, 200, "consumers can still read");
     cluster.broker(0).set_disk_delay(Duration::ZERO);
     send_until(&cluster, 0, eventually(async || http_get(port, "/ready").await.0 == 200)).await;
 }

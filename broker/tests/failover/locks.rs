@@ -134,6 +134,7 @@ async fn a_replica_without_peers_disconnects_its_grpc_clients_until_its_master_r
     cluster.broker(master).kill();
     cluster.wait("the fence", async || cluster.log(1 - master).contains("broker is fenced").then_some(())).await;
     assert_eq!(http_get(port, "/ready").await.0, 503);
+    assert_eq!(http_get(port, "/ready?for=service").await.0, 503);
     tokio::time::timeout(crate::common::LIMIT, client.closed()).await.expect("the replica closes the connection");
 
     cluster.start_controllers().await;

@@ -63,6 +63,7 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
     cluster.broker(master).freeze();
     cluster.broker(replica).start().await;
     wait_for_probe(&cluster, replica, 503, "catching up").await;
+    assert_eq!(http_get(cluster.metrics_port(replica), "/ready?for=service").await.0, 503);
     assert_eq!(gauge(&cluster, replica, "rocketmq_replication_is_in_sync").await, Some(0.0));
 
     cluster.broker(master).resume();

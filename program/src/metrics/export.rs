@@ -18,6 +18,11 @@ pub trait Exported: Send + Sync + 'static {
     fn why_unhealthy(&self) -> Vec<&'static str>;
     /// Returns the reasons for which the server does not serve.
     fn why_not_ready(&self) -> Vec<&'static str>;
+    /// Returns the reasons for which a Kubernetes Service should send no new client to the server.
+    #[doc(hidden)]
+    fn why_not_in_service(&self) -> Vec<&'static str> {
+        self.why_not_ready()
+    }
     /// Returns the reasons for which a load balancer should prefer another broker of the replica group.
     fn why_not_master(&self) -> Vec<&'static str> {
         vec!["this is not a broker"]

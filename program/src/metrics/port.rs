@@ -15,7 +15,7 @@ use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Response, StatusCode};
+use hyper::{Response, StatusCode, Uri};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use remoting::server::{Listener, Priority, accept};
 use thiserror::Error;
@@ -41,6 +41,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(30);
 const CHUNKS_AHEAD: usize = 16;
 /// The content type of Prometheus' text format.
 const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// Selects the readiness probe of the Helm chart. An older server ignores a query, and responds as for `/ready`. At an
+/// unknown path it would respond with its metrics, and always pass.
+const SERVICE_QUERY: &str = "for=service";
 
 /// The port cannot be opened.
 #[derive(Debug, Error)]
@@ -119,7 +122,7 @@ async fn serve<S: Exported>(listener: Listener, exported: Arc<OnceLock<Arc<S>>>,
 /// Answers one request and closes the connection.
 async fn answer<S: Exported>(stream: TcpStream, server: Option<Arc<S>>, scrapes: Option<Arc<Semaphore>>) {
     let service = service_fn(move |request: hyper::Request<_>| {
-        let response = respond(request.uri().path(), server.clone(), scrapes.as_ref());
+        let response = respond(request.uri(), server.clone(), scrapes.as_ref());
         async move { Ok::<_, Infallible>(response) }
     });
     let mut server = http1::Builder::new();
@@ -131,11 +134,13 @@ async fn answer<S: Exported>(stream: TcpStream, server: Option<Arc<S>>, scrapes:
 
 type Body = Either<Full<Bytes>, Channel<Bytes, fmt::Error>>;
 
-fn respond<S: Exported>(path: &str, server: Option<Arc<S>>, scrapes: Option<&Arc<Semaphore>>) -> Response<Body> {
+fn respond<S: Exported>(uri: &Uri, server: Option<Arc<S>>, scrapes: Option<&Arc<Semaphore>>) -> Response<Body> {
+    let path = uri.path();
     let reasons = match (path, server) {
         ("/health", None) => Vec::new(),
         ("/health", Some(server)) => server.why_unhealthy(),
         (_, None) => vec![S::STARTING],
+        ("/ready", Some(server)) if uri.query() == Some(SERVICE_QUERY) => server.why_not_in_service(),
         ("/ready", Some(server)) => server.why_not_ready(),
         ("/master", Some(server)) => server.why_not_master(),
         (_, Some(server)) => match scrapes.cloned().map(Semaphore::try_acquire_owned) {
@@ -209,10 +214,12 @@ mod tests {
     #[tokio::test]
     async fn a_server_is_healthy_until_it_fails_and_ready_once_it_has_started() {
         let scrapes = Arc::new(Semaphore::new(1));
-        let status = |path, server| respond::<Failed>(path, server, Some(&scrapes)).status().as_u16();
+        let status =
+            |path, server| respond::<Failed>(&Uri::from_static(path), server, Some(&scrapes)).status().as_u16();
         assert_eq!([status("/health", None), status("/ready", None), status("/metrics", None)], [200, 503, 503]);
         let failed = || Some(Arc::new(Failed));
         assert_eq!([status("/health", failed()), status("/ready", failed())], [503, 503]);
+        assert_eq!([None, failed()].map(|server| status("/ready?for=service", server)), [503, 503]);
         let _others = scrapes.clone().try_acquire_owned().unwrap();
         assert_eq!(status("/metrics", failed()), 503, "too many at a time");
     }

@@ -2,15 +2,26 @@
 
 use store::DiskState;
 
+use crate::cluster::namesrv_link::NAME_SERVERS_UNREACHABLE;
 use crate::wiring::parts::Parts;
 
 pub(super) fn why_not_ready(parts: &Parts) -> Vec<&'static str> {
+    why_not_writable(parts).into_iter().chain(why_unavailable(parts, parts.link.why_unregistered())).collect()
+}
+
+/// Leaves out a full or stalled disk, and an outage of the name servers. These faults often affect all brokers at once,
+/// and the brokers still serve clients. A replica that is out of sync stays unready, so that no other replica is evicted.
+pub(super) fn why_not_in_service(parts: &Parts) -> Vec<&'static str> {
+    let why_unregistered = parts.link.why_unregistered().filter(|reason| *reason != NAME_SERVERS_UNREACHABLE);
+    parts.store.health().refusal.into_iter().chain(why_unavailable(parts, why_unregistered)).collect()
+}
+
+fn why_unavailable(parts: &Parts, why_unregistered: Option<&'static str>) -> Option<&'static str> {
     let awaits_others = parts.controller_link.as_ref().is_some_and(|link| link.awaits_other_brokers());
-    let availability = match awaits_others && !parts.link.is_closed() {
+    match awaits_others && !parts.link.is_closed() {
         true => None,
-        false => parts.link.why_unregistered().or_else(|| why_not_replicating(parts)),
-    };
-    why_not_writable(parts).into_iter().chain(availability).collect()
+        false => why_unregistered.or_else(|| why_not_replicating(parts)),
+    }
 }
 
 pub(super) fn why_not_writable(parts: &Parts) -> Option<&'static str> {

@@ -38,6 +38,10 @@ impl Exported for Source {
         super::readiness::why_not_ready(&self.parts)
     }
 
+    fn why_not_in_service(&self) -> Vec<&'static str> {
+        super::readiness::why_not_in_service(&self.parts)
+    }
+
     fn why_not_master(&self) -> Vec<&'static str> {
         let replica = self.parts.identity.role.is_slave().then_some("this broker is a replica");
         replica.or_else(|| self.parts.ha.why_fenced()).into_iter().collect()
@@ -65,6 +69,10 @@ impl Exported for Exporter {
 
     fn why_not_ready(&self) -> Vec<&'static str> {
         self.source.why_not_ready()
+    }
+
+    fn why_not_in_service(&self) -> Vec<&'static str> {
+        self.source.why_not_in_service()
     }
 
     fn why_not_master(&self) -> Vec<&'static str> {

@@ -100,7 +100,7 @@ spec:
         failureThreshold: 30
       readinessProbe:
         {{- if .ports.metrics }}
-        httpGet: {path: /ready, port: metrics}
+        httpGet: {path: "/ready?for=service", port: metrics}
         {{- else }}
         tcpSocket: {port: {{ .server }}}
         {{- end }}

@@ -17,7 +17,7 @@
 {{- range $ordinal := until (ternary $.Values.broker.replicas 1 $isReplicated | int) }}
 {{- $name := printf "%s-%d" $set $ordinal }}
 {{- $pod := dict "statefulset.kubernetes.io/pod-name" (printf "%s-%s" (include "ferromq.name" $) $name) }}
-{{- $services = append $services (dict "name" $name "port" (add $first 1 $ordinal | toString) "target" "broker" "selector" $pod) }}
+{{- $services = append $services (dict "name" $name "port" (add $first 1 $ordinal | toString) "target" "broker" "selector" $pod "isPod" true) }}
 {{- end }}
 {{- end }}
 
@@ -34,8 +34,8 @@ metadata:
   {{- include "ferromq.metadata" (list $ (printf "%s-ext" .name)) | nindent 2 }}
 spec:
   type: NodePort
-  {{- /* A broker is in the routes before it is ready. */}}
-  publishNotReadyAddresses: {{ eq .target "broker" }}
+  {{- /* A broker's own address is in the routes before its pod is ready. */}}
+  publishNotReadyAddresses: {{ hasKey . "isPod" }}
   selector:
     {{- include "ferromq.selector" $ | nindent 4 }}
     {{- toYaml .selector | nindent 4 }}

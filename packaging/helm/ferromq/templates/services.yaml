@@ -27,8 +27,6 @@ kind: Service
 metadata:
   {{- include "ferromq.metadata" (list . "grpc") | nindent 2 }}
 spec:
-  # Disks tend to fill together, and a broker with a full disk is not ready but still serves consumers.
-  publishNotReadyAddresses: true
   selector:
     {{- include "ferromq.selector" . | nindent 4 }}
     app.kubernetes.io/component: broker
@@ -37,13 +35,12 @@ spec:
 {{- if eq .Values.mode "replicated" }}
 {{- range $name := .Values.broker.names }}
 ---
-# The address of a replica group in routes. Replicas are needed just when they are not ready: after an election.
+# The address of a replica group in routes. A replica forwards requests to its master.
 apiVersion: v1
 kind: Service
 metadata:
   {{- include "ferromq.metadata" (list $ (printf "%s-group" $name)) | nindent 2 }}
 spec:
-  publishNotReadyAddresses: true
   selector:
     {{- include "ferromq.selector" $ | nindent 4 }}
     app.kubernetes.io/component: broker
