@@ -8,11 +8,17 @@ use crate::cargo::{run, target};
 use crate::packages::not_on_path;
 
 pub(crate) const HELM: Program = Program { name: "helm", package: "kubernetes-helm" };
-pub(crate) const ETCD: Program = Program { name: "etcd", package: "etcd" };
-/// Its package also has `kube-controller-manager`.
-pub(crate) const KUBE_APISERVER: Program = Program { name: "kube-apiserver", package: "kubernetes-server" };
-pub(crate) const KUBECTL: Program = Program { name: "kubectl", package: "kubernetes-client" };
-pub(crate) const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose" };
+const ETCD: Program = Program { name: "etcd", package: "etcd" };
+/// Its package also has `kube-controller-manager` and `kube-scheduler`.
+const KUBE_APISERVER: Program = Program { name: "kube-apiserver", package: "kubernetes-server" };
+/// Its package also has `kube-proxy`.
+const KUBELET: Program = Program { name: "kubelet", package: "kubernetes-node" };
+const COREDNS: Program = Program { name: "coredns", package: "coredns" };
+const KUBECTL: Program = Program { name: "kubectl", package: "kubernetes-client" };
+/// This major version is known to work with the Docker engine of Debian 12.
+const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose=2" };
+/// The tests of the image and of the chart need these programs.
+pub(crate) const CONTAINER_TOOLS: [Program; 7] = [HELM, ETCD, KUBE_APISERVER, KUBELET, COREDNS, KUBECTL, COMPOSE];
 pub(crate) const SEAWEEDFS: Program = Program { name: "weed", package: "seaweedfs" };
 pub(crate) const MINIO: Program = Program { name: "minio", package: "minio-server" };
 pub(crate) const NEXTEST: Program = Program { name: "cargo-nextest", package: "cargo-nextest" };
@@ -60,7 +66,7 @@ pub(crate) fn install(package: &str, prefix: &Path) -> Result<(), String> {
 /// Returns the PATH with the installed programs at its end.
 pub(crate) fn path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for program in [HELM, ETCD, KUBE_APISERVER, KUBECTL, COMPOSE, SEAWEEDFS, MINIO, NEXTEST, LLVM_PROFDATA] {
+    for program in CONTAINER_TOOLS.into_iter().chain([SEAWEEDFS, MINIO, NEXTEST, LLVM_PROFDATA]) {
         path.push(":");
         path.push(program.prefix().join("bin"));
     }

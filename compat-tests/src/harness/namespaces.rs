@@ -15,15 +15,24 @@ const INSIDE: &str = "FERROMQ_TEST_IS_ISOLATED";
 /// end with the test. `/etc/hosts` is a private copy that the test may append to. `prepare` runs first and outside, so it
 /// can download files. Its result lives until the body has ended.
 pub fn isolated<T>(prepare: impl FnOnce() -> T, body: impl FnOnce()) {
-    if std::env::var_os(INSIDE).is_some() {
+    if is_inside() {
         return body();
     }
     let _prepared = prepare();
-    let thread = std::thread::current();
-    let test = thread.name().expect("the name of the test");
     let mut command = Command::new("unshare");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child", "sh"]);
-    command.arg(workspace().join("compat-tests/src/harness/namespaces.sh")).arg(ADDRESS);
+    rerun_test_under(command.arg(workspace().join("compat-tests/src/harness/namespaces.sh")).arg(ADDRESS));
+}
+
+/// Whether [`rerun_test_under`] has started this process.
+pub fn is_inside() -> bool {
+    std::env::var_os(INSIDE).is_some()
+}
+
+/// Runs the current test again, under a command that executes its last arguments. The test must pass.
+pub fn rerun_test_under(command: &mut Command) {
+    let thread = std::thread::current();
+    let test = thread.name().expect("the name of the test");
     command.arg(std::env::current_exe().expect("the test program"));
     let printed = output(command.args(["--exact", test, "--include-ignored", "--nocapture"]).env(INSIDE, "1"));
     println!("{printed}");

@@ -1,6 +1,6 @@
 //! The machine of a test: its namespaces, the artifacts, and commands.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use compat_tests::harness::binaries::workspace;
 use compat_tests::harness::namespaces;
@@ -26,7 +26,13 @@ pub fn artifacts() -> PathBuf {
 /// Returns the only artifact whose name contains `part`.
 #[track_caller]
 pub fn artifact(part: &str) -> PathBuf {
-    let entries = std::fs::read_dir(artifacts()).expect("the artifacts").map(|entry| entry.expect("an artifact"));
+    artifact_in(&artifacts(), part)
+}
+
+/// Does the same as [`artifact`] in another directory.
+#[track_caller]
+pub fn artifact_in(directory: &Path, part: &str) -> PathBuf {
+    let entries = std::fs::read_dir(directory).expect("the artifacts").map(|entry| entry.expect("an artifact"));
     let mut found: Vec<_> = entries.filter(|entry| entry.file_name().to_string_lossy().contains(part)).collect();
     assert_eq!(found.len(), 1, "artifacts with {part} in their name: {found:?}");
     found.remove(0).path()

@@ -5,11 +5,11 @@
 
 #![cfg(target_os = "linux")]
 
-mod bridge;
 mod chart;
 mod compose;
 mod container;
 mod deb;
+mod engine;
 mod host;
 mod image;
 mod json;

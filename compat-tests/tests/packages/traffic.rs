@@ -32,6 +32,13 @@ pub fn download_clients() {
     maven::grpc_client();
 }
 
+/// Sends and receives one batch with each client.
+pub fn round_trip(namesrv: &str, grpc_endpoint: &str) {
+    let mut traffic = Traffic::new(namesrv, grpc_endpoint, "DefaultCluster");
+    traffic.send();
+    traffic.receive();
+}
+
 impl Traffic {
     /// Waits for a master of `cluster`, and creates the topics and groups on all its masters.
     pub fn new(namesrv: &str, grpc_endpoint: &str, cluster: &str) -> Self {

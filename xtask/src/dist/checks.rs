@@ -3,44 +3,26 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::Dist;
 use super::options::Options;
+use super::{Dist, files};
 use crate::cargo::{cargo, run, target};
+use crate::debian::Unpacker;
 use crate::packages::{Tools, not_on_path};
-use crate::{conda, java, python};
+use crate::{conda, java, python, skips};
 
 /// Has the schemas of Kubernetes, so that manifests can be validated without a cluster.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
+/// Debian's packages for `compat-tests/tests/packages/engine.sh`. They are unpacked, so the machine gets no service.
+const ENGINE_PACKAGES: [&str; 7] =
+    ["conntrack", "containerd", "containernetworking-plugins", "docker.io", "iptables", "runc", "tini"];
 
 const TOOLS: Tools = Tools {
     need: "The tests of the packages need tools for containers, namespaces, Debian packages and systemd units",
     advice: "They run on Debian and its derivatives, as root.",
     missing: || {
-        not_on_path(&[
-            "buildah",
-            "bwrap",
-            "ip",
-            "lintian",
-            "openssl",
-            "skopeo",
-            "systemd-analyze",
-            "systemd-nspawn",
-            "umoci",
-            "unshare",
-        ])
+        not_on_path(&["buildah", "ip", "lintian", "openssl", "skopeo", "systemd-analyze", "systemd-nspawn", "unshare"])
     },
-    apt: &[&[
-        "buildah",
-        "bubblewrap",
-        "iproute2",
-        "lintian",
-        "openssl",
-        "skopeo",
-        "systemd",
-        "systemd-container",
-        "umoci",
-        "util-linux",
-    ]],
+    apt: &[&["buildah", "iproute2", "lintian", "openssl", "skopeo", "systemd", "systemd-container", "util-linux"]],
     dnf: &[],
     apk: &[],
     brew: &[],
@@ -51,17 +33,21 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let options = Options::parse(arguments)?;
     TOOLS.provide()?;
     java::TOOLS.provide()?;
-    for program in [conda::HELM, conda::ETCD, conda::KUBE_APISERVER, conda::KUBECTL, conda::COMPOSE] {
+    for program in conda::CONTAINER_TOOLS {
         program.provide()?;
     }
+    let engine = provide_engine()?;
     let mut path = conda::path();
     path.push(":");
     path.push(provide_validator()?);
     let dist = Dist::build(&options)?;
+    // An interrupted run may have left its list.
+    skips::take();
     // With `--workspace` cargo chooses the features of `cargo xtask test`, and reuses its build.
     let passes = |arguments: &str, rest: &[String]| {
         let mut tests = cargo();
         tests.args(arguments.split(' ')).args(rest).env("PATH", &path);
+        tests.env("FERROMQ_ENGINE_TOOLS", &engine).envs(skips::variable());
         tests.env("FERROMQ_ARTIFACTS", &dist.artifacts).env("FERROMQ_BIN_DIR", dist.tree.join("ferromq"));
         run(&mut tests).inspect_err(|message| eprintln!("{message}")).is_ok()
     };
@@ -71,7 +57,27 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
         has_passed &= passes("test --locked --workspace --test compat", &[]);
         has_passed &= passes("run --locked --release --package compat-tests --bin rmq-crash", &[]);
     }
+    skips::print(&skips::take());
     Ok(has_passed)
+}
+
+/// Unpacks [`ENGINE_PACKAGES`] once, and returns their directory.
+fn provide_engine() -> Result<PathBuf, String> {
+    let directory = target().join("engine");
+    let (list_file, list) = (directory.join("packages"), ENGINE_PACKAGES.join("\n"));
+    if files::read(&list_file).ok().as_ref() != Some(&list) {
+        files::recreate(&directory)?;
+        let unpacker = Unpacker::new("engine")?;
+        ENGINE_PACKAGES.iter().try_for_each(|package| unpacker.unpack_with_libraries(package))?;
+        // Debian creates these links when it installs the package.
+        for name in ["iptables", "ip6tables"] {
+            for suffix in ["", "-save", "-restore"] {
+                files::link("xtables-nft-multi", &directory.join(format!("usr/sbin/{name}{suffix}")))?;
+            }
+        }
+        files::write(&list_file, list)?;
+    }
+    Ok(directory)
 }
 
 /// Installs [`VALIDATOR`] into a virtual environment, and returns the directory of its program.

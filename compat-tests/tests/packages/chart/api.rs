@@ -1,4 +1,4 @@
-//! A client of the API server, through the `kubectl proxy` of the [control plane](super::control_plane).
+//! A client of the API server, through the `kubectl proxy` of the [cluster](super::cluster).
 
 use std::io;
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub fn path(resource: &str) -> String {
     let group = match resource.split('/').next() {
         Some("statefulsets") => "apis/apps",
         Some("jobs") => "apis/batch",
-        Some("endpointslices") => "apis/discovery.k8s.io",
+        Some("poddisruptionbudgets") => "apis/policy",
         _ => "api",
     };
     format!("/{group}/v1/namespaces/{NAMESPACE}/{resource}")
@@ -39,12 +39,6 @@ pub fn create(resource: &str, object: &Value) {
     call("POST", &path(resource), object).expect("the resource");
 }
 
-/// Applies a JSON merge patch, unless the object is gone.
-#[track_caller]
-pub fn patch(resource: &str, patch: &Value) {
-    call("PATCH", &path(resource), patch);
-}
-
 /// Deletes an object with these `DeleteOptions`, unless it is gone.
 #[track_caller]
 pub fn delete(resource: &str, options: &Value) {
@@ -63,7 +57,8 @@ pub fn is_ready() -> bool {
     request("GET", "/readyz", &Value::Null).is_ok_and(|(status, _)| status == 200)
 }
 
-fn request(method: &str, path: &str, body: &Value) -> io::Result<(u16, String)> {
+/// Returns the status and the body of the response.
+pub fn request(method: &str, path: &str, body: &Value) -> io::Result<(u16, String)> {
     let media_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let content = (!body.is_null()).then(|| (media_type, body.to_string()));
     block_on(HttpClient { timeout: TIMEOUT, ..HttpClient::local(PROXY_PORT) }.request(method, path, content))

@@ -1,33 +1,35 @@
-//! A Kubernetes cluster with the release `mq`: a real control plane and Helm, and stand-ins for the node.
-//!
-//! The stand-ins act only while the test waits in a method of [`Cluster`]. Probes and forwarding always run.
+//! A Kubernetes cluster with one node and the release `mq`. `kubernetes.sh` starts it beside the test's engine.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use compat_tests::harness::Scratch;
 use compat_tests::harness::mqadmin::Finished;
 use compat_tests::harness::process::Process;
+use compat_tests::harness::{Scratch, until};
 use serde_json::{Value, json};
 
-use super::api;
-use super::control_plane::ControlPlane;
-use super::helm::packaged_chart;
-use super::kubelet::{Kubelet, Pod};
-use super::services::Services;
-use crate::bridge::Bridge;
-use crate::json::{items, number, text};
+use super::api::{self, PROXY_PORT};
+use super::helm::{NAMESPACE, packaged_chart};
+use super::monitor::Monitor;
+use super::pod::Pod;
+use super::{node, volumes};
+use crate::container::Image;
+use crate::engine::client_command;
+use crate::host::{output, script};
+use crate::json::{number, text};
 
 const TIMEOUT: Duration = Duration::from_secs(900);
-const SYNC_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// With this TTL of DNS records, a new pod is reachable almost at once.
+pub const SHORT_DNS_TTL: Duration = Duration::from_secs(1);
+/// kubeadm gives CoreDNS this TTL.
+pub const DEFAULT_DNS_TTL: Duration = Duration::from_secs(30);
 
 pub struct Cluster {
     /// The chart of the next call of Helm.
     pub chart: PathBuf,
-    pub kubelet: Kubelet,
-    pub services: Services,
-    pub control_plane: ControlPlane,
-    bridge: Bridge,
+    pub monitor: Monitor,
+    _proxy: Process,
 }
 
 /// A running Helm.
@@ -37,113 +39,130 @@ pub struct Helm {
 }
 
 impl Cluster {
-    /// Starts a cluster without a release.
+    /// Starts a cluster with the built image, and without a release.
     pub fn start() -> Self {
-        let (bridge, control_plane) = (Bridge::new(), ControlPlane::start());
-        let (kubelet, services) = (Kubelet::register(), Services::default());
-        Self { chart: packaged_chart(), kubelet, services, control_plane, bridge }
+        Self::start_with(SHORT_DNS_TTL, &[Image::built()])
+    }
+
+    pub fn start_with(dns_ttl: Duration, images: &[Image]) -> Self {
+        let mut start = client_command("bash");
+        start.arg(script("chart/kubernetes.sh")).arg(dns_ttl.as_secs().to_string());
+        output(start.args(images.iter().map(|image| &image.name)));
+        let mut proxy = node::command("kubectl");
+        proxy.args(["proxy", &format!("--port={PROXY_PORT}")]);
+        let proxy = Process::start("kubectl proxy", proxy, &node::directory().join("proxy.log"));
+        until("the API server", api::is_ready);
+        let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
+        api::call("POST", "/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE, "labels": labels}}));
+        volumes::create();
+        until("the service account", || api::get("serviceaccounts/default").is_some());
+        Self { chart: packaged_chart(), monitor: Monitor::start(), _proxy: proxy }
     }
 
     /// Installs or upgrades the release with these values, and waits for its pods.
     #[track_caller]
-    pub fn deploy(&mut self, values: &Value) {
+    pub fn deploy(&self, values: &Value) {
         self.helm_succeeds(&["--wait"], values);
         self.await_rollout();
     }
 
     /// Runs `helm upgrade --install`, which must succeed.
     #[track_caller]
-    pub fn helm_succeeds(&mut self, options: &[&str], values: &Value) {
+    pub fn helm_succeeds(&self, options: &[&str], values: &Value) {
         let finished = self.helm(options, values);
         assert_eq!(finished.code, Some(0), "{}", finished.stderr);
     }
 
     /// Runs `helm upgrade --install`. All its output is in `stderr`.
-    pub fn helm(&mut self, options: &[&str], values: &Value) -> Finished {
+    pub fn helm(&self, options: &[&str], values: &Value) -> Finished {
         let helm = self.start_helm(options, values);
         self.await_helm(helm)
     }
 
     pub fn start_helm(&self, options: &[&str], values: &Value) -> Helm {
         let scratch = Scratch::new();
-        std::fs::write(scratch.join("values.json"), values.to_string()).unwrap();
-        let mut command = self.control_plane.command("helm");
+        std::fs::write(scratch.join("values.json"), values_file(values)).unwrap();
+        let mut command = node::command("helm");
         command.args(["upgrade", "--install", "--timeout=15m", "mq"]).arg(&self.chart).args(options);
         command.arg("--values").arg(scratch.join("values.json"));
         Helm { process: Process::start("helm", command, &scratch.join("output")), _scratch: scratch }
     }
 
-    pub fn await_helm(&mut self, mut helm: Helm) -> Finished {
-        self.until("the end of Helm", |_| helm.process.ended().is_some());
+    pub fn await_helm(&self, mut helm: Helm) -> Finished {
+        self.until("the end of Helm", || helm.process.ended().is_some());
         let code = helm.process.ended().and_then(|status| status.code());
         Finished { code, stdout: String::new(), stderr: helm.process.log() }
     }
 
     /// Runs `kubectl apply` on a file.
     pub fn kubectl_apply(&self, file: &Path) -> Finished {
-        self.control_plane.command("kubectl").args(["apply", "--filename"]).arg(file).output().expect("kubectl").into()
+        node::command("kubectl").args(["apply", "--filename"]).arg(file).output().expect("kubectl").into()
     }
 
-    pub fn pod(&self, name: &str) -> &Pod {
-        &self.kubelet.pods[name]
-    }
-
-    /// Deletes a pod as `kubectl delete` does, and waits until it has stopped. Its successor stays pending.
-    pub fn hold(&mut self, name: &str) {
-        self.kubelet.held.insert(name.to_owned());
-        api::delete(&format!("pods/{name}"), &Value::Null);
-        self.until(&format!("the end of {name}"), |cluster| !cluster.kubelet.pods.contains_key(name));
+    /// Deletes a pod, and waits until it has stopped. Its successor stays pending.
+    pub fn hold(&self, name: &str) {
+        volumes::withhold(name);
+        Pod(name).delete();
+        self.until(&format!("the end of {name}"), || Pod(name).is_pending());
     }
 
     /// Lets a pod that was held start.
-    pub fn release(&mut self, name: &str) {
-        self.kubelet.held.remove(name);
-        self.until(&format!("the start of {name}"), |cluster| cluster.kubelet.pods.contains_key(name));
+    pub fn release(&self, name: &str) {
+        volumes::provide(name);
+        self.until(&format!("the start of {name}"), || Pod(name).object()["status"]["phase"] == "Running");
+    }
+
+    /// Kills a broker with SIGKILL, and deletes its pod.
+    pub fn kill(&mut self, name: &str) {
+        self.monitor.allow_failure(Pod(name));
+        // The end of the container may also kill the shell.
+        let killed = Pod(name).exec("pkill -9 mqbroker");
+        assert!(matches!(killed.code, Some(0 | 137)), "{killed:?}");
+        Pod(name).delete();
     }
 
     /// Waits until the pods of all StatefulSets are up to date, ready and reachable.
     #[track_caller]
-    pub fn await_rollout(&mut self) {
-        self.until("the rollout", |cluster| api::list("statefulsets").iter().all(|set| cluster.is_rolled_out(set)));
+    pub fn await_rollout(&self) {
+        self.until("the rollout", || {
+            let sets = api::list("statefulsets");
+            sets.iter().all(is_rolled_out) && sets.iter().flat_map(pod_names).all(|name| Pod(&name).is_reachable())
+        });
     }
 
-    /// Runs the node until the condition holds.
+    /// Waits until the condition holds. No server may fail meanwhile.
     #[track_caller]
-    pub fn until(&mut self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
+    pub fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         loop {
-            self.sync();
-            if condition(self) {
+            self.monitor.check();
+            if condition() {
                 return;
             }
             assert!(Instant::now() < deadline, "{what}: not within {TIMEOUT:?}");
-            std::thread::sleep(SYNC_INTERVAL);
+            std::thread::sleep(POLL_INTERVAL);
         }
-    }
-
-    /// Lets the node follow the control plane once.
-    pub fn sync(&mut self) {
-        self.kubelet.sync(&mut self.bridge);
-        self.services.sync(&mut self.bridge);
-    }
-
-    fn is_rolled_out(&self, set: &Value) -> bool {
-        let is_done = |ordinal: usize| {
-            api::get(&format!("pods/{}-{ordinal}", text(&set["metadata"]["name"]))).is_some_and(|pod| {
-                pod["metadata"]["labels"]["controller-revision-hash"] == set["status"]["updateRevision"]
-                    && is_ready(&pod)
-                    && self.services.lead_to(&pod)
-            })
-        };
-        set["status"]["observedGeneration"] == set["metadata"]["generation"]
-            && (0..number(&set["spec"]["replicas"])).all(is_done)
     }
 }
 
-/// Whether a pod of the API server is ready, and not terminating.
-fn is_ready(pod: &Value) -> bool {
-    pod["metadata"].get("deletionTimestamp").is_none()
-        && items(&pod["status"]["conditions"]).any(|it| it["type"] == "Ready" && it["status"] == "True")
+/// Returns the text of a values file, with which the node never tries to pull an image.
+pub fn values_file(values: &Value) -> String {
+    let mut values = values.clone();
+    values["image"]["pullPolicy"] = json!("Never");
+    values.to_string()
+}
+
+fn is_rolled_out(set: &Value) -> bool {
+    let is_updated = |pod: Pod<'_>| {
+        pod.object()["metadata"]["labels"]["controller-revision-hash"] == set["status"]["updateRevision"]
+    };
+    set["status"]["observedGeneration"] == set["metadata"]["generation"]
+        && pod_names(set).all(|name| is_updated(Pod(&name)) && Pod(&name).is_ready())
+}
+
+fn pod_names(set: &Value) -> impl Iterator<Item = String> {
+    (0..number::<usize>(&set["spec"]["replicas"]))
+        .map(|ordinal| format!("{}-{ordinal}", text(&set["metadata"]["name"])))
 }
 
 /// Creates or replaces a Secret.

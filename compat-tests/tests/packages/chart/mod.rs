@@ -1,16 +1,16 @@
-//! The Helm chart: what it renders and rejects, and its releases on a real control plane, with pods from the image.
+//! The Helm chart: what it renders and rejects, and its releases on Kubernetes.
 
 mod api;
 mod cluster;
-mod control_plane;
+mod disruptions;
 mod helm;
-mod kubelet;
 mod metadata;
+mod monitor;
+mod node;
+mod pod;
 mod pods;
-mod probes;
 mod release;
-mod runtime;
-mod services;
 mod updates;
 mod upgrades;
 mod values;
+mod volumes;

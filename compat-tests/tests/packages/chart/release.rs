@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::api;
 use super::cluster::{Cluster, put_secret};
-use super::services::service_name;
+use super::helm::NAMESPACE;
+use super::pod::Pod;
 use crate::json::text;
 
 pub const BROKERS: [&str; 3] = ["mq-ferromq-broker-a-0", "mq-ferromq-broker-a-1", "mq-ferromq-broker-a-2"];
@@ -20,7 +21,12 @@ pub const TEXT: &str = r#""a\n" \ #b // ${HOME} $(POD_NAME) `id` {{ .Values }} '
 pub const USERS: [(&str, &str); 4] =
     [("admin-username", "admin"), ("admin-password", TEXT), ("broker-username", "broker"), ("broker-password", TEXT)];
 /// How long a JVM caches a name.
-pub const JVM_DNS_TIME: Duration = Duration::from_secs(30);
+const JVM_DNS_TIME: Duration = Duration::from_secs(30);
+
+/// Returns the DNS name of a Service.
+pub fn service_name(name: &str) -> String {
+    format!("{name}.{NAMESPACE}.svc.cluster.local")
+}
 
 pub fn namesrv() -> String {
     format!("{}:9876", service_name("mq-ferromq-namesrv"))
@@ -32,7 +38,7 @@ pub fn grpc_endpoint() -> String {
 
 /// Starts a cluster with the Secret, and installs the release.
 pub fn install(values: &Value) -> Cluster {
-    let mut cluster = Cluster::start();
+    let cluster = Cluster::start();
     put_secret(SECRET, &USERS);
     cluster.deploy(values);
     cluster
@@ -41,7 +47,7 @@ pub fn install(values: &Value) -> Cluster {
 /// Returns the values of a replica group whose pods start and stop quickly, with further keys for its brokers.
 pub fn replicated(mut config: Value) -> Value {
     config["shutdownWaitTimeSeconds"] = json!(1);
-    json!({"mode": "replicated", "dns": {"cacheSeconds": 1}, "broker": {"config": config}})
+    json!({"mode": "replicated", "dns": {"cacheSeconds": 2}, "antiAffinity": {"required": false}, "broker": {"config": config}})
 }
 
 /// Returns the uid of each pod that is not terminating.
@@ -52,8 +58,8 @@ pub fn pod_ids() -> BTreeMap<String, Value> {
 
 /// Returns the value of a key in a running broker.
 #[track_caller]
-pub fn broker_config(cluster: &Cluster, pod: &str, key: &str) -> String {
-    let listed = cluster.pod(pod).container.sh("sh mqadmin getBrokerConfig -b localhost:10911");
+pub fn broker_config(pod: &str, key: &str) -> String {
+    let listed = Pod(pod).sh("sh mqadmin getBrokerConfig -b localhost:10911");
     let value = listed.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_prefix('='));
     value.unwrap_or_else(|| panic!("no {key} in {listed}")).trim().to_owned()
 }

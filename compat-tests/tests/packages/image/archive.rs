@@ -2,10 +2,12 @@
 
 use std::process::Command;
 
+use compat_tests::harness::Scratch;
 use serde_json::{Value, json};
 
+use super::unpacked::UnpackedImage;
 use super::{container, with_image};
-use crate::host::{artifact, output};
+use crate::host::{artifact, isolated, output};
 
 const MAX_ARCHIVE_BYTES: u64 = 36_000_000;
 
@@ -19,7 +21,8 @@ fn the_archive_is_small() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn the_archive_has_both_formats() {
-    with_image(|image, scratch| {
+    isolated(|| {
+        let (image, scratch) = (UnpackedImage::built(), Scratch::new());
         for format in ["oci-archive", "docker-archive"] {
             // A copy verifies the digests.
             let (source, copy) = (artifact("-image-"), format!("dir:{}", scratch.join(format).display()));

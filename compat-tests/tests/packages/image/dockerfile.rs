@@ -1,13 +1,14 @@
 //! Builds the Dockerfile without a registry.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use compat_tests::harness::{Scratch, binaries};
 
-use super::{with_image, write};
+use super::unpacked::UnpackedImage;
+use super::write;
 use crate::container::Image;
-use crate::host::{artifact, output};
+use crate::host::{artifact, isolated, output};
 
 /// Stands in for Rust's image. The tools are this machine's, and `cargo` only unpacks the tarball that is built already.
 const STAND_IN: &str = r#"set -e
@@ -27,7 +28,8 @@ chmod +x stubs/*"#;
 #[test]
 #[ignore = "cargo xtask packages"]
 fn the_dockerfile_gives_the_image_of_dist() {
-    with_image(|image, scratch| {
+    isolated(|| {
+        let (image, scratch) = (UnpackedImage::built(), &Scratch::new());
         let file = "FROM scratch\nCOPY root/ /\nENV PATH=/stubs:/usr/bin:/usr/sbin\n";
         write(scratch, "stand-in/Dockerfile", file);
         std::fs::create_dir(scratch.join("stand-in/root")).unwrap();
@@ -37,7 +39,7 @@ fn the_dockerfile_gives_the_image_of_dist() {
         let mut flags = vec!["--from=localhost/stand-in".to_owned()];
         flags.extend(["/usr", "/var/lib/dpkg", "/etc/alternatives"].map(|path| format!("--volume={path}:{path}:ro")));
         flags.push(format!("--volume={}:/tarball:ro", artifact("-linux-").display()));
-        let built = build(scratch, &flags);
+        let built = UnpackedImage::from_archive(&build(scratch, &flags, "oci-archive"));
         assert_eq!(built.config, image.config);
         assert_eq!(listing(&built.root()), listing(&image.root()));
     });
@@ -47,16 +49,18 @@ fn the_dockerfile_gives_the_image_of_dist() {
 pub(super) fn operator_image(scratch: &Scratch) -> Image {
     let id =
         output(buildah(scratch).args(["pull", "--quiet", &format!("oci-archive:{}", artifact("-image-").display())]));
-    build(scratch, &["--target=operator".to_owned(), format!("--build-context=image=docker-image://{}", id.trim())])
+    let flags = ["--target=operator".to_owned(), format!("--build-context=image=docker-image://{}", id.trim())];
+    Image::load(&build(scratch, &flags, "docker-archive"))
 }
 
-fn build(scratch: &Scratch, flags: &[String]) -> Image {
+/// Returns an archive of the image in this format.
+fn build(scratch: &Scratch, flags: &[String], format: &str) -> PathBuf {
     let repository = binaries::workspace();
     let mut build = buildah(scratch);
     build.args(["build", "--pull-never", "--identity-label=false", "--tag=built"]).args(flags);
     output(build.arg("--file").arg(repository.join("packaging/container/Dockerfile")).arg(repository));
-    output(buildah(scratch).args(["push", "--disable-compression", "built", "oci-archive:built.tar"]));
-    Image::from_archive(&scratch.join("built.tar"))
+    output(buildah(scratch).args(["push", "--disable-compression", "built", &format!("{format}:built.tar")]));
+    scratch.join("built.tar")
 }
 
 fn buildah(scratch: &Scratch) -> Command {

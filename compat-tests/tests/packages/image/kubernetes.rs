@@ -4,12 +4,12 @@ use std::path::Path;
 
 use super::{LOGS, NAMESRV, PROXY_STARTED, STARTED, STORE, await_sh, dockerfile, with_image, write};
 use crate::container::{Image, ROCKETMQ, Spec, volume};
-use crate::host::ADDRESS;
+use crate::engine::ADDRESS;
 use crate::traffic::Traffic;
 
 /// A pod of Apache's chart, which replaces the entry point and mounts a ConfigMap.
 fn pod(image: &Image, line: &str, config_map: &Path) -> Spec {
-    let spec = image.container(&["-c", line]).entrypoint(&["/bin/sh"]).env("NAMESRV_ADDR", NAMESRV);
+    let spec = image.container(&["-c", line]).entrypoint("/bin/sh").env("NAMESRV_ADDR", NAMESRV);
     spec.env("HEAP_OPTS", "-Xms4g -Xmx4g").mount_read_only(config_map, "/home/rocketmq/conf")
 }
 

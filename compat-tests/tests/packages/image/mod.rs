@@ -3,15 +3,19 @@
 mod archive;
 mod dockerfile;
 mod kubernetes;
+mod manual;
 mod recipes;
 mod runtime;
+mod state;
+mod testcontainers;
+mod unpacked;
 
 use std::path::PathBuf;
 
 use compat_tests::harness::{Scratch, until};
 
 use crate::container::{Container, Image, Spec};
-use crate::host::isolated;
+use crate::engine::with_engine;
 
 const NAMESRV: &str = "localhost:9876";
 const STORE: &str = "/home/rocketmq/store";
@@ -19,9 +23,9 @@ const LOGS: &str = "/home/rocketmq/logs";
 const STARTED: &str = "boot success";
 const PROXY_STARTED: &str = "rocketmq-proxy startup successfully";
 
-/// Runs the body of a test in its own namespaces, with the image and a directory for volumes.
+/// Runs the body of a test beside its own engine, with the image and a directory for volumes.
 fn with_image(body: impl FnOnce(&Image, &Scratch)) {
-    isolated(|| body(&Image::unpack(), &Scratch::new()));
+    with_engine(|| body(&Image::built(), &Scratch::new()));
 }
 
 /// Returns a container for a command whose words have no spaces, with `NAMESRV_ADDR`.

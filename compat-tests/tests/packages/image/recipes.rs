@@ -1,12 +1,8 @@
-//! Commands of RocketMQ's quick start, of compose files and of Testcontainers, unchanged.
-
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+//! Commands of RocketMQ's quick start and of compose files, unchanged.
 
 use super::{LOGS, NAMESRV, PROXY_STARTED, STARTED, await_sh, container, start_namesrv, with_image, write};
 use crate::container::{ROCKETMQ, volume};
-use crate::host::ADDRESS;
+use crate::engine::{ADDRESS, docker};
 use crate::traffic::Traffic;
 
 #[test]
@@ -46,49 +42,6 @@ fn a_separate_proxy_carries_messages_though_it_starts_first() {
             assert_eq!(proxy.stop(), 0);
         }
     });
-}
-
-#[test]
-#[ignore = "cargo xtask packages"]
-fn testcontainers_can_map_the_port_of_the_broker() {
-    with_image(|image, _| {
-        let script = "#!/bin/bash\n./mqnamesrv &\n./mqbroker -n localhost:9876";
-        let mut both = image.container(&["sh", "-c", script]).start();
-        // Testcontainers waits for a port with any of these.
-        await_sh(&both, "cat /proc/net/tcp* | awk '{print $2}' | grep -i ':0*2a9f'", "2A9F");
-        await_sh(&both, "nc -z -w 1 localhost 9876 && /bin/bash -c '</dev/tcp/localhost/10911' && echo open", "open");
-        let (port, forwarded_bytes) = map_port(10911);
-        let updates = [("brokerIP1", "localhost"), ("listenPort", &port.to_string()), ("brokerPermission", "6")]
-            .map(|(key, value)| format!("./mqadmin updateBrokerConfig -b localhost:10911 -k {key} -v {value}"));
-        both.sh(&updates.join(" && "));
-        await_sh(&both, "sh mqadmin clusterList -n localhost:9876", &format!("localhost:{port}"));
-        let mut traffic = Traffic::new(NAMESRV, &format!("localhost:{port}"), "DefaultCluster");
-        traffic.send();
-        traffic.receive();
-        assert!(forwarded_bytes.load(Ordering::Relaxed) > 0);
-        assert!(!both.sh("sh mqadmin clusterList -n localhost:9876").contains(":10911"));
-        assert_eq!(both.stop(), 0);
-    });
-}
-
-/// Forwards a free port to `target`, as an engine does. Returns the port, and the bytes of closed connections.
-fn map_port(target: u16) -> (u16, Arc<AtomicU64>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, bytes) = (listener.local_addr().unwrap().port(), Arc::new(AtomicU64::new(0)));
-    let counted = Arc::clone(&bytes);
-    std::thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok) {
-            let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
-            for (mut from, mut to) in [(client.try_clone().unwrap(), server.try_clone().unwrap()), (server, client)] {
-                let counted = Arc::clone(&counted);
-                std::thread::spawn(move || {
-                    counted.fetch_add(std::io::copy(&mut from, &mut to).unwrap_or(0), Ordering::Relaxed);
-                    let _ = to.shutdown(Shutdown::Write);
-                });
-            }
-        }
-    });
-    (port, bytes)
 }
 
 #[test]
@@ -133,9 +86,7 @@ fn the_entry_point_starts_a_role_or_any_command() {
             for spec in [
                 container(image, &format!("{role} {flags}")),
                 container(image, flags).env("NODE_ROLE", role),
-                container(image, &format!("dummy {flags}"))
-                    .env("NODE_ROLE", role)
-                    .entrypoint(&["./docker-entrypoint.sh"]),
+                container(image, &format!("dummy {flags}")).env("NODE_ROLE", role).entrypoint("./docker-entrypoint.sh"),
             ] {
                 let mut server = spec.mount(&file, "/etc/controller.conf").start_until(STARTED);
                 // Wait strategies count the lines.
@@ -200,12 +151,12 @@ fn a_mounted_file_and_jvm_options_configure_the_broker() {
 #[ignore = "cargo xtask packages"]
 fn a_broker_that_starts_before_the_name_server_registers() {
     with_image(|image, _| {
-        let broker = container(image, "sh mqbroker -n namesrv:9876").start_until(STARTED);
+        docker(&["network", "create", "mq"]);
+        let broker = container(image, "sh mqbroker -n namesrv:9876").network("mq").start_until(STARTED);
         await_sh(&broker, "grep WARN ~/logs/rocketmqlogs/broker.log", "namesrv:9876");
-        let namesrv = start_namesrv(image);
-        // An engine's DNS knows a container only while it runs.
-        broker.add_host(ADDRESS, "namesrv");
-        await_sh(&namesrv, "sh mqadmin topicRoute -t TBW102", &format!("{ADDRESS}:10911"));
+        // The engine's DNS knows a container only while it runs.
+        let namesrv = container(image, "sh mqnamesrv").network("mq").option("--network-alias=namesrv").start();
+        await_sh(&namesrv, "sh mqadmin topicRoute -t TBW102", &format!("{}:10911", broker.sh("hostname -i").trim()));
     });
 }
 
@@ -219,19 +170,7 @@ fn scripts_find_the_tools_of_a_base_system() {
         both.sh("pgrep mqnamesrv && ps -ef && stdbuf -oL timeout 9 flock /tmp/lock date -d tomorrow && su --version");
         assert_eq!(both.sh("find /usr -perm /6000 -type f"), "");
         both.stop();
-    });
-}
-
-#[test]
-#[ignore = "cargo xtask packages"]
-fn one_option_serves_the_host_and_other_containers() {
-    with_image(|image, _| {
-        let mut server = container(image, "--published").start_until("] boot success");
-        for (namesrv, broker) in [(NAMESRV, ADDRESS), ("localhost:19876", "127.0.0.1")] {
-            await_sh(&server, &format!("mqadmin clusterList -n {namesrv}"), &format!("{broker}:10911"));
-        }
-        // A published port arrives at the container's own address, with the browser's host name.
-        server.sh(&format!("wget -q -O /dev/null --header 'Host: 127.0.0.1:8180' http://{ADDRESS}:8180/"));
-        assert_eq!(server.stop(), 0);
+        let as_rocketmq = image.container(&["su", "-s", "/bin/bash", "rocketmq", "-c", "id -u"]);
+        assert_eq!(as_rocketmq.user(0, 0).run(), (0, "3000\n".to_owned()));
     });
 }

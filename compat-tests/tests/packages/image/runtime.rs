@@ -1,10 +1,8 @@
 //! The image under an engine's conditions: PID 1, volumes, users, a read-only root and a memory limit.
 
-use std::os::unix::fs::PermissionsExt;
-
 use rustix::process::Signal;
 
-use super::{LOGS, NAMESRV, PROXY_STARTED, STARTED, STORE, await_sh, container, start_namesrv, with_image, write};
+use super::{LOGS, NAMESRV, PROXY_STARTED, STARTED, STORE, await_sh, container, start_namesrv, with_image};
 use crate::container::{ROCKETMQ, volume};
 use crate::traffic::Traffic;
 
@@ -45,8 +43,8 @@ fn a_stop_is_graceful_however_the_broker_was_started() {
         let shell = |script| image.container(&["sh", "-c", script]);
         for (spec, signal, code) in [
             (container(image, "sh mqbroker"), Signal::INT, 0),
-            (shell("./mqbroker").entrypoint(&["/usr/bin/env"]), Signal::TERM, 0),
-            (container(image, "../ferromq/mqbroker").entrypoint(&["/usr/bin/env"]), Signal::TERM, 0),
+            (shell("./mqbroker").entrypoint("/usr/bin/env"), Signal::TERM, 0),
+            (container(image, "../ferromq/mqbroker").entrypoint("/usr/bin/env"), Signal::TERM, 0),
             // The code is that of the shell, which the signal ends.
             (shell("./mqnamesrv >/dev/null & ./mqbroker; echo ended"), Signal::TERM, 143),
             (shell("sh mqbroker & tail -f /dev/null"), Signal::TERM, 143),
@@ -69,7 +67,7 @@ fn pid_1_reaps_orphans_and_has_the_exit_code_of_the_server() {
     with_image(|image, _| {
         // Kubernetes' `command` replaces the entry point.
         for entrypoint in ["./docker-entrypoint.sh", "/usr/bin/env"] {
-            let spec = |command| container(image, command).entrypoint(&[entrypoint]);
+            let spec = |command| container(image, command).entrypoint(entrypoint);
             let mut namesrv = spec("sh mqnamesrv").start_until(STARTED);
             let orphan = namesrv.sh("setsid sh -c 'sleep 0.2 & echo $!'");
             await_sh(&namesrv, &format!("[ -e /proc/{} ] || echo reaped", orphan.trim()), "reaped");
@@ -89,13 +87,8 @@ fn pid_1_reaps_orphans_and_has_the_exit_code_of_the_server() {
 #[ignore = "cargo xtask packages"]
 fn an_arbitrary_uid_carries_messages_on_a_read_only_root_within_a_memory_limit() {
     with_image(|image, scratch| {
-        // The servers read the cgroup's file, and the data limit makes a larger allocation fail.
-        let limit = write(scratch, "memory.max", &format!("{}\n", 256 << 20));
-        let restricted = |command| {
-            let spec = image.container(&["sh", "-c", &format!("ulimit -d 262144; {command}")]);
-            let spec = spec.user(ARBITRARY_UID, ARBITRARY_UID).read_only().env("NAMESRV_ADDR", NAMESRV);
-            spec.mount_read_only(&limit, "/sys/fs/cgroup/memory.max")
-        };
+        let restricted =
+            |command| container(image, command).user(ARBITRARY_UID, ARBITRARY_UID).read_only().option("--memory=256m");
         let store = volume(scratch.join("store"), ARBITRARY_UID);
         let servers = [
             restricted("sh mqnamesrv").start_until(STARTED),
@@ -143,15 +136,12 @@ fn a_volume_that_cannot_be_written_is_named() {
     with_image(|image, scratch| {
         let (of_root, broker) = (volume(scratch.join("of-root"), 0), container(image, "sh mqbroker"));
         for (spec, reason) in [
-            // Root is not mapped into bubblewrap's user namespace, and appears as 65534.
-            (broker.clone().mount(&of_root, STORE), "it belongs to uid 65534, and the server runs as uid 3000"),
+            (broker.clone().mount(&of_root, STORE), "it belongs to uid 0, and the server runs as uid 3000"),
             (broker.clone().read_only(), "Read-only file system"),
         ] {
             let (code, output) = spec.run();
             assert!(code == 255 && output.contains(STORE) && output.contains(reason), "{code}: {output}");
         }
-        // Unlike an engine, bubblewrap mounts as the container's user.
-        std::fs::set_permissions(image.root().join("root"), PermissionsExt::from_mode(0o755)).unwrap();
         let output = broker.mount(&of_root, LOGS).mount(&of_root, "/root/store").start_until(STARTED).output();
         assert!(output.contains("The volume at /root/store is unused"), "{output}");
         assert!(output.contains("uid 3000 cannot write /home/rocketmq/logs/rocketmqlogs/broker.log"), "{output}");

@@ -52,9 +52,10 @@ final class LoadScenarios {
         return new Message(context.option("topic"), "load", key, body.toString().getBytes(StandardCharsets.UTF_8));
     }
 
-    /** {@code --topic --file [--count --prefix]}: sends messages, which must all be confirmed. */
+    /** {@code --topic --file [--count --prefix --timeout]}: sends messages, which must all be confirmed. */
     private static String produce(Context context) throws Exception {
         DefaultMQProducer producer = context.producer();
+        producer.setSendMsgTimeout(context.number("timeout", producer.getSendMsgTimeout()));
         int count = context.number("count", 100);
         try (Acks acks = new Acks(file(context))) {
             for (int i = 0; i < count; i++) {
