@@ -73,6 +73,16 @@ fn each_replicated_set_has_its_own_disruption_budget_and_anti_affinity() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
+fn a_pod_that_shares_a_service_keeps_running_after_its_deletion() {
+    for set in of_kind(&render("mode: replicated"), "StatefulSet") {
+        let container = &set["spec"]["template"]["spec"]["containers"][0];
+        let is_delayed = container["lifecycle"]["preStop"]["exec"]["command"][0] == "sleep";
+        assert_eq!(is_delayed, container["name"] != "controller", "{container}");
+    }
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
 fn credentials_that_rotate_replace_the_secret_of_the_bucket() {
     for key in ["objectStoreCredentialsFile", "objectStoreWebIdentityTokenFile"] {
         let tier = "tieredStorage: {bucket: b, endpoint: 'http://127.0.0.1:1'}";

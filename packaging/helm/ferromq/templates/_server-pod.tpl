@@ -71,6 +71,12 @@ spec:
         {{- range $portName, $port := .ports }}
         - {name: {{ $portName }}, containerPort: {{ $port }}}
         {{- end }}
+      {{- if or (eq .server "broker") (and (eq .server "namesrv") $isReplicated) }}
+      {{- /* Services still send connections to a deleted pod until each node has learnt of the deletion. */}}
+      lifecycle:
+        preStop:
+          exec: {command: [sleep, "5"]}
+      {{- end }}
       {{- if $awaitsPeers }}
       {{- /* It only delays readiness, and never restarts the container. */}}
       startupProbe:

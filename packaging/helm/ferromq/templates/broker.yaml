@@ -48,7 +48,7 @@
 {{- end }}
 {{- end }}
 
-{{- /* A stopping master forwards for a sixth longer than this key says. 25 s remain for the handover and the flush. */}}
+{{- /* A stopping master forwards for a sixth longer than this key says. 25 s remain for the preStop hook, the handover and the flush. */}}
 {{- $config := $values.config | default dict }}
 {{- $wait := dig "shutdownWaitTimeSeconds" 30 $config | int }}
 {{- $needed := add 25 (ternary (div (mul $wait 7) 6) 0 $isReplicated) }}
