@@ -20,9 +20,18 @@ pub struct Mode {
 /// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, and the port
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
-/// The further ones, which `doctor --production` reads.
-const PRODUCTION_ENTRIES: [&str; 7] =
-    ["clockMillis", "peerCheck", "accessControl", "tlsEnforced", "tlsSelfSigned", "maxOpenFiles", "commitLogDiskBytes"];
+/// The further ones, which `doctor` reads.
+const PRODUCTION_ENTRIES: [&str; 9] = [
+    "brokerName",
+    "ephemeralStoreFileSystem",
+    "clockMillis",
+    "peerCheck",
+    "accessControl",
+    "tlsEnforced",
+    "tlsSelfSigned",
+    "maxOpenFiles",
+    "commitLogDiskBytes",
+];
 
 pub(crate) fn is_extra_entry(name: &str) -> bool {
     EXTRA_ENTRIES.contains(&name) || PRODUCTION_ENTRIES.contains(&name)

@@ -72,7 +72,7 @@ fn other_broker(broker: &BrokerState) -> Option<Finding> {
     let summary = format!("The broker {other} responds at its address, so clients reach the wrong broker.");
     Some(
         about(broker, Cause::WrongAdvertisedAddress, Severity::Critical, summary)
-            .advice("Correct advertisedListeners, or the port mapping."),
+            .advice("Correct brokerIP1, listenPort, advertisedListeners, or the port mapping."),
     )
 }
 

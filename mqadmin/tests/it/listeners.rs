@@ -106,3 +106,11 @@ async fn cluster_list_only_warns_of_an_unreachable_loopback_address() {
     assert!(listed.stdout.contains("bk2") && listed.stderr.contains("warning: cannot reach"), "{listed:?}");
     mqadmin.exits(1, "brokerStatus -c C1").await;
 }
+
+/// Two containers register the same address if they share a `broker.conf` with `brokerIP1=127.0.0.1`.
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_reports_two_brokers_with_one_address_and_no_listener() {
+    let cluster = Cluster::builder().masters(2).start().await;
+    cluster.client(1).update_config("listenPort", cluster.addr(0).port()).await;
+    assert_has(&cluster.mqadmin().wait_for_finding(CAUSE).await, &["The broker bk1 responds at", "listenPort"]);
+}

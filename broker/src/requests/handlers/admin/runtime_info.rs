@@ -107,9 +107,9 @@ impl Handler for RuntimeInfo {
         table.add("grpcPort", self.link.grpc_port());
         for (key, value) in self.link.extra_addresses() {
             table.add(key, value);
-            // A port mapping may lead `doctor` to another broker than the one that it has asked for.
-            table.add("brokerName", &self.config.load().broker_name);
         }
+        // A port mapping may lead `doctor` to another broker than the one that it has asked for.
+        table.add("brokerName", &self.config.load().broker_name);
         self.link.conflicts().inspect(|conflicts| table.add(CONFLICTS_ENTRY, conflicts));
         if let Some(shadow) = self.ha.shadow() {
             if cx.request().fields.get(SHADOW_FULL_CHECK_FIELD).is_some() {
