@@ -23,7 +23,7 @@ pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
         found.push(format!(
             "the store is on a file system of the type {name}, so it is lost with the container or at a reboot. To keep \
              the messages, mount a volume or a disk at {} (storePathRootDir)",
-            store.root_dir().display()
+            store.root_dir().canonicalize().unwrap_or_else(|_| store.root_dir()).display()
         ));
     }
     found

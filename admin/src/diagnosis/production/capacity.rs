@@ -45,6 +45,9 @@ pub(super) fn open_files(broker: &Configured<'_>, needed: u64) -> Option<Finding
         return Some(broker.not_checked("its open file limit"));
     };
     let summary = format!("It may open {} files and connections.", units::number(limit));
-    let advice = format!("Restart it with LimitNOFILE={needed} in systemd, or after ulimit -n {needed} as root.");
+    let advice = format!(
+        "Restart it with LimitNOFILE={needed} in systemd, with --ulimit nofile={needed} in Docker, or after \
+         ulimit -n {needed} as root."
+    );
     (limit < needed).then(|| broker.warning(Cause::LowOpenFileLimit, summary).advice(advice))
 }

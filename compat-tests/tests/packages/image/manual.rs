@@ -5,6 +5,7 @@ use compat_tests::harness::{Mqadmin, Scratch, until};
 use test_support::HttpClient;
 
 use super::with_image;
+use crate::container::ROCKETMQ;
 use crate::engine::{client_command, docker, round_trip_in_network};
 use crate::host::output;
 use crate::traffic::{Traffic, round_trip};
@@ -46,9 +47,12 @@ fn one_line_serves_the_host_the_console_and_other_containers() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
-fn separate_servers_carry_messages() {
+fn separate_servers_carry_messages_and_save_a_setting() {
     with_image(|_, scratch| {
         run_block(scratch, "--name namesrv");
         round_trip("127.0.0.1:9876", "127.0.0.1:8081");
+        std::os::unix::fs::chown(scratch.join("broker.conf"), Some(ROCKETMQ), None).unwrap();
+        Mqadmin::new("127.0.0.1:9876").text("updateBrokerConfig -c DefaultCluster -k fileReservedTime -v 720");
+        assert!(std::fs::read_to_string(scratch.join("broker.conf")).unwrap().contains("fileReservedTime=720"));
     });
 }

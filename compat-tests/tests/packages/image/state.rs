@@ -22,8 +22,10 @@ fn a_store_keeps_its_broker_name_unless_another_is_configured() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
-fn doctor_names_a_store_that_is_on_no_volume() {
+fn startup_and_doctor_name_a_store_that_is_on_no_volume() {
     with_image(|image, _| {
+        let output = container(image, "--published").start_until(STARTED).output();
+        assert!(output.contains(&format!("mount a volume or a disk at {STORE} ")), "{output}");
         let _namesrv = start_namesrv(image);
         for (target, is_reported) in [("/opt/store", true), (STORE, false)] {
             let mut broker = container(image, "sh mqbroker").option(format!("--volume={target}")).start_until(STARTED);
