@@ -95,16 +95,27 @@ pub(crate) fn offset_by_time(source: Source<'_>, queue: &Queue, time: i64, bound
     if first_local <= min || query::store_time(queue, log, first_local - 1) >= 0 {
         return Ok(found);
     }
-    let Some(first) = remote.first_since(queue, since)?.filter(|first| *first < first_local).or_else(|| {
-        // The last local entry of a batch queue is also the answer if it is older. It may outlive its record.
-        let is_older = queue.entry(first_local).is_some_and(|entry| (1..since).contains(&entry.store_timestamp));
-        (!is_older).then_some(first_local)
-    }) else {
-        return Ok(found);
+    let first = match remote.first_since(queue, since)?.filter(|first| *first < first_local) {
+        Some(first) => first,
+        // In a batch queue the local search also returns the last entry if that is older.
+        None if is_older_batch(remote, queue, first_local, since)? => return Ok(first_local),
+        None => first_local,
     };
     let wants_previous = bound == Bound::Upper || queue.is_batch() && first == queue.max_offset();
     let previous = if wants_previous && first > min { entry(remote, queue, first - 1)? } else { None };
     Ok(previous.map_or(first, |entry| entry.offset).max(min))
+}
+
+/// Whether the batch at an offset was stored before a time. Retention may delete its local entry at any moment.
+fn is_older_batch(remote: &dyn RemoteLog, queue: &Queue, offset: i64, time: i64) -> Result<bool, ReadError> {
+    if !queue.is_batch() || offset >= queue.max_offset() {
+        return Ok(false);
+    }
+    let batch = match queue.entry(offset) {
+        None => entry(remote, queue, offset)?,
+        local => local,
+    };
+    Ok(batch.is_some_and(|batch| (1..time).contains(&batch.store_timestamp)))
 }
 
 /// Adds the records with a key in a range of the remote log to the local ones.

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
+use std::time::Instant;
 
 use store::deletions::Targets;
 use store::index::{KeyKind, tags_code};
 use store::queue::Bound;
 use store::{All, ReadError, ReadFilter, TopicPolicy};
-use test_support::{by_level, wait_for};
+use test_support::{LIMIT, by_level, wait_for};
 use tier::failpoint::Fault;
 
 use crate::rig::{HOUR, Rig, START_TIME, body, hours, own_clock};
@@ -317,4 +318,23 @@ fn small_spans_are_merged_unless_the_log_has_lost_a_record() {
     rig.evict();
     let rig = rig.restart(|_| {}).serve();
     assert_eq!(rig.bodies("T"), bodies);
+}
+
+#[test]
+fn a_search_finds_the_last_batch_while_its_local_entry_is_deleted() {
+    let _clock = own_clock();
+    let rig = configure(Rig::new(0));
+    for last in (1..20).step_by(2) {
+        rig.send("Batch", 0, "", "previous");
+        rig.send("Batch", 0, "", "last");
+        rig.evict();
+        let queue = rig.store.queue("Batch", 0).unwrap();
+        // This read fills the cache. A search that needs a download starts again.
+        rig.read("Batch", 0, &All);
+        let deadline = Instant::now() + LIMIT;
+        while queue.local_min_offset() <= last {
+            assert_eq!(rig.retry(|| rig.store.search_offset(&queue, i64::MAX, Bound::Upper)), Ok(last));
+            assert!(Instant::now() < deadline, "the local entry was not deleted");
+        }
+    }
 }
