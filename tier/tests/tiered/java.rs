@@ -117,10 +117,12 @@ fn a_torn_upload_is_ignored_and_a_corrupt_record_is_never_skipped() {
 fn segments_go_with_their_retention_and_their_topic_and_only_on_a_master() {
     let _clock = own_clock();
     let rig = migrate(|_| {});
-    let files = |queue: &str| std::fs::read_dir(rig.dir.path().join(QUEUES).join(queue)).map_or(0, Iterator::count);
-    rig.store.set_topic_policy("TierB", TopicPolicy { compaction: false, keep: Some(hours(1000)) }).unwrap();
     rig.evict();
     let role = rig.role.lock().take();
+    // A round of maintenance that has begun on the master may still delete files. The restart ends it.
+    let rig = rig.restart(|_| {}).serve();
+    let files = |queue: &str| std::fs::read_dir(rig.dir.path().join(QUEUES).join(queue)).map_or(0, Iterator::count);
+    rig.store.set_topic_policy("TierB", TopicPolicy { compaction: false, keep: Some(hours(1000)) }).unwrap();
     rig.store.delete(&Targets { topics: ["TierA".to_owned()].into(), ..Targets::default() }, NOW);
     rig.send("TierA", 0, "", "new");
     assert_eq!(with_key(&rig, "TierA", "key-58"), []);
