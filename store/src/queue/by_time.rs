@@ -39,6 +39,8 @@ impl Queue {
         };
         let offset = match self.is_batch() {
             false => index,
+            // Retention has removed the last entry, and `min` may be from before that.
+            true if first >= end => max,
             true => self.at_index(index.min(end - 1).max(first)).ok().flatten().map_or(min, |entry| entry.offset),
         };
         offset.min(max).max(min)
