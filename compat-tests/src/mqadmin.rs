@@ -20,8 +20,8 @@ pub struct Mode {
 /// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, and the port
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
-/// The further ones, which `doctor` reads.
-const PRODUCTION_ENTRIES: [&str; 9] = [
+/// FerroMQ adds these entries to GET_BROKER_RUNTIME_INFO for `mqadmin doctor`.
+const DOCTOR_ENTRIES: [&str; 9] = [
     "brokerName",
     "ephemeralStoreFileSystem",
     "clockMillis",
@@ -34,7 +34,7 @@ const PRODUCTION_ENTRIES: [&str; 9] = [
 ];
 
 pub(crate) fn is_extra_entry(name: &str) -> bool {
-    EXTRA_ENTRIES.contains(&name) || PRODUCTION_ENTRIES.contains(&name)
+    EXTRA_ENTRIES.contains(&name) || DOCTOR_ENTRIES.contains(&name)
 }
 
 /// Returns the parts of an output that are compared.
