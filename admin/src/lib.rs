@@ -23,6 +23,8 @@ pub mod export;
 pub mod groups;
 pub mod history;
 pub mod lite;
+#[doc(hidden)]
+pub mod load;
 pub mod messages;
 pub mod metadata;
 pub mod migration;

@@ -1,15 +1,12 @@
 //! Measures throughput and latency on a temporary topic.
 
-use std::cell::{Cell, RefCell};
-use std::num::{NonZeroU8, NonZeroU16, NonZeroU32};
+use std::num::{NonZeroU8, NonZeroU16, NonZeroUsize};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use admin::messages::{PullRequest, QueueRoute};
-use admin::producer::{NewMessage, Throttle};
+use admin::load::{Generator, Limit, Load, Outcome, RemotingDriver, Stamp, Summary};
+use admin::messages::{QueueRoute, TOOLS_GROUP};
 use admin::{Admin, Error, Replicas, Target, time};
-use futures_util::future::try_join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use hdrhistogram::Histogram;
 use remoting::body::topic::{PERM_READ, PERM_WRITE, TopicConfig};
 use serde::Serialize;
 
@@ -28,55 +25,56 @@ pub(super) const BENCH: Command = Command::new(
     Opt::added("concurrency", "the number of sends in flight; default: 64"),
     Opt::added("rate", "the maximum number of messages per second"),
     Opt::added("queues", "the number of queues on each broker; default: 4"),
+    Opt::added("connections", "the number of connections that send to each broker; default: 4"),
+    Opt::added("threads", "the number of threads; default: half of the cores, at most 4"),
 ])
 .details(
-    "Sends and consumes at the same time, in one thread, which may be the limit. The latency of `send` ends at the \
-             broker's response, that of `consume` when the message is pulled. The topic is deleted afterwards, but its \
-             messages take disk space until the commit log expires.",
+    "Sends and consumes at the same time, and says if it was the limit itself. The latency of `send` ends at the \
+     broker's response, that of `consume` when the message is pulled. With --rate, both begin when the send was due. The \
+     connections share the sends in flight: at most 4 MiB, but at least one send for each broker. The topic is deleted \
+     afterwards, but its messages take disk space until the commit log expires.",
 );
 
-/// A body begins with its send time, in microseconds since the start.
-const STAMP: usize = size_of::<u64>();
-const LONG_POLL: Duration = Duration::from_secs(1);
-/// Java brokers check for expired long polls at this interval.
-const LONG_POLL_SLACK: Duration = Duration::from_secs(5);
+/// Bounds the memory for large bodies.
+const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
+const DEFAULT_CONNECTIONS: usize = 4;
 
-struct Load {
-    duration: Duration,
-    size: usize,
-    concurrency: usize,
-    rate: Option<NonZeroU32>,
+struct Options {
+    load: Load,
+    body_size: usize,
+    connections: usize,
+    threads: NonZeroUsize,
+}
+
+impl Options {
+    fn read(context: &Context) -> Result<Options, Failure> {
+        let body_size = body_size(context, "size", 1024)?;
+        if body_size < Stamp::SIZE {
+            return Err(context.invalid("size", "at least 8 bytes"));
+        }
+        let count = |key| context.parse::<NonZeroU16>(key).map(|count| count.map(|count| usize::from(count.get())));
+        let load = Load {
+            duration: context.duration("duration")?.unwrap_or(Duration::from_secs(10)),
+            concurrency: count("concurrency")?.unwrap_or(64).min(MAX_IN_FLIGHT_BYTES / body_size),
+            rate: context.parse("rate")?,
+        };
+        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let default_threads = at_least_one(DEFAULT_CONNECTIONS.min(cores / 2));
+        let threads = context.parse::<NonZeroU8>("threads")?.map_or(default_threads, NonZeroUsize::from);
+        Ok(Options { load, body_size, connections: count("connections")?.unwrap_or(DEFAULT_CONNECTIONS), threads })
+    }
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Report {
     body_size: usize,
-    send: Summary,
-    consume: Summary,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Summary {
-    messages: u64,
-    messages_per_second: f64,
-    p50_millis: f64,
-    p99_millis: f64,
-    p999_millis: f64,
-    max_millis: f64,
+    #[serde(flatten)]
+    outcome: Outcome,
 }
 
 async fn bench(context: &Context) -> Result<(), Failure> {
-    let load = Load {
-        duration: context.duration("duration")?.unwrap_or(Duration::from_secs(10)),
-        size: body_size(context, "size", 1024)?,
-        concurrency: context.parse::<NonZeroU16>("concurrency")?.map_or(64, |count| count.get().into()),
-        rate: context.parse("rate")?,
-    };
-    if load.size < STAMP {
-        return Err(context.invalid("size", "at least 8 bytes"));
-    }
+    let options = Options::read(context)?;
     let queues = context.parse::<NonZeroU8>("queues")?.map_or(4, NonZeroU8::get);
     let admin = context.admin()?;
     let cluster =
@@ -90,15 +88,12 @@ async fn bench(context: &Context) -> Result<(), Failure> {
     let interrupted = interrupted()?;
     let queues = create_topic(admin, &cluster, &topic, queues).await;
     let is_denied = matches!(&queues, Err(Failure::Admin(error)) if error.is_denied());
-    let report = tokio::select! {
-        report = async { measure(admin, &queues?, &load).await } => report,
-        () = interrupted => Err(Failure::new("interrupted")),
-    };
+    let outcome = async { measure(admin, queues?, &options, interrupted).await }.await;
     let deleted = admin.delete_topic(&cluster, &topic).await.and_then(|outcomes| outcomes.into_values());
     if let (Err(error), false) = (deleted, is_denied) {
         context.warn(format_args!("cannot delete the topic {topic}: {error}"));
     }
-    let report = report?;
+    let report = Report { body_size: options.body_size, outcome: outcome? };
     context.emit(&report, |out| write(out, &report))
 }
 
@@ -120,115 +115,54 @@ async fn create_topic(admin: &Admin, cluster: &str, topic: &str, queues: u8) -> 
     }
 }
 
-async fn measure(admin: &Admin, queues: &[QueueRoute], load: &Load) -> Result<Report, Failure> {
-    let start = Instant::now();
-    let (sends, pulls) = (Meter::new(start)?, Meter::new(start)?);
-    let producing = async {
-        produce(admin, queues, load, &sends).await?;
-        let (mut consumed, mut progress_at) = (0, Instant::now());
-        while consumed < sends.count() {
-            if progress_at.elapsed() > admin.timeout() + LONG_POLL_SLACK {
-                return Err(Failure::new(format!("only {consumed} of {} messages could be consumed", sends.count())));
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            if pulls.count() > consumed {
-                (consumed, progress_at) = (pulls.count(), Instant::now());
-            }
-        }
-        Ok(())
+async fn measure(
+    admin: &Admin,
+    queues: Vec<QueueRoute>,
+    options: &Options,
+    interrupted: impl Future<Output = ()>,
+) -> Result<Outcome, Failure> {
+    let Options { load, body_size, connections, threads } = *options;
+    let brokers = at_least_one(queues.iter().filter(|queue| queue.id == 0).count());
+    let driver = RemotingDriver {
+        settings: admin.settings().clone(),
+        queues,
+        group: TOOLS_GROUP.to_owned(),
+        body_size,
+        producers_per_broker: at_least_one(connections.min(load.concurrency / brokers)),
+        consumers_per_broker: threads,
     };
+    let generator = Arc::new(Generator::start(driver, threads, admin.timeout())?);
+    let running = generator.clone();
     tokio::select! {
-        result = producing => result?,
-        Err(error) = try_join_all(queues.iter().map(|queue| consume(admin, queue, &pulls))) => return Err(error.into()),
-    }
-    Ok(Report { body_size: load.size, send: sends.summary(), consume: pulls.summary() })
-}
-
-async fn produce(admin: &Admin, queues: &[QueueRoute], load: &Load, meter: &Meter) -> Result<(), Error> {
-    /// Bounds the memory for large bodies.
-    const MAX_IN_FLIGHT_BYTES: usize = 4 << 20;
-    let send = |queue| async move {
-        let stamp = meter.now();
-        let mut body = vec![b'x'; load.size];
-        body[..STAMP].copy_from_slice(&stamp.to_be_bytes());
-        let mut message = NewMessage::new(body);
-        message.compress = false;
-        admin.send_to(queue, &message).await?.confirmed().map(|_| meter.record(stamp))
-    };
-    let concurrency = load.concurrency.min(MAX_IN_FLIGHT_BYTES / load.size).max(1);
-    let (mut throttle, mut in_turn, mut sends) =
-        (Throttle::new(load.rate), queues.iter().cycle(), FuturesUnordered::new());
-    loop {
-        tokio::select! {
-            Some(result) = sends.next() => result?,
-            () = throttle.wait(), if sends.len() < concurrency && meter.start.elapsed() < load.duration => {
-                sends.extend(in_turn.next().map(send));
-            }
-            else => return Ok(()),
+        outcome = tokio::task::spawn_blocking(move || running.run(load)) => Ok(outcome.map_err(Failure::new)??),
+        () = interrupted => {
+            generator.stop();
+            Err(Failure::new("interrupted"))
         }
     }
 }
 
-/// Pulls until a request fails.
-async fn consume(admin: &Admin, queue: &QueueRoute, meter: &Meter) -> Result<(), Error> {
-    let admin = admin.with_timeout(admin.timeout() + LONG_POLL + LONG_POLL_SLACK);
-    let mut request = PullRequest::new(0, 32);
-    request.wait = LONG_POLL;
-    loop {
-        let pulled = admin.pull(queue, request).await?;
-        let stamps = pulled.messages.iter().filter_map(|message| message.stored_body().first_chunk());
-        stamps.for_each(|stamp| meter.record(u64::from_be_bytes(*stamp)));
-        request.offset = pulled.next_offset;
-    }
-}
-
-/// Counts events, with their latencies in microseconds.
-struct Meter {
-    start: Instant,
-    last_event: Cell<u64>,
-    latencies: RefCell<Histogram<u64>>,
-}
-
-impl Meter {
-    fn new(start: Instant) -> Result<Meter, Failure> {
-        const HOUR_MICROS: u64 = 3_600_000_000;
-        let latencies = Histogram::new_with_max(HOUR_MICROS, 3).map_err(Failure::new)?;
-        Ok(Meter { start, last_event: Cell::new(0), latencies: RefCell::new(latencies) })
-    }
-
-    fn now(&self) -> u64 {
-        self.start.elapsed().as_micros() as u64
-    }
-
-    fn record(&self, since: u64) {
-        self.last_event.set(self.now());
-        self.latencies.borrow_mut().saturating_record(self.last_event.get().saturating_sub(since));
-    }
-
-    fn count(&self) -> u64 {
-        self.latencies.borrow().len()
-    }
-
-    fn summary(&self) -> Summary {
-        let millis = |quantile| self.latencies.borrow().value_at_quantile(quantile) as f64 / 1000.0;
-        Summary {
-            messages: self.count(),
-            messages_per_second: self.count() as f64 * 1e6 / self.last_event.get().max(1) as f64,
-            p50_millis: millis(0.5),
-            p99_millis: millis(0.99),
-            p999_millis: millis(0.999),
-            max_millis: millis(1.0),
-        }
-    }
+fn at_least_one(count: usize) -> NonZeroUsize {
+    NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN)
 }
 
 fn write(out: &mut Out, report: &Report) {
     let titles = ["#Messages", "#Per Second", "#MiB/s", "#p50 ms", "#p99 ms", "#p99.9 ms", "#Max ms"];
     outln!(out, "{:<8}{}", "", titles.map(|title| format!("{title:>13}")).concat());
-    for (name, summary) in [("send", &report.send), ("consume", &report.consume)] {
+    for (name, summary) in [("send", &report.outcome.send), ("consume", &report.outcome.consume)] {
         let Summary { messages, messages_per_second: rate, p50_millis, p99_millis, p999_millis, max_millis } = *summary;
         let decimals =
             [rate * report.body_size as f64 / f64::from(1 << 20), p50_millis, p99_millis, p999_millis, max_millis];
         outln!(out, "{name:<8}{messages:>13}{rate:>13.0}{}", decimals.map(|value| format!("{value:>13.2}")).concat());
+    }
+    for limit in &report.outcome.limited_by {
+        let reason = match limit {
+            Limit::Threads => {
+                "one of its threads was saturated. Raise --threads and --connections, or give it more cores"
+            }
+            Limit::ConsumerLag => "its consumers lagged. Raise --queues and --threads, or set a lower --rate",
+            Limit::Concurrency => "it had too few sends in flight. Raise --concurrency",
+        };
+        outln!(out, "This command may have been the limit: {reason}.");
     }
 }
