@@ -117,18 +117,34 @@ fn a_torn_upload_is_ignored_and_a_corrupt_record_is_never_skipped() {
 fn segments_go_with_their_retention_and_their_topic_and_only_on_a_master() {
     let _clock = own_clock();
     let rig = migrate(|_| {});
-    rig.evict();
+    let queues = rig.dir.path().join(QUEUES);
+    let files = |queue: &str| std::fs::read_dir(queues.join(queue)).map_or(0, Iterator::count);
+    let keep_b = |rig: &Rig| {
+        rig.store.set_topic_policy("TierB", TopicPolicy { compaction: false, keep: Some(hours(1000)) }).unwrap();
+    };
+    let check_replica = |rig: &Rig| {
+        assert_eq!(with_key(rig, "TierA", "key-58"), []);
+        assert_eq!(offsets(rig, "TierCold", 0).len(), 20);
+        assert_eq!(files("TierA/0/COMMIT_LOG"), 4);
+    };
+    keep_b(&rig);
+    rig.send("Evicted", 0, "", "body");
+    rig.roll();
+    rig.await_upload();
     let role = rig.role.lock().take();
-    // A round of maintenance that has begun on the master may still delete files. The restart ends it.
-    let rig = rig.restart(|_| {}).serve();
-    let files = |queue: &str| std::fs::read_dir(rig.dir.path().join(QUEUES).join(queue)).map_or(0, Iterator::count);
-    rig.store.set_topic_policy("TierB", TopicPolicy { compaction: false, keep: Some(hours(1000)) }).unwrap();
+    // A round of maintenance that has begun on the master may still delete files. It looks for evicted queues after that.
+    rig.age_files();
+    wait_for("the end of the master's maintenance", || rig.store.queue("Evicted", 0).unwrap().knows_remote_min());
     rig.store.delete(&Targets { topics: ["TierA".to_owned()].into(), ..Targets::default() }, NOW);
     rig.send("TierA", 0, "", "new");
-    assert_eq!(with_key(&rig, "TierA", "key-58"), []);
     store::clock::manual::set(NOW + 101 * HOUR);
-    assert_eq!(offsets(&rig, "TierCold", 0).len(), 20);
-    assert_eq!(files("TierA/0/COMMIT_LOG"), 4);
+    // The new master deletes a segment of the last topic. The round that notices it has passed the other topics.
+    std::fs::remove_file(queues.join("TierLate/0/COMMIT_LOG/cfcd208400000000000000000000")).unwrap();
+    wait_for("the replica's maintenance", || rig.store.queue("TierLate", 0).unwrap().min_offset() > 30);
+    check_replica(&rig);
+    let rig = rig.restart(|_| {}).serve();
+    keep_b(&rig);
+    check_replica(&rig);
 
     *rig.role.lock() = role;
     let gone = ["TierA/0/COMMIT_LOG", "TierA/1/CONSUME_QUEUE", "TierCold/0/COMMIT_LOG", "TierLate/0/CONSUME_QUEUE"];
