@@ -84,6 +84,8 @@ pub(crate) struct EntryPage(pub(crate) Vec<Entry>);
 
 impl EntryPage {
     pub(crate) const ROW_BYTES: usize = 38;
+    /// A queue continues in the next page only after this many rows.
+    pub(crate) const MAX_ROWS: usize = 1024;
 
     pub(crate) fn put(page: &mut Vec<u8>, entry: &Entry, location: Location) {
         page.put_i64(entry.offset);

@@ -21,7 +21,7 @@ use crate::format::{Extent, ObjectId, Page};
 /// A failed download is not repeated before this.
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// The adjacent pages that begin in such a part of an object take one request.
-const REQUEST_BYTES: u64 = 4 << 20;
+pub(super) const REQUEST_BYTES: u64 = 4 << 20;
 /// The memory for a page beside its content.
 const PAGE_OVERHEAD_BYTES: usize = 512;
 /// Downloads in progress may take this share of the capacity, beyond it.
@@ -286,10 +286,13 @@ fn demanded() -> Arc<Notify> {
 }
 
 fn requests(pages: &[(ObjectId, Extent)]) -> impl Iterator<Item = (ObjectId, Vec<Extent>)> {
-    let part = |(object, extent): &(ObjectId, Extent)| (*object, extent.position / REQUEST_BYTES);
-    let adjacent =
-        pages.chunk_by(move |left, right| part(left) == part(right) && left.1.range().end == right.1.position);
+    let adjacent = pages.chunk_by(|left, right| left.0 == right.0 && share_request(left.1, right.1));
     adjacent.map(|pages| (pages[0].0, pages.iter().map(|(_, extent)| *extent).collect()))
+}
+
+/// Whether one request can download two pages of an object.
+pub(super) fn share_request(page: Extent, next: Extent) -> bool {
+    page.range().end == next.position && page.position / REQUEST_BYTES == next.position / REQUEST_BYTES
 }
 
 fn verified<T: Page>(object: ObjectId, extent: Extent, bytes: Vec<u8>) -> Result<T> {

@@ -83,9 +83,20 @@ impl Run {
         &self.page.0[self.rows.clone()]
     }
 
+    /// Returns the queue offset after the last entry.
+    pub(super) fn end(&self) -> i64 {
+        self.page.0[self.rows.end - 1].next_offset()
+    }
+
     /// Whether it follows another queue in its page. It then has all entries of its own queue in the span.
     pub(super) fn follows_other_queue(&self) -> bool {
         self.rows.start > 0
+    }
+
+    /// Whether its page shares no queue with an adjacent page. Then, too, the run has all entries of its queue in the span.
+    pub(super) fn is_unsplit(&self) -> bool {
+        let pages = &self.span.header.entry_pages[self.page_number.saturating_sub(1)..=self.page_number];
+        pages.iter().all(|page| (page.len as usize) < EntryPage::MAX_ROWS * EntryPage::ROW_BYTES)
     }
 }
 

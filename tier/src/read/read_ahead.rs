@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
-use super::cache::Retries;
+use super::cache::{REQUEST_BYTES, Retries, share_request};
 use super::catalog::{Catalog, Loaded, QueueId, Run};
 use super::streams::{self, Access, RUN_OVERHEAD_BYTES, Window};
 use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
@@ -16,17 +16,44 @@ const MAX_SHORT_RUN_BYTES: usize = 1 << 20;
 /// After this many blocks of other queues, a whole topic is taken to be read.
 const MIN_USED_BLOCKS: u32 = 4;
 const MAX_NEXT_QUEUES_BLOCKS: u32 = 192;
-const MAX_NEXT_QUEUES_BYTES: u32 = 12 << 20;
-const NEXT_QUEUES_ENTRY_PAGES: usize = 16;
+const MAX_NEXT_QUEUES_BYTES: u64 = 12 << 20;
+const MIN_NEXT_QUEUES_ENTRY_PAGES: usize = 16;
+const MAX_NEXT_QUEUES_ENTRY_PAGES: usize = 128;
+
+/// Starts the downloads that follow from a read of a run. `window` is the reader's new window, if one is due.
+pub(super) fn start(catalog: &Catalog, queue: &QueueId, run: &Run, access: Access, mut window: Option<Window>) {
+    let is_run_start = run.entries().len() == run.all_entries().len();
+    let may_read_topic = match &window {
+        None => access == Access::Records && is_run_start && run.follows_other_queue(),
+        Some(window) if window.access == Access::Entries => false,
+        // A window that covers the queue's next run hides more latency than the next queues do.
+        Some(window) => {
+            run.follows_other_queue() || is_run_start && run.is_unsplit() && window.bytes < 2 * streams::cost(run)
+        }
+    };
+    if may_read_topic && let Some(numbers) = next_queues(catalog, queue, run) {
+        start_next_queues(catalog, run, numbers);
+        // The readers of the previous queues fetch this one's later blocks too, with fewer requests.
+        match &mut window {
+            Some(window) if run.follows_other_queue() => window.access = Access::Entries,
+            // In the next span even the entries of this queue would take a request of their own.
+            Some(window) => window.offsets.end = window.offsets.end.min(run.end()),
+            None => {}
+        }
+    }
+    if let Some(window) = window {
+        same_queue(catalog, queue, run, window);
+    }
+}
 
 /// Starts the downloads for a window that begins in a run. All spans of the window are looked up concurrently.
-pub(super) fn same_queue(catalog: &Catalog, queue: &QueueId, run: &Run, window: Window) {
+fn same_queue(catalog: &Catalog, queue: &QueueId, run: &Run, window: Window) {
     let Window { offsets, bytes, access } = window;
     // The block at each end of the window may reach beyond it.
     let budget = AtomicUsize::new(2 * bytes);
     let read_ahead = ReadAhead { catalog: catalog.clone(), queue: queue.clone(), offsets, access, budget };
     let first = run.entries().first().and_then(|entry| blocks(catalog, &run.span, [Location::of(entry).block]).next());
-    let is_within_run = run.entries().last().is_some_and(|last| read_ahead.offsets.end <= last.next_offset());
+    let is_within_run = read_ahead.offsets.end <= run.end();
     if is_within_run || first.is_some_and(|block| !catalog.cache.has(block)) {
         // The block that the reader is about to ask for shares this request.
         read_ahead.load_records(&run.span, run.entries().iter());
@@ -39,8 +66,8 @@ pub(super) fn same_queue(catalog: &Catalog, queue: &QueueId, run: &Run, window: 
 
 /// Returns the blocks from that of a short run on, if those of the topic's queues before it are being read. Their number
 /// grows with that of the used ones.
-pub(super) fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Option<Vec<(ObjectId, Extent)>> {
-    if queue.id == 0 || !run.follows_other_queue() || streams::cost(run) > MAX_SHORT_RUN_BYTES {
+fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Option<Range<u32>> {
+    if queue.id == 0 || streams::cost(run) > MAX_SHORT_RUN_BYTES {
         return None;
     }
     let first = Location::of(&run.all_entries()[0]).block;
@@ -49,22 +76,33 @@ pub(super) fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Opti
     if used(4 * MIN_USED_BLOCKS) < MIN_USED_BLOCKS {
         return None;
     }
-    let later = blocks(catalog, &run.span, first..first.saturating_add(2 * used(MAX_NEXT_QUEUES_BLOCKS / 2)));
-    let within_limit = later.scan(MAX_NEXT_QUEUES_BYTES, |bytes, block| {
-        *bytes = bytes.checked_sub(block.1.len)?;
-        Some(block)
+    let later = run.span.header.blocks.get(first as usize..)?;
+    let totals = later.iter().take(2 * used(MAX_NEXT_QUEUES_BLOCKS / 2) as usize).scan(0, |bytes, block| {
+        *bytes += u64::from(block.extent.len);
+        (*bytes <= MAX_NEXT_QUEUES_BYTES).then_some(*bytes)
     });
-    Some(within_limit.collect())
+    let (mut last, bytes) = totals.enumerate().last()?;
+    if bytes >= 2 * REQUEST_BYTES {
+        // A long range fills its last request, because the rest would take another one.
+        last += later[last..].windows(2).take_while(|pair| share_request(pair[0].extent, pair[1].extent)).count();
+    }
+    Some(first..first + last as u32 + 1)
 }
 
-/// Starts the downloads of [`next_queues`] when half of the blocks are missing, so that each request is large.
-pub(super) fn start_next_queues(catalog: &Catalog, run: &Run, blocks: Vec<(ObjectId, Extent)>) {
-    if blocks.get(blocks.len() / 2).is_some_and(|middle| !catalog.cache.has(*middle)) {
-        // A wrong guess leaves room for the other readers.
-        let limit = catalog.cache.read_ahead_capacity() / 2;
-        let pages = run.span.header.entry_pages.iter().skip(run.page_number).take(NEXT_QUEUES_ENTRY_PAGES);
-        catalog.cache.read_ahead::<EntryPage>(pages.map(|page| (run.span.node.index(), *page)).collect(), limit);
-        catalog.cache.read_ahead::<Records>(blocks, limit);
+/// Starts the downloads of [`next_queues`] and of their entries when half of them are missing, so that each request is large.
+fn start_next_queues(catalog: &Catalog, run: &Run, numbers: Range<u32>) {
+    let (cache, header) = (&catalog.cache, &run.span.header);
+    // A wrong guess leaves room for the other readers.
+    let limit = cache.read_ahead_capacity() / 2;
+    // The entries reach about twice as far as the blocks.
+    let page_count = (2 * numbers.len() * header.entry_pages.len() / header.blocks.len())
+        .clamp(MIN_NEXT_QUEUES_ENTRY_PAGES, MAX_NEXT_QUEUES_ENTRY_PAGES);
+    let pages = header.entry_pages[run.page_number..].iter().take(page_count).map(|it| (run.span.node.index(), *it));
+    if [1, pages.len() / 2].into_iter().filter_map(|at| pages.clone().nth(at)).any(|page| !cache.has(page)) {
+        cache.read_ahead::<EntryPage>(pages.collect(), limit);
+    }
+    if blocks(catalog, &run.span, [numbers.start.midpoint(numbers.end)]).any(|middle| !cache.has(middle)) {
+        cache.read_ahead::<Records>(blocks(catalog, &run.span, numbers).collect(), limit);
     }
 }
 

@@ -226,18 +226,7 @@ impl Entries {
 
     fn read_ahead(&self, access: Access) {
         let Entries { catalog, queue, run, read_ahead_bytes: max_bytes @ 1.., .. } = self else { return };
-        let mut window = self.streams.lock().advance(queue, run, access, *max_bytes);
-        let needs_records = match &window {
-            Some(window) => window.access == Access::Records,
-            None => access == Access::Records && run.entries().len() == run.all_entries().len(),
-        };
-        if needs_records && let Some(blocks) = read_ahead::next_queues(catalog, queue, run) {
-            read_ahead::start_next_queues(catalog, run, blocks);
-            // The readers of the previous queues fetch this one's later blocks too, with fewer requests.
-            window.iter_mut().for_each(|window| window.access = Access::Entries);
-        }
-        if let Some(window) = window {
-            read_ahead::same_queue(catalog, queue, run, window);
-        }
+        let window = self.streams.lock().advance(queue, run, access, *max_bytes);
+        read_ahead::start(catalog, queue, run, access, window);
     }
 }

@@ -74,7 +74,7 @@ impl Streams {
     /// Notes a read from the first entry of a run. Returns a new window when a third of the last one is consumed.
     pub(super) fn advance(&mut self, queue: &QueueId, run: &Run, access: Access, max_bytes: usize) -> Option<Window> {
         let (queue, now, all) = (self.hasher.hash_one(queue), Instant::now(), run.all_entries());
-        let (offset, run_end) = (run.entries().first()?.offset, all.last()?.next_offset());
+        let (offset, run_end) = (run.entries().first()?.offset, run.end());
         let is_run_start = offset == all[0].offset;
         // A lookup of a store time is no consumption.
         if access == Access::Entries && !is_run_start {

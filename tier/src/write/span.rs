@@ -22,7 +22,6 @@ const MAX_BLOCK_BYTES: usize = 64 << 10;
 const MIN_BLOCK_BYTES: usize = 32 << 10;
 /// A span is split into objects of at least this size, which are uploaded in parallel.
 const MIN_OBJECT_BYTES: u64 = 64 << 20;
-const ENTRIES_PER_PAGE: usize = 1024;
 /// The memory for the index, while it is built and in the object.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 const ENTRY_OVERHEAD_BYTES: usize = 96;
@@ -211,12 +210,12 @@ impl Collected {
             let (mut entries, mut parts) = (&entries[..], Vec::new());
             while !entries.is_empty() {
                 // A read ends with a page, so a queue that fits into one is not split.
-                if !page.is_empty() && page.len() / EntryPage::ROW_BYTES + entries.len() > ENTRIES_PER_PAGE {
+                if !page.is_empty() && page.len() / EntryPage::ROW_BYTES + entries.len() > EntryPage::MAX_ROWS {
                     index.header.entry_pages.push(index.object.push(std::mem::take(&mut page)));
                 }
                 let first_row = page.len() / EntryPage::ROW_BYTES;
                 let here;
-                (here, entries) = entries.split_at(entries.len().min(ENTRIES_PER_PAGE - first_row));
+                (here, entries) = entries.split_at(entries.len().min(EntryPage::MAX_ROWS - first_row));
                 here.iter().for_each(|(entry, at)| EntryPage::put(&mut page, entry, records[*at as usize].location));
                 parts.push(part(here, index.header.entry_pages.len(), first_row..first_row + here.len()));
             }

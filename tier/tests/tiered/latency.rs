@@ -94,6 +94,18 @@ fn adjacent_blocks_share_a_request() {
 }
 
 #[test]
+fn a_topic_is_read_ahead_although_its_queues_share_no_page_of_entries() {
+    let _clock = own_clock();
+    let rig = evicted(4, 520, 256 << 20, &Latency::of_s3());
+    let downloaded = || rig.tier.status().downloaded_bytes;
+    let before = downloaded();
+    assert!(replay(&rig, vec![(1, 0..520)], 1, Duration::ZERO).amplification < 1.3);
+    let queue_bytes = downloaded() - before;
+    rig.retry(|| pull(&rig, 2, &(0..1))).unwrap();
+    wait_for("the blocks of the next queue", || downloaded() - before > queue_bytes * 5 / 2);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_slow_link_wastes_no_download() {
     let _clock = own_clock();
