@@ -14,7 +14,10 @@ use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
 /// A longer run is worth a request of its own.
 const MAX_SHORT_RUN_BYTES: usize = 1 << 20;
 /// After this many blocks of other queues, a whole topic is taken to be read.
-const MIN_USED_BLOCKS: u32 = 4;
+const MIN_USED_BLOCKS: usize = 4;
+const NEARBY_BLOCKS: u32 = 16;
+/// Each pull counts the used blocks. Beyond the nearby ones, it looks up only one in this many.
+const SAMPLE_STEP: usize = 10;
 const MAX_NEXT_QUEUES_BLOCKS: u32 = 192;
 const MAX_NEXT_QUEUES_BYTES: u64 = 12 << 20;
 const MIN_NEXT_QUEUES_ENTRY_PAGES: usize = 16;
@@ -71,13 +74,18 @@ fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Option<Range<u3
         return None;
     }
     let first = Location::of(&run.all_entries()[0]).block;
-    let used = |count| catalog.cache.count_used(blocks(catalog, &run.span, first.saturating_sub(count)..first)) as u32;
+    let used = |distances: Range<u32>, step: usize| {
+        let numbers = distances.step_by(step).map_while(|distance| first.checked_sub(distance + 1));
+        catalog.cache.count_used(blocks(catalog, &run.span, numbers)) * step
+    };
     // Concurrent readers are in the middle of the nearest ones.
-    if used(4 * MIN_USED_BLOCKS) < MIN_USED_BLOCKS {
+    let used_nearby = used(0..NEARBY_BLOCKS, 1);
+    if used_nearby < MIN_USED_BLOCKS {
         return None;
     }
+    let count = 2 * (used_nearby + used(NEARBY_BLOCKS..MAX_NEXT_QUEUES_BLOCKS / 2, SAMPLE_STEP));
     let later = run.span.header.blocks.get(first as usize..)?;
-    let totals = later.iter().take(2 * used(MAX_NEXT_QUEUES_BLOCKS / 2) as usize).scan(0, |bytes, block| {
+    let totals = later.iter().take(count).scan(0, |bytes, block| {
         *bytes += u64::from(block.extent.len);
         (*bytes <= MAX_NEXT_QUEUES_BYTES).then_some(*bytes)
     });
