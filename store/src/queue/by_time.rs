@@ -19,8 +19,7 @@ impl Queue {
     /// negative number when the record is no longer in the log.
     ///
     /// When every message is older, `Lower` is the maximum offset and `Upper` the last message; when every one is
-    /// younger, both are the minimum offset. In a batch topic the offset is that of a batch, of the last one when all are
-    /// older: as in Java the maximum is never the answer.
+    /// younger, both are the minimum offset. In a batch topic the offset is that of a batch.
     pub(crate) fn offset_by_time(&self, time: i64, bound: Bound, time_of: impl Fn(&Entry) -> i64) -> i64 {
         let (min, max) = (self.local_min_offset(), self.max_offset());
         let (first, end) = (self.first.load(Ordering::Acquire), self.end.load(Ordering::Acquire));
@@ -41,8 +40,16 @@ impl Queue {
             false => index,
             // Retention has removed the last entry, and `min` may be from before that.
             true if first >= end => max,
-            true => self.at_index(index.min(end - 1).max(first)).ok().flatten().map_or(min, |entry| entry.offset),
+            true if index == end => max,
+            true => self.at_index(index.max(first)).ok().flatten().map_or(min, |entry| entry.offset),
         };
         offset.min(max).max(min)
+    }
+
+    /// Replaces the maximum offset of a batch queue by that of its last local batch, which is the Java broker's response when
+    /// all batches are older than the searched time.
+    pub(crate) fn clamp_to_last_batch(&self, offset: i64) -> i64 {
+        let last = (self.is_batch() && offset == self.max_offset()).then(|| self.entry(offset - 1)).flatten();
+        last.map_or(offset, |last| last.offset.max(self.local_min_offset()))
     }
 }

@@ -87,35 +87,19 @@ pub(crate) fn offset_by_time(source: Source<'_>, queue: &Queue, time: i64, bound
     let log = source.log;
     let local = |time, bound| query::offset_by_time(queue, log, time, bound);
     // Before the checks below, which tell whether a file that it has needed was deleted.
-    let found = local(time, bound);
+    let unclamped = local(time, bound);
+    let found = queue.clamp_to_last_batch(unclamped);
     let Some(remote) = source.remote.filter(|_| !queue.is_compacted()) else { return Ok(found) };
     let since = if bound == Bound::Upper { time.saturating_add(1) } else { time };
     let (min, first_local) =
-        (queue.min_offset(), if bound == Bound::Lower { found } else { local(since, Bound::Lower) });
+        (queue.min_offset(), if bound == Bound::Lower { unclamped } else { local(since, Bound::Lower) });
     if first_local <= min || query::store_time(queue, log, first_local - 1) >= 0 {
         return Ok(found);
     }
-    let first = match remote.first_since(queue, since)?.filter(|first| *first < first_local) {
-        Some(first) => first,
-        // In a batch queue the local search also returns the last entry if that is older.
-        None if is_older_batch(remote, queue, first_local, since)? => return Ok(first_local),
-        None => first_local,
-    };
+    let first = remote.first_since(queue, since)?.map_or(first_local, |first| first.min(first_local));
     let wants_previous = bound == Bound::Upper || queue.is_batch() && first == queue.max_offset();
     let previous = if wants_previous && first > min { entry(remote, queue, first - 1)? } else { None };
-    Ok(previous.map_or(first, |entry| entry.offset).max(min))
-}
-
-/// Whether the batch at an offset was stored before a time. Retention may delete its local entry at any moment.
-fn is_older_batch(remote: &dyn RemoteLog, queue: &Queue, offset: i64, time: i64) -> Result<bool, ReadError> {
-    if !queue.is_batch() || offset >= queue.max_offset() {
-        return Ok(false);
-    }
-    let batch = match queue.entry(offset) {
-        None => entry(remote, queue, offset)?,
-        local => local,
-    };
-    Ok(batch.is_some_and(|batch| (1..time).contains(&batch.store_timestamp)))
+    Ok(previous.map_or_else(|| queue.clamp_to_last_batch(first), |entry| entry.offset).max(min))
 }
 
 /// Adds the records with a key in a range of the remote log to the local ones.
