@@ -3,7 +3,8 @@
 //!
 //! The file `scrub` keeps its position and the offsets of the corrupt ranges over a restart. It is only a hint.
 
-use std::ops::ControlFlow;
+use std::fs::File;
+use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -12,11 +13,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::background::Core;
 use crate::error::StoreError;
+use crate::queue::EntryCache;
+use crate::segment::{ColdPages, Segment};
 use crate::store::Store;
 
 /// With [`STEP_INTERVAL`] 8 MiB/s: a terabyte in 36 hours.
 const STEP_BYTES: u64 = 1 << 20;
 const STEP_INTERVAL: Duration = Duration::from_millis(125);
+/// The scrub reads at most one block of a consume queue file in this time on average, however many queues the store has.
+const QUEUE_READ_INTERVAL: Duration = Duration::from_millis(1);
 /// Leaves the disk to the clients that catch up after a restart.
 const STARTUP_DELAY: Duration = Duration::from_secs(30);
 /// A pass begins after this many times the duration of the last one, within the following bounds.
@@ -42,6 +47,23 @@ struct Pass {
     /// The end of the log when the pass began. Later records were in memory a moment ago.
     end: u64,
     began: Instant,
+    entries: EntryCache,
+    /// The offset and the cold pages of the current file.
+    cold: Option<(u64, ColdPages)>,
+}
+
+impl Pass {
+    fn new(core: &Core, Range { start, end }: Range<u64>) -> Pass {
+        Pass { position: start, end, began: Instant::now(), entries: EntryCache::new(&core.queues), cold: None }
+    }
+
+    /// Notes the cold pages of a file before the first read of it.
+    fn enter(&mut self, file: &Segment) {
+        if self.cold.as_ref().is_none_or(|(base, _)| *base != file.base()) {
+            let end = self.end.min(file.end()).saturating_sub(file.base()) as usize;
+            self.cold = File::open(file.path()).ok().map(|opened| (file.base(), ColdPages::of(&opened, end)));
+        }
+    }
 }
 
 impl Store {
@@ -53,7 +75,7 @@ impl Store {
     /// Scrubs the whole log before this returns. For tests.
     #[cfg(feature = "failpoints")]
     pub fn scrub_now(&self) {
-        let mut pass = Pass { position: 0, end: self.dispatched(), began: Instant::now() };
+        let mut pass = Pass::new(self.core(), 0..self.dispatched());
         while self.core().scrub_step(&mut pass).is_continue() {}
         self.core().log_corrupt_ranges();
     }
@@ -72,13 +94,12 @@ impl Core {
             self.forget_resolved_entries();
             self.log_corrupt_ranges();
             if Instant::now() >= due && !self.stopped() {
-                let current = pass.get_or_insert_with(|| Pass {
-                    position: self.log.segments().find(resume_at).map_or(0, |file| file.base()),
-                    end: self.dispatcher.position(),
-                    began: Instant::now(),
+                let current = pass.get_or_insert_with(|| {
+                    let start = self.log.segments().find(resume_at).map_or(0, |file| file.base());
+                    Pass::new(self, start..self.dispatcher.position())
                 });
                 let (idle, position) = match self.scrub_step(current) {
-                    ControlFlow::Continue(()) => (STEP_INTERVAL, current.position),
+                    ControlFlow::Continue(pause) => (pause, current.position),
                     ControlFlow::Break(()) => {
                         let idle = current.began.elapsed() * IDLE_FACTOR;
                         pass = None;
@@ -108,24 +129,33 @@ impl Core {
             .resolve_suspects(|(queue, entry)| self.warn_unless_rebuilt(self.rebuild_entries(queue, entry)));
     }
 
-    /// Verifies the next records and their entries.
-    fn scrub_step(&self, pass: &mut Pass) -> ControlFlow<()> {
+    /// Verifies the next records and their entries. Returns the pause before the next step.
+    fn scrub_step(&self, pass: &mut Pass) -> ControlFlow<(), Duration> {
         let from = pass.position.max(self.log.range().start);
-        let to = pass.end.min(from + STEP_BYTES);
-        // Pages that only the scrub needs must not displace those of consumers.
-        let cold = self.log.rest_of_file(from).and_then(|rest| rest.narrow(0..rest.len().min(STEP_BYTES as usize)));
-        let cold = cold.filter(|bytes| !bytes.is_present());
-        cold.iter().for_each(|bytes| bytes.read_ahead(0));
-        let mut checked = Ok(());
+        let file = self.log.segments().find(from);
+        let to = pass.end.min(from + STEP_BYTES).min(file.as_ref().map_or(u64::MAX, |file| file.end()));
+        if let Some(file) = &file {
+            pass.enter(file);
+            file.read_ahead((from - file.base()) as usize..to.saturating_sub(file.base()) as usize);
+        }
+        let (mut checked, reads_before) = (Ok(()), pass.entries.reads());
         let scanned = self.log.scan(from..to, self.log.checksums(), |phys, record| {
-            checked = std::mem::replace(&mut checked, Ok(())).and_then(|()| self.check_entries(phys, record));
+            checked = std::mem::replace(&mut checked, Ok(()))
+                .and_then(|()| self.check_entries(&mut pass.entries, phys, record));
             ControlFlow::Continue(())
         });
         self.warn_unless_rebuilt(checked);
-        cold.iter().for_each(|bytes| bytes.evict());
+        // Pages that only the scrub needs must not displace those of consumers.
+        if let (Some(file), Some((base, cold))) = (&file, &pass.cold) {
+            let ranges = cold.to_evict((from - base) as usize..(scanned.end - base) as usize);
+            ranges
+                .filter_map(|range| file.slice(range.start..range.end.min(file.published())))
+                .for_each(|bytes| bytes.evict());
+        }
         self.scrubbed.fetch_add(scanned.end - from, Ordering::Relaxed);
         pass.position = scanned.end;
-        if from < scanned.end && scanned.end < pass.end { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        let pause = STEP_INTERVAL.max(QUEUE_READ_INTERVAL * (pass.entries.reads() - reads_before) as u32);
+        if from < scanned.end && scanned.end < pass.end { ControlFlow::Continue(pause) } else { ControlFlow::Break(()) }
     }
 
     fn warn_unless_rebuilt(&self, result: Result<(), StoreError>) {

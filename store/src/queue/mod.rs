@@ -7,6 +7,7 @@
 mod append;
 mod by_time;
 mod checksums;
+mod cursor;
 mod database;
 mod entries;
 mod ext;
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 pub use append::Put;
 pub use by_time::Bound;
 pub(crate) use checksums::{Block, Checksum};
+pub(crate) use cursor::EntryCache;
 #[cfg(feature = "failpoints")]
 pub use database::limit_lite_cache;
 pub(crate) use database::{Storage, StoredQueue, for_each_stored};

@@ -306,13 +306,14 @@ impl Queue {
     /// The first unit of a range whose record is at or behind `min_phys`. Physical offsets grow with the index. A
     /// filler counts as the unit after it.
     pub(super) fn first_kept(&self, mut from: i64, mut to: i64, min_phys: i64) -> Result<i64, StoreError> {
+        let mut cursor = self.cursor();
         while from < to {
             let middle = from + (to - from) / 2;
             let mut at = middle;
-            let mut entry = self.at_index(at)?;
+            let mut entry = cursor.at_index(at)?;
             while at + 1 < to && entry.is_some_and(|entry| entry.unit.is_filler() || !entry.is_written()) {
                 at += 1;
-                entry = self.at_index(at)?;
+                entry = cursor.at_index(at)?;
             }
             match entry {
                 Some(entry) if entry.unit.is_filler() || !self.is_before_log(at, min_phys)? => to = middle,
@@ -320,7 +321,7 @@ impl Queue {
             }
         }
         let end = self.end.load(Ordering::Acquire);
-        while from < end && self.at_index(from)?.is_some_and(|entry| entry.unit.is_filler()) {
+        while from < end && cursor.at_index(from)?.is_some_and(|entry| entry.unit.is_filler()) {
             from += 1;
         }
         Ok(from)

@@ -22,9 +22,14 @@ impl Queue {
 
     /// The readable entry at a queue offset as the file has it.
     pub(crate) fn stored_entry(&self, offset: i64) -> Result<Option<Entry>, StoreError> {
+        self.stored_index(offset).map_or(Ok(None), |index| self.at_index(index))
+    }
+
+    /// The index of the readable entry at a queue offset.
+    pub(super) fn stored_index(&self, offset: i64) -> Option<i64> {
         let indexes = self.indexes();
         let index = if self.is_batch() { self.batch_index(offset, indexes.end) } else { Some(offset) };
-        index.filter(|index| indexes.contains(index)).map_or(Ok(None), |index| self.at_index(index))
+        index.filter(|index| indexes.contains(index))
     }
 
     /// The index of a readable entry.
@@ -33,8 +38,9 @@ impl Queue {
             return Ok(self.indexes().contains(&entry.offset).then_some(entry.offset));
         }
         // A corrupt entry would mislead a binary search.
+        let mut cursor = self.cursor();
         for index in self.indexes() {
-            if self.at_index(index)? == Some(*entry) {
+            if cursor.at_index(index)? == Some(*entry) {
                 return Ok(Some(index));
             }
         }
@@ -49,7 +55,8 @@ impl Queue {
         }
         let mut first = self.first_kept(start, end, log.start.cast_signed()).ok()?;
         let after = self.first_kept(first, end, log.end.cast_signed()).ok()?;
-        while first > start && self.at_index(first - 1).ok()??.unit.is_filler() {
+        let mut cursor = self.cursor();
+        while first > start && cursor.at_index(first - 1).ok()??.unit.is_filler() {
             first -= 1;
         }
         (first < after)

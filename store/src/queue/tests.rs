@@ -308,6 +308,26 @@ fn s_01_search_by_time() {
 }
 
 #[test]
+fn a_stale_block_does_not_hide_a_changed_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let table = QueueTable::empty(&options(dir.path()));
+    let queue = table.get_or_create("T", 0);
+    (0..5).for_each(|offset| _ = put(&queue, offset, offset * 10));
+    let mut cache = EntryCache::new(&table);
+    let mut reads_after = |right: Entry| {
+        while queue.unmap_idle() > 0 {}
+        assert_eq!(cache.stored_entry(&queue, right.offset, |found| *found == right).unwrap(), Some(right));
+        cache.reads()
+    };
+    assert_eq!([entry(0, 0), entry(1, 10)].map(&mut reads_after), [1, 1]);
+    queue.overwrite(2, &entry(2, 21)).unwrap();
+    assert_eq!(reads_after(entry(2, 21)), 2);
+    queue.truncate_dirty(31).unwrap();
+    put(&queue, 3, 100);
+    assert_eq!(reads_after(entry(3, 100)), 3);
+}
+
+#[test]
 fn batch_topics() {
     let dir = tempfile::tempdir().unwrap();
     let table = QueueTable::empty(&options(dir.path()));

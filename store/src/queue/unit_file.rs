@@ -180,7 +180,7 @@ impl UnitFile {
         }
     }
 
-    /// Copies a unit out without mapping the file for it.
+    /// Copies units out without mapping the file for them.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -407,7 +407,9 @@ impl UnitFile {
 
     /// Drops the mapping; with `idle` only when the file was not used since the last call.
     pub(super) fn unmap(&self, idle: bool) {
-        if !self.used.swap(false, Ordering::Relaxed) || !idle {
+        let is_due = !self.used.swap(false, Ordering::Relaxed) || !idle;
+        // A store into an `ArcSwap` visits the slots of all threads, even if it changes nothing.
+        if is_due && self.is_mapped() {
             self.mapped.store(None);
         }
     }

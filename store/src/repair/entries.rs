@@ -11,7 +11,7 @@ use crate::corruption::{FileKind, Finding, MAX_NAMED_QUEUES, QueueRange, Repair}
 use crate::dispatch::{DelayLevels, Paused, SCHEDULE_TOPIC, entry_in, is_in_queue, tags_code_of};
 use crate::error::StoreError;
 use crate::lmq;
-use crate::queue::{Queue, is_address};
+use crate::queue::{EntryCache, Queue, is_address};
 use crate::record::RecordView;
 use crate::record::properties::name;
 use crate::unit::{Entry, Unit};
@@ -58,9 +58,10 @@ impl Core {
         // Read before the entries: they cover the log up to here.
         let dispatched = self.dispatcher.position();
         let all = queue.indexes();
-        let intact = |index| -> Result<Option<Entry>, StoreError> {
+        let mut cursor = queue.cursor();
+        let mut intact = |index| -> Result<Option<Entry>, StoreError> {
             let is_intact = |it: &Entry| source.intact_record(queue, it).is_some() || source.has_expired(queue, it);
-            Ok(queue.at_index(index)?.filter(|entry| !entry.unit.is_filler()).filter(is_intact))
+            Ok(cursor.at_index(index)?.filter(|entry| !entry.unit.is_filler()).filter(is_intact))
         };
         let Some(index) = queue.index_of(suspect)?.filter(|_| !queue.is_deleted()) else { return Ok(None) };
         if intact(index)?.is_some() {
@@ -88,13 +89,15 @@ impl Core {
     /// Decides about the entries for which the log has no intact record.
     fn explain_rest(&self, queue: &Queue, gap: &Gap) -> Result<(), StoreError> {
         let (source, corruption) = (self.source(), &self.log.corruption);
-        let mut lost = Vec::<Range<i64>>::new();
+        let (mut lost, mut cursor) = (Vec::<Range<i64>>::new(), queue.cursor());
         for index in gap.indexes.clone() {
-            let Some(entry) = queue.at_index(index)?.filter(|entry| !entry.unit.is_filler()) else { continue };
+            let Some(entry) = cursor.at_index(index)?.filter(|entry| !entry.unit.is_filler()) else { continue };
             let range = entry.unit.phys.cast_unsigned()..entry.unit.end().cast_unsigned();
             let is_in_gap = entry.unit.is_written() && gap.log.start <= range.start && range.end <= gap.log.end;
             if source.intact_record(queue, &entry).is_some()
                 || entry.unit.is_written() && corruption.range_in(range.start..range.start + 1).is_some()
+// A repair of the log may have replaced the entry since the cursor read it.
+|| queue.at_index(index)? != Some(entry)
             {
                 continue;
             }
@@ -123,10 +126,18 @@ impl Core {
     }
 
     /// Compares the entries of an intact record with it, and rebuilds those that differ.
-    pub(crate) fn check_entries(&self, phys: u64, record: &RecordView<'_>) -> Result<(), StoreError> {
+    pub(crate) fn check_entries(
+        &self,
+        cache: &mut EntryCache,
+        phys: u64,
+        record: &RecordView<'_>,
+    ) -> Result<(), StoreError> {
         for (queue, right) in self.entries_of(phys, record) {
-            let Some(found) = queue.stored_entry(right.offset)? else { continue };
-            if (Unit { tags_code: right.unit.tags_code, ..found.unit }) != right.unit {
+            let has_record = |found: &Entry| Unit { tags_code: right.unit.tags_code, ..found.unit } == right.unit;
+            let is_intact =
+                |found: &Entry| found.unit == right.unit || has_record(found) && !has_tags_code(&queue, found);
+            let Some(found) = cache.stored_entry(&queue, right.offset, is_intact)? else { continue };
+            if !has_record(&found) {
                 if !self.log.corruption.is_lost(&queue, &found) || found.unit.is_filler() {
                     self.rebuild_entries(&queue, &found)?;
                 }
@@ -146,9 +157,7 @@ impl Core {
     }
 
     fn correct_tags_code(&self, queue: &Queue, found: &Entry, right: &Entry) -> Result<(), StoreError> {
-        // The extension has the tags code, and delay levels may have changed.
-        let has_tags_code = !is_address(found.unit.tags_code) && queue.topic() != SCHEDULE_TOPIC;
-        if has_tags_code
+        if has_tags_code(queue, found)
             && found.unit != right.unit
             && let Some(index) = queue.index_of(found)?
         {
@@ -236,4 +245,9 @@ impl Core {
         named.iter_mut().for_each(|named| named.sort_by(|a, b| (&a.topic, a.queue_id).cmp(&(&b.topic, b.queue_id))));
         named
     }
+}
+
+/// Whether an entry must have the tags code of its record. The extension may have it instead, and delay levels may have changed.
+fn has_tags_code(queue: &Queue, entry: &Entry) -> bool {
+    !is_address(entry.unit.tags_code) && queue.topic() != SCHEDULE_TOPIC
 }

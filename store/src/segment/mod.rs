@@ -16,6 +16,7 @@
 mod append;
 mod blocks;
 mod cells;
+mod cold_pages;
 mod fault;
 mod lazy;
 mod map;
@@ -26,6 +27,7 @@ mod stage;
 
 pub use append::{Segment, SegmentWriter};
 pub use cells::Cells;
+pub(crate) use cold_pages::ColdPages;
 pub(crate) use fault::newly_damaged;
 pub(crate) use lazy::await_resources;
 pub(crate) use prefetch::prefetch;

@@ -292,6 +292,22 @@ fn the_scrub_finds_what_no_reader_would() {
 }
 
 #[test]
+fn the_scrub_reads_entries_in_blocks() {
+    let read_calls = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("syscr: ")?.parse::<usize>().ok()).unwrap()
+    };
+    for conf in ["", "enableConsumeQueueExt=true\n"] {
+        let (dir, known) = filled(conf, Exit::Shutdown);
+        let (store, before) = (dir.open(), read_calls());
+        store.scrub_now();
+        let calls = read_calls() - before;
+        assert!(calls < known.len() / 50, "{conf}: {calls} reads");
+        assert_eq!((store.scrubbed_bytes(), store.findings()), (store.log_range().end, vec![]));
+    }
+}
+
+#[test]
 fn a_compacted_log_is_repaired_from_the_commit_log() {
     let dir = Dir::new().with("compactionMappedFileSize=65536\ncompactionCqMappedFileSize=4600\n");
     let open = || {
