@@ -12,12 +12,13 @@ use config::{Live, MessageStoreConfig};
 use serde_json::{Value, json};
 use store::ctl::{self, Backup, CtlError, Restore, StoreDir, VerifyBackup};
 use store::deletions::Targets;
+use store::segment::{Segment, file_name};
 use store::timer::{Held, Marks, SLOTS, Taken, TimerFiles, TimerOptions};
 use store::{Store, StoreError, StoreOptions};
 use test_support::{Tree, wait_for};
 
 use crate::compaction_support::{COMPACTED, all_of, try_send};
-use crate::faults_support::{message, messages};
+use crate::faults_support::{message, messages, send as send_body};
 use crate::golden_support::Golden;
 
 pub const LOG_FILE: u64 = 65_536;
@@ -152,6 +153,44 @@ pub fn figure(report: &str, name: &str) -> u64 {
 
 fn mode(path: &Path) -> u32 {
     path.metadata().unwrap().permissions().mode() & 0o777
+}
+
+fn cached_bytes(path: &Path) -> u64 {
+    let (len, page) = (path.metadata().unwrap().len() as usize, platform::page_size());
+    let file = Segment::open(path, len, len).unwrap();
+    ((0..len).step_by(page).filter(|at| file.slice(*at..at + 1).unwrap().is_present()).count() * page) as u64
+}
+
+#[test]
+fn the_backup_and_the_scrub_leave_the_page_cache_as_it_was() {
+    const FILE_BYTES: u64 = 4 << 20;
+    let site = Site::new();
+    site.configure(&format!("mappedFileSizeCommitLog={FILE_BYTES}\n"));
+    let store = site.open("store");
+    while store.log_range().end < 5 * FILE_BYTES {
+        send_body(&store, "T", 0, "key", &vec![b'x'; 100_000]);
+    }
+    drop(store);
+    let log = files(&site.path("store/commitlog"));
+    let (cold, hot, store) = (&log[1], &log[2], site.open("store"));
+    platform::evict(&File::open(cold).unwrap(), 0..FILE_BYTES);
+    fs::read(hot).unwrap();
+    // A tmpfs evicts nothing, and any system may keep a few pages.
+    let limit = cached_bytes(cold) + FILE_BYTES / 4;
+    let check = |what: &str| {
+        let cached = (cached_bytes(cold), cached_bytes(hot));
+        assert!(cached.0 <= limit && cached.1 > FILE_BYTES / 2, "after the {what}: {cached:?}");
+    };
+    site.backup();
+    check("backup");
+    let chunk = files(&site.path("backups/chunks")).into_iter().max_by_key(|path| path.metadata().unwrap().len());
+    // A segment needs an offset as its name.
+    let link = site.path(&file_name(0));
+    fs::hard_link(chunk.unwrap(), &link).unwrap();
+    assert!(cached_bytes(&link) <= limit);
+    store.scrub_now();
+    check("scrub");
+    assert_eq!(site.verify(), 0);
 }
 
 #[test]

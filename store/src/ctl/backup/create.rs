@@ -12,6 +12,7 @@ use config::store_layout;
 use super::expiry::{self, Coverage};
 use super::log::{Lineage, SourceLog};
 use super::manifest::{CONF, EarlierFiles, Manifest, StoredFile, StoredLog, len_of};
+use super::pace::Pace;
 use super::point::RecoveryPoint;
 use super::repository::Repository;
 use super::source_file::{SourceFile, metadata_of};
@@ -72,6 +73,9 @@ pub fn backup(run: &Backup<'_>, progress: &mut dyn FnMut(u64, u64), out: &mut dy
                         them, or name an empty directory";
             invalid(run.dir, what)
         })?;
+    }
+    if AbortFile::new(run.store).read()?.is_some() {
+        repository.pace = Pace::BESIDE_BROKER;
     }
     source.wait_for_commit();
     let earlier = previous.as_ref().filter(|_| !run.full);

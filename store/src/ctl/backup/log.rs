@@ -217,7 +217,9 @@ impl SourceLog {
             let mut chunks: Vec<Chunk> = earlier.file(base).iter().take_while(is_reusable).copied().collect();
             let mut is_closed =
                 !chunks.is_empty() && chunks == earlier.file(base) && !earlier.file(file.end()).is_empty();
+            let mut cold = None;
             while !is_closed && at < end {
+                let cold = cold.get_or_insert_with(|| file.file.cold_pages(end - base));
                 match file.read(at..end, CHUNK_LEN, &mut buffer, drop)? {
                     Next::Unread => {}
                     Next::Blank => {
@@ -237,6 +239,7 @@ impl SourceLog {
                         continue;
                     }
                 }
+                file.file.evict(cold, at - base..at - base + buffer.len() as u64);
                 chunks.push(repository.add(&buffer)?);
                 at += buffer.len() as u64;
                 progress.add(buffer.len() as u64);

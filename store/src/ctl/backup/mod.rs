@@ -22,6 +22,7 @@ mod expiry;
 mod log;
 mod manifest;
 mod metadata;
+mod pace;
 mod point;
 mod queues;
 mod rebuild;

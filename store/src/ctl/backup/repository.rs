@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use config::replace::replace_with;
 
 use super::manifest::{Chunk, Manifest};
+use super::pace::Pace;
 use super::{create_private_dir, invalid, is_empty};
 use crate::ctl::{CtlError, list, read_error};
 use crate::dirs::sync_dir;
@@ -38,6 +39,7 @@ pub(super) struct Repository {
     lock: File,
     /// The bytes of the chunks that were added.
     written: u64,
+    pub(super) pace: Pace,
 }
 
 impl Drop for Repository {
@@ -74,7 +76,7 @@ impl Repository {
 
     fn locked(dir: &Path, file: File, lock: fn(&File) -> Result<(), TryLockError>) -> Result<Repository, CtlError> {
         match lock(&file) {
-            Ok(()) => Ok(Repository { dir: dir.to_owned(), lock: file, written: 0 }),
+            Ok(()) => Ok(Repository { dir: dir.to_owned(), lock: file, written: 0, pace: Pace::Unlimited }),
             Err(TryLockError::WouldBlock) => Err(invalid(dir, "another store-ctl is using this directory")),
             Err(TryLockError::Error(source)) => Err(read_error(&dir.join(LOCK), source)),
         }
@@ -176,8 +178,8 @@ impl Repository {
             let path = self.chunk_path(chunk);
             let error = |source| read_error(&path, source);
             match File::options().write(true).create_new(true).mode(FILE_MODE).open(&path) {
-                Ok(mut file) => {
-                    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(error)?;
+                Ok(file) => {
+                    self.pace.write(&file, bytes).map_err(error)?;
                     self.written += bytes.len() as u64;
                     return Ok(chunk);
                 }
@@ -240,7 +242,11 @@ fn read_up_to(path: &Path, limit: u64, buffer: &mut Vec<u8>) -> io::Result<()> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    File::open(path)?.take(limit).read_to_end(buffer).map(drop)
+    let file = File::open(path)?;
+    let len = (&file).take(limit).read_to_end(buffer)?;
+    // A backup's pages must not displace those of a broker.
+    platform::evict(&file, 0..len as u64);
+    Ok(())
 }
 
 #[cfg(test)]

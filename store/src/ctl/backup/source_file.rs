@@ -12,7 +12,7 @@ use super::manifest::{CHUNK_LEN, Chunk, StoredFile};
 use super::repository::Repository;
 use crate::ctl::{CtlError, list, read_error, scan};
 use crate::record::Checksums;
-use crate::segment::offset_of;
+use crate::segment::{ColdPages, offset_of};
 
 pub(super) struct SourceFile {
     pub(super) path: PathBuf,
@@ -62,6 +62,18 @@ impl SourceFile {
     pub(super) fn read(&self, at: u64, len: usize, buffer: &mut Vec<u8>) -> Result<(), CtlError> {
         buffer.resize(len, 0);
         self.file.read_exact_at(buffer, at).map_err(|source| self.error(source))
+    }
+
+    /// Returns the pages before `end` that are not in the page cache.
+    pub(super) fn cold_pages(&self, end: u64) -> ColdPages {
+        ColdPages::of(&self.file, end.min(self.len()) as usize)
+    }
+
+    /// Evicts the pages that a read has brought into the page cache, unless the broker has mapped them since.
+    pub(super) fn evict(&self, cold: &ColdPages, read: Range<u64>) {
+        for range in cold.to_evict(read.start as usize..read.end as usize) {
+            platform::evict(&self.file, range.start as u64..range.end as u64);
+        }
     }
 
     /// As [`scan::next_intact`], in a log file that begins at `base`.
