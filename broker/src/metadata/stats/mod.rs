@@ -251,7 +251,7 @@ impl Stats {
 
     /// Removes a topic from all groups.
     pub fn remove_topic(&self, topic: &str) {
-        self.readings.retain(|_, known| known != topic);
+        self.readings.remove_topic(topic);
         self.gone.fetch_add(1, Ordering::SeqCst);
     }
 

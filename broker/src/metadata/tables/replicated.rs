@@ -24,6 +24,8 @@ pub(crate) struct ReplicatedTable<V> {
     changed_keys: ChangedKeys,
     /// The keys that have changed since [`ReplicatedTable::save`]; `None`: any. Locked after `contents`.
     unsaved_keys: Mutex<Option<BTreeSet<String>>>,
+    /// The same since [`ReplicatedTable::take_changes`].
+    untaken_keys: Mutex<Option<BTreeSet<String>>>,
     generation: AtomicU64,
 }
 
@@ -32,6 +34,14 @@ pub(crate) struct ReplicatedTable<V> {
 pub(crate) struct Contents<V> {
     entries: HashMap<String, V>,
     version: DataVersion,
+}
+
+/// What a copy of a table needs to become current.
+pub(crate) enum Changes<V> {
+    /// These entries replace the copy.
+    All(Vec<V>),
+    /// These keys have changed. A removed one has no entry.
+    Keys(Vec<(String, Option<V>)>),
 }
 
 /// Holds the write lock of a table.
@@ -49,6 +59,7 @@ impl<V> ReplicatedTable<V> {
             file,
             changed_keys: ChangedKeys::default(),
             unsaved_keys: Mutex::new(None),
+            untaken_keys: Mutex::new(None),
             generation: AtomicU64::new(0),
         }
     }
@@ -87,6 +98,19 @@ impl<V> ReplicatedTable<V> {
             keys.iter().for_each(|key| rows(&mut patch, key, contents.get(key)));
             Ok(Update::Changes(patch))
         })
+    }
+
+    /// Returns the changes since the last call, and the version after them. So only one copy can follow a table.
+    pub(crate) fn take_changes(&self) -> (Changes<V>, DataVersion)
+    where
+        V: Clone,
+    {
+        let contents = self.read();
+        let changes = match self.untaken_keys.lock().replace(BTreeSet::new()) {
+            Some(keys) => Changes::Keys(keys.iter().map(|key| (key.clone(), contents.get(key).cloned())).collect()),
+            None => Changes::All(contents.values().cloned().collect()),
+        };
+        (changes, contents.version)
     }
 
     pub(crate) fn changed_keys(&self) -> &ChangedKeys {
@@ -170,6 +194,7 @@ impl<V> Writer<'_, V> {
     ) -> Vec<String> {
         let (mut old, change) = (std::mem::take(&mut self.contents.entries), self.count());
         *self.table.unsaved_keys.lock() = None;
+        *self.table.untaken_keys.lock() = None;
         for (key, entry) in entries {
             let value = convert(&key, entry, old.remove(&key), change);
             self.contents.entries.insert(key, value);
@@ -180,7 +205,9 @@ impl<V> Writer<'_, V> {
 
     fn copy(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
         let save = self.count();
-        self.table.unsaved_keys.lock().iter_mut().for_each(|keys| _ = keys.insert(key.to_owned()));
+        for keys in [&self.table.unsaved_keys, &self.table.untaken_keys] {
+            keys.lock().iter_mut().for_each(|keys| _ = keys.insert(key.to_owned()));
+        }
         let entries = &mut self.contents.entries;
         if let Some(value) = change(entries.remove(key), save) {
             entries.insert(key.to_owned(), value);

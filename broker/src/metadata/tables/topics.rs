@@ -13,6 +13,7 @@ mod queue_layouts;
 mod replicated;
 mod retry_owners;
 mod send_cache;
+mod sorted;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -139,8 +140,8 @@ pub struct TopicTable {
     /// System topics.
     pub system: Arc<SystemTopics>,
     topics: ReplicatedTable<Arc<Topic>>,
-    /// All topics by name, and the generation that they are from. Sorting very many takes long.
-    sorted: Mutex<(Option<u64>, Vec<Arc<Topic>>)>,
+    /// All topics in the order of their names, as of the last snapshot. Locked before `topics`.
+    sorted: Mutex<Vec<Arc<Topic>>>,
     listener: OnceLock<Box<Listener>>,
     settings_listener: OnceLock<Box<SettingsListener>>,
     /// With `enableLmq` the topic of every light queue exists without an entry in the table. They share these
@@ -299,25 +300,6 @@ impl TopicTable {
     /// Whether the topic exists and is ordered.
     pub fn is_ordered(&self, name: &str) -> bool {
         self.topics.read().get(name).is_some_and(|topic| topic.order)
-    }
-
-    /// All topics, sorted by name.
-    pub fn snapshot(&self) -> Vec<Arc<Topic>> {
-        self.snapshot_with_version().0
-    }
-
-    /// All topics, sorted by name, with the version of the table.
-    pub fn snapshot_with_version(&self) -> (Vec<Arc<Topic>>, DataVersion) {
-        let mut sorted = self.sorted.lock();
-        let topics = self.topics.read();
-        let (generation, version) = (self.generation(), topics.version());
-        if sorted.0 != Some(generation) {
-            let mut all: Vec<_> = topics.values().cloned().collect();
-            drop(topics);
-            all.sort_by(|a, b| a.topic_name.cmp(&b.topic_name));
-            *sorted = (Some(generation), all);
-        }
-        (sorted.1.clone(), version)
     }
 
     /// The number of topics.

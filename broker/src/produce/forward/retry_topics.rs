@@ -34,7 +34,7 @@ impl RetryTopics {
     /// Records the owner of each pop retry topic, or that it is shared.
     pub(crate) fn assign_owners(&self) -> Result<(), StoreError> {
         let mut shared = Vec::new();
-        for topic in self.topics.snapshot() {
+        for topic in self.topics.with_prefix(names::RETRY_PREFIX) {
             let name = topic.topic_name.as_str();
             let Some(group) = name.strip_prefix(names::RETRY_PREFIX) else { continue };
             let recorded = match self.topics.retry_owners.get(name) {

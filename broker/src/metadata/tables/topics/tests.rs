@@ -18,6 +18,22 @@ fn a_topic_that_the_state_log_has_rejected_takes_no_message_until_it_is_logged()
     assert_eq!([(); 3].map(|()| topics.check_logged().is_ok()), [false, true, true]);
 }
 
+#[test]
+fn the_sorted_list_follows_each_kind_of_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let topics = table(dir.path(), BrokerConfig::default());
+    let config = |name: &str, queues| TopicConfig::new(name, queues, PERM_WRITE);
+    let listed = || Vec::from_iter(topics.with_prefix("a").iter().map(|topic| topic.config.clone()));
+    topics.update(vec![config("a3", 1), config("a1", 1), config("a4", 1)]).unwrap();
+    assert_eq!(listed(), [config("a1", 1), config("a3", 1), config("a4", 1)]);
+    topics.update(vec![config("a2", 1), config("a3", 2)]).unwrap();
+    topics.delete("a1");
+    assert_eq!(listed(), [config("a2", 1), config("a3", 2), config("a4", 1)]);
+    assert_eq!(topics.snapshot().len(), topics.len());
+    topics.take_over([("a".to_owned(), config("a", 1))].into(), DataVersion::default());
+    assert_eq!(listed(), [config("a", 1)]);
+}
+
 /// The topics that a new Java broker with traces registers.
 #[test]
 fn the_topics_of_a_fresh_broker() {
